@@ -10,6 +10,9 @@
 //! | `views.rs` | checks the properties on what they read of a set |
 //! | `phases.rs` | reaches every state |
 //! | `shortest.rs` | finds a shortest path to what was reached |
+//!
+//! A *goal* is a property to violate or a witness to reach. The *explicit* search stores each
+//! state, and always runs first, up to a number of states.
 
 mod broker;
 mod controller;
@@ -48,11 +51,11 @@ pub(crate) fn search(
     limits: &Limits,
     head_start: u64,
 ) -> SearchResult {
-    let explicit = |states| {
+    let search_explicitly = |states| {
         let limits = Limits { states, ..limits.clone() };
         search_for(system, (target, None), &limits, &Files::default()).expect("only files can fail")
     };
-    let first = explicit(Some(head_start));
+    let first = search_explicitly(Some(head_start));
     if first.figures.bound != Some(Bound::States) {
         return first;
     }
@@ -61,8 +64,10 @@ pub(crate) fn search(
         Some(goal) => system.with_goal(goal),
         None => Arc::clone(system),
     };
-    let rest = AssertUnwindSafe(|| complete(first.clone(), &system.afresh(), target, limits));
-    let message = match catch_unwind(rest) {
+    // A rule of the model may panic, and so does the symbolic search if the engines disagree.
+    let symbolically =
+        AssertUnwindSafe(|| complete(first.clone(), &system.afresh(), target, limits));
+    let message = match catch_unwind(symbolically) {
         Ok(found) => return found,
         Err(panic) => panic_message(panic.as_ref()),
     };
@@ -72,7 +77,7 @@ pub(crate) fn search(
 
     // Only the explicit search can show the path to a rule that panics, or hold a queue of any
     // length. If it gets through every state, the two engines do not have the same ones.
-    let repeated = explicit(None);
+    let repeated = search_explicitly(None);
     if repeated.figures.bound.is_none() && message != queue::OVERFLOW {
         let message = format!("{DISAGREEMENT}: only the symbolic one fails, with `{message}`");
         return ended_by_panic(repeated, message);
@@ -90,23 +95,25 @@ fn ended_by_panic(mut found: SearchResult, message: String) -> SearchResult {
 /// two results.
 fn complete(first: SearchResult, system: &System, target: Target, limits: &Limits) -> SearchResult {
     let SearchResult { mut paths, mut figures, .. } = first;
-    let found: Vec<Goal> = paths.iter().map(|(goal, _)| *goal).collect();
-    let mut open = target.goals(system);
-    open.retain(|goal| !found.contains(goal));
+    let found_explicitly: Vec<Goal> = paths.iter().map(|(goal, _)| *goal).collect();
+    let mut open_goals = target.goals(system);
+    open_goals.retain(|goal| !found_explicitly.contains(goal));
 
     let (_, until) = target.mask(system);
     let ends_at_goal = until == Until::AllHit;
+    // A search for one goal ends at that goal. Otherwise a violated invariant may limit the number
+    // of states. `hit` has the goals that the symbolic search has found so far.
     let is_enough = |hit: &[Goal], states: u64| {
-        let is_past_limit = |(goal, most): &(Goal, u64)| {
-            let is_worst = *goal == Goal::Violate(Property::CommittedSurvives);
-            let factor = if is_worst { 1 } else { PATIENCE };
-            (found.contains(goal) && states >= *most)
-                || (hit.contains(goal) && states >= most.saturating_mul(factor))
+        let is_past_limit = |(goal, limit): &(Goal, u64)| {
+            let is_loss = *goal == Goal::Violate(Property::CommittedSurvives);
+            let factor = if is_loss { 1 } else { PATIENCE };
+            (found_explicitly.contains(goal) && states >= *limit)
+                || (hit.contains(goal) && states >= limit.saturating_mul(factor))
         };
         let limits_after = &system.space().system().limits_after;
         (ends_at_goal && !hit.is_empty()) || limits_after.iter().any(is_past_limit)
     };
-    let reached = phases::reach(system, open, limits, &is_enough);
+    let reached = phases::reach(system, open_goals, limits, &is_enough);
     paths.extend(reached.paths);
 
     // The symbolic search knows only whether a kind of action occurs, which counts as once.

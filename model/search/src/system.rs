@@ -10,6 +10,11 @@
 //! | `step.rs` | turns an action into an event for an actor |
 //! | `transport.rs` | delivers it, and puts the actor's output into the [`network`] |
 //! | `reduce.rs`, `symmetry.rs`, `unread.rs` | drop what cannot matter |
+//!
+//! A *row* is a state as the engine stores it: a list of the numbers under which its nodes and
+//! messages are interned. The field `row` of an [`Outcome`] is the decoded state. A *budget* limits
+//! how often one kind of failure may happen. A *stale* message can no longer have an effect, and
+//! `step.told` collects the observable output of a step.
 
 pub mod budgets;
 pub(crate) mod cursor;
@@ -337,6 +342,12 @@ impl System {
         (self.space.state(&step.state.row()), witnessed)
     }
 
+    /// The state after a step, in its canonical form if the system has symmetry reduction.
+    pub(crate) fn successor(&self, before: &State<'_>, action: Action) -> State<'_> {
+        let (after, _) = self.step_with_witnesses(before, action);
+        after
+    }
+
     /// Lets `take` carry out a step from this state, and collects the output.
     fn step_by(
         &self,
@@ -441,6 +452,7 @@ impl<'a> Walk<'a> {
         let mut step = self.space.step(&mut self.worker, &self.here, &mut self.next);
         self.space.system().act(&mut step, action);
 
+        // Only a new epoch or a leader's death can make a follower give up its fetch.
         let may_abandon_fetches = matches!(
             action,
             Action::ApplyMetadata { .. }

@@ -6,6 +6,10 @@
 //! forever. Once no response of an earlier leader is in flight, this leader's log only grows, and
 //! every record is committed from that log. If the log has the surviving records at that point, it
 //! always will. The test below checks this on every transition within small bounds.
+//!
+//! `one-copy-suffices` says that a committed record is not lost while some broker still has a copy
+//! of it. Those are the *surviving* records. A *row* is a state as the engine stores it, and a
+//! *tally* counts the states with a certain history, such as too many failures.
 
 use klog_protocol::rules::{RuleInfo, Rules};
 use klog_terms::bounds::Budget;
@@ -156,13 +160,13 @@ mod tests {
             let system = System::up_to_symmetry(protocol, bounds, 0);
             let mut decided = 0;
             let keyed = |row: Vec<u32>| (system.space().fingerprint(&row), row);
-            Bfs::default().explore::<_, ()>(keyed(system.initial().row()), |row, at| {
+            Bfs::default().explore::<_, ()>(keyed(system.initial().row()), |row, visit| {
                 let state = system.state(&row);
                 let was_decided = is_decided(&state);
                 assert!(
                     !was_decided || given_up(&system.view(&state)).is_none(),
                     "{:?}",
-                    at.path()
+                    visit.path()
                 );
                 if was_decided {
                     decided += 1;
@@ -171,11 +175,11 @@ mod tests {
                 let mut actions = Vec::new();
                 system.enabled(&state, &mut actions);
                 for action in actions {
-                    let next = system.step_with_witnesses(&state, action).0;
-                    assert!(!was_decided || is_decided(&next), "{:?}", at.path_with(action));
+                    let next = system.successor(&state, action);
+                    assert!(!was_decided || is_decided(&next), "{:?}", visit.path_with(action));
                     let (key, row) = keyed(next.row());
-                    if let Some(discovered) = at.discover(action, key) {
-                        at.enqueue(discovered, row);
+                    if let Some(discovered) = visit.discover(action, key) {
+                        visit.enqueue(discovered, row);
                     }
                 }
                 Continue(())

@@ -1,4 +1,13 @@
-//! The parts that hold one broker each.
+//! The operations of the symbolic search on one broker's state.
+//!
+//! The search splits a state into *parts*: the controller with the budgets of failures, each
+//! broker, the network's queues, and the *history* with the ghost variables. A step is a chain of
+//! *operations*, each of which reads and writes one part. An operation returns the part's new value
+//! and the operations that follow, or nothing if the step is not enabled.
+//!
+//! Values are interned: a `Local` is the number of a node's state, and an `Item` that of a message
+//! or a metadata record. A `Line` names the part that holds a queue. A *witness* is a situation
+//! that the search should reach, and `sight` notes those that a reaction shows.
 
 use klog_protocol::broker::{log_report, report};
 use klog_protocol::node::{Event, LogReport};
@@ -27,19 +36,11 @@ pub enum AtBroker {
     /// Begins each step that needs no budget.
     Start,
     /// Finds the actions that need a budget.
-    Fail {
-        budgets: Budgets,
-        may_go_wrong: bool,
-    },
+    Fail { budgets: Budgets, may_go_wrong: bool },
     /// See [`AtController::Take`].
-    Check {
-        condition: Condition,
-        action: Action,
-        checked: usize,
-    },
-    ReportRecords {
-        epoch: u8,
-    },
+    Check { condition: Condition, action: Action, checked: usize },
+    /// Reports to the controller that the partition has had records, if it leads in this epoch.
+    ReportRecords { epoch: u8 },
     /// Adds the broker's report for this leader epoch to those of the brokers before it.
     ReportLog(u8, Vec<LogReport>),
     /// Reports its log for a forced election.
@@ -48,20 +49,13 @@ pub enum AtBroker {
     // ---- Reactions ----
     /// An event from this node.
     React(Action, Node, Event),
+    /// Delivers a message or a metadata record.
     Deliver(Item),
     /// `is_alone` says that the follower may get one response at once: the new one, or else the
     /// `earlier` one.
-    Serve {
-        fetch: Item,
-        is_alone: bool,
-        earlier: Option<Item>,
-    },
+    Serve { fetch: Item, is_alone: bool, earlier: Option<Item> },
     /// A response is on its way to this follower.
-    Expect {
-        response: Item,
-        is_alone: bool,
-        is_queued: bool,
-    },
+    Expect { response: Item, is_alone: bool, is_queued: bool },
     /// A response to this follower is lost, but may still be a witness.
     Miss(Item),
     /// The leader reads a response again, directly before its delivery.
@@ -71,12 +65,14 @@ pub enum AtBroker {
 
     // ---- Reductions ----
     /// Has the stale messages between this broker and all others dropped.
-    Announce,
-    /// Does that for one other broker.
-    Meet(Node, Local),
+    DropStale,
+    /// Has those between this broker and one other dropped, given what matters of that one's state.
+    DropStaleWith(Node, Local),
     /// Has the fetches dropped that this leader would reject for their broker epoch.
-    TellKnown,
+    DropRejectedFetches,
+    /// Applies symmetry reduction's renumbering of epochs.
     Rename(Renaming),
+    /// Erases all that the view does not read.
     Project(View),
 }
 
@@ -89,7 +85,7 @@ impl Parts<'_> {
         let go_on = |op: Op| (value, vec![op]);
 
         let next = match op {
-            AtBroker::Start => return self.own_steps(n, value),
+            AtBroker::Start => return self.steps_without_budget(n, value),
             AtBroker::Fail { budgets, may_go_wrong } => {
                 let actions = self.budgeted_actions(n, broker, budgets, may_go_wrong);
                 return actions.into_iter().map(take).map(go_on).collect();
@@ -114,7 +110,9 @@ impl Parts<'_> {
             }
 
             AtBroker::React(Action::Produce { .. }, ..) if broker.leads().is_none() => None,
-            AtBroker::React(action, from, event) => Some(self.tell(n, value, action, from, event)),
+            AtBroker::React(action, from, event) => {
+                Some(self.handle_event(n, value, action, from, event))
+            }
             AtBroker::Deliver(_) | AtBroker::Serve { .. } if !is_up(broker) => None,
             AtBroker::Deliver(item) => Some(self.deliver(n, value, item)),
             AtBroker::Serve { fetch, is_alone, earlier } => {
@@ -142,15 +140,17 @@ impl Parts<'_> {
                 Some(if is_known { (value, Vec::new()) } else { go_on(push) })
             }
 
-            AtBroker::Announce => Some((value, self.announce(n, broker))),
-            AtBroker::Meet(other, outline) => {
-                let mut ends = [(other, outline), (n, self.outline(n, broker))];
+            AtBroker::DropStale => Some((value, self.drop_stale_messages(n, broker))),
+            AtBroker::DropStaleWith(other, facts) => {
+                let mut ends = [(other, facts), (n, self.staleness_facts(n, broker))];
                 ends.sort_unstable();
                 let lines = Line::between(other, n).into_iter();
                 let ops = lines.map(|line| Op::Queue(line, AtQueue::DropStale(ends))).collect();
                 Some((value, ops))
             }
-            AtBroker::TellKnown => Some((value, self.tell_known(n, broker).into_iter().collect())),
+            AtBroker::DropRejectedFetches => {
+                Some((value, self.drop_rejected_fetches(n, broker).into_iter().collect()))
+            }
             AtBroker::Rename(by) => {
                 let renamed = by.node(n, self.local(n, value));
                 Some((self.number(n, renamed), Vec::new()))
@@ -180,13 +180,14 @@ impl Parts<'_> {
         actions
     }
 
-    /// The steps that need no budget. The controller asks for the reports that it mostly ignores.
-    fn own_steps(&mut self, n: Node, value: Local) -> Vec<Next> {
+    /// Takes each step of this broker that needs no budget. Reports of records and of logs are left
+    /// out. The controller mostly ignores those, so its part asks for them.
+    fn steps_without_budget(&mut self, n: Node, value: Local) -> Vec<Next> {
         let broker = self.broker(n, value);
         let mut steps = Vec::new();
         self.partition.enabled_locally(Budgets::NONE, n, broker, &mut |action| {
             let (_, event) = event_of(action);
-            steps.push(self.tell(n, value, action, n, event));
+            steps.push(self.handle_event(n, value, action, n, event));
         });
         steps.retain(|(new, ops)| *new != value || !ops.is_empty());
 
@@ -199,10 +200,19 @@ impl Parts<'_> {
         steps
     }
 
-    fn tell(&mut self, n: Node, old: Local, action: Action, from: Node, event: Event) -> Next {
+    /// Lets broker `n` react to an event from node `from`.
+    fn handle_event(
+        &mut self,
+        n: Node,
+        old: Local,
+        action: Action,
+        from: Node,
+        event: Event,
+    ) -> Next {
         self.broker_reacts(n, old, action, Stimulus::Event(&LocalEvent::new(from, event)))
     }
 
+    /// Lets broker `n` react to a message or a metadata record.
     fn deliver(&mut self, n: Node, old: Local, item: Item) -> Next {
         let item = self.item(item);
         let action = match item.message() {
@@ -212,7 +222,9 @@ impl Parts<'_> {
         self.broker_reacts(n, old, action, Stimulus::Message(item))
     }
 
-    /// Delivers a fetch, and sends its response by way of the follower's part.
+    /// Delivers a fetch, and sends its response by way of the follower's part. `is_alone` says that
+    /// the follower may get one response within this step: the new one, or else `earlier`, which is
+    /// queued already.
     fn serve(
         &mut self,
         n: Node,
@@ -245,6 +257,8 @@ impl Parts<'_> {
     }
 
     /// Delivers a response at once if it only makes the follower fetch again. Otherwise queues it.
+    /// If `is_queued`, the response is in its queue already, and is removed once it is delivered or
+    /// stale.
     fn expect(
         &mut self,
         n: Node,
@@ -309,6 +323,7 @@ impl Parts<'_> {
             }
         }
 
+        // The default renaming clears the values that the broker will never read again.
         if self.partition.up_to_symmetry && new != old {
             new = self.number(n, Renaming::default().node(n, self.local(n, new)));
         }
@@ -320,6 +335,8 @@ impl Parts<'_> {
             ops.push(Op::Controller(AtController::Copy { broker: n, is_up, has_snapshot }));
         }
 
+        // Tell the history of the step. A registration reaches the controller first, which then
+        // tells the history of both changes.
         let affects_ghost = self.sight(action, n, [old, new], &effects, &change.answers);
         if affects_ghost || registration.is_some() || !change.answers.is_empty() {
             change.nodes.push((n, self.as_observed(n, before, after)));
@@ -334,34 +351,34 @@ impl Parts<'_> {
             ops.push(Op::Queue(Line::Records(n), AtQueue::DropOvertaken(leader)));
         }
         if !is_up || before.role.epoch() != after.role.epoch() {
-            ops.extend(self.announce(n, after));
+            ops.extend(self.drop_stale_messages(n, after));
         }
         if self.partition.up_to_symmetry && known_epochs(before) != known_epochs(after) {
-            ops.extend(self.tell_known(n, after));
+            ops.extend(self.drop_rejected_fetches(n, after));
         }
         (new, ops)
     }
 
     /// Has the stale messages between this broker and all others dropped.
-    fn announce(&mut self, n: Node, broker: &BrokerView) -> Vec<Op> {
-        let outline = self.outline(n, broker);
+    fn drop_stale_messages(&mut self, n: Node, broker: &BrokerView) -> Vec<Op> {
+        let facts = self.staleness_facts(n, broker);
         let others = self.brokers().filter(|other| *other != n);
-        others.map(|other| Op::Broker(other, AtBroker::Meet(n, outline))).collect()
+        others.map(|other| Op::Broker(other, AtBroker::DropStaleWith(n, facts))).collect()
     }
 
     /// What [`Partition::is_stale`] reads of a broker.
-    fn outline(&mut self, n: Node, broker: &BrokerView) -> Local {
-        let mut outline = BrokerView::new(0);
+    fn staleness_facts(&mut self, n: Node, broker: &BrokerView) -> Local {
+        let mut facts = BrokerView::new(0);
         if !is_up(broker) {
-            outline.life = ProcessState::Crashed;
+            facts.life = ProcessState::Crashed;
         }
-        outline.role = broker.role.epoch().map_or(Role::None, leader_in);
-        self.number_broker(n, outline)
+        facts.role = broker.role.epoch().map_or(Role::None, leader_in);
+        self.number_broker(n, facts)
     }
 
     /// Has the fetches dropped that this broker would reject for their broker epoch. Returns `None`
     /// unless it leads.
-    fn tell_known(&mut self, n: Node, broker: &BrokerView) -> Option<Op> {
+    fn drop_rejected_fetches(&mut self, n: Node, broker: &BrokerView) -> Option<Op> {
         let mut leader = BrokerView::new(0);
         leader.role = leader_in(0);
         if let Role::Leader { known, .. } = &mut leader.role {

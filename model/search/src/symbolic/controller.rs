@@ -1,6 +1,13 @@
-//! The top part: the controller and the budgets. Every failure begins here.
+//! The operations of the symbolic search on the controller and the budgets of failures.
 //!
-//! A step checks all its guards before an actor reacts, so each reaction that is computed happens.
+//! The search splits a state into *parts*, of which this is the top one. The others hold each
+//! broker, the network's queues (a `Line` names one), and the *history* with the ghost variables. A
+//! step is a chain of *operations*, each of which reads and writes one part, and returns the
+//! operations that follow. Values are interned: a `Local` is the number of a node's state, and an
+//! `Item` that of a message or a metadata record.
+//!
+//! Every failure begins here. A step checks all its guards before an actor reacts, so each reaction
+//! that is computed happens.
 
 use std::ops::RangeInclusive;
 
@@ -113,6 +120,7 @@ impl Parts<'_> {
                 return self.attempts(control).into_iter().map(|op| (value, vec![op])).collect();
             }
             AtController::Take { action, checked } => {
+                // Each broker checks its own condition, and then sends the action back here.
                 match self.partition.conditions(&controller.image, action).get(checked) {
                     Some(&(n, condition)) => {
                         vec![Op::Broker(n, AtBroker::Check { condition, action, checked })]
@@ -170,6 +178,7 @@ impl Parts<'_> {
         let mut ops = Vec::new();
         partition.enabled_controller(controller, budgets, |n| !down.has(n), &mut |action| {
             ops.push(match action {
+                // The brokers add their reports in turn, beginning with broker 1.
                 Action::ElectByLogs => Op::Broker(1, AtBroker::ReportLog(epoch, Vec::new())),
                 _ => take(action),
             });
@@ -190,10 +199,11 @@ impl Parts<'_> {
                 ops.push(Op::Broker(n, AtBroker::ReportToOperator));
             }
 
+            // Only a connection with a message in flight can be reset, which its queue knows.
             let may_reset = budgets.has(Budget::Resets) && !down.has(n);
-            for one in (0..n).filter(|one| may_reset && !down.has(*one)) {
-                let ask = |line| Op::Queue(line, AtQueue::ResetIfBusy(one, n));
-                ops.extend(Line::between(one, n).into_iter().map(ask));
+            for peer in (0..n).filter(|peer| may_reset && !down.has(*peer)) {
+                let reset_if_busy = |line| Op::Queue(line, AtQueue::ResetIfBusy(peer, n));
+                ops.extend(Line::between(peer, n).into_iter().map(reset_if_busy));
             }
         }
         ops
@@ -276,6 +286,7 @@ impl Parts<'_> {
         let before = &self.controller(old).image;
         let after = &self.controller(new).image;
 
+        // Note the witnesses that the reaction shows, and tell the history if it must know.
         let affects_ghost = self.sight(action, CONTROLLER, [old, new], &effects, &[]);
         let mut ops = Vec::new();
         if affects_ghost || !change.nodes.is_empty() || before.assignment != after.assignment {
@@ -290,6 +301,7 @@ impl Parts<'_> {
                 Effect::Event(LocalEvent::Protocol { peer, event, .. }) => {
                     ops.push(Op::Broker(peer, AtBroker::React(action, CONTROLLER, event)));
                 }
+                // Only running brokers get a metadata record.
                 Effect::Send(QueueItem::Record(n, _)) if control.down.has(n) => {}
                 Effect::Send(record @ QueueItem::Record(..)) => {
                     ops.extend(self.publish(action, before, record));
@@ -336,18 +348,18 @@ impl Parts<'_> {
     fn renumber(&mut self, local: Local, ops: &mut Vec<Op>) -> Local {
         let controller = self.controller(local);
         let registered = just_registered(controller);
-        let by = Renaming { registered, ..self.counting_back_from(controller) };
-        if !self.partition.up_to_symmetry || by == Renaming::default() {
+        let renaming = Renaming { registered, ..self.counting_back_from(controller) };
+        if !self.partition.up_to_symmetry || renaming == Renaming::default() {
             return local;
         }
 
         for n in self.brokers() {
             let fetches = (registered != CONTROLLER).then_some(Line::FetchesTo(n));
             let lines = [Line::Records(n), Line::Proposals(n)].into_iter().chain(fetches);
-            ops.extend(lines.map(|line| Op::Queue(line, AtQueue::Rename(by))));
-            ops.push(Op::Broker(n, AtBroker::Rename(by)));
+            ops.extend(lines.map(|line| Op::Queue(line, AtQueue::Rename(renaming))));
+            ops.push(Op::Broker(n, AtBroker::Rename(renaming)));
         }
-        self.number(CONTROLLER, by.node(CONTROLLER, self.local(CONTROLLER, local)))
+        self.number(CONTROLLER, renaming.node(CONTROLLER, self.local(CONTROLLER, local)))
     }
 
     /// The operations that end a step between these values of the part. They erase what can no
@@ -361,22 +373,24 @@ impl Parts<'_> {
         }
 
         // Each erasure is needed only in the step that makes its condition true.
-        let becomes = |holds: &dyn Fn(&Control) -> bool| {
+        let becomes_true = |holds: &dyn Fn(&Control) -> bool| {
             partition.up_to_symmetry && holds(new) && !holds(old)
         };
         let mut ops = Vec::new();
+        // The search for a path to a loss drops the runs that can no longer lose a record.
         if self.doomed.is_some() && failures_left(new.budgets) == 0 {
             ops.push(Op::History(AtHistory::KeepDoomed));
         }
-        if becomes(&|control| !control.budgets.has(Budget::PowerLosses)) {
+        if becomes_true(&|control| !control.budgets.has(Budget::PowerLosses)) {
             ops.push(Op::History(AtHistory::ForgetLosses));
         }
         for n in self.brokers() {
-            if becomes(&|now| partition.are_checkpoints_dead(now.budgets) && !now.down.has(n)) {
+            if becomes_true(&|now| partition.are_checkpoints_dead(now.budgets) && !now.down.has(n))
+            {
                 let by = Renaming { forgets_checkpoints: true, ..Renaming::default() };
                 ops.push(Op::Broker(n, AtBroker::Rename(by)));
             }
-            if becomes(&|now| is_quiet(self.controller(now.controller), now.budgets)) {
+            if becomes_true(&|now| is_quiet(self.controller(now.controller), now.budgets)) {
                 ops.push(Op::Queue(Line::FetchesTo(n), AtQueue::Quieten));
             }
         }
@@ -422,6 +436,8 @@ impl Parts<'_> {
     }
 }
 
+/// The number of failures that may still happen. A total of 0 may also mean that the search has no
+/// total.
 fn failures_left(budgets: Budgets) -> u32 {
     let left = match budgets.total() {
         0 => Budget::ALL.into_iter().map(|kind| u32::from(budgets.left(kind))).sum(),

@@ -1,4 +1,12 @@
-//! The part that holds the ghost state and the client. Every produce begins here.
+//! The operations of the symbolic search on the ghost state and the client. Every produce begins
+//! here.
+//!
+//! The search splits a state into *parts*, and a step is a chain of *operations*, each on one part.
+//! The *ghost state* holds the history variables, such as the committed records. The parts of the
+//! nodes send a [`Change`] here, from which the next ghost state is computed.
+//!
+//! A *row* encodes a state as interned numbers: one `Local` for the controller, each broker and the
+//! client, and then the ghost state's number. `blank` is a row whose nodes carry no information.
 
 use klog_protocol::node::{Event, NodeState};
 use klog_terms::action::{CONTROLLER, Node};
@@ -18,6 +26,10 @@ use crate::system::symmetry::forget_losses;
 /// The value of the part: a row of the system. Its brokers and its controller are copies of what
 /// [`Ghost::after`] may read of a node that takes no part in a step.
 pub type History = Vec<u32>;
+
+/// The positions of a node's two states in [`Change::nodes`].
+const BEFORE: usize = 0;
+const AFTER: usize = 1;
 
 /// What the history learns of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -64,7 +76,7 @@ impl<'a> Parts<'a> {
     /// operations that then remain of the step.
     pub fn at_history(&mut self, value: Value, op: AtHistory) -> Vec<Next> {
         let mut row = self.histories.get(value).clone();
-        let ghost = row[self.partition.actors()];
+        let old_ghost = row[self.partition.actors()];
         let needs_no_failure = match &op {
             AtHistory::Observe(change) => !needs_budget(change.action),
             other => *other == AtHistory::ForgetLosses,
@@ -75,20 +87,22 @@ impl<'a> Parts<'a> {
             AtHistory::Observe(change) => self.observe(&mut row, &change),
             AtHistory::ForgetLosses => self.set_ghost(&mut row, forget_losses(self.ghost(value))),
             AtHistory::KeepDoomed => {
-                if self.doomed.as_ref().is_some_and(|doomed| !doomed.contains(&ghost)) {
+                if self.doomed.as_ref().is_some_and(|doomed| !doomed.contains(&old_ghost)) {
                     return Vec::new();
                 }
             }
             AtHistory::Project(view) => {
                 // The client and the ghost state follow the controller and the brokers in a row.
-                let end = if view.reads_history() { self.client().into() } else { row.len() };
-                row[..end].copy_from_slice(&self.blank[..end]);
+                let erased = if view.reads_history() { self.client().into() } else { row.len() };
+                row[..erased].copy_from_slice(&self.blank[..erased]);
             }
         }
 
+        // Remember which ghost states lead to which without a failure. The search for a path to a
+        // loss follows only those that can end in one.
         if needs_no_failure {
             let new_ghost = row[self.partition.actors()];
-            self.sightings.origins.entry(new_ghost).or_default().insert(ghost);
+            self.sightings.origins.entry(new_ghost).or_default().insert(old_ghost);
         }
         vec![(self.histories.number(row), Vec::new())]
     }
@@ -116,21 +130,23 @@ impl<'a> Parts<'a> {
         steps
     }
 
+    /// Computes the ghost state after a step, and updates this part's copies of the nodes that took
+    /// part.
     fn observe(&mut self, row: &mut History, change: &Change) {
-        let mut others = row.clone();
+        let mut bystanders = row.clone();
         for n in self.brokers().filter(|n| change.down.has(*n)) {
             let mut broker = self.broker(n, row[usize::from(n)]).clone();
             broker.life = ProcessState::Crashed;
-            others[usize::from(n)] = self.number_broker(n, broker);
+            bystanders[usize::from(n)] = self.number_broker(n, broker);
         }
 
         // The states before and after the step, as far as the ghost state reads them.
-        let states = [0, 1].map(|side| {
+        let states = [BEFORE, AFTER].map(|side| {
             let nodes: Vec<_> = change.nodes.iter().map(|(n, both)| (*n, both[side])).collect();
-            self.overlay(&others, &nodes)
+            self.overlay(&bystanders, &nodes)
         });
         let [before, after] = states.each_ref().map(|state| self.partition.view(state));
-        let ghost = states[0].ghost().after(&before, &after, change.action, &change.answers);
+        let ghost = states[BEFORE].ghost().after(&before, &after, change.action, &change.answers);
         self.set_ghost(row, ghost);
 
         for &(n, [_, new]) in &change.nodes {

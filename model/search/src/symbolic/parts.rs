@@ -1,4 +1,10 @@
 //! A state as a vector with one value for each of its *parts*, and the dispatch of operations.
+//!
+//! The parts are the controller with the budgets of failures, each broker, groups of the network's
+//! queues (a `Line` names one), and the *history* with the ghost variables. Each part is one
+//! *level* of the decision diagrams that hold sets of states, and its values are interned numbers.
+//! A step is a chain of *operations*, each of which reads and writes one part. A *row* is the
+//! explicit search's encoding of a whole state.
 
 use std::hash::Hash;
 use std::ops::RangeInclusive;
@@ -82,13 +88,14 @@ pub struct Parts<'a> {
     pub histories: Table<History>,
     /// For each node, its states by their numbers.
     locals: Vec<Vec<&'a NodeState>>,
-    /// For each level, the rank of each value.
+    /// For each level, the rank of each value. Values of a lower rank are explored first.
     ranks: Vec<Vec<u32>>,
     /// A row without messages, whose brokers have done nothing.
     pub blank: Vec<u32>,
     start: State<'a>,
     pub sightings: Sightings,
-    /// If set, a run without further failures is followed only while it has one of these.
+    /// The ghost states from which a record can be lost without a further failure. If they are set,
+    /// a run that has no failure left is followed only while it has one of them.
     pub doomed: Option<Ghosts>,
     limits: &'a Limits,
     /// The limit that was reached.
@@ -96,6 +103,7 @@ pub struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
+    /// Chooses the order of the parts, from the top level down.
     pub fn new(system: &'a System, limits: &'a Limits) -> Self {
         let space = system.space();
         let partition = space.system();
@@ -120,6 +128,7 @@ impl<'a> Parts<'a> {
             queues: Table::new(),
             histories: Table::new(),
             locals: vec![Vec::new(); partition.actors()],
+            // In a row, the nodes, the ghost state and the budgets precede the messages.
             blank: start.row()[..=partition.actors() + partition.words()].to_vec(),
             start,
             sightings: Sightings::default(),
@@ -135,23 +144,23 @@ impl<'a> Parts<'a> {
 
     /// The vector of a state. Different states have different vectors.
     pub fn split(&mut self, state: &State<'_>) -> Vec<Value> {
-        let by = self.counting_back_from(state.controller());
+        let renaming = self.counting_back_from(state.controller());
         let is_renamed = self.partition.up_to_symmetry;
-        let local = |parts: &mut Self, n: Node| {
+        let canonical_number = |parts: &mut Self, n: Node| {
             let local = state.local(n.into());
-            parts.number(n, if is_renamed { by.node(n, local) } else { local.clone() })
+            parts.number(n, if is_renamed { renaming.node(n, local) } else { local.clone() })
         };
 
         let mut vector = Vec::new();
         for (level, part) in self.order.clone().into_iter().enumerate() {
             let value = match part {
                 Part::Controller => {
-                    let controller = local(self, CONTROLLER);
+                    let controller = canonical_number(self, CONTROLLER);
                     self.controls.number(Control::of(state, controller, self.brokers()))
                 }
-                Part::Queue(line) => self.queue_in(state, line, by),
+                Part::Queue(line) => self.queue_in(state, line, renaming),
                 Part::History => self.history_in(state),
-                Part::Broker(n) => local(self, n),
+                Part::Broker(n) => canonical_number(self, n),
             };
             self.note_rank(level, value);
             vector.push(value);

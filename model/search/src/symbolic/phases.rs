@@ -1,5 +1,14 @@
 //! Reaches every state by saturation. No step leads to an earlier [phase](Parts::phase), so the
 //! states of a finished one are counted, checked and freed.
+//!
+//! A set of states is a decision diagram. Its *top* level holds the controller and the budgets of
+//! failures, and an `Edge` is one value of that level with the set of what can go with it. A
+//! *phase* is a function of the top value: the failures so far, the leader epoch, and how far the
+//! cluster has recovered. `absorb` adds all that the lower levels reach by themselves, and returns
+//! the edges that lead to other top values.
+//!
+//! Properties are checked on *views*, which keep only the fields that they read. A witness without
+//! a view is noticed while the steps are computed, and is then removed from `sightings.open`.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -66,6 +75,7 @@ pub fn reach(
             watch(&search.progress(started));
         }
 
+        // Find the paths to the violated invariants at once.
         let mut hits = search.finish_phase();
         hits.retain(|goal| matches!(goal, Goal::Violate(_)) && !is_loss(*goal));
         if !hits.is_empty() {
@@ -77,7 +87,8 @@ pub fn reach(
         reached.bound = search.explorer.operations.bound.or(ends_early.then_some(Bound::Goal));
     }
 
-    // An exhausted search knows which runs cannot lose a record any more, and those are most.
+    // The paths to losses come last. An exhausted search knows the `doomed` ghost states, from
+    // which a record can be lost without a further failure. That rules out most runs.
     let Search { explorer, judge, mut reached, .. } = search;
     let sightings = &explorer.operations.sightings;
     let doomed = reached.bound.is_none().then(|| sightings.leading_to(judge.losing));
@@ -124,6 +135,7 @@ impl<'a> Search<'a> {
         *waiting = self.explorer.forest.union(*waiting, set);
     }
 
+    /// Explores the waiting states of the first top value, and queues those that they lead to.
     fn explore_next(&mut self) {
         let (Priority { phase, top, .. }, set) =
             self.waiting.pop_first().expect("the phase has states");
@@ -137,9 +149,12 @@ impl<'a> Search<'a> {
         self.collector.run_if_due(&mut self.explorer, sets.chain(&mut self.judge.seen));
     }
 
-    /// Returns the goals that the views of the phase hit.
+    /// Checks and counts the states of the present phase, and forgets them. Returns the goals that
+    /// their views hit.
     fn finish_phase(&mut self) -> Vec<Goal> {
         let set = self.explorer.forest.of_edges(std::mem::take(&mut self.present));
+        // A loss that was found stays a goal, so that the judge collects every ghost state with
+        // one.
         let losses = self.reached.goals.iter().filter(|goal| is_loss(**goal));
         let goals: Vec<Goal> = self.open.iter().chain(losses).copied().collect();
         let hits = self.judge.hits(&mut self.explorer, set, &goals);
@@ -147,10 +162,11 @@ impl<'a> Search<'a> {
         let parts = &self.explorer.operations;
         let reached = &mut self.reached;
         reached.kinds = parts.sightings.kinds;
-        reached.goals.extend(self.open.extract_if(.., |goal| match (*goal, View::of(*goal)) {
+        let is_hit = |goal: &mut Goal| match (*goal, View::of(*goal)) {
             (Goal::Witness(witness), None) => !parts.sightings.open.contains(&witness),
             _ => hits.contains(goal),
-        }));
+        };
+        reached.goals.extend(self.open.extract_if(.., is_hit));
 
         // Only states that were checked are counted.
         if self.explorer.has_stopped {
@@ -158,6 +174,7 @@ impl<'a> Search<'a> {
         }
         for (history, states) in self.explorer.forest.count_by(set, parts.level(Part::History)) {
             reached.states += states;
+            // A tally counts the states with a certain history, such as too many failures.
             let tallies = Partition::tallies(parts.ghost(history));
             for (number, tally) in reached.tallies.iter_mut().enumerate() {
                 if tallies >> number & 1 == 1 {

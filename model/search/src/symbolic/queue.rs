@@ -1,4 +1,13 @@
-//! The parts that hold the network's queues. Every delivery begins here.
+//! The operations of the symbolic search on the network's queues. Every delivery begins here.
+//!
+//! The search splits a state into *parts*, and a step is a chain of *operations*, each on one part.
+//! A [`Line`] names one part: a broker's unapplied metadata records, its AlterPartition traffic
+//! (*proposals*), or the fetches to it with their responses. A line holds several FIFO *channels*,
+//! one for each sender, receiver, connection and kind of message.
+//!
+//! Values are interned: an `Item` is the number of a message or a record, and a `Local` that of a
+//! node's state. A request on a *broken* connection may still arrive, but its response is lost. A
+//! *stale* message can no longer have an effect.
 
 use klog_protocol::node::{Event, LastImage};
 use klog_terms::action::{CONTROLLER, Connection, Node};
@@ -120,6 +129,7 @@ impl<'a> Parts<'a> {
             AtQueue::Start => return self.deliveries(line, &queue),
             AtQueue::Push(item) => queue.items.push(item),
             AtQueue::PushUnlessKnown(item) => {
+                // With no record queued, only the broker knows whether it has that epoch.
                 if self.unread(&queue) == 0 {
                     ops.push(Op::Broker(line.owner(), AtBroker::WantRecord(item)));
                 }
@@ -127,7 +137,7 @@ impl<'a> Parts<'a> {
             AtQueue::Remove(item) => queue.items.retain(|other| *other != item),
             AtQueue::Exit(n, down) => self.exit(&mut queue, n, down),
             AtQueue::ResetIfBusy(one, other) => {
-                if !self.cut(&mut queue, |message| message.after_reset(one, other)) {
+                if !self.break_connections(&mut queue, |message| message.after_reset(one, other)) {
                     return Vec::new();
                 }
                 return vec![(value, vec![take(Action::Reset { one, other })])];
@@ -144,7 +154,7 @@ impl<'a> Parts<'a> {
                     !is_dropped
                 });
                 if queue.items.len() < length_before {
-                    ops.extend(self.review(line, &queue));
+                    ops.extend(self.check_ignored_fetches(line, &queue));
                 }
             }
             AtQueue::DropOvertaken(leader) => {
@@ -155,7 +165,7 @@ impl<'a> Parts<'a> {
             }
             AtQueue::Quieten => {
                 queue.is_quiet = true;
-                ops.extend(self.review(line, &queue));
+                ops.extend(self.check_ignored_fetches(line, &queue));
             }
             AtQueue::DropIgnored(_) if !queue.is_quiet => {}
             AtQueue::DropIgnored(leader) => {
@@ -177,17 +187,18 @@ impl<'a> Parts<'a> {
     /// Hands a broker each batch of metadata records that it may apply.
     fn read(&mut self, line: Line, queue: &Queue) -> Vec<Next> {
         let read = |records: u8| {
-            let mut rest = queue.clone();
-            let newest = rest.items.drain(..usize::from(records)).next_back().expect("a record");
+            let mut remaining = queue.clone();
+            let newest =
+                remaining.items.drain(..usize::from(records)).next_back().expect("a record");
             let op = if self.partition.applies_deltas() {
-                self.delta(&mut rest, newest)
+                self.delta(&mut remaining, newest)
             } else {
                 AtBroker::Deliver(newest)
             };
-            (rest, vec![Op::Broker(line.owner(), op)])
+            (remaining, vec![Op::Broker(line.owner(), op)])
         };
         let batches: Vec<_> = self.partition.batches(self.unread(queue)).map(read).collect();
-        batches.into_iter().map(|(rest, ops)| (self.number_queue(rest), ops)).collect()
+        batches.into_iter().map(|(remaining, ops)| (self.number_queue(remaining), ops)).collect()
     }
 
     fn unread(&self, queue: &Queue) -> usize {
@@ -220,24 +231,25 @@ impl<'a> Parts<'a> {
         let mut results = Vec::new();
         let mut head = 0;
         for length in lengths {
-            let mut rest = queue.clone();
-            let item = rest.items.remove(head);
-            let mut ops = vec![self.delivery(item, &rest)];
+            let mut remaining = queue.clone();
+            let item = remaining.items.remove(head);
+            let mut ops = vec![self.delivery(item, &remaining)];
             if self.is_broken(item) {
-                ops.extend(self.review(line, &rest));
+                ops.extend(self.check_ignored_fetches(line, &remaining));
             }
-            results.push((self.number_queue(rest), ops));
+            results.push((self.number_queue(remaining), ops));
             head += length;
         }
         results
     }
 
     /// Returns the operation that hands a message to its receiver. `rest` is what stays queued.
-    fn delivery(&self, item: Item, rest: &Queue) -> Op {
+    fn delivery(&self, item: Item, remaining: &Queue) -> Op {
         let message = self.message(item);
         let Envelope { from, to, .. } = message.envelope;
         match message.kind() {
             Kind::AlterPartition => Op::Controller(AtController::Deliver(item)),
+            // Under bug B08, the leader reads the records again as it sends the response.
             Kind::FetchAnswer if !self.partition.actor.rules.sends_what_was_read() => {
                 Op::Broker(from, AtBroker::ReadAgain(item))
             }
@@ -247,7 +259,7 @@ impl<'a> Parts<'a> {
             Kind::Fetch => {
                 // A response is delivered at once only if it is the one on its connection.
                 let merges = self.partition.bounds.interleaving == Interleaving::Merged;
-                let mut earlier = rest.items.clone();
+                let mut earlier = remaining.items.clone();
                 earlier.retain(|other| self.message(*other).envelope.to == from);
                 // The response to a fetch on a broken connection is lost.
                 let responses =
@@ -262,7 +274,8 @@ impl<'a> Parts<'a> {
     /// Applies the end of broker `n`'s process: its records are dropped, and its connections break.
     fn exit(&self, queue: &mut Queue, n: Node, down: Brokers) {
         queue.items.retain(|item| self.item(*item).message().is_some());
-        self.cut(queue, |message| message.after_exit(n, |other| !down.has(other)));
+        self.break_connections(queue, |message| message.after_exit(n, |other| !down.has(other)));
+        // Under bug B08, a response is read again at its delivery, unless its sender has died.
         if self.partition.actor.rules.sends_what_was_read() {
             return;
         }
@@ -276,20 +289,27 @@ impl<'a> Parts<'a> {
     /// Breaks the connection between two nodes. Returns the operations that inform the node that
     /// sends the requests on this line.
     fn reset(&self, line: Line, queue: &mut Queue, one: Node, other: Node) -> Vec<Op> {
-        let has_waited = self.cut(queue, |message| message.after_reset(one, other));
+        let has_waited = self.break_connections(queue, |message| message.after_reset(one, other));
+        // Requests go to the controller, or to the leader that owns the line. That is the node from
+        // which the requester is disconnected.
         let from = if one == CONTROLLER { CONTROLLER } else { line.owner() };
-        let client = if from == one { other } else { one };
-        let mut ops = vec![Op::Broker(client, AtBroker::Announce)];
+        let requester = if from == one { other } else { one };
+
+        let mut ops = vec![Op::Broker(requester, AtBroker::DropStale)];
         if has_waited || self.partition.actor.rules.fetches_when_fenced() {
             let action = Action::Reset { one, other };
             let event = Event::Disconnected { from };
-            ops.push(Op::Broker(client, AtBroker::React(action, client, event)));
+            ops.push(Op::Broker(requester, AtBroker::React(action, requester, event)));
         }
         ops
     }
 
     /// Breaks connections, and returns whether a message was on one.
-    fn cut(&self, queue: &mut Queue, after_break: impl Fn(&InFlight) -> AfterBreak) -> bool {
+    fn break_connections(
+        &self,
+        queue: &mut Queue,
+        after_break: impl Fn(&InFlight) -> AfterBreak,
+    ) -> bool {
         let is_cut = |item: &mut Item| after_break(self.message(*item)) != AfterBreak::Kept;
         let cut: Vec<_> =
             queue.items.extract_if(.., is_cut).map(|item| self.message(item)).collect();
@@ -300,9 +320,9 @@ impl<'a> Parts<'a> {
     }
 
     /// Asks the leader which fetches it will ignore, if some may be dropped.
-    fn review(&self, line: Line, queue: &Queue) -> Option<Op> {
+    fn check_ignored_fetches(&self, line: Line, queue: &Queue) -> Option<Op> {
         let may_drop = queue.is_quiet && queue.items.iter().any(|item| self.is_broken(*item));
-        may_drop.then(|| Op::Broker(line.owner(), AtBroker::TellKnown))
+        may_drop.then(|| Op::Broker(line.owner(), AtBroker::DropRejectedFetches))
     }
 
     /// Queues drain, except for proposals, which only the top part takes.

@@ -1,4 +1,9 @@
 //! Finds shortest paths: forwards through sets, level by level, and then back from one state.
+//!
+//! A state is a vector with one value for each *part* of the system, such as a broker, and a set of
+//! states is a decision diagram. A *layer* is the set of the states at one distance from the start.
+//! The `Judge` says which goals a set hits. In the end the explicit system replays the states,
+//! which yields the actions and checks that both engines agree.
 
 use klog_terms::Action;
 use levelwise::system::System as _;
@@ -13,52 +18,56 @@ use crate::{Goal, Limits};
 
 type Sets<'a> = Explorer<Parts<'a>>;
 
-/// Returns a shortest path to each of these reachable goals, as far as the limits allow. See
-/// [`Parts::doomed`] for the runs that are left out.
+/// Returns a shortest path to each of these reachable goals, as far as the limits allow. If
+/// `doomed` is given, a run without further failures is followed only while it has one of those
+/// ghost states.
 pub fn paths(
     system: &System,
-    mut open: Vec<Goal>,
+    mut open_goals: Vec<Goal>,
     doomed: Option<Ghosts>,
     limits: &Limits,
 ) -> Vec<(Goal, Vec<Action>)> {
     let mut sets = Explorer::stepwise(Parts::new(system, limits));
     sets.operations.doomed = doomed;
     let start = sets.operations.split(&system.initial());
-    let mut all = sets.forest.single(&start);
+    let mut reached = sets.forest.single(&start);
 
     // Layer n has the states whose shortest path takes n steps.
-    let mut layers = vec![all];
+    let mut layers = vec![reached];
     let mut paths = Vec::new();
     let mut judge = Judge::default();
     let mut collector = Collector::default();
     loop {
-        let last = layers[layers.len() - 1];
-        for goal in judge.hits(&mut sets, last, &open) {
-            open.retain(|other| *other != goal);
+        let frontier = layers[layers.len() - 1];
+        for goal in judge.hits(&mut sets, frontier, &open_goals) {
+            open_goals.retain(|other| *other != goal);
             if let Some(states) = states_to(&mut sets, &layers, goal) {
                 paths.push((goal, replay(system, &mut sets.operations, &states, goal)));
             }
         }
-        if open.is_empty() || sets.has_stopped {
+        if open_goals.is_empty() || sets.has_stopped {
             return paths;
         }
 
-        assert!(last != EMPTY, "{DISAGREEMENT}: only saturation reaches {open:?}");
-        let next = successors(&mut sets, last);
-        layers.push(sets.forest.minus(next, all));
-        all = sets.forest.union(all, next);
-        collector.run_if_due(&mut sets, layers.iter_mut().chain(&mut judge.seen).chain([&mut all]));
+        assert!(frontier != EMPTY, "{DISAGREEMENT}: only saturation reaches {open_goals:?}");
+        let next = successors(&mut sets, frontier);
+        layers.push(sets.forest.minus(next, reached));
+        reached = sets.forest.union(reached, next);
+
+        // Free the diagram's nodes that none of these sets needs.
+        collector
+            .run_if_due(&mut sets, layers.iter_mut().chain(&mut judge.seen).chain([&mut reached]));
     }
 }
 
 /// Returns the states that one step leads to from a set.
 pub fn successors(sets: &mut Sets<'_>, set: Set) -> Set {
-    let mut all = Vec::new();
-    for (top, rest) in sets.forest.edges(set).to_vec() {
-        let edges = sets.successors((top, rest));
-        all.extend(end_steps(sets, top, edges));
+    let mut next_edges = Vec::new();
+    for (top, below) in sets.forest.edges(set).to_vec() {
+        let edges = sets.successors((top, below));
+        next_edges.extend(end_steps(sets, top, edges));
     }
-    sets.forest.of_edges(all)
+    sets.forest.of_edges(next_edges)
 }
 
 /// Returns one state of each layer, each of which leads to the next. The last hits the goal.
@@ -112,7 +121,7 @@ fn replay(
     for wanted in &states[1..] {
         let mut enabled = Vec::new();
         system.enabled(&state, &mut enabled);
-        let after = |action| system.step_with_witnesses(&state, action).0;
+        let after = |action| system.successor(&state, action);
         let action = enabled.into_iter().find(|action| parts.split(&after(*action)) == *wanted);
         let Some(action) = action else {
             panic!("{DISAGREEMENT}: only the symbolic one has a step after {path:?}");

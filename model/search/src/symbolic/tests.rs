@@ -1,4 +1,9 @@
 //! Ties the symbolic search to the explicit one.
+//!
+//! The explicit search stores each state. The symbolic one splits a state into a *vector* of parts,
+//! and keeps sets of vectors as decision diagrams. It checks goals on *views*, which keep only the
+//! fields that the goals read. A *row* is the explicit encoding of a state. `of_value` hashes its
+//! argument with a seed, and serves as the source of random numbers.
 
 use klog_protocol::fault::{Detection, Fault};
 use klog_protocol::{LADDER, Protocol};
@@ -109,7 +114,7 @@ fn compare_steps(job: &Job, walks: u64) {
             let mut surplus = sets.forest.minus(found, here);
             system.enabled(&state, &mut enabled);
             for action in enabled {
-                let after = system.step_with_witnesses(&state, action).0;
+                let after = system.successor(&state, action);
                 if after == state || !system.admits(&after.row()) {
                     continue;
                 }
@@ -130,17 +135,18 @@ fn compare_steps(job: &Job, walks: u64) {
         }
     }
 
-    for (at, row) in rows.iter().enumerate() {
+    for (index, row) in rows.iter().enumerate() {
         compare_views(job, &system, &mut sets, row);
         // Nodes and histories of different states violate far more properties than a walk does.
         let mut mixed = row.clone();
         for (part, word) in mixed[..=system.space().system().actors()].iter_mut().enumerate() {
-            *word = rows[of_value(&(at, part), 0) as usize % rows.len()][part];
+            *word = rows[of_value(&(index, part), 0) as usize % rows.len()][part];
         }
         compare_views(job, &system, &mut sets, &mixed);
     }
 }
 
+/// Requires that a state's views hit the same goals as the whole state.
 fn compare_views(job: &Job, system: &System, sets: &mut Explorer<Parts<'_>>, row: &[u32]) {
     let state = system.state(row);
     let partition = system.space().system();

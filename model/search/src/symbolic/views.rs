@@ -2,6 +2,12 @@
 //!
 //! A *view* keeps only the fields that some goals read. Billions of states have few views, and the
 //! goals are checked on each of those. A test requires the same result as on the whole state.
+//!
+//! A set of states is a decision diagram with one level for each *part* of the system, such as a
+//! broker. Projecting each part onto a view gives the set of views. A *goal* is a property to
+//! violate or a *witness* to reach, and a set of goals is a bit mask. The *ghost* holds the history
+//! variables. A witness that a step shows has no view, and is noted in [`Sightings`] as the step is
+//! computed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -200,33 +206,34 @@ impl Judge {
         open: &[Goal],
     ) -> Vec<Goal> {
         let partition = explorer.operations.partition;
-        let bit = |goal: &Goal| 1 << partition.number(*goal).expect("the system has the goal");
-        let losses: u64 = open.iter().filter(|goal| is_loss(**goal)).map(bit).sum();
+        let bit_of = |goal: &Goal| 1 << partition.number(*goal).expect("the system has the goal");
+        let loss_goals: u64 = open.iter().filter(|goal| is_loss(**goal)).map(bit_of).sum();
 
         let mut hits = 0;
         for (view, seen) in View::ALL.into_iter().zip(&mut self.seen) {
-            let goals = open.iter().filter(|goal| View::of(**goal) == Some(view)).map(bit).sum();
+            let goals = open.iter().filter(|goal| View::of(**goal) == Some(view)).map(bit_of).sum();
             if goals == 0 || set == EMPTY {
                 continue;
             }
 
+            // Project the set onto the view, and keep the views that were not checked before.
             let parts = &mut explorer.operations;
             let projections = parts.order.iter().map(|part| view.projection(*part)).collect();
             let calls = parts.calls(projections);
             let views = explorer.map(0, set, calls);
-            let new = explorer.forest.minus(views, *seen);
-            *seen = explorer.forest.union(*seen, new);
+            let new_views = explorer.forest.minus(views, *seen);
+            *seen = explorer.forest.union(*seen, new_views);
 
-            explorer.forest.for_each(new, &mut Vec::new(), &mut |vector| {
+            explorer.forest.for_each(new_views, &mut Vec::new(), &mut |vector| {
                 let state = explorer.operations.state_of_view(vector);
                 let hit = partition.judge(&mut (), &state, goals);
-                if hit & losses != 0 {
+                if hit & loss_goals != 0 {
                     self.losing.insert(state.world_number());
                 }
                 hits |= hit;
             });
         }
-        open.iter().copied().filter(|goal| hits & bit(goal) != 0).collect()
+        open.iter().copied().filter(|goal| hits & bit_of(goal) != 0).collect()
     }
 }
 
@@ -250,13 +257,13 @@ impl Sightings {
     /// The ghost states from which one of these has been reached without a failure.
     pub fn leading_to(&self, ends: Ghosts) -> Ghosts {
         let mut unvisited = Vec::from_iter(ends);
-        let mut all = Ghosts::new();
+        let mut ancestors = Ghosts::new();
         while let Some(ghost) = unvisited.pop() {
-            if all.insert(ghost) {
+            if ancestors.insert(ghost) {
                 unvisited.extend(self.origins.get(&ghost).into_iter().flatten());
             }
         }
-        all
+        ancestors
     }
 
     pub fn note(&mut self, action: Action) {

@@ -1,4 +1,9 @@
 //! The failures that may still happen in a state.
+//!
+//! A *budget* says how often one kind of failure may still happen. A search may also have a
+//! *total*, which limits all kinds together. It can *reserve* one failure of the total for a retry
+//! or a deletion, because another search covers the runs without those. The first send of a batch
+//! is no failure, but its retries are.
 
 use klog_terms::Action;
 use klog_terms::bounds::{Bounds, Budget};
@@ -37,7 +42,7 @@ fn reserved_bit(kind: Budget) -> u8 {
 
 /// The byte of an action whose budget is no part of the total.
 #[inline]
-fn own_byte(action: Action) -> Option<usize> {
+fn byte_outside_total(action: Action) -> Option<usize> {
     match action {
         Action::AlterDisk { .. } | Action::RollBack { .. } => Some(WRONG_DISKS),
         Action::ForceElection { .. } => Some(FORCED),
@@ -66,7 +71,10 @@ impl Budgets {
         let Some(total) = scope.failures else { return whole };
         let mut budgets = whole.capped(|kind| scope.most(kind));
         budgets.0[TOTAL] = total;
-        budgets.0[UNSENT] = (scope.bounds.sends > 0).into();
+        if scope.bounds.sends > 0 {
+            // The producer's values count from 1.
+            budgets.0[UNSENT] = 1;
+        }
         budgets.0[RESERVED] = scope.reserved().into_iter().map(reserved_bit).sum();
         budgets.within_total()
     }
@@ -136,12 +144,12 @@ impl Budgets {
     /// Whether an action has a budget, although a first send may not spend it.
     #[inline]
     pub(crate) fn limits(action: Action) -> bool {
-        own_byte(action).is_some() || Budget::spent_by(action).is_some()
+        byte_outside_total(action).is_some() || Budget::spent_by(action).is_some()
     }
 
     /// Charges a disruption to its budget; other actions are free.
     pub fn charge(&mut self, action: Action) {
-        if let Some(byte) = own_byte(action) {
+        if let Some(byte) = byte_outside_total(action) {
             self.0[byte] -= 1;
         }
 
@@ -154,6 +162,7 @@ impl Budgets {
         }
 
         self.0[kind as usize] -= 1;
+        // With a total, this failure also leaves less for the other kinds.
         if self.0[TOTAL] > 0 {
             self.0[TOTAL] -= 1;
             self.0[RESERVED] &= !reserved_bit(kind);

@@ -1,4 +1,9 @@
 //! Takes the steps of a search one at a time, without copying or locking.
+//!
+//! A *goal* is a property to violate or a witness to reach. Each has a number, so a set of goals,
+//! such as `sought` or `hits`, is a bit mask. Most goals are checked on states, and the *step
+//! goals* on steps. A step *deviates* if an actor would have reacted differently under the correct
+//! rules.
 
 use klog_terms::Action;
 use levelwise::Space as _;
@@ -106,20 +111,23 @@ impl<'a> Cursor<'a> {
         self.before.clone_from(&self.here);
         let mut step = self.space.step(&mut self.worker, &self.before, &mut self.here);
         partition.take_step(&mut step, action);
+        // Undo a step that leaves the bounds.
         if !partition.admits(&mut (), step.state) {
             step.state.clone_from(step.before);
             return taken;
         }
 
         taken.deviates = step.told.deviates;
-        if let witnesses @ 1.. = sought & partition.step_goals() {
-            taken.hits = partition.judge_step(&mut (), action, &step, witnesses);
+        let sought_step_goals = sought & partition.step_goals();
+        if sought_step_goals != 0 {
+            taken.hits = partition.judge_step(&mut (), action, &step, sought_step_goals);
         }
         drop(step);
 
         // No property reads the network.
         let changes_a_node = (0..self.here.actors()).any(|node| self.has_changed(node));
-        if changes_a_node || self.here.world_number() != self.before.world_number() {
+        let changes_history = self.here.world_number() != self.before.world_number();
+        if changes_a_node || changes_history {
             taken.hits |= self.hits(sought);
         }
         taken.has_moved = changes_a_node || self.here != self.before;

@@ -1,6 +1,12 @@
 //! The guards: which actions are enabled in a state.
 //!
 //! Disruptions (crashes, fences, ...) are limited by budgets; deliveries and recovery are not.
+//!
+//! A *budget* says how often one kind of disruption may still happen. Each function passes the
+//! enabled actions to the callback `each`. An *image* is the controller's metadata of the
+//! partition, and a *proposal* is an AlterPartition request. A *wrong disk* is one that goes back
+//! to an earlier snapshot, or is altered, while its broker is down. The *safeguards* are klog's
+//! defences against that, for which brokers send *reports* to the controller.
 
 use std::ops::RangeInclusive;
 
@@ -70,6 +76,7 @@ impl Partition {
             }
         });
 
+        // Wrong disks, reports and forced elections exist only with the safeguards.
         if !self.rule_set.has_safeguards() {
             return;
         }
@@ -150,6 +157,7 @@ impl Partition {
         broker: Node,
         report: &Report,
     ) -> Option<Action> {
+        // A report of records matters only while a power loss can still destroy a copy.
         let is_idle = self.skips_idle_reports && !budgets.has(Budget::PowerLosses);
         match effect_of(image, broker, report)? {
             Event::Object(_) => Some(Action::Object { broker }),
@@ -217,6 +225,7 @@ impl Partition {
             self.enabled_leader(budgets, n, broker, each);
         }
 
+        // A delayed produce either gets its response, which is the `Verdict`, or may time out.
         let is_ready = leader::readiness(self.actor_of(n), broker);
         let ready = broker.waiting.iter().filter(|produce| is_ready(produce)).count();
         if ready > 0 {
@@ -226,6 +235,7 @@ impl Partition {
             each(Action::TimeOut { broker: n });
         }
 
+        // The follower has learned where its log diverges, and has yet to truncate it.
         if broker.diverged.is_some() {
             each(Action::Truncate { broker: n });
         }
@@ -305,6 +315,7 @@ impl Partition {
             if active && up && budgets.has(Budget::Shutdowns) {
                 each(Action::ShutDown { broker: n });
             }
+            // A controlled shutdown ends only after the leadership has moved away.
             if registered.state == Session::ShuttingDown && up && image.leader != Some(n) {
                 each(Action::Stop { broker: n });
             }
@@ -451,9 +462,9 @@ impl Partition {
             return;
         }
         let least = least.max(broker.flushed);
-        let all = leo(broker);
-        for keep in least..=all {
-            if self.bounds.flush == Flush::Any || keep == least || keep == all {
+        let log_end = leo(broker);
+        for keep in least..=log_end {
+            if self.bounds.flush == Flush::Any || keep == least || keep == log_end {
                 each(Action::PowerLoss { broker: n, keep });
             }
         }

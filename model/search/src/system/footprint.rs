@@ -2,6 +2,23 @@
 //!
 //! The tests below and `check --audit` verify these *footprints* against a search that memoizes no
 //! step.
+//!
+//! The engine executes a step once for each value of its footprint, and then reuses the result. So
+//! a footprint must include all that the step reads:
+//!
+//! | field | what it includes |
+//! |---|---|
+//! | `actors` | the whole state of these nodes, with one bit for each |
+//! | `peers` | only the `exposed` summary of these nodes |
+//! | `others` | the `narrow` summary of every other node |
+//! | `queues` | these queues of the network, with one bit for each |
+//! | `tails` | only the newest item of these queues |
+//! | `consumes` | the first items of one queue, which the step removes |
+//! | `words` | the budgets of failures |
+//!
+//! A *summary* hashes the part of a node's state that one cache depends on. The guards read
+//! `enabling`, and the test for stale messages reads `narrow`. The history variables read `wide` of
+//! every node, and also `exposed` of a node that the step changes.
 
 use std::hash::{Hash, Hasher};
 
@@ -47,9 +64,9 @@ impl Partition {
     /// Returns `None` for an action that is never memoized. That is always sound, only slower.
     #[inline]
     pub(super) fn footprint_of(&self, action: Action) -> Option<Footprint> {
-        let node = |n: Node| 1 << n;
-        let controller = node(CONTROLLER);
-        let publishing = touching(CONTROLLER);
+        let node_bit = |n: Node| 1 << n;
+        let controller = node_bit(CONTROLLER);
+        let controller_queues = touching(CONTROLLER);
         let mut consumes = None;
         let mut peers = 0;
 
@@ -57,21 +74,23 @@ impl Partition {
             // If the response only makes the follower fetch again, it may be delivered within this
             // step, so the step also reads the follower's state.
             Known::DeliverFetch { from, to, .. } => {
-                peers = node(from);
-                (node(to), link(from, to) | link(to, from))
+                peers = node_bit(from);
+                (node_bit(to), link(from, to) | link(to, from))
             }
             Known::DeliverFetchAnswer { from, to } => {
+                // Under bug B08, the leader reads the records again at delivery.
                 let reads_again = !self.actor.rules.sends_what_was_read();
-                let leader = if reads_again { node(from) } else { 0 };
-                (node(to) | leader, link(from, to))
+                let leader = if reads_again { node_bit(from) } else { 0 };
+                (node_bit(to) | leader, link(from, to))
             }
             Known::DeliverAlterPartitionAnswer { to } => {
+                // A reduction rewrites the metadata records that this response overtakes.
                 let overtaken = if self.erases_unread { link(to, to) } else { 0 };
-                (node(to), link(CONTROLLER, to) | overtaken)
+                (node_bit(to), link(CONTROLLER, to) | overtaken)
             }
             Known::Produce { broker, .. } => {
-                let client = node(self.bounds.brokers + 1);
-                (node(broker) | client, 0)
+                let client = node_bit(self.bounds.brokers + 1);
+                (node_bit(broker) | client, 0)
             }
             Known::BeginEpoch { broker }
             | Known::Object { broker }
@@ -79,7 +98,7 @@ impl Partition {
             | Known::DeleteRecords { broker, .. }
                 if self.actor.keeps_history =>
             {
-                (node(broker) | controller, publishing)
+                (node_bit(broker) | controller, controller_queues)
             }
             Known::Verdict { broker }
             | Known::Send { broker, .. }
@@ -90,20 +109,22 @@ impl Partition {
             | Known::LagCheck { broker }
             | Known::Tick { broker }
             | Known::Resend { broker }
-            | Known::Truncate { broker } => (node(broker), 0),
+            | Known::Truncate { broker } => (node_bit(broker), 0),
             Known::ApplyMetadata { broker, records } => {
                 consumes = Some((network::records_of(broker), records.into()));
-                (node(broker), link(broker, network::APPLIED))
+                (node_bit(broker), link(broker, network::APPLIED))
             }
             // These actions break connections. They also read the controller's partition epoch,
             // which decides whether a proposal on a broken connection is stale.
             Known::Crash { broker } | Known::PowerLoss { broker, .. } | Known::Stop { broker } => {
-                (node(broker) | controller, touching(broker))
+                (node_bit(broker) | controller, touching(broker))
             }
             Known::Reset { one, other } => {
-                (node(one) | node(other), link(one, other) | link(other, one))
+                (node_bit(one) | node_bit(other), link(one, other) | link(other, one))
             }
-            Known::Restart { broker } => (node(broker) | controller, touching(broker) | publishing),
+            Known::Restart { broker } => {
+                (node_bit(broker) | controller, touching(broker) | controller_queues)
+            }
             Known::DeliverAlterPartition { .. }
             | Known::AskOldController { .. }
             | Known::Fence { .. }
@@ -114,9 +135,9 @@ impl Partition {
             | Known::ChangeMinIsr { .. }
             | Known::Reassign { .. }
             | Known::ControllerFailover
-            | Known::StepDown => (controller, publishing),
+            | Known::StepDown => (controller, controller_queues),
             Known::ClockJump | Known::ClockSetback => {
-                let all_brokers = (1..=self.bounds.brokers).map(node).sum();
+                let all_brokers = (1..=self.bounds.brokers).map(node_bit).sum();
                 (all_brokers, 0)
             }
             Known::ElectByLogs
@@ -132,11 +153,18 @@ impl Partition {
 
         // A step of the controller also reads the brokers and the tails of their metadata queues.
         // These decide whether a new metadata record is queued for a broker.
-        let others = actors & controller != 0;
-        let tails = if queues & publishing == publishing { RECORDS } else { 0 };
-        let words = Budget::spent_by(action).is_some();
-        let choice = pack(action);
-        Some(Footprint { choice, actors, peers, others, queues, tails, consumes, words })
+        let involves_controller = actors & controller != 0;
+        let may_publish = queues & controller_queues == controller_queues;
+        Some(Footprint {
+            choice: pack(action),
+            actors,
+            peers,
+            others: involves_controller,
+            queues,
+            tails: if may_publish { RECORDS } else { 0 },
+            consumes,
+            words: Budget::spent_by(action).is_some(),
+        })
     }
 
     /// Hashes an action with the states of the nodes that it reads, and with what it delivers. The
@@ -407,11 +435,11 @@ mod tests {
             plain.events.retain(|(event, goal)| *event != "state goal" || open >> goal & 1 != 0);
             assert_eq!(summarized.events, plain.events, "{:?} {bounds:?}", protocol.faults);
 
-            for ((fingerprint, row), (_, twin)) in memoized.rows.into_iter().zip(plain.rows) {
+            for ((fingerprint, row), (_, slow_row)) in memoized.rows.into_iter().zip(plain.rows) {
                 assert_eq!(fast_space.fingerprint(&row), fingerprint, "the edits give that state");
                 if seen.find(fingerprint, |known| *known == fingerprint).is_none() {
                     seen.insert_unique(fingerprint, fingerprint, |known| *known);
-                    queue.push_back((row, twin));
+                    queue.push_back((row, slow_row));
                 }
             }
         }

@@ -2,6 +2,11 @@
 //!
 //! There is one message queue per sender, receiver and message kind, and one record queue per
 //! broker.
+//!
+//! All queues of a state form one list of interned items, sorted by each queue's numeric *key*. A
+//! [`Flight`] is an element of that list: its `number()` identifies the item, and its `message()`
+//! is the [`QueueItem`]. A `Step` is a successor under construction. A request on a *broken*
+//! connection is an *orphan*: it may still arrive, but its response is lost.
 
 use std::sync::Arc;
 
@@ -253,12 +258,12 @@ pub fn take<'a, S: Networked>(
     step: &mut Step<'_, 'a, S>,
     from: Node,
     to: Node,
-    on: Connection,
+    connection: Connection,
     kind: Kind,
 ) -> Option<Flight<'a, S::Message>> {
-    let channel = channel(from, to, on, kind);
-    let at = step.state.in_flight().iter().position(|flight| flight.key() == channel)?;
-    Some(step.remove(at))
+    let channel = channel(from, to, connection, kind);
+    let index = step.state.in_flight().iter().position(|flight| flight.key() == channel)?;
+    Some(step.remove(index))
 }
 
 /// Removes the selected items, and returns their interned numbers.
@@ -289,8 +294,8 @@ pub fn read_again<'a, 'b, S: Networked>(
     // Sending the response and removing it again turns it into a `Flight`.
     let sent = step.intern_message(response.into());
     step.send(sent);
-    let at = step.state.in_flight().iter().rposition(|flight| flight.number() == sent);
-    step.remove(at.expect("it was put there"))
+    let index = step.state.in_flight().iter().rposition(|flight| flight.number() == sent);
+    step.remove(index.expect("it was put there"))
 }
 
 /// Marks a dying broker's responses as sent, so that its next incarnation cannot alter them
@@ -425,8 +430,8 @@ pub(crate) fn replace_applied<S: System<Message = QueueItem>>(
     at_start: LastImage,
     now: LastImage,
 ) -> LastImage {
-    let at = step.state.in_flight().iter().position(|flight| flight.key() == applied_by(broker));
-    let before = match at.map(|at| step.remove(at).message()) {
+    let index = step.state.in_flight().iter().position(|flight| flight.key() == applied_by(broker));
+    let before = match index.map(|index| step.remove(index).message()) {
         Some(QueueItem::Applied(_, before)) => *before,
         _ => at_start,
     };

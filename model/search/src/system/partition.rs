@@ -1,4 +1,15 @@
 //! One partition as the search engine sees it: actors, initial state, goals and guards.
+//!
+//! [`Partition`] implements the engine's trait for actor systems. The actors are the controller
+//! (0), the brokers (from 1) and the client. The engine's *world* is the ghost state, which holds
+//! the history variables, and its *words* hold the budgets of failures. A step's `told` is its
+//! observable output.
+//!
+//! A *goal* is a property to violate, a progress property, or a *witness* to reach. The engine has
+//! 64 numbers for goals, and `open` is the bit mask of those that it still seeks. The first numbers
+//! are *tallies*, which only count states. The *safeguards* are klog's defences against a *wrong
+//! disk*, which has been rolled back or altered unnoticed. One of them is that the controller
+//! records the *epoch starts*: the offset at which each leader epoch began.
 
 use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -182,25 +193,27 @@ impl Partition {
 
         let mut actor = NodeActor::new(protocol.rules(), bounds);
         actor.keeps_history = rule_set.has_safeguards();
+        // Kept starts and forced elections mean nothing without epoch starts.
         let elections =
             if rule_set.has_epoch_starts() { scope.elections } else { Elections::USUAL };
         actor.kept_starts = elections.kept_starts;
+        // Only full interleaving lets a report arrive after its sender has died.
         actor.delays_reports =
             rule_set.has_epoch_starts() && bounds.interleaving == Interleaving::Full;
-        let is_former = rule_set.metadata < MetadataVersion::V4;
-        if is_former {
+        let has_old_metadata = rule_set.metadata < MetadataVersion::V4;
+        if has_old_metadata {
             actor.rules.records_epoch_starts = Arc::new(|| false);
         }
 
         // Without epoch starts, an election by logs can fail (rule Y7) only if two replicas are
         // outside the last known ELR. If records can be deleted, one such replica is enough.
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
-        let outside = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
+        let outside_elr = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
         let may_be_undecided = if rule_set.has_safeguards() {
             wrong_disks > 0 || !actor.rules.records_epoch_starts()
         } else {
             let needed_outside = if bounds.deletions == 0 { 2 } else { 1 };
-            outside >= needed_outside
+            outside_elr >= needed_outside
         };
 
         let elects_by_logs = actor.elects_by_logs();
@@ -227,14 +240,15 @@ impl Partition {
             keeps_produces: false,
             erases_unread: false,
             skips_idle_reports: false,
-            tells_followers_of_records: is_former,
+            tells_followers_of_records: has_old_metadata,
             goals: Vec::new(),
             limits_after: Vec::new(),
             step_goals: 0,
             progress_goals: 0,
         };
 
-        let is_usual = |goal: &Goal| match goal {
+        // Register the goals of every search. A property that is checked on request is added later.
+        let is_default_goal = |goal: &Goal| match goal {
             Goal::Violate(property) => {
                 let is_on_request = matches!(property.checked(), Checked::OnRequest);
                 partition.applies(*property).unwrap_or(!is_on_request)
@@ -245,7 +259,7 @@ impl Partition {
             Goal::Witness(_) | Goal::Lose(_) => true,
             _ => unreachable!("a new variant needs an arm here"),
         };
-        let goals: Vec<Goal> = Goal::all().filter(is_usual).collect();
+        let goals: Vec<Goal> = Goal::all().filter(is_default_goal).collect();
         goals.into_iter().fold(partition, Self::with_goal)
     }
 
@@ -402,14 +416,14 @@ impl Partition {
     /// Runs one actor on one input.
     fn reaction(
         &self,
-        actor: usize,
+        actor_index: usize,
         local: &NodeState,
         stimulus: &Stimulus<'_, Self>,
         effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
     ) -> LocalUpdate<NodeState> {
-        let me = actor as Node;
+        let me = actor_index as Node;
         let mut actor = Cow::Borrowed(&self.actor);
-        let (src, event) = match stimulus {
+        let (sender, event) = match stimulus {
             Stimulus::Message(QueueItem::Message(InFlight { envelope, .. })) => {
                 (envelope.from, Event::Peer(envelope.message.clone()))
             }
@@ -431,10 +445,11 @@ impl Partition {
             }
         };
 
+        // See `keeping_produces`: the leader responds to its delayed produces, and keeps them.
         let keeps_old_state = self.keeps_produces && event == Event::Verdict;
         let mut state = Cow::Borrowed(local);
         let mut out = Out::new();
-        actor.on_msg(id(me), &mut state, id(src), event, &mut out);
+        actor.on_msg(id(me), &mut state, id(sender), event, &mut out);
         self.push_effects(me, out, effects);
 
         if self.erases_unread

@@ -2,6 +2,10 @@
 //! once, and skipping irrelevant metadata. The last two are off under [`Interleaving::Full`].
 //!
 //! The reductions follow the rules in force, so a message that a faulty rule would act on is kept.
+//!
+//! A message is *stale* if neither it nor its response can have an effect any more. A response is
+//! *idle* if it only makes the follower fetch again. A `step` is a successor under construction:
+//! `step.before` is the old state, `step.state` the new one, and `step.told` the observable output.
 
 use klog_protocol::controller::checks::checks_of;
 use klog_protocol::controller::reassignment::relied_on;
@@ -19,7 +23,9 @@ impl Partition {
     /// Takes an enabled action, then drops stale messages.
     pub(super) fn take_step(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
         self.step_keeping_stale(step, action);
-        // A newer leader epoch can make any of the broker's messages stale.
+
+        // A newer leader epoch can make any of the broker's messages stale. If the engine memoizes
+        // this step, it drops them afterwards, so that the memo does not depend on those messages.
         if let Action::ApplyMetadata { broker, .. } = action
             && step.state.broker(broker).role.epoch() != step.before.broker(broker).role.epoch()
             && step.defer_discards()
@@ -86,6 +92,7 @@ impl Partition {
 
     /// Like [`Self::concerns`], for a broker that knows the record's leader epoch.
     pub(crate) fn concerns_within_epoch(&self, n: Node, before: &Image, image: &Image) -> bool {
+        // The checks are what the broker compares its own log and its leader's responses with.
         let checks = |image| {
             let mut checks = checks_of(image, n)?;
             if !self.tells_followers_of_records {
@@ -108,14 +115,18 @@ impl Partition {
         let Envelope { from, to, ref message } = in_flight.envelope;
         match **message {
             Message::Fetch { epoch, .. } | Message::EpochEnd { epoch, .. } => {
-                let newer = |n: Node| newer_than(state.broker(n), epoch);
+                // A request is stale if its receiver will reject it for its epoch, and nobody will
+                // act on that rejection.
+                let newer_epoch_of = |n: Node| newer_than(state.broker(n), epoch);
                 let is_fenced = |own_epoch| rules.fence(epoch, Some(own_epoch)).is_some();
                 let response_ignored =
-                    in_flight.connection == Connection::Broken || newer(from).is_some();
+                    in_flight.connection == Connection::Broken || newer_epoch_of(from).is_some();
                 is_abandoned(state, in_flight)
-                    || (response_ignored && newer(to).is_some_and(is_fenced))
+                    || (response_ignored && newer_epoch_of(to).is_some_and(is_fenced))
             }
             Message::FetchAnswer { of_epoch, of_offset, diverging, .. } => {
+                // A response is stale if the follower is in a newer epoch, and will ignore it even
+                // if its log still ends at the offset of the request.
                 let request = EpochStart { epoch: of_epoch, offset: of_offset };
                 let is_current = match diverging {
                     Some(_) => Rules::diverging_is_current,

@@ -74,9 +74,11 @@ impl Scope {
     /// Returns the searches for any combination of up to `failures` failures, under each of these
     /// clocks. The budgets of `most` limit the single kinds.
     pub fn any(failures: u8, most: &Bounds, clocks: &[Clock]) -> Vec<Self> {
-        let all = Self::each_kind(most, failures);
-        let most = most.with_budgets(|kind| most.budget(kind).min(all.budget(kind)));
+        let uncapped = Self::each_kind(most, failures);
+        let most = most.with_budgets(|kind| most.budget(kind).min(uncapped.budget(kind)));
 
+        // A budget of `sends` makes the producer idempotent, and covers its first sends and its
+        // retries. The searches have a plain producer, a deletion, a retry, and both of those.
         let mut producers = vec![Bounds { sends: 0, deletions: 0, ..most.clone() }];
         if most.deletions > 0 {
             producers.push(Bounds { sends: 0, ..most.clone() });
@@ -94,8 +96,9 @@ impl Scope {
         for &clock in clocks {
             for bounds in &producers {
                 let bounds = Bounds { clock, ..bounds.clone() };
-                let is_spent = |kind| bounds.never_spent().all(|never| never != kind);
-                let usable = |kind| if is_spent(kind) { bounds.budget(kind) } else { 0 };
+                // Drop the budgets that cannot be spent under this clock and with this producer.
+                let can_be_spent = |kind| bounds.never_spent().all(|never| never != kind);
+                let usable = |kind| if can_be_spent(kind) { bounds.budget(kind) } else { 0 };
                 scopes.push(Self::new(bounds.with_budgets(usable), Some(failures)));
             }
         }
@@ -129,9 +132,9 @@ impl Scope {
         let Bounds { brokers, min_isr, records, clock, .. } = self.bounds;
         let total = self.failures.unwrap_or(0);
         let clock = if clock == Clock::Exact { "-exact" } else { "" };
-        let name = |kind| if kind == Budget::Sends { "-retry" } else { "-deletion" };
-        let with: String = self.reserved().into_iter().map(name).collect();
-        format!("any-{total}-brokers-{brokers}-isr-{min_isr}-records-{records}{clock}{with}")
+        let suffix_of = |kind| if kind == Budget::Sends { "-retry" } else { "-deletion" };
+        let suffixes: String = self.reserved().into_iter().map(suffix_of).collect();
+        format!("any-{total}-brokers-{brokers}-isr-{min_isr}-records-{records}{clock}{suffixes}")
     }
 
     /// How many failures of this kind a run may have, if it has no others.
@@ -157,8 +160,8 @@ impl Scope {
             let spent = path.iter().filter(|action| Budget::spent_by(**action) == Some(kind));
             // A budget of zero would select other producers.
             let selects_producers = self.bounds.sends > 0 && self.reserved().contains(&kind);
-            let least = u8::from(selects_producers);
-            (spent.count() as u8).max(least)
+            let count = spent.count() as u8;
+            if selects_producers { count.max(1) } else { count }
         })
     }
 }

@@ -1,4 +1,7 @@
 //! The global state of the model, and its accessors.
+//!
+//! The engine calls a node's state its `local`, and the ghost state its `world`. Here the trait
+//! `World` is something else: all that a property may ask about a state.
 
 use klog_protocol::broker::leo;
 use klog_protocol::node::{Client, NodeState};

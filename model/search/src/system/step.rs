@@ -1,4 +1,9 @@
 //! What each action does: which actor it reaches, with which event, and which budget it spends.
+//!
+//! A `step` is a successor under construction: `step.before` is the old state, `step.state` the new
+//! one, and `step.told` the observable output. `react(step, node, sender, event)` runs one node's
+//! actor, and carries out its effects. A *report* is what a broker tells the controller about its
+//! log. Reports are not queued, but computed from the broker's state when they arrive.
 
 use klog_protocol::broker::{log_report, report};
 use klog_protocol::node::{Event, LastImage};
@@ -19,6 +24,7 @@ impl Partition {
         match action {
             Action::Produce { broker: to, acks } => {
                 let client = self.bounds.brokers + 1;
+                // The client chooses the record's value, and passes the request to the broker.
                 self.react(step, client, client, Event::Produce { to, acks, value: 0 });
             }
             Action::DeliverFetch { from, to, connection } => {
@@ -159,6 +165,7 @@ impl Partition {
         }
 
         let ghost = before.ghost().after(&before, &after, action, &step.told.answers);
+        // Tell the engine's memo that this step can change the history, and what that depends on.
         step.widen(footprint::cause(action, &step.told.answers));
         if let Some(ghost) = ghost {
             step.set_world(ghost);

@@ -17,6 +17,10 @@
 //! - Once no broker can crash any more, a running broker's checkpoint is cleared.
 //!
 //! In addition, the search may rename brokers (`search/reduced.rs`).
+//!
+//! A *component* of a state is a node, a queued item, or the *ghost* with the history variables. A
+//! [`Renaming`] rewrites each component by itself. Where broker epochs become ages, each broker's
+//! current epoch is the constant `REGISTERED`, its previous one is one less, and so on.
 
 mod renaming;
 
@@ -51,16 +55,17 @@ const JUST_REGISTERED: u32 = 32;
 const CHECKPOINT: u64 = 1 << 35;
 /// The flag of a controller that knows of a controlled shutdown.
 const SHUTTING_DOWN: u64 = 1 << 36;
-/// The flag of a fetch on a broken connection whose sender has restarted twice since. [`pair`]
-/// covers only a leader that knows the latest restart.
+/// The flag of a fetch on a broken connection whose sender has restarted twice since.
+/// [`pair_flag`] covers only a leader that knows the latest restart.
 const OLD_FETCH: u64 = 1 << 37;
-/// All flags that [`pair`] returns.
+/// All flags that [`pair_flag`] returns.
 const PAIRS: u64 = 0xffff_ff00;
 
 /// Returns the flag that marks a fetch from `follower` to `leader` on a broken connection. The same
 /// flag shifted left by 32 means that `leader` knows that `follower` has restarted. Several pairs
 /// may share a flag, so the flags only show which states need a closer look.
-fn pair(leader: Node, follower: Node) -> u64 {
+fn pair_flag(leader: Node, follower: Node) -> u64 {
+    // The pairs share the 24 bits that follow `LOSSES`.
     LOSSES << (1 + (leader * 5 + follower) % 24)
 }
 
@@ -118,7 +123,7 @@ impl Partition {
             return 0;
         }
         let has_restarted_twice = self.is_correct && fetch.broker_epoch < REGISTERED - 1;
-        pair(fetch.leader, fetch.follower) | flag_if(has_restarted_twice, OLD_FETCH)
+        pair_flag(fetch.leader, fetch.follower) | flag_if(has_restarted_twice, OLD_FETCH)
     }
 
     #[deny(clippy::wildcard_enum_match_arm)]
@@ -132,7 +137,7 @@ impl Partition {
                 let mut flags = flag_if(has_checkpoint(broker), CHECKPOINT);
                 for follower in 1..=self.bounds.brokers {
                     if self.knows_restart(broker, follower) {
-                        flags |= pair(me, follower) << 32;
+                        flags |= pair_flag(me, follower) << 32;
                     }
                 }
                 flags
@@ -170,6 +175,7 @@ impl Partition {
             registered: (flags >> JUST_REGISTERED) as Node & 0b111,
             forgets_checkpoints: flags & CHECKPOINT != 0 && self.are_checkpoints_dead(budgets),
         };
+        // The flags do not tell the result if the ghost state changes, or if no epoch has a flag.
         if drops_losses || by.oldest >= EPOCHS {
             return CanonicalForm::Unknown;
         }
@@ -380,9 +386,9 @@ mod tests {
 
     /// Identifies a state's symmetry class: the hash of all its components, canonicalized. `lives`
     /// has the broker epochs that each broker has had.
-    fn class(partition: &Partition, state: &State<'_>, lives: &[Vec<u8>]) -> u64 {
+    fn class(partition: &Partition, state: &State<'_>, broker_epochs: &[Vec<u8>]) -> u64 {
         let age = |n: Node, epoch: u8| {
-            let later = lives[usize::from(n)].iter().filter(|life| **life > epoch);
+            let later = broker_epochs[usize::from(n)].iter().filter(|life| **life > epoch);
             if partition.up_to_symmetry { epoch } else { REGISTERED - later.count() as u8 }
         };
         let by = partition.renaming(state);
@@ -410,28 +416,28 @@ mod tests {
         let mut partition = Partition::new(&Protocol::klog(), bounds).up_to_symmetry();
         partition.up_to_symmetry = up_to_symmetry;
         let system = System::of(Protocol::klog(), partition, 0);
-        let first_lives: Vec<_> = (0..=bounds.brokers).map(|n| vec![n]).collect();
-        let first = (system.initial().row(), first_lives);
+        let first_epochs: Vec<_> = (0..=bounds.brokers).map(|n| vec![n]).collect();
+        let first = (system.initial().row(), first_epochs);
 
         let mut seen = BTreeSet::from([first.clone()]);
-        let mut next = vec![first];
+        let mut unvisited = vec![first];
         let mut classes = BTreeSet::new();
         let mut actions = Vec::new();
-        while let Some((row, lives)) = next.pop() {
+        while let Some((row, broker_epochs)) = unvisited.pop() {
             let state = system.state(&row);
-            classes.insert(class(system.space().system(), &state, &lives));
+            classes.insert(class(system.space().system(), &state, &broker_epochs));
             actions.clear();
             system.enabled(&state, &mut actions);
             for action in &actions {
-                let after = system.step_with_witnesses(&state, *action).0;
-                let mut lives = lives.clone();
+                let after = system.successor(&state, *action);
+                let mut broker_epochs = broker_epochs.clone();
                 if let Action::Restart { broker } = *action
                     && !up_to_symmetry
                 {
-                    lives[usize::from(broker)].push(after.broker(broker).broker_epoch);
+                    broker_epochs[usize::from(broker)].push(after.broker(broker).broker_epoch);
                 }
-                if seen.insert((after.row(), lives.clone())) {
-                    next.push((after.row(), lives));
+                if seen.insert((after.row(), broker_epochs.clone())) {
+                    unvisited.push((after.row(), broker_epochs));
                 }
             }
         }

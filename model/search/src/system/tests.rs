@@ -1,4 +1,8 @@
 //! Tests that leaving out late or idle reports hides no outcome.
+//!
+//! A *report* is what a broker tells the controller about its log. It is *late* if it arrives after
+//! its sender has died. A report that the partition has had records is *idle* once no power loss is
+//! left.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;
@@ -25,7 +29,7 @@ fn explore(system: &System, is_allowed: Filter) -> Explored {
     let mut outcomes = BTreeSet::new();
     let mut steps = 0;
     let keyed = |row: Vec<u32>| (system.space().fingerprint(&row), row);
-    Bfs::default().explore::<_, ()>(keyed(system.initial().row()), |row, at| {
+    Bfs::default().explore::<_, ()>(keyed(system.initial().row()), |row, visit| {
         let state = system.state(&row);
         let image = &state.controller().image;
         let roles = (image.leader, image.leader_epoch, &image.isr, &image.elr, &image.epoch_starts);
@@ -36,9 +40,9 @@ fn explore(system: &System, is_allowed: Filter) -> Explored {
         system.enabled(&state, &mut actions);
         for action in actions.into_iter().filter(|action| is_allowed(&state, *action)) {
             steps += 1;
-            let (key, row) = keyed(system.step_with_witnesses(&state, action).0.row());
-            if let Some(number) = at.discover(action, key) {
-                at.enqueue(number, row);
+            let (key, row) = keyed(system.successor(&state, action).row());
+            if let Some(number) = visit.discover(action, key) {
+                visit.enqueue(number, row);
             }
         }
         Continue(())

@@ -1,4 +1,8 @@
 //! How a message or an event reaches an actor, and where the actor's output goes.
+//!
+//! A `step` is a successor under construction: `step.before` is the old state, `step.state` the new
+//! one, and `step.told` the observable output. Messages are interned, and passed by number. A
+//! *message* waits in a queue, whereas an *event* reaches its actor within the same step.
 
 use klog_protocol::node::Event;
 use klog_protocol::order::Order;
@@ -23,6 +27,7 @@ impl Partition {
     ) {
         let message = network::take(step, from, to, on, kind);
         let message = message.expect("an enabled action delivers a message");
+        // Under bug B08, the leader reads a response's records again at delivery.
         let message = if self.actor.rules.sends_what_was_read() {
             message
         } else {
@@ -32,7 +37,8 @@ impl Partition {
 
         step.told.response_lost = on == Connection::Broken;
         if to == CONTROLLER && self.actor.rules.reads(Knowledge::Logs) {
-            // A proposal that completes a reassignment can cause an election.
+            // A proposal that completes a reassignment can cause an election. Only an event can
+            // carry the logs that the election compares.
             let proposal = message.message().message().expect("it is no metadata record");
             return self.react(step, to, from, Event::Peer(proposal.envelope.message.clone()));
         }
@@ -55,11 +61,11 @@ impl Partition {
         &self,
         step: &mut PartitionStep<'_, '_>,
         me: Node,
-        src: Node,
+        sender: Node,
         event: Event,
     ) {
         let logs = if me == CONTROLLER { self.log_ends(step.before) } else { Vec::new() };
-        let event = LocalEvent::Protocol { peer: src, event, order: Order::default(), logs };
+        let event = LocalEvent::Protocol { peer: sender, event, order: Order::default(), logs };
         let reaction = step.react_to_event(me.into(), &event);
         self.send_all(step, me, reaction);
     }
@@ -74,6 +80,7 @@ impl Partition {
 
     /// Carries out a reaction's effects: queues its messages, and delivers its events immediately.
     pub(crate) fn send_all(&self, step: &mut PartitionStep<'_, '_>, me: Node, reaction: Reaction) {
+        // The flag says that the correct rules would have reacted differently.
         if reaction.flag {
             step.told.deviates = true;
         }

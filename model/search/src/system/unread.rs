@@ -1,5 +1,10 @@
 //! Erases what the correct rules never read: fields of metadata records, records that would change
 //! nothing, and a leader's notes on its followers. docs/contributing/reductions.md has the reasons.
+//!
+//! A *record* here is a metadata record: an image of the partition that is queued for one broker. A
+//! record is *brief* once it has lost what only a leader reads. An AlterPartition response
+//! *overtakes* the queued records whose partition epoch it has already told the leader of. A
+//! reassignment *relies on* the replicas that must flush their logs before it completes (rule J12).
 
 use std::sync::Arc;
 
@@ -54,6 +59,8 @@ impl Partition {
         let history = whole.history.unwrap_or_default();
         let is_elected = whole.leader == Some(n);
 
+        // Only the controller reads the last leader, the other members of the ELR, and the earlier
+        // epoch starts. Only an elected broker reads the start of its own epoch.
         let mut image = whole.clone();
         image.last_leader = None;
         image.elr.retain(|member| *member == n);
@@ -65,6 +72,7 @@ impl Partition {
         }
         fence_inactive(&mut image.brokers);
 
+        // An elected broker leads only once the controller has recorded the start of its epoch.
         let starts_leading = is_elected && !history.awaits_start;
         if starts_leading || relied_on(&self.actor, whole).contains(&n) {
             return image;
@@ -107,6 +115,8 @@ impl Partition {
         let mut cached = leader.cached.clone();
         records.retain_mut(|record| {
             let QueueItem::Record(n, image) = record else { return true };
+            // A record of the response's own partition epoch still counts if it changes whether the
+            // leader must flush its appends.
             let sets_flush = leader.flushes_appends != relied_on(&self.actor, image).contains(n);
             let newest =
                 if sets_flush { leader.partition_epoch - 1 } else { leader.partition_epoch };
@@ -158,6 +168,7 @@ pub(super) fn forget_fetches(broker: &mut BrokerView) {
         let is_noticed = heard.previous == Some(leo) && broker.hw < leo;
         heard.previous.take_if(|_| heard.caught_up && !is_noticed);
 
+        // Such a follower does not hold back the HW, and its next fetch overwrites its progress.
         let has_restarted = follower.broker_epoch < Some(known[usize::from(n) - 1].epoch);
         let lags = !heard.caught_up && follower.leo < Some(leo);
         if !members.contains(&n) && (has_restarted || lags) {
@@ -184,8 +195,8 @@ impl System {
         let mut erased = self.initial();
         let mut state = whole.initial();
         for action in path {
-            erased = self.step_with_witnesses(&erased, *action).0;
-            let after = |action| whole.step_with_witnesses(&state, action).0;
+            erased = self.successor(&erased, *action);
+            let after = |action| whole.successor(&state, action);
             if let Action::ApplyMetadata { broker, records } = *action {
                 // Find the smallest batch that has the same effect on the broker.
                 let sizes = records..=network::unread(&state, broker).count() as u8;
@@ -239,7 +250,7 @@ mod tests {
     fn steps<'a>(system: &'a System, state: &State<'_>) -> Vec<(Action, State<'a>)> {
         let mut enabled = Vec::new();
         system.enabled(state, &mut enabled);
-        let step = |action| (action, system.step_with_witnesses(state, action).0);
+        let step = |action| (action, system.successor(state, action));
         enabled.into_iter().map(step).collect()
     }
 
@@ -248,7 +259,7 @@ mod tests {
         let mut all = vec![comparable(state, broker)];
         for records in 1..=network::unread(state, broker).count() as u8 {
             let batch = Action::ApplyMetadata { broker, records };
-            all.push(comparable(&system.step_with_witnesses(state, batch).0, broker));
+            all.push(comparable(&system.successor(state, batch), broker));
         }
         all.dedup();
         all
@@ -275,14 +286,15 @@ mod tests {
 
             let moving = ours.into_iter().filter(|(_, after)| *after != erased).collect();
             let Some((action, after)) = pick(moving, seed, path.len()) else { break };
-            let is_twin = |(other, twin): &(Action, State<'_>)| match action {
+            let is_same_step = |(other, other_after): &(Action, State<'_>)| match action {
                 Action::ApplyMetadata { broker, .. } => {
                     (other.kind_index(), other.nodes()) == (action.kind_index(), action.nodes())
-                        && ahead(whole, twin, broker) == ahead(erasing, &after, broker)
+                        && ahead(whole, other_after, broker) == ahead(erasing, &after, broker)
                 }
                 _ => action == *other,
             };
-            state = theirs.into_iter().find(is_twin).expect("the whole system has the step").1;
+            (_, state) =
+                theirs.into_iter().find(is_same_step).expect("the whole system has the step");
             erased = after;
             path.push(action);
         }

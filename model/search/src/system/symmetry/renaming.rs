@@ -1,4 +1,9 @@
 //! The part of symmetry reduction that rewrites each node and each message by itself.
+//!
+//! A renaming changes no broker id. It shifts the partition epochs so that the oldest in use has a
+//! fixed number, and renumbers the broker epochs of a broker that has just registered. It also
+//! clears *dead* values, which no rule will read again. So states that differ only in these ways
+//! become equal.
 
 use std::iter;
 use std::sync::Arc;
@@ -79,6 +84,8 @@ impl Renaming {
         if self.forgets_checkpoints && broker.life == ProcessState::Up {
             broker.hw_checkpoint = 0;
         }
+        // A follower may forget that the partition has had records, because the metadata that
+        // elects it says so again.
         if broker.leads().is_none()
             && let Some(checks) = &mut broker.checks
         {
@@ -101,6 +108,7 @@ impl Renaming {
             let mut members = pending.iter().flat_map(|proposal| &proposal.isr);
             members.any(|(member, _)| *member == n)
         };
+        // With an exact clock, `heard` is set, and the progress of such a follower is kept here.
         for follower in followers.iter_mut().filter(|follower| follower.heard.is_none()) {
             if !isr.contains(&follower.broker) && !is_proposed(follower.broker) {
                 follower.leo = None;
@@ -114,6 +122,7 @@ impl Renaming {
         let mut item = with_broker_epochs(item, &|n, epoch| self.broker_epoch(n, epoch));
         match &mut item {
             QueueItem::Applied(..) => unreachable!("only faults use metadata deltas"),
+            // The partition epoch of a brief record has been erased.
             QueueItem::Record(_, image) if is_brief(image) => {}
             QueueItem::Record(_, image) => self.rebase(&mut Arc::make_mut(image).partition_epoch),
             QueueItem::Message(in_flight) => match Arc::make_mut(&mut in_flight.envelope.message) {

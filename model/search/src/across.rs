@@ -1,4 +1,8 @@
 //! The search as a timely dataflow, in one process or across several machines.
+//!
+//! The engine `levelwise-timely` gives a path as *ordinals*: for each step, the index of its action
+//! among the enabled ones. Replaying them yields the actions. A set of goals is a bit mask, with
+//! one bit for each goal's number.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,8 +20,8 @@ pub struct Peers(Arc<Mutex<Option<Cluster>>>);
 
 impl Peers {
     /// Uses a cluster that is already connected.
-    pub fn with(team: Cluster) -> Self {
-        Self(Arc::new(Mutex::new(Some(team))))
+    pub fn with(cluster: Cluster) -> Self {
+        Self(Arc::new(Mutex::new(Some(cluster))))
     }
 
     /// Returns the connected cluster on the first call. On later calls, or if there is none,
@@ -39,9 +43,10 @@ pub fn of_space<S>(space: &Arc<S>, goals: u64, until: Until, limits: &Limits) ->
 where
     S: Portable,
 {
-    let limits_of_search = limits.options(goals, until).limits;
-    let wanted = SearchOptions { goals, until, limits: limits_of_search };
-    let outcome = levelwise_timely::search(space, limits.met.take_cluster(limits.threads), &wanted);
+    let engine_limits = limits.options(goals, until).limits;
+    let options = SearchOptions { goals, until, limits: engine_limits };
+    let outcome =
+        levelwise_timely::search(space, limits.met.take_cluster(limits.threads), &options);
     outcome.verify(&**space).expect("the model is deterministic");
     outcome
 }
@@ -73,6 +78,7 @@ impl Statistics {
     }
 }
 
+/// Searches a system with the dataflow engine, and converts the outcome.
 pub(super) fn search(system: &System, target: Target, limits: &Limits) -> SearchResult {
     let (goals, until) = target.mask(system);
     let space = system.shared_space();
@@ -84,19 +90,20 @@ pub(super) fn search(system: &System, target: Target, limits: &Limits) -> Search
     let describe = |ordinals: &[u16]| path(ordinals).iter().map(ToString::to_string).collect();
 
     let mut paths = Vec::new();
-    let mut unled = Vec::new();
+    let mut without_path = Vec::new();
     for (number, goal) in safety_goals(system) {
         let (_, Some(hit)) = &outcome.goals[number] else { continue };
         match &hit.ordinals {
             Some(ordinals) => paths.push((goal, path(ordinals))),
-            None => unled.push((goal, hit.steps)),
+            // A worker that knew a part of the path was lost, so only its length is known.
+            None => without_path.push((goal, hit.steps)),
         }
     }
 
     let tally = outcome.counts.tallies.get(Partition::OUTSIDE_CLAIM);
     SearchResult {
         paths,
-        unled,
+        unled: without_path,
         reached: Vec::new(),
         is_symbolic: false,
         rounds: Vec::new(),

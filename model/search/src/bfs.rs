@@ -89,8 +89,8 @@ impl<K: Ord, A: Copy> Bfs<K, A> {
         while !level.is_empty() {
             let (numbers, states): (Vec<_>, _) = std::mem::take(&mut level).into_iter().unzip();
             for (number, state) in numbers.into_iter().zip(expand(self, states)) {
-                let mut at = Visit { number, bfs: self, next_level: &mut level };
-                if let ControlFlow::Break(result) = visit(state, &mut at) {
+                let mut handle = Visit { number, bfs: self, next_level: &mut level };
+                if let ControlFlow::Break(result) = visit(state, &mut handle) {
                     return Some(result);
                 }
             }
@@ -154,14 +154,14 @@ mod tests {
     fn seek(
         goal: u32,
         successors: [(char, u32); 2],
-        at: &mut Visit<'_, u32, char, u32>,
+        visit: &mut Visit<'_, u32, char, u32>,
     ) -> ControlFlow<String> {
         for (action, next) in successors {
-            let Some(number) = at.discover(action, next) else { continue };
+            let Some(number) = visit.discover(action, next) else { continue };
             if next == goal {
-                return ControlFlow::Break(at.path_with(action).into_iter().collect());
+                return ControlFlow::Break(visit.path_with(action).into_iter().collect());
             }
-            at.enqueue(number, next);
+            visit.enqueue(number, next);
         }
         ControlFlow::Continue(())
     }

@@ -3,6 +3,9 @@
 //!
 //! It runs with one goal per search, one thread and no depth bound, the settings under which its
 //! results are reliable (docs/contributing/decisions.md).
+//!
+//! A *goal* is a property to violate, or a *witness*: a situation that some step should show. Each
+//! goal has a number, and a set of goals is a bit mask. A *row* is a state in its encoded form.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -63,8 +66,8 @@ pub fn search(system: &Arc<System>, goal: Option<Goal>, limits: &Limits) -> Sear
 }
 
 pub(super) fn search_for(system: &Arc<System>, target: Target, limits: &Limits) -> SearchResult {
-    let run = |goal| Search::new(Arc::clone(system), goal, limits.clone()).run();
-    let mut found = run(target.goal());
+    let search_once = |goal| Search::new(Arc::clone(system), goal, limits.clone()).run();
+    let mut found = search_once(target.goal());
     if let Target::One(_) = target {
         return found;
     }
@@ -72,7 +75,7 @@ pub(super) fn search_for(system: &Arc<System>, target: Target, limits: &Limits) 
     let wanted = target.goals(system);
     let hits = std::mem::take(&mut found.paths).into_iter().map(|(goal, _)| goal);
     for goal in hits.filter(|goal| wanted.contains(goal)) {
-        let shortest = run(Some(goal));
+        let shortest = search_once(Some(goal));
         // If a limit stops the search for one path, report the whole search as incomplete.
         let limit_reached = shortest.figures.bound.filter(|bound| *bound != Bound::Goal);
         found.figures.bound = found.figures.bound.or(limit_reached);
@@ -159,25 +162,25 @@ impl Search {
         mut path: Vec<Action>,
     ) -> Vec<Action> {
         if let Goal::Witness(witness) = goal {
-            let mut row = system.initial();
+            let mut state = system.initial();
             for action in &path {
-                row = system.step(&row, *action).row;
+                state = system.step(&state, *action).row;
             }
-            path.extend(self.action_showing(&row, witness));
+            path.extend(self.action_showing(&state, witness));
         }
         path
     }
 
-    fn count_outside_claim(&self, row: &State<'_>) {
-        if row.ghost().outside_claim() {
+    fn count_outside_claim(&self, state: &State<'_>) {
+        if state.ghost().outside_claim() {
             self.counters.outside_claim.fetch_add(1, Relaxed);
         }
     }
 
     /// Evaluates the goals that have not been hit yet on this state, and records those it hits.
-    fn note_hits(&self, row: &State<'_>) {
+    fn note_hits(&self, state: &State<'_>) {
         let not_yet_hit = !self.counters.hits.load(Relaxed);
-        let hits = self.system.space().system().judge(&mut (), row, not_yet_hit);
+        let hits = self.system.space().system().judge(&mut (), state, not_yet_hit);
         self.counters.hits.fetch_or(hits, Relaxed);
     }
 
@@ -194,12 +197,12 @@ impl Search {
     }
 
     /// An enabled action that shows the witness, if there is one.
-    fn action_showing(&self, row: &State<'_>, witness: Witness) -> Option<Action> {
+    fn action_showing(&self, state: &State<'_>, witness: Witness) -> Option<Action> {
         let mut actions = Vec::new();
-        self.system.enabled(row, &mut actions);
+        self.system.enabled(state, &mut actions);
         let bit = 1 << number(&self.system, Goal::Witness(witness));
         actions.into_iter().find(|action| {
-            let (_, witnessed) = self.system.step_with_witnesses(row, *action);
+            let (_, witnessed) = self.system.step_with_witnesses(state, *action);
             witnessed & bit != 0
         })
     }

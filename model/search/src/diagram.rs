@@ -2,6 +2,15 @@
 //!
 //! All vectors have the same length, and a position in them is a *level*. A set is a node, with one
 //! edge for each value at its level. Equal sets are the same node.
+//!
+//! All nodes of a [`Forest`] lie in one array of *cells*, each of which is a pair of numbers. A set
+//! is the index of its node's first cell. A node has two header cells, and then one cell for each
+//! edge, sorted by value. To build a node, an operation pushes its edges onto a shared stack, above
+//! the position `base`, and then pops them as a set.
+//!
+//! The header also has room for two results of the saturation. A node's *closure* is the set that
+//! the steps within its own levels can reach from it. Its *exits* are the results of the steps that
+//! go on at higher levels.
 
 mod cache;
 mod programs;
@@ -28,6 +37,7 @@ pub type Edge = (Value, Set);
 pub const EMPTY: Set = 0;
 /// The set of the one vector of length 0.
 const LEAF: Set = HEADER as Set;
+/// Marks a header field that has not been computed yet.
 const UNKNOWN: Set = Set::MAX;
 /// The number of cells before a node's edges. The first holds the number of edges and the node's
 /// closure. The second holds its exits, and its new position during a collection.
@@ -98,7 +108,7 @@ impl Forest {
     }
 
     pub fn contains(&self, set: Set, vector: &[Value]) -> bool {
-        let child = |set, value| {
+        let follow_edge = |set, value| {
             let edges = self.edges(set);
             let Ok(index) = edges.binary_search_by_key(value, |&(value, _)| value) else {
                 return EMPTY;
@@ -106,7 +116,7 @@ impl Forest {
             let (_, child) = edges[index];
             child
         };
-        vector.iter().fold(set, child) == LEAF
+        vector.iter().fold(set, follow_edge) == LEAF
     }
 
     /// Visits every vector of a set, after `prefix`.
@@ -143,6 +153,7 @@ impl Forest {
         counts
     }
 
+    /// Counts the vectors of a set. `known` has the counts of the nodes that were visited before.
     fn count(&self, set: Set, known: &mut FxHashMap<Set, u64>) -> u64 {
         if let Some(count) = known.get(&set) {
             return *count;
@@ -154,6 +165,7 @@ impl Forest {
 
     // ---- Building ----
 
+    /// The set of this one vector.
     pub fn single(&mut self, vector: &[Value]) -> Set {
         self.prefixed(vector, LEAF)
     }
@@ -170,6 +182,7 @@ impl Forest {
         self.pop_unsorted(base)
     }
 
+    /// The vectors that are in either set.
     pub fn union(&mut self, one: Set, other: Set) -> Set {
         // With ordered operands, both orders share a cache entry, and only `one` can be empty.
         let (one, other) = (one.min(other), one.max(other));
@@ -213,6 +226,7 @@ impl Forest {
         if *self.closure(one) == one && *self.closure(other) == other {
             *self.closure(union) = union;
         }
+        // A cached result is a pair, of which a union needs only one half.
         self.cache.insert(key, (0, union));
         union
     }
@@ -231,15 +245,15 @@ impl Forest {
             return known;
         }
 
-        let mut others = self.span(removed);
+        let mut removed_cells = self.span(removed);
         let base = self.stack.len();
-        for at in self.span(set) {
-            let (value, mut child) = self.cells[at];
-            while !others.is_empty() && self.value_at(others.start) < value {
-                others.start += 1;
+        for cell in self.span(set) {
+            let (value, mut child) = self.cells[cell];
+            while !removed_cells.is_empty() && self.value_at(removed_cells.start) < value {
+                removed_cells.start += 1;
             }
-            if !others.is_empty() && self.value_at(others.start) == value {
-                let (_, removed_child) = self.cells[others.start];
+            if !removed_cells.is_empty() && self.value_at(removed_cells.start) == value {
+                let (_, removed_child) = self.cells[removed_cells.start];
                 child = self.minus(child, removed_child);
             }
             if child != EMPTY {
@@ -247,9 +261,9 @@ impl Forest {
             }
         }
 
-        let rest = self.pop_sorted(base);
-        self.cache.insert(key, (0, rest));
-        rest
+        let difference = self.pop_sorted(base);
+        self.cache.insert(key, (0, difference));
+        difference
     }
 
     /// The union of the children of these edges on the stack.
@@ -274,9 +288,10 @@ impl Forest {
         let mut written = base;
         while read < end {
             let (value, _) = self.stack[read];
-            let next = (read + 1..end).find(|at| self.stack[*at].0 != value).unwrap_or(end);
-            self.stack[written] = (value, self.union_of(read..next));
-            read = next;
+            let end_of_run =
+                (read + 1..end).find(|index| self.stack[*index].0 != value).unwrap_or(end);
+            self.stack[written] = (value, self.union_of(read..end_of_run));
+            read = end_of_run;
             written += 1;
         }
         self.stack.truncate(written);
@@ -295,8 +310,8 @@ impl Forest {
         let hash = hash_of(edges);
         let mask = self.unique.len() - 1;
         let mut slot = hash as usize & mask;
-        while let (known, set @ 1..) = self.unique[slot] {
-            if known == hash && self.edges(set) == edges {
+        while let (known_hash, set @ 1..) = self.unique[slot] {
+            if known_hash == hash && self.edges(set) == edges {
                 self.stack.truncate(base);
                 return set;
             }
@@ -327,6 +342,7 @@ impl Forest {
         list
     }
 
+    /// Doubles the table `unique`, and lets the cache grow with it.
     #[cold]
     fn grow(&mut self) {
         let larger = vec![(0, EMPTY); self.unique.len() * 2];
@@ -350,12 +366,13 @@ impl Forest {
 
     // ---- What is remembered with a node ----
 
-    /// See [`Explorer::close`].
+    /// The node's closure, or `UNKNOWN`. A *closed* node is its own closure. See
+    /// [`Explorer::close`].
     fn closure(&mut self, set: Set) -> &mut Set {
         &mut self.cells[set as usize].1
     }
 
-    /// See [`Explorer::exits`].
+    /// The node's exits, or `UNKNOWN`. See [`Explorer::exits`].
     fn exits(&mut self, set: Set) -> &mut Set {
         &mut self.cells[set as usize + 1].0
     }
@@ -373,13 +390,13 @@ impl Forest {
         let live = self.mark(roots.iter().map(|root| **root).collect());
 
         // A child lies before its parents, so its new position is known when they need it.
-        let mut end = 2 * HEADER;
+        let mut new_end = 2 * HEADER;
         for &set in &live {
-            *self.moved_to(set) = end as Set;
-            end += HEADER + self.span(set).len();
-            for at in self.span(set) {
-                let (value, child) = self.cells[at];
-                self.cells[at] = (value, *self.moved_to(child));
+            *self.moved_to(set) = new_end as Set;
+            new_end += HEADER + self.span(set).len();
+            for cell in self.span(set) {
+                let (value, child) = self.cells[cell];
+                self.cells[cell] = (value, *self.moved_to(child));
             }
         }
         for root in roots {
@@ -400,7 +417,7 @@ impl Forest {
             *self.moved_to(moved) = UNKNOWN;
             self.register(hash_of(self.edges(moved)), moved);
         }
-        self.cells.truncate(end);
+        self.cells.truncate(new_end);
     }
 
     /// Returns the nodes of these sets, in the order of their positions.

@@ -4,6 +4,11 @@
 //!
 //! The search treats a distinct step as one more state, without successors. So the engine finds the
 //! first path to each, whatever the number of threads. Every row ends with its own path.
+//!
+//! A *row* is a state as a list of `u32` words. Here it consists of the system's own row, the index
+//! of each action on the path to it, and the length of that path. The engine tells states apart by
+//! their fingerprints, which do not cover the path. A *sink* receives the successors of a visited
+//! state.
 
 use std::sync::Mutex;
 
@@ -53,8 +58,9 @@ const TO_STEP: usize = ActionKind::ALL.len();
 
 /// Splits a row into the system's row and the path. A distinct step has only the path.
 fn split(row: &[u32]) -> (&[u32], &[u32]) {
-    let (length, rest) = row.split_last().expect("a row ends with the length of its path");
-    rest.split_at(rest.len() - *length as usize)
+    let (length, without_length) =
+        row.split_last().expect("a row ends with the length of its path");
+    without_length.split_at(without_length.len() - *length as usize)
 }
 
 /// A system's state space, with one more state for each distinct step.
@@ -79,8 +85,8 @@ impl Space for WithSteps<'_> {
         sink.start(self.states.fingerprint(&row), &with_empty_path);
     }
 
-    fn visit(&self, worker: &mut Worker, whole: &[u32], sink: &mut impl Sink<Action>) {
-        let (row, path) = split(whole);
+    fn visit(&self, worker: &mut Worker, row_with_path: &[u32], sink: &mut impl Sink<Action>) {
+        let (row, path) = split(row_with_path);
         if row.is_empty() {
             let path = path.iter().map(|index| *index as u16).collect();
             return self.paths.lock().expect("not poisoned").push(path);
@@ -89,12 +95,12 @@ impl Space for WithSteps<'_> {
         let partition = self.states.system();
         let state = self.states.state(row);
         let next = &mut worker.row;
-        let mut relay = Relay { sink, partition, state, whole, path, next, index: 0 };
+        let mut relay = Relay { sink, partition, state, row_with_path, path, next, index: 0 };
         self.states.visit(&mut worker.states, row, &mut relay);
     }
 
-    fn announce(&self, worker: &mut Worker, whole: &[u32]) {
-        let (row, _) = split(whole);
+    fn announce(&self, worker: &mut Worker, row_with_path: &[u32]) {
+        let (row, _) = split(row_with_path);
         if !row.is_empty() {
             self.states.announce(&mut worker.states, row);
         }
@@ -123,7 +129,7 @@ struct Relay<'a, K> {
     partition: &'a Partition,
     state: State<'a>,
     /// The visited row, and the path that it ends with.
-    whole: &'a [u32],
+    row_with_path: &'a [u32],
     path: &'a [u32],
     next: &'a mut Vec<u32>,
     /// The index of the action that is emitted next.
@@ -168,13 +174,14 @@ impl<K: Sink<Action>> Sink<Action> for Relay<'_, K> {
         action: impl FnOnce() -> Action,
     ) {
         let action = action();
-        let length_at = self.whole.len() - 1;
+        // The successor comes as edits to the visited row. Two more edits extend its path.
+        let length_at = self.row_with_path.len() - 1;
         let with_path = |edits: &mut Edits<'_>| {
             edits.set(length_at, self.path.len() as u32 + 1);
             edits.insert(length_at, self.index);
             edit(edits);
         };
-        self.sink.edited(kind, fingerprint, (self.whole, with_path), || action);
+        self.sink.edited(kind, fingerprint, (self.row_with_path, with_path), || action);
         self.end_action(action);
     }
 
@@ -224,25 +231,25 @@ mod tests {
     #[test]
     fn the_distinct_steps_do_all_that_the_transitions_do() {
         let system = System::new(Protocol::klog(), Scope::usual(2, 1, 1).swap_remove(0));
-        let mut all = BTreeSet::new();
+        let mut all_changes = BTreeSet::new();
         let mut transitions = 0;
         let mut bfs = Bfs::default();
         let start = system.initial().row();
-        bfs.explore::<_, ()>((start.clone(), start), |row, at| {
+        bfs.explore::<_, ()>((start.clone(), start), |row, visit| {
             let state = system.state(&row);
             for action in enabled(&system, &state) {
                 transitions += 1;
-                all.insert(changes(&system, &state, action));
+                all_changes.insert(changes(&system, &state, action));
                 let next = system.step(&state, action).row.row();
-                if let Some(number) = at.discover(action, next.clone()) {
-                    at.enqueue(number, next);
+                if let Some(number) = visit.discover(action, next.clone()) {
+                    visit.enqueue(number, next);
                 }
             }
             Continue(())
         });
 
-        let on = |threads| distinct_steps(&system, &Limits { threads, ..Limits::default() });
-        let DistinctSteps { figures, paths } = on(1);
+        let search_on = |threads| distinct_steps(&system, &Limits { threads, ..Limits::default() });
+        let DistinctSteps { figures, paths } = search_on(1);
         let last_changes = |path: &Indices| {
             let mut state = system.initial();
             let mut last = 0;
@@ -253,12 +260,12 @@ mod tests {
             }
             last
         };
-        assert!(paths.iter().map(last_changes).collect::<BTreeSet<_>>() == all);
+        assert!(paths.iter().map(last_changes).collect::<BTreeSet<_>>() == all_changes);
         assert_eq!(
             (figures.unique, figures.actions.iter().sum()),
             (bfs.states() as u64, transitions)
         );
         assert!(paths.len() as u64 * 2 < transitions, "{} of {transitions}", paths.len());
-        assert!(on(3).paths == paths);
+        assert!(search_on(3).paths == paths);
     }
 }

@@ -1,4 +1,8 @@
 //! The kinds of failure: everything for which a search has a budget.
+//!
+//! A *budget* says how often one kind of failure may happen in a run. A search may also have a
+//! *total*, which limits all kinds together. Wrong disks and forced elections do not count towards
+//! it.
 
 use klog_terms::Action;
 use klog_terms::bounds::Budget;
@@ -45,6 +49,7 @@ impl Failure {
     /// How many failures of this kind a run may have, if it has no others.
     pub fn most(self, scope: &Scope) -> u8 {
         match self {
+            // The budget of sends includes the first send, which is no failure.
             Self::RETRY if scope.failures.is_none() => scope.bounds.sends.saturating_sub(1),
             Self::Budgeted(budget) => scope.most(budget),
             Self::WrongDisk => scope.wrong_disks.unwrap_or(0),

@@ -1,4 +1,8 @@
 //! The identity of a search, which keeps it from resuming the checkpoint of a different one.
+//!
+//! A checkpoint's manifest stores it in one line, as `identity NAME VALUE; NAME VALUE; ...`. A
+//! *former model* is a protocol as an earlier release of this project defined it. Its name is the
+//! plain one with the prefix `FORMER`.
 
 use std::fmt;
 
@@ -64,28 +68,28 @@ impl Identity {
 
     /// The first parameter that differs from a manifest line: name, our value, the line's value.
     fn first_difference(&self, line: &str) -> Option<(String, String, String)> {
-        let there = line.strip_prefix(LINE)?.trim_start();
-        let there: Vec<_> =
-            there.split(SEPARATOR).filter_map(|part| part.split_once(' ')).collect();
-        let value = |name: &str| {
-            let (_, value) = there.iter().find(|(known, _)| *known == name)?;
+        let text = line.strip_prefix(LINE)?.trim_start();
+        let stored_parts: Vec<_> =
+            text.split(SEPARATOR).filter_map(|part| part.split_once(' ')).collect();
+        let stored_value = |name: &str| {
+            let (_, value) = stored_parts.iter().find(|(known, _)| *known == name)?;
             Some(*value)
         };
-        let (name, here, there) = self.0.iter().find_map(|(name, here)| {
-            let there = value(name).unwrap_or("nothing");
-            (there != here).then(|| (name.clone(), here.clone(), there.to_owned()))
+        let (name, ours, stored) = self.0.iter().find_map(|(name, ours)| {
+            let stored = stored_value(name).unwrap_or("nothing");
+            (stored != ours).then(|| (name.clone(), ours.clone(), stored.to_owned()))
         })?;
 
         // A checkpoint of a former model has the plain name, and the former rules as faults. Report
         // that as a different protocol.
-        let protocol = value("protocol").unwrap_or_default();
+        let protocol = stored_value("protocol").unwrap_or_default();
         if let Some(former) = Protocol::by_name(&format!("{FORMER}{protocol}")) {
             let faults = former.fault_names().join(", ");
-            if name == "faults" && there.starts_with(&faults) && !here.starts_with(&faults) {
+            if name == "faults" && stored.starts_with(&faults) && !ours.starts_with(&faults) {
                 return Some(("protocol".into(), format!("the corrected {protocol}"), former.name));
             }
         }
-        Some((name, here, there))
+        Some((name, ours, stored))
     }
 }
 

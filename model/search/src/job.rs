@@ -1,4 +1,9 @@
 //! A job: a protocol, its bounds and its goals, and the choice of reductions for them.
+//!
+//! A *goal* is a property to violate, or a *witness*: a situation that the search should reach. A
+//! *reduction* lets a search visit fewer states without changing its verdicts. A search is
+//! *explicit* if it stores each state, and *symbolic* if it stores sets of them as decision
+//! diagrams.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,6 +69,9 @@ pub enum Method {
 
 /// An automatic search becomes symbolic at this many states.
 const LARGE: u64 = 2_000_000;
+
+/// The fingerprint seed of an audit. Any other search has seed 0.
+const AUDIT_SEED: u64 = 1;
 
 impl Job {
     /// A search for every safety property and witness, without reductions or expectations.
@@ -143,27 +151,37 @@ impl Job {
     /// Builds the system to search, with each reduction that is sound for this job. An audit uses
     /// another fingerprint seed, and does not memoize steps.
     pub(crate) fn system(&self, is_audit: bool) -> System {
-        let may_erase = self.protocol.asymmetric_rule().is_none() || !self.can_rename_brokers();
-        let make =
-            if self.symmetry && may_erase { System::up_to_symmetry } else { System::with_seed };
-        let seed = is_audit.into();
-        let mut system = make(self.protocol.clone(), self.scope(), seed);
+        // Symmetry reduction erases values that a changed rule may read. With such a rule, a search
+        // that renames brokers does only that.
+        let may_erase_values =
+            self.protocol.asymmetric_rule().is_none() || !self.can_rename_brokers();
+        let new_system = if self.symmetry && may_erase_values {
+            System::up_to_symmetry
+        } else {
+            System::with_seed
+        };
+        let seed = if is_audit { AUDIT_SEED } else { 0 };
+        let mut system = new_system(self.protocol.clone(), self.scope(), seed);
 
         let target = self.target();
+        // Completing a produce then changes no state, so the order of completions adds none.
         if self.symmetry && !target.reads_completed_produces() {
             system = system.keeping_produces();
         }
+        // Leave out a leader's report of its first records, once that report cannot matter.
         if self.symmetry && self.only.is_none() {
             system = system.skipping_idle_reports();
         }
 
-        // Asked for alone, `one-copy-suffices` includes the stale truncation.
+        // In a stale truncation, a late response removes the last copy of a record. That has a
+        // property of its own, unless `one-copy-suffices` is asked for alone.
         let is_one_copy_alone = target.goal() == Some(ONE_COPY);
         if !is_one_copy_alone {
             system = system.naming_stale_truncation();
         }
 
-        // The other reductions read the queued records, and fairness counts their steps.
+        // Erase the queued metadata records that no rule reads, unless they are needed. The other
+        // reductions read them, and fairness counts their steps.
         let reduces_loss =
             may_hide_a_loss(target) && self.reductions(Target::One(DATA_LOSS)).is_some();
         let keeps_records =
@@ -295,8 +313,8 @@ pub fn search(
     let uses_sets = job.may_use_sets(limits, files);
     let search = |target, files: &Files| {
         if uses_sets {
-            let head_start = if job.method == Method::Symbolic { 1 } else { LARGE };
-            return Ok(symbolic::search(&system, target, limits, head_start));
+            let explicit_states = if job.method == Method::Symbolic { 1 } else { LARGE };
+            return Ok(symbolic::search(&system, target, limits, explicit_states));
         }
         let reductions = job.reductions(target).filter(|_| reduces);
         search_for(&system, (target, reductions), limits, files)
@@ -305,8 +323,10 @@ pub fn search(
 
     // A lost record must be reported even if the one requested property holds. Look for the loss in
     // a second search, because a combined search would continue after finding a violation.
-    let may_lose = found.outside_claim > 0 || weak_acks(&job.bounds.acks).is_some();
-    if may_hide_a_loss(target) && may_lose && found.figures.bound.is_none() {
+    let has_untolerated_failures = found.outside_claim > 0;
+    let may_lose = has_untolerated_failures || weak_acks(&job.bounds.acks).is_some();
+    let is_exhausted = found.figures.bound.is_none();
+    if may_hide_a_loss(target) && may_lose && is_exhausted {
         let files = Files { kept: None, ..files.clone() };
         let second = search(Target::One(DATA_LOSS), &files)?;
         if second.has_hit(DATA_LOSS) {
@@ -318,6 +338,7 @@ pub fn search(
         found.unled.extend(second.unled);
     }
 
+    // A path must also be valid in a system that erases no metadata records.
     for (_, path) in &mut found.paths {
         system.restore_records(path);
     }

@@ -3,6 +3,11 @@
 //! A search explores every interleaving of `klog-protocol`'s actors within the budgets of a
 //! [`scenario`]. [`system`] has the global state, the network and the steps between states.
 //!
+//! A *goal* is a property to violate, a progress property to lose, or a *witness*: a situation that
+//! some state or step should show. The engine, `levelwise`, gives each goal a number, and takes a
+//! set of goals as a bit mask. The first numbers are *tallies*, which only count states. A *hit* is
+//! a state or step at which a goal was found.
+//!
 //! This crate is internal, and its API can change in any release. Depend on `klog-model` instead.
 
 pub mod across;
@@ -419,10 +424,15 @@ pub fn search_with(
     limits: &Limits,
     files: &Files,
 ) -> Result<SearchResult, ResumeError> {
-    let target = goal.map_or(Target::All(checks), Target::One);
+    let target = match goal {
+        Some(goal) => Target::One(goal),
+        None => Target::All(checks),
+    };
     search_for(system, (target, None), limits, files)
 }
 
+/// Runs a search on the engine that the limits name. `reductions` asks for a state space in which
+/// the followers are interchangeable.
 pub(crate) fn search_for(
     system: &Arc<System>,
     (target, reductions): (Target, Option<Reductions>),
@@ -437,6 +447,8 @@ pub(crate) fn search_for(
     let (goals, until) = target.mask(system);
 
     match limits.engine {
+        // A progress property is checked on the whole state graph. Its edges are labelled by
+        // channel, because fairness applies to each channel.
         Engine::Levelwise if target.needs_graph() => {
             let options = limits.options(goals, until);
             let channels = Channels::of(system.bounds.brokers);
@@ -452,6 +464,7 @@ pub(crate) fn search_for(
         Engine::Levelwise => {
             let options = limits.options(goals, until);
             let outcome = match (target, Undecided::of(system), reductions) {
+                // This space does not expand the states after which the property cannot fail.
                 (Target::One(Goal::Violate(Property::OneCopySuffices)), Some(space), _) => {
                     files.search(&space, options, &limits.watch)?
                 }
@@ -584,8 +597,8 @@ impl Channels {
 
     /// Every channel of these action kinds.
     fn of_kinds(self, kinds: &[&str]) -> Kinds {
-        let all = 0..Action::kinds().len() * self.pairs();
-        all.filter(|number| kinds.contains(&Action::kinds()[number / self.pairs()])).collect()
+        let channels = 0..Action::kinds().len() * self.pairs();
+        channels.filter(|number| kinds.contains(&Action::kinds()[number / self.pairs()])).collect()
     }
 
     /// Sums counts per channel into counts per action kind.

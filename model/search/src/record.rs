@@ -1,6 +1,10 @@
 //! Records a path as a trace: every step with its observable output.
 //!
 //! For a faulty protocol it also predicts the step and field at which correct code must diverge.
+//!
+//! The `row` of a step's outcome is the state after that step, and its `answers` are the responses
+//! to clients. The *ghost* holds the history variables. A *stale* message is one that can no longer
+//! have an effect, so a step drops it.
 
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::diff::{Difference, diff};
@@ -142,13 +146,13 @@ pub fn diverges_at(system: &System, path: &[Action]) -> Option<Divergence> {
     let mut correct_state = correct.initial();
     for (index, action) in path.iter().enumerate() {
         let faulty = system.step(&faulty_state, *action);
-        let right = correct.step_discarding(&correct_state, *action, &faulty.discarded);
-        if let Some((node, difference)) = first_difference(system, &faulty, &right) {
+        let expected = correct.step_discarding(&correct_state, *action, &faulty.discarded);
+        if let Some((node, difference)) = first_difference(system, &faulty, &expected) {
             let Difference { field, left, right } = difference;
             return Some(Divergence { step: index + 1, node, field, faulty: left, correct: right });
         }
         faulty_state = faulty.row;
-        correct_state = right.row;
+        correct_state = expected.row;
     }
     None
 }
@@ -157,35 +161,35 @@ pub fn diverges_at(system: &System, path: &[Action]) -> Option<Divergence> {
 fn first_difference(
     system: &System,
     faulty: &Outcome<'_>,
-    right: &Outcome<'_>,
+    correct: &Outcome<'_>,
 ) -> Option<(Node, Difference)> {
     // Test for equality first, because `diff` converts both values to JSON, which is costly.
-    fn first<T: PartialEq + serde::Serialize>(left: &T, right: &T) -> Option<Difference> {
+    fn first_field<T: PartialEq + serde::Serialize>(left: &T, right: &T) -> Option<Difference> {
         if left == right { None } else { diff(left, right).into_iter().next() }
     }
 
-    let broker = brokers(system).find_map(|n| {
-        let difference = first(faulty.row.broker(n), right.row.broker(n))?;
+    let in_broker = brokers(system).find_map(|n| {
+        let difference = first_field(faulty.row.broker(n), correct.row.broker(n))?;
         Some((n, difference))
     });
-    let controller = || {
+    let in_controller = || {
         // The last known ELR follows from the images, so it differs first only if the faulty
         // protocol keeps none. Its trace then does not say what the code must have there.
-        let mut expected = right.row.controller().clone();
+        let mut expected = correct.row.controller().clone();
         expected.last_known_elr.clone_from(&faulty.row.controller().last_known_elr);
-        first(faulty.row.controller(), &expected).map(|difference| (CONTROLLER, difference))
+        first_field(faulty.row.controller(), &expected).map(|difference| (CONTROLLER, difference))
     };
-    let sent = || {
-        let mut difference = first(&faulty.sent, &right.sent)?;
+    let in_sent = || {
+        let mut difference = first_field(&faulty.sent, &correct.sent)?;
         difference.field = format!("sent{}", difference.field);
-        let message = faulty.sent.first().or(right.sent.first());
+        let message = faulty.sent.first().or(correct.sent.first());
         let sender = message.map_or(CONTROLLER, |envelope| envelope.from);
         Some((sender, difference))
     };
-    let answers = || {
-        let mut difference = first(&faulty.answers, &right.answers)?;
+    let in_answers = || {
+        let mut difference = first_field(&faulty.answers, &correct.answers)?;
         difference.field = format!("answers{}", difference.field);
         Some((CONTROLLER, difference))
     };
-    broker.or_else(controller).or_else(sent).or_else(answers)
+    in_broker.or_else(in_controller).or_else(in_sent).or_else(in_answers)
 }

@@ -6,6 +6,11 @@
 //! the elections so far. An election has one successor for each broker that wins under one of these
 //! orders. Brokers are not renamed during the search. Instead, all states of a symmetry class have
 //! the same fingerprint, and the first one found represents the class.
+//!
+//! The engine stores a state as a *row* of `u32` words, to which this space appends one [`Tag`]. It
+//! visits a row, and a *sink* receives the results: `step` a successor, `stays` an action that
+//! changes nothing, and `leaves` an action whose successor is not explored. `open` is the bit mask
+//! of the goals that are still sought.
 
 mod class;
 pub mod confined;
@@ -79,6 +84,9 @@ impl Reductions {
         (bounds.brokers >= pays_from_brokers).then_some(reductions)
     }
 
+    /// Returns every reduction that is known to be sound for this search, or `None` if even
+    /// renaming is not. A *fault* is a known change to a rule, and an old release of Kafka is a
+    /// list of faults. The *safeguards* are klog's defences against wrong disks.
     fn sound_for(protocol: &Protocol, bounds: &Bounds, target: Target) -> Option<Self> {
         // With the safeguards, they are known to be sound only for the rules that the broker runs.
         let rule_set = protocol.rule_set();
@@ -97,19 +105,20 @@ impl Reductions {
             && !(elects_fenced && bounds.unclean == Unclean::Allowed);
         let loss = if has_safe_states { promise_of(protocol, bounds, target) } else { None };
 
-        let is_eager = AGAINST_LAZY_FOLLOWERS.iter().any(|fault| protocol.faults.contains(fault));
-        let is_lazy = loss.is_some() && !is_eager && !elects_fenced;
+        let forbids_postponing =
+            AGAINST_LAZY_FOLLOWERS.iter().any(|fault| protocol.faults.contains(fault));
+        let is_lazy = loss.is_some() && !forbids_postponing && !elects_fenced;
         let needs_full_isr = loss == Some(Promise::Commit { min_isr: bounds.brokers })
             && bounds.elr == Elr::On
             && bounds.unclean == Unclean::Forbidden
             && has_only_faults_since(protocol, KAFKA);
 
         let oldest_release = releases::all()[0].name;
-        let applies = bounds.brokers <= MAX_BROKERS
+        let may_rename = bounds.brokers <= MAX_BROKERS
             && bounds.has_fixed_replicas()
             && has_only_faults_since(protocol, oldest_release)
             && !target.needs_graph();
-        applies.then_some(Self { loss, is_lazy, needs_full_isr })
+        may_rename.then_some(Self { loss, is_lazy, needs_full_isr })
     }
 }
 
@@ -338,15 +347,18 @@ impl<'a> Reduced<'a> {
     ) {
         let partition = self.space.system();
         let kind = action.kind_index();
+        // The set is empty if no remaining order elects this winner.
         let Some(order) = orders.iter().next() else { return };
 
         let mut step = self.space.step(&mut worker.steps, before, after);
         partition.take_in_order(&mut step, action, order);
         partition.refusals(&step, &mut |guard| sink.refused(guard));
+        // No loss can follow a safe state, so it is not explored.
         if self.reductions.loss.is_some_and(|promise| safe::is_safe(step.state, promise)) {
             return sink.leaves(kind, || action);
         }
 
+        // Bring the successor into its canonical form, and emit it under its class's fingerprint.
         partition.finish(&mut step);
         let after = &*step.state;
         if after == before {
@@ -361,9 +373,10 @@ impl<'a> Reduced<'a> {
             sink.step(kind, class, &worker.row, || action);
         }
 
-        let open = sink.open() & partition.step_goals();
-        if open != 0 {
-            let hit_goals = partition.judge_step(&mut (), action, &step, open);
+        // Some witnesses are shown by a step, and not by a state.
+        let open_step_goals = sink.open() & partition.step_goals();
+        if open_step_goals != 0 {
+            let hit_goals = partition.judge_step(&mut (), action, &step, open_step_goals);
             for goal in bits(hit_goals) {
                 sink.hit_step(goal);
             }

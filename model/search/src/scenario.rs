@@ -1,5 +1,9 @@
 //! A scenario limits the brokers, records and failures of a search. It also lists *witnesses*:
 //! situations that the search must reach, such as an ISR shrink, to rule out a vacuous pass.
+//!
+//! Most of this file is a table. In a row, `Bounds` has the cluster's size and the *budget* of each
+//! kind of failure, which is how often it may happen in one run. `shows(not, more)` lists the usual
+//! witnesses without those in `not`, and with those in `more`.
 
 use klog_terms::Acks;
 use klog_terms::bounds::{Bounds, Clock, Elr, Flush, Unclean};

@@ -1,4 +1,7 @@
 //! The results of recent operations on sets. A new result overwrites the one in its slot.
+//!
+//! Keys and results are pairs of numbers, whose meaning is up to the caller. The number of slots is
+//! a power of two, so a mask reduces a hash to a slot.
 
 use levelwise::prefetch;
 
@@ -38,7 +41,8 @@ impl Cache {
 
     /// Makes room for the results on this many nodes, which is a power of two.
     pub fn grow_for(&mut self, nodes: usize) {
-        // A key's slot is the old one, or its twin in the new half.
+        // A key's slot is the old one, or the same one in the new half. So a copy keeps every
+        // entry.
         while self.slots.len() < MAX_SLOTS.min(nodes / 2) {
             self.slots.extend_from_within(..);
         }

@@ -1,5 +1,9 @@
 //! A *program* is the list of the calls that a step has yet to make, in the order of their levels.
 //! Equal programs have the same number.
+//!
+//! A *call* runs one operation at one level of a diagram. Level 0 is the top, so the calls *above*
+//! a level are those with a smaller level number. Programs are stored as linked lists that share
+//! their tails, and a program's number is the index of its first link.
 
 use rustc_hash::FxHashMap;
 
@@ -24,7 +28,9 @@ struct Link {
 
 pub struct Programs {
     links: Vec<Link>,
+    /// Each program, by its first operation and the program of its other calls.
     numbers: FxHashMap<(u32, Program), Program>,
+    /// The results of [`Self::interleave`].
     merged: FxHashMap<(Program, Program), Program>,
 }
 
@@ -46,6 +52,7 @@ impl Programs {
         calls.into_iter().rfold(DONE, |rest, call| self.prepend(call, rest))
     }
 
+    /// The program that makes this call, and then those of `rest`.
     fn prepend(&mut self, Call { level, operation }: Call, rest: Program) -> Program {
         *self.numbers.entry((operation, rest)).or_insert_with(|| {
             let level = level as u8;
@@ -78,11 +85,12 @@ impl Programs {
             return (program, DONE);
         }
         let (_, at_level) = link.halves;
-        if at_level == DONE { self.split_anew(program, level) } else { link.halves }
+        if at_level == DONE { self.compute_split(program, level) } else { link.halves }
     }
 
+    /// Splits a program whose last call is at `level`, and remembers the halves.
     #[cold]
-    fn split_anew(&mut self, program: Program, level: Level) -> (Program, Program) {
+    fn compute_split(&mut self, program: Program, level: Level) -> (Program, Program) {
         let (first, rest) = self.first(program);
         let halves = if first.level == level {
             (DONE, program)
@@ -101,6 +109,7 @@ impl Programs {
         if older == DONE || newer == DONE { older | newer } else { self.interleave(older, newer) }
     }
 
+    /// Merges two programs that are not empty, as a merge sort does, and remembers the result.
     fn interleave(&mut self, older: Program, newer: Program) -> Program {
         if let Some(known) = self.merged.get(&(older, newer)) {
             return *known;

@@ -4,6 +4,15 @@
 //! operations that follow. Calls to the same level and to lower ones run first, from the top down.
 //! A call to a higher level waits until those are done. What an operation does to a value is asked
 //! once, and then remembered.
+//!
+//! A set is a node of a decision diagram, and an *edge* is a value of its level with the set of
+//! what follows that value. Level 0 is the top. A *program* is a numbered list of the calls that a
+//! step has yet to make, and `DONE` is the empty one. `above` is always the program of the calls
+//! that wait for higher levels.
+//!
+//! A step that has finished at one level leaves an [`Arrival`] on a shared list, from which the
+//! caller takes it. *Saturation* closes each lower level under its own steps, before it takes a
+//! step that needs a higher one.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -82,6 +91,7 @@ pub struct Explorer<O> {
     arrivals: Vec<Arrival>,
     /// For each level that is being closed, the set that is known to follow each value.
     reached: Vec<Vec<Set>>,
+    /// How many more results to compute before asking whether to stop.
     patience: u32,
     pub has_stopped: bool,
 }
@@ -166,37 +176,40 @@ impl<O: Operations> Explorer<O> {
         }
 
         // The heap yields the lowest rank first. Its key is the rank and the value in one number.
-        let ranked = |operations: &O, (value, child): Edge| {
+        let heap_entry = |operations: &O, (value, child): Edge| {
             Reverse((pack((operations.rank(level, value), value)), child))
         };
         let edges = self.forest.edges(set).iter();
         let mut waiting: BinaryHeap<_> =
-            edges.map(|edge| ranked(&self.operations, *edge)).collect();
+            edges.map(|edge| heap_entry(&self.operations, *edge)).collect();
 
         // The stack gets an edge for each value that is reached. Its child is filled in at the end.
-        let mut reached = std::mem::take(&mut self.reached[level]);
+        let mut reached_by_value = std::mem::take(&mut self.reached[level]);
         let base = self.forest.stack.len();
         let first_arrival = self.arrivals.len();
         while let Some((value, child)) = self.pop_value(&mut waiting) {
-            let at = value as usize;
-            reached.resize(reached.len().max(at + 1), EMPTY);
-            if reached[at] == EMPTY {
+            let index = value as usize;
+            reached_by_value.resize(reached_by_value.len().max(index + 1), EMPTY);
+            if reached_by_value[index] == EMPTY {
                 self.forest.stack.push((value, EMPTY));
             }
-            self.absorb_at(level, (value, child), &mut reached[at]);
+            self.absorb_at(level, (value, child), &mut reached_by_value[index]);
 
+            // A step that needs a higher level is no part of the closure. `exits` lists those.
             for Arrival { above, edge } in self.arrivals.drain(first_arrival..) {
                 let (next_value, next_child) = edge;
-                if above == DONE && reached.get(next_value as usize) != Some(&next_child) {
-                    waiting.push(ranked(&self.operations, edge));
+                let is_complete = above == DONE;
+                if is_complete && reached_by_value.get(next_value as usize) != Some(&next_child) {
+                    waiting.push(heap_entry(&self.operations, edge));
                 }
             }
         }
 
+        // Fill in the children. Taking them leaves the buffer empty for the next set.
         for (value, child) in &mut self.forest.stack[base..] {
-            *child = std::mem::take(&mut reached[*value as usize]);
+            *child = std::mem::take(&mut reached_by_value[*value as usize]);
         }
-        self.reached[level] = reached;
+        self.reached[level] = reached_by_value;
 
         let closed = self.forest.pop_unsorted(base);
         *self.forest.closure(set) = closed;
@@ -242,10 +255,11 @@ impl<O: Operations> Explorer<O> {
 
         let base = self.forest.stack.len();
         let first_arrival = self.arrivals.len();
-        for at in self.forest.span(set) {
-            self.fire(level, self.forest.cells[at]);
+        for cell in self.forest.span(set) {
+            self.fire(level, self.forest.cells[cell]);
         }
         if self.saturates {
+            // Counting runs the iterator, which removes the arrivals.
             self.arrivals.extract_if(first_arrival.., |arrival| arrival.above == DONE).count();
         }
 
@@ -273,8 +287,8 @@ impl<O: Operations> Explorer<O> {
             self.forest.cache.prefetch((child, below));
             prefetch(&self.forest.cells[child as usize]);
         }
-        for at in self.forest.span(set) {
-            self.advance(level, self.forest.cells[at], DONE, program);
+        for cell in self.forest.span(set) {
+            self.advance(level, self.forest.cells[cell], DONE, program);
         }
 
         self.group(first_arrival, set);
@@ -293,6 +307,7 @@ impl<O: Operations> Explorer<O> {
         while program != DONE {
             let (call, rest) = self.programs.first(program);
             if call.level != level {
+                // The next call is for a lower level, so the child runs the remaining program.
                 let image = self.run(level + 1, child, program);
                 return self.resume(level, value, above, image);
             }
@@ -300,6 +315,7 @@ impl<O: Operations> Explorer<O> {
             let known = self.learned[level].get(&(call.operation, value)).copied();
             let learned = known.unwrap_or_else(|| self.learn(call, value));
             if learned.value == MANY {
+                // The operation has no result, or several.
                 let branches = learned.above..learned.below;
                 return self.branch(level, child, above, rest, branches);
             }
@@ -341,8 +357,8 @@ impl<O: Operations> Explorer<O> {
         if calls != MANY {
             return continue_with(self, image);
         }
-        for at in self.forest.span(list) {
-            continue_with(self, self.forest.cells[at]);
+        for cell in self.forest.span(list) {
+            continue_with(self, self.forest.cells[cell]);
         }
     }
 

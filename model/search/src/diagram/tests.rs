@@ -1,4 +1,8 @@
 //! Compares diagrams with plain sets, on seeded random vectors and steps.
+//!
+//! A diagram holds vectors with one value for each *level*. A step is a chain of *calls*, each of
+//! which runs one operation on the value of one level, and may add further calls. `of_value` hashes
+//! its argument with a seed, and serves as the source of random numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +12,7 @@ use super::*;
 
 const LEVELS: usize = 5;
 const VALUES: u64 = 4;
+const OPERATIONS: u32 = 25;
 
 type Plain = BTreeSet<Vec<Value>>;
 
@@ -74,16 +79,20 @@ impl Operations for RandomSteps {
     }
 
     fn apply(&mut self, operation: u32, value: Value) -> Vec<Branch> {
+        // Draws a number below `end`. Draws with different labels are independent.
         let draw =
-            |what: (u32, u32), end| (of_value(&(operation, value, what), self.0) % end) as u32;
+            |label: (u32, u32), end| (of_value(&(operation, value, label), self.0) % end) as u32;
+
         let branch = |n| {
-            let next = (0..draw((n, 9), 3)).map(|at| operation + 5 + draw((n, at), 10));
+            let call_count = draw((n, 9), 3);
+            let called = (0..call_count).map(|index| operation + 5 + draw((n, index), 10));
             Branch {
                 value: draw((n, 8), VALUES),
-                calls: next.filter(|n| *n < 25).map(call).collect(),
+                calls: called.filter(|operation| *operation < OPERATIONS).map(call).collect(),
             }
         };
-        (0..[0, 1, 1, 2][draw((9, 9), 4) as usize]).map(branch).collect()
+        let branch_count = [0, 1, 1, 2][draw((9, 9), 4) as usize];
+        (0..branch_count).map(branch).collect()
     }
 
     fn rank(&self, _: Level, value: Value) -> u32 {
@@ -96,18 +105,19 @@ impl Operations for RandomSteps {
 }
 
 impl RandomSteps {
-    /// Makes the calls on one vector, in the documented order.
-    fn run(mut self, vector: &[Value], level: Level, mut calls: Vec<Call>, all: &mut Plain) {
+    /// Makes the calls on one vector, and adds each result to `results`. The next call is the first
+    /// one at this level or below. If there is none, it is the nearest one above.
+    fn run(mut self, vector: &[Value], level: Level, mut calls: Vec<Call>, results: &mut Plain) {
         let levels = || calls.iter().map(|call| call.level);
-        let Some(level) = levels().filter(|at| *at >= level).min().or(levels().max()) else {
-            all.insert(vector.to_vec());
+        let Some(level) = levels().filter(|other| *other >= level).min().or(levels().max()) else {
+            results.insert(vector.to_vec());
             return;
         };
-        let first = levels().position(|at| at == level).unwrap();
+        let first = levels().position(|other| other == level).unwrap();
         for branch in self.apply(calls.remove(first).operation, vector[level]) {
             let mut next = vector.to_vec();
             next[level] = branch.value;
-            self.run(&next, level, [calls.clone(), branch.calls].concat(), all);
+            self.run(&next, level, [calls.clone(), branch.calls].concat(), results);
         }
     }
 

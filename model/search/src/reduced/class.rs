@@ -3,6 +3,12 @@
 //! Each component of a state is hashed once under every renaming. Summing over the components gives
 //! one hash of the state per renaming. Renaming the state only permutes these hashes, so the
 //! fingerprint combines them without regard to order.
+//!
+//! A *component* is a node's state, the history variables (the *ghost*), or an item in a network
+//! queue. Components are interned, and a state is a *row* of their numbers, so their hashes are
+//! cached by number. A row ends with a `Tag`, which holds the orders in which elections may still
+//! prefer the brokers. `Traits` hashes a component into one value for each broker, without the
+//! brokers' ids.
 
 use std::array;
 use std::collections::BTreeMap;
@@ -148,20 +154,20 @@ impl Classes {
     pub fn of(&mut self, space: &Actors<Partition>, row: &[u32]) -> u64 {
         // The number of renamings is a factorial. As a constant, it sizes the array of sums.
         match self.hashes.renamings.0.count_ones() {
-            1 => self.under::<1>(space, row),
-            2 => self.under::<2>(space, row),
-            6 => self.under::<6>(space, row),
-            _ => self.under::<ORDERS>(space, row),
+            1 => self.fingerprint_under::<1>(space, row),
+            2 => self.fingerprint_under::<2>(space, row),
+            6 => self.fingerprint_under::<6>(space, row),
+            _ => self.fingerprint_under::<ORDERS>(space, row),
         }
     }
 
     /// Computes the fingerprint under `N` renamings.
-    fn under<const N: usize>(&mut self, space: &Actors<Partition>, row: &[u32]) -> u64 {
+    fn fingerprint_under<const N: usize>(&mut self, space: &Actors<Partition>, row: &[u32]) -> u64 {
         // A row has a number for each node, one for the ghost state, the words that hold the
         // budgets, and a number for each queued item.
         let (row, mut tag) = Tag::split(row);
         let actors = self.nodes.len();
-        let (words, items) = row[actors + 1..].split_at(space.system().words());
+        let (budget_words, items) = row[actors + 1..].split_at(space.system().words());
         let Self { hashes, detail, .. } = self;
         let mut sums = [0; N];
 
@@ -182,6 +188,7 @@ impl Classes {
         });
         hashes.add_to(&mut sums, ghost.first_hash, 0);
 
+        // The items are sorted by queue, and each is hashed with its position in its queue.
         let mut previous_queue = None;
         let mut position = 0;
         for &number in items {
@@ -193,15 +200,17 @@ impl Classes {
             previous_queue = Some(queue);
 
             let first_hash = match unless_leading {
-                Some(other) if nodes[usize::from(other.broker)].leader.is_none() => {
-                    other.first_hash
+                Some(without_epoch)
+                    if nodes[usize::from(without_epoch.broker)].leader.is_none() =>
+                {
+                    without_epoch.first_hash
                 }
                 _ => entry.first_hash,
             };
             hashes.add_to(&mut sums, first_hash, position);
         }
 
-        let budgets = Budgets::in_state(words);
+        let budgets = Budgets::in_state(budget_words);
         let leader = nodes[usize::from(CONTROLLER)].leader;
         // Once no further election can happen, the order in which elections prefer brokers does not
         // matter.
@@ -218,10 +227,12 @@ impl Classes {
         mix(low_half ^ of_words(&budgets.words(), space.seed() ^ high_half))
     }
 
+    /// Returns the index of a tag's hashes. Each covers the tag's follower and orders under one
+    /// renaming.
     fn first_hash_of_tag(&mut self, tag: Tag) -> u32 {
         let hashes = &mut self.hashes;
         *self.tags.entry(tag.word()).or_insert_with(|| {
-            let first_hash = hashes.add(|traits| traits.names(tag.turn));
+            let first_hash = hashes.add(|traits| traits.mentions(tag.turn));
             let added = &mut hashes.all[first_hash as usize..];
             for (hash, renaming) in added.iter_mut().zip(hashes.renamings.iter()) {
                 *hash = mix(*hash ^ u64::from(tag.orders.renamed(renaming).0));
@@ -246,6 +257,8 @@ fn node_facts(me: Node, node: &NodeState) -> NodeFacts {
     }
 }
 
+/// Hashes a queued item. In a search for a loss only a leader reads a partition epoch, so a
+/// broker's last applied image is also hashed without that.
 fn item_entry(hashes: &mut Hashes, detail: Detail, item: &QueueItem) -> Entry<ItemFacts> {
     let unless_leading = match *item {
         QueueItem::Applied(broker, last) if detail == Detail::Loss => {

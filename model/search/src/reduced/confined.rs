@@ -3,6 +3,11 @@
 //! Elections choose among brokers by an order of preference. A [`Confinement`] identifies each
 //! broker by its position in that order. Each state tracks which orders are still possible, and
 //! both elections and the confinement narrow that set.
+//!
+//! The engine stores a state as a *row* of `u32` words. Here a row is the system's state, a `Tag`
+//! with the orders that are still possible, and one *word* with the state of the confinement's
+//! automaton. A *sink* receives the successors of a visited row, and a *class* is the fingerprint
+//! that all renamings of a state share.
 
 use klog_protocol::goal::Goal::Violate;
 use klog_protocol::order::{Order, Orders};
@@ -61,20 +66,22 @@ pub trait Confinement: Sync {
 /// outcome and the shortest path to the goal, without its prefix from [`Confinement::starts`].
 pub fn search_confined(
     system: &System,
-    by: &dyn Confinement,
+    confinement: &dyn Confinement,
     property: Property,
     limits: &Limits,
 ) -> (Outcome, Option<Vec<Action>>) {
     let reductions =
         Reductions::sound_for(&system.protocol, &system.bounds, Target::One(Violate(property)));
     let has_no_prefix = || {
-        let (prefixes, _) = by.starts();
+        let (prefixes, _) = confinement.starts();
         prefixes.iter().all(Vec::is_empty)
     };
+    // A prefix names certain brokers, so they are no longer interchangeable. A cluster of one
+    // broker has only the default order.
     let renames_brokers = reductions.is_some() && has_no_prefix();
     let orders = Orders::all(if renames_brokers { system.bounds.brokers } else { 1 });
     let reduced = Reduced::new(system, reductions.unwrap_or_default());
-    let space = Confined { system, reduced, confinement: by, orders };
+    let space = Confined { system, reduced, confinement, orders };
 
     let goal = number(system, Violate(property));
     let options = limits.options(1 << goal, Until::AllHit);
@@ -116,18 +123,18 @@ impl<'a> Confined<'a> {
         orders: Orders,
         action: Action,
     ) -> SmallVec<[(u32, Orders); 4]> {
-        let mut words = SmallVec::<[(u32, Orders); 4]>::new();
+        let mut next_words = SmallVec::<[(u32, Orders); 4]>::new();
         // Asks the automaton under one order, and takes its answer for all orders in `covered`.
         let mut ask = |order: Order, covered: Orders| {
             let broker_at = |place| {
                 let id = (1..=Node::MAX).find(|id| order.place(*id) == place).expect("it is taken");
                 (state.broker(id).life, state.controller().image.registered(id).state)
             };
-            let mut add_word = |next: u32| match words.iter_mut().find(|(known, _)| *known == next)
-            {
-                Some((_, leading_to_it)) => leading_to_it.0 |= covered.0,
-                None => words.push((next, covered)),
-            };
+            let mut add_word =
+                |next: u32| match next_words.iter_mut().find(|(known, _)| *known == next) {
+                    Some((_, leading_to_it)) => leading_to_it.0 |= covered.0,
+                    None => next_words.push((next, covered)),
+                };
             self.confinement.after(word, order.rename(action), &broker_at, &mut add_word);
         };
 
@@ -139,7 +146,7 @@ impl<'a> Confined<'a> {
         } else {
             ask(Order::default(), orders);
         }
-        words
+        next_words
     }
 
     /// Returns true only if at most one more failure can happen, and the record is certain to
@@ -199,11 +206,12 @@ impl Space for Confined<'_> {
         let mut after = before.clone();
         for index in 0..worker.actions.len() {
             let action = worker.actions[index];
-            for (word, orders) in self.words_after(&before, word, tag.orders, action) {
+            for (next_word, orders) in self.words_after(&before, word, tag.orders, action) {
+                // Only a failure spends a budget, and it starts from the capped ones.
                 let capped =
-                    Budget::spent_by(action).map(|spent| self.capped(&before, spent, word));
+                    Budget::spent_by(action).map(|spent| self.capped(&before, spent, next_word));
                 let before = capped.as_ref().unwrap_or(&before);
-                let sink = &mut WithWord { sink, word, row: next };
+                let sink = &mut WithWord { sink, word: next_word, row: next };
                 self.reduced.execute_each(worker, before, &mut after, action, orders, sink);
             }
         }

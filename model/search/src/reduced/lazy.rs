@@ -3,6 +3,9 @@
 //! Reading a response or metadata changes only the follower and the fetch that it sends. In a path
 //! to a loss, such a step can therefore be postponed until the next step that concerns the same
 //! follower, or omitted if there is none. Neither change makes the path longer.
+//!
+//! A follower that takes such a step has the *turn*: the next step must concern it too. The *final
+//! leader* is a running leader that the remaining budgets of failures cannot depose.
 
 use klog_terms::action::{Connection, Node};
 use klog_terms::view::Role;

@@ -10,6 +10,10 @@
 //!
 //! The record is *promised* once it is appended or committed; [`Promise`] says which. The *last
 //! leader* is the one that remains when the budgets allow no further leader change.
+//!
+//! A *budget* says how many more failures of one kind may happen. A *proposal* is an AlterPartition
+//! request, and an *image* is the controller's metadata of the partition. A *keeper* is a broker
+//! that has the record, and is not about to truncate it.
 
 pub mod full_isr;
 
@@ -90,6 +94,7 @@ pub fn depositions_left(budgets: Budgets) -> u32 {
 /// a leader lacks it after the event that `promise` names. A result of false proves nothing.
 pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
     let budgets = state.budgets();
+    // A record that has vanished before its promise can never be promised.
     if !promise.is_made(state) && is_gone(state) {
         return true;
     }
@@ -98,6 +103,7 @@ pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
     }
 
     let keepers = keepers(state);
+    // Without a power loss, a broker only truncates to match a leader that lacks the record.
     if keepers == set(brokers(state)) {
         return true;
     }
@@ -187,10 +193,13 @@ struct Ending {
 }
 
 impl Ending {
+    /// Collects each ended epoch in which a broker leads or may yet lead, with the members that its
+    /// ISRs have in common.
     fn of(state: &State<'_>, keepers: Set, promise: Promise) -> Self {
         let image = &state.controller().image;
         let mut deposed = SmallVec::<[EndedEpoch; 4]>::new();
         let mut oldest_epochs = [image.leader_epoch; NODES];
+        // Notes an ISR that a leader has or may get. The current epoch is left out.
         let mut note_isr = |leader: Node, epoch: u8, isr: &[Node]| {
             let may_commit = promise.can_be_made_with(isr);
             let members = if may_commit { set(isr.iter().copied()) } else { NO_ISR };
@@ -249,14 +258,14 @@ impl Ending {
     }
 
     /// Returns the brokers that can send no more fetches in this epoch.
-    fn past(&self, epoch: u8) -> Set {
+    fn having_left(&self, epoch: u8) -> Set {
         set((1..NODES as Node).filter(|broker| self.oldest_epochs[usize::from(*broker)] > epoch))
     }
 
     /// Returns the brokers that have the record, and have left all epochs before this one.
     fn keepers_in(&self, epoch: u8) -> Set {
         match epoch.checked_sub(1) {
-            Some(previous) => self.keepers & self.past(previous),
+            Some(previous) => self.keepers & self.having_left(previous),
             None => self.keepers,
         }
     }
@@ -267,7 +276,7 @@ impl Ending {
     fn keeps_the_record(&self) -> bool {
         let mut need_record = self.last_leaders;
         for ended in &self.deposed {
-            let may_be_followed = !is_subset(need_record, self.past(ended.epoch));
+            let may_be_followed = !is_subset(need_record, self.having_left(ended.epoch));
             if may_be_followed {
                 need_record |= 1 << ended.leader;
             }
@@ -293,6 +302,7 @@ impl Ending {
         let leader = state.broker(ended.leader);
         let mut acknowledged = 0;
         if let Role::Leader { followers, .. } = &leader.role {
+            // The record was produced elsewhere, and a leader does not fetch.
             if leader.log.is_empty() && state.client().produced > 0 {
                 return true;
             }
@@ -307,9 +317,11 @@ impl Ending {
         }
 
         // A member that has left the epoch without acknowledging the record prevents the commit.
-        let departed_members = ended.members & self.past(ended.epoch);
+        let departed_members = ended.members & self.having_left(ended.epoch);
         let cannot_commit = !is_subset(departed_members, acknowledged);
 
+        // A commit is harmless if each later leader is a member that it needs, unless that member
+        // has acknowledged a record that it lacks or may still truncate.
         let later_epochs = self.deposed.iter().filter(|other| other.epoch > ended.epoch);
         let later_leaders = set(later_epochs.map(|other| other.leader)) | self.last_leaders;
         let unreliable = acknowledged & !self.keepers_in(ended.epoch);

@@ -1,4 +1,9 @@
 //! Each reduction is compared with the whole state graph of the unreduced system.
+//!
+//! The tests search for the loss of a single record. A *row* is an encoded state, and a reduced one
+//! ends in a `Tag` with the *orders* in which elections may still prefer the brokers. A *class* is
+//! the fingerprint that equivalent states share. A *safe* state claims that no loss can follow, and
+//! the *lazy* reduction postpones a follower's steps.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -84,17 +89,18 @@ impl Graph {
             }
         }
 
-        let mut all: Vec<_> = self.rows.iter().map(|row| is_goal(row).then_some(0)).collect();
-        let mut queue: VecDeque<_> = (0..all.len()).filter(|n| all[*n].is_some()).collect();
+        let mut distances: Vec<_> = self.rows.iter().map(|row| is_goal(row).then_some(0)).collect();
+        let mut queue: VecDeque<_> =
+            (0..distances.len()).filter(|n| distances[*n].is_some()).collect();
         while let Some(to) = queue.pop_front() {
             for &from in &sources[to] {
-                if all[from].is_none() {
-                    all[from] = all[to].map(|distance| distance + 1);
+                if distances[from].is_none() {
+                    distances[from] = distances[to].map(|distance| distance + 1);
                     queue.push_back(from);
                 }
             }
         }
-        all
+        distances
     }
 }
 
@@ -107,9 +113,10 @@ fn tagged(row: &[u32], orders: Orders) -> Vec<u32> {
 fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
     let system = System::new(protocol(version), bounds.clone());
     let goal = Violate(Property::DataLoss);
-    let three = Bounds { brokers: 3, ..bounds.clone() };
-    let reductions =
-        Reductions::of(&system.protocol, &three, Target::One(goal)).expect("they apply");
+    // The reductions are chosen only from three brokers on, where they pay.
+    let with_three_brokers = Bounds { brokers: 3, ..bounds.clone() };
+    let reductions = Reductions::of(&system.protocol, &with_three_brokers, Target::One(goal))
+        .expect("they apply");
     let promise = reductions.loss.expect("a loss");
     let graph = Graph::of(system.space());
     let distances = graph.distances(|row| {
@@ -117,8 +124,8 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
         Property::DataLoss.check(&system.view(&state)).is_some()
     });
 
-    let mut nearest: Vec<usize> = (0..distances.len()).collect();
-    nearest.sort_by_key(|n| distances[*n]);
+    let mut nearest_first: Vec<usize> = (0..distances.len()).collect();
+    nearest_first.sort_by_key(|n| distances[*n]);
     let mut classes = Classes::new(system.space(), Detail::Loss);
     let mut by_class = BTreeMap::new();
 
@@ -126,9 +133,10 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
     // with which the reduced search still finds a shortest path from state `n` to a loss.
     let mut turns = vec![Vec::new(); distances.len()];
     let mut safe = 0;
-    for n in nearest {
+    for n in nearest_first {
         let state = system.state(&graph.rows[n]);
         let distance = distances[n];
+        // States of one class must be equally far from a loss.
         let class = classes.of(system.space(), &tagged(&graph.rows[n], Orders(1)));
         assert_eq!(*by_class.entry(class).or_insert(distance), distance, "{version} {bounds:?}");
 
@@ -139,12 +147,16 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
         let Some(distance) = distance else { continue };
         assert!(!is_safe, "{version} {bounds:?}");
 
-        let goes_on = |&&(action, to): &&(Action, usize)| {
+        // Some first step of a shortest path must survive the reductions.
+        let stays_on_shortest_path = |&&(action, to): &&(Action, usize)| {
             distances[to].is_some_and(|next| next < distance)
                 && turns[to].contains(&lazy::turn_after(action, &system.state(&graph.rows[to])))
         };
-        let mut onward: Vec<_> =
-            graph.edges[n].iter().filter(goes_on).map(|&(action, _)| action).collect();
+        let mut onward: Vec<_> = graph.edges[n]
+            .iter()
+            .filter(stays_on_shortest_path)
+            .map(|&(action, _)| action)
+            .collect();
         safe::drop_harmless_failures(&mut onward, &state, promise);
         for turn in (1..=bounds.brokers).map(Some).chain([None]) {
             let mut onward = onward.clone();

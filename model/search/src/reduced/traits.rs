@@ -2,6 +2,10 @@
 //!
 //! Each function removes the broker ids from a copy of the component, and hashes all that remains.
 //! A new field is therefore included automatically, unless it is cleared here.
+//!
+//! A *component* is a node's state, the history variables (the *ghost*), or an item in a network
+//! queue. Whatever a component says about broker `n` goes into that broker's hash. So renaming the
+//! brokers only permutes the hashes, which lets a search recognize symmetric states.
 
 use std::hash::Hash;
 use std::mem::take;
@@ -51,12 +55,12 @@ impl Traits {
     }
 
     /// Adds a field that only names nodes, such as the leader or the ISR.
-    pub fn names(&mut self, nodes: impl IntoIterator<Item = Node>) {
+    pub fn mentions(&mut self, nodes: impl IntoIterator<Item = Node>) {
         self.field(nodes.into_iter().map(|n| (n, 0)));
     }
 
     /// Adds what remains of a value once its broker ids have been removed.
-    fn rest(&mut self, value: &impl Hash) {
+    fn remainder(&mut self, value: &impl Hash) {
         self.field([(CONTROLLER, of_value(value, self.salt))]);
     }
 
@@ -82,39 +86,40 @@ impl Traits {
     }
 
     fn image(&mut self, mut image: Image) {
-        self.names(image.leader.take());
-        self.names(image.last_leader.take());
-        self.names(take(&mut image.isr));
-        self.names(take(&mut image.elr));
+        self.mentions(image.leader.take());
+        self.mentions(image.last_leader.take());
+        self.mentions(take(&mut image.isr));
+        self.mentions(take(&mut image.elr));
         self.sessions(take(&mut image.brokers));
-        self.rest(&image);
+        self.remainder(&image);
     }
 
     #[deny(clippy::wildcard_enum_match_arm)]
     pub fn node(&mut self, me: Node, node: &NodeState) {
         match node {
             NodeState::Controller(controller) => {
-                self.rest(&("controller", controller.last_broker_epoch));
-                self.names(controller.last_known_elr.iter().copied());
+                self.remainder(&("controller", controller.last_broker_epoch));
+                self.mentions(controller.last_known_elr.iter().copied());
                 self.image(controller.image.clone());
                 if let Some(mut dispute) = controller.dispute {
-                    self.names([take(&mut dispute.accused)]);
-                    self.rest(&dispute);
+                    self.mentions([take(&mut dispute.accused)]);
+                    self.remainder(&dispute);
                 }
                 if let Some(old) = &controller.old {
                     self.image(old.clone());
                 }
             }
             NodeState::Broker(broker) => self.broker(me, broker.clone()),
-            NodeState::Client(_) => self.rest(node),
+            NodeState::Client(_) => self.remainder(node),
             _ => unreachable!("a new variant needs an arm here"),
         }
     }
 
+    /// Adds the state of broker `me`. Each `take` removes a field that has broker ids.
     fn broker(&mut self, me: Node, mut broker: BrokerView) {
         let normalize = self.epoch_normalizer();
         let salt = self.salt;
-        self.names([me]);
+        self.mentions([me]);
 
         broker.broker_epoch = normalize(broker.broker_epoch);
         if self.detail == Detail::Loss {
@@ -126,9 +131,9 @@ impl Traits {
 
         match &mut broker.role {
             Role::None => {}
-            Role::Follower { leader, .. } => self.names(leader.take()),
+            Role::Follower { leader, .. } => self.mentions(leader.take()),
             Role::Leader { isr, pending, followers, known, .. } => {
-                self.names(take(isr));
+                self.mentions(take(isr));
                 let proposed = pending.as_mut().map(|proposal| take(&mut proposal.isr));
                 self.members(proposed.unwrap_or_default());
                 self.sessions(take(known));
@@ -139,41 +144,41 @@ impl Traits {
                 }));
             }
         }
-        self.rest(&broker);
+        self.remainder(&broker);
     }
 
     pub fn ghost(&mut self, ghost: &Ghost) {
         if self.detail == Detail::Loss {
-            return self.rest(&("ghost", &ghost.committed));
+            return self.remainder(&("ghost", &ghost.committed));
         }
 
         // In these sets of brokers, bit 0 stands for broker 1.
         let mut ghost = ghost.clone();
         for set in ghost.lost.iter_mut().chain(&mut ghost.held).map(take) {
-            self.names((1..=self.brokers).filter(|n| set >> (n - 1) & 1 != 0));
+            self.mentions((1..=self.brokers).filter(|n| set >> (n - 1) & 1 != 0));
         }
-        self.rest(&ghost);
+        self.remainder(&ghost);
     }
 
     pub fn item(&mut self, item: &QueueItem) {
         match item {
             QueueItem::Record(n, image) => {
-                self.names([*n]);
+                self.mentions([*n]);
                 if self.detail == Detail::Loss && image.leader != Some(*n) {
-                    self.names(image.leader);
-                    self.rest(&("record", image.leader_epoch, image.min_isr));
+                    self.mentions(image.leader);
+                    self.remainder(&("record", image.leader_epoch, image.min_isr));
                 } else {
                     self.image(Image::clone(image));
                 }
             }
             QueueItem::Applied(n, last) => {
-                self.names([*n]);
-                self.rest(&("applied", last));
+                self.mentions([*n]);
+                self.remainder(&("applied", last));
             }
             QueueItem::Message(flight) => {
-                self.names([flight.envelope.from]);
-                self.names([flight.envelope.to]);
-                self.rest(&(flight.connection, flight.is_out));
+                self.mentions([flight.envelope.from]);
+                self.mentions([flight.envelope.to]);
+                self.remainder(&(flight.connection, flight.is_out));
                 self.message(Message::clone(&flight.envelope.message));
             }
         }
@@ -187,11 +192,11 @@ impl Traits {
                 *broker_epoch = normalize(*broker_epoch);
                 self.members(take(isr));
             }
-            Message::AlterPartitionAnswer { isr, .. } => self.names(take(isr)),
+            Message::AlterPartitionAnswer { isr, .. } => self.mentions(take(isr)),
             Message::FetchAnswer { .. }
             | Message::EpochEnd { .. }
             | Message::EpochEndAnswer { .. } => {}
         }
-        self.rest(&message);
+        self.remainder(&message);
     }
 }

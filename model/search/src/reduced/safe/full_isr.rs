@@ -3,6 +3,11 @@
 //!
 //! Every broker must then acknowledge the record before it is committed. So a later leader can lack
 //! the record only if its acknowledgement was outdated.
+//!
+//! The search has a single record, at offset 0. A `Set` is a bit mask of brokers, and the *keepers*
+//! are those that have the record and are not about to truncate it. An `Ending` lists the deposed
+//! leaders that can still act, and the brokers that may lead last. Its `is_safe` says whether none
+//! of these can cause a loss.
 
 use klog_terms::bounds::Budget;
 use klog_terms::view::Role;
@@ -26,6 +31,7 @@ pub fn survives_one_failure(state: &State<'_>, promise: Promise) -> bool {
     let may_carry_progress =
         ending.deposed.iter().any(|ended| contains(next_leaders, ended.leader));
 
+    // After one more failure, any candidate may be the last leader.
     let ending = Ending { last_leaders: candidates, ..ending };
     !may_carry_progress
         && !has_outdated_progress(state, &ending)
@@ -43,8 +49,8 @@ fn candidates(state: &State<'_>) -> Option<Set> {
 
     let mut members = set(image.isr.iter().chain(&image.elr).copied());
     let intact = brokers_that_are(ProcessState::Up) | brokers_that_are(ProcessState::Stopped);
-    let may_die = budgets.left(Budget::Crashes) + budgets.left(Budget::PowerLosses);
-    if (members & intact).count_ones() <= may_die.into() {
+    let deaths_left = budgets.left(Budget::Crashes) + budgets.left(Budget::PowerLosses);
+    if (members & intact).count_ones() <= deaths_left.into() {
         return None;
     }
 

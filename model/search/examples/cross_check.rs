@@ -4,6 +4,9 @@
 //! cargo run --example cross_check -- trace > loss.jsonl    # its loss, for `conform replay`
 //! cargo run --example cross_check -- faults [FAULT...]     # its verdicts against our engine's
 //! ```
+//!
+//! A *fault* is a known change that breaks one of the protocol's rules. For each fault, both
+//! checkers search a few small scenarios, and must find the same invariants violated.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -65,6 +68,7 @@ fn trace() -> Trace {
     let bounds = Bounds { interleaving: Interleaving::Full, ..actor_model::bounds() };
     let loss =
         model(&protocol, &bounds).checker().spawn_bfs().join().assert_any_discovery(property);
+
     let script: Vec<_> = loss.into_actions().into_iter().flat_map(candidates).collect();
     let system = System::new(protocol, bounds);
     let (path, _) = split_enabled(&system, &script);
@@ -110,6 +114,7 @@ const MAX_STEPS: usize = 500_000;
 
 type Violated = BTreeSet<&'static str>;
 
+/// Converts a state of the stateright model into the view on which our properties are checked.
 fn view(bounds: &Bounds, state: &ActorModelState<Host>) -> ClusterView {
     let processes = state.actor_states.iter().zip(&state.crashed);
     let brokers = processes.filter_map(|(local, crashed)| {
@@ -122,9 +127,11 @@ fn view(bounds: &Bounds, state: &ActorModelState<Host>) -> ClusterView {
         }
         Some(broker)
     });
+
     let controller = state.actor_states[usize::from(CONTROLLER)].node.controller();
     let controller = controller.expect("the controller").clone();
     let mut view = ClusterView::new(brokers.collect(), controller, bounds.policy());
+
     let committed = state.actor_states.iter().map(|local| &local.committed);
     let longest = committed.max_by_key(|records| records.len()).expect("some process");
     view.ghost.committed = longest.iter().map(|record| Some(record.value)).collect();
@@ -139,6 +146,7 @@ fn in_stateright(protocol: &Protocol, bounds: &Bounds) -> Option<Violated> {
     ) -> bool {
         COMPARED[N].check(&view(&model.cfg, state)).is_none()
     }
+
     let conditions = [holds::<1>, holds::<2>, holds::<3>, holds::<4>, holds::<5>];
     // The model has its own `committed-survives`.
     let mut model = model(protocol, bounds);
@@ -146,6 +154,7 @@ fn in_stateright(protocol: &Protocol, bounds: &Bounds) -> Option<Violated> {
     for (property, condition) in COMPARED[1..].iter().zip(conditions) {
         model = model.property(Expectation::Always, property.id(), condition);
     }
+
     let checker = model.checker().target_state_count(MAX_STEPS).spawn_bfs().join();
     (checker.state_count() < MAX_STEPS).then(|| checker.discoveries().into_keys().collect())
 }
@@ -159,6 +168,7 @@ fn in_our_engine(protocol: &Protocol, bounds: &Bounds) -> Option<Violated> {
     found.figures.bound.is_none().then(|| violated.collect())
 }
 
+/// How the two checkers compare. A fault gets the greatest result of its scenarios.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Comparison {
     BothKeep,
@@ -168,13 +178,18 @@ enum Comparison {
     Differ,
 }
 
+/// Checks a fault in every scenario with both checkers, and describes each disagreement in
+/// `differences`.
 fn compare(fault: Fault, differences: &Mutex<BTreeSet<String>>) -> Comparison {
     let info = fault.info();
     if info.lines.iter().any(|(rule, _)| NOT_EXPRESSIBLE.contains(rule)) {
         return Comparison::NotExpressible;
     }
+
+    // Some faults show only together with a partner.
     let faults: Vec<_> = [fault].into_iter().chain(info.caught.partner()).collect();
     let protocol = Protocol::klog_with(&faults);
+
     let in_scenario = |(scenario, bounds): (&str, Bounds)| {
         let Some(ours) = in_our_engine(&protocol, &bounds) else { return Comparison::NotExhausted };
         let Some(theirs) = in_stateright(&protocol, &bounds) else {
@@ -191,15 +206,17 @@ fn compare(fault: Fault, differences: &Mutex<BTreeSet<String>>) -> Comparison {
     scenarios().into_iter().map(in_scenario).max().expect("a scenario")
 }
 
+/// Compares these faults, and prints the totals. Fails if the checkers disagree on any.
 fn compare_all(faults: &[Fault]) -> ExitCode {
     let differences = Mutex::default();
     let results: Vec<_> = faults.par_iter().map(|fault| compare(*fault, &differences)).collect();
-    let with = |wanted| {
+    let names_with = |wanted| {
         let pairs = faults.iter().zip(&results).filter(|(_, result)| **result == wanted);
         pairs.map(|(fault, _)| fault.info().name).collect::<Vec<_>>()
     };
-    let violate = with(Comparison::BothViolate).len();
-    let keep = with(Comparison::BothKeep).len();
+
+    let violate = names_with(Comparison::BothViolate).len();
+    let keep = names_with(Comparison::BothKeep).len();
     println!("stateright and our engine agree on {} of {} faults.", violate + keep, faults.len());
     println!("  {violate} violate the same invariants in the same scenarios");
     println!(
@@ -207,16 +224,18 @@ fn compare_all(faults: &[Fault]) -> ExitCode {
         COMPARED.len(),
         scenarios().len()
     );
+
     for (comparison, label) in [
         (Comparison::NotExpressible, "cannot be expressed"),
         (Comparison::NotExhausted, "agree wherever both searches were exhausted"),
         (Comparison::Differ, "DIFFER"),
     ] {
-        let names = with(comparison);
+        let names = names_with(comparison);
         if !names.is_empty() {
             println!("  {} {label}: {}", names.len(), names.join(", "));
         }
     }
+
     let differences = differences.into_inner().expect("no panic");
     for difference in &differences {
         println!("{difference}");

@@ -3,6 +3,9 @@
 //! A closed type converts to the open type of the same name, which documents it and does the work.
 //! This module uses the rest of the crate, and never the other way around. Its functions are
 //! `#[inline]`, so that only a program that calls them waits for them to compile.
+//!
+//! A type is *closed* if it has exactly the fields or variants that were released, so that old
+//! programs still compile. Its *open* counterpart is today's type, which may grow.
 
 #![allow(deprecated, missing_docs, reason = "the open items have the documentation")]
 

@@ -3,6 +3,11 @@
 //! Walks are taken in *batches*. A batch depends only on the seed and its own number, and the first
 //! batch with a finding decides, so threads do not affect the result.
 //!
+//! A *goal* is a property to violate, and a *scope* is one cluster with its budgets of failures.
+//! Walks mostly test a *change*: a protocol with a fault or with a user's rule. A violation is
+//! *shared* if the unchanged rules have it too, and is then no finding. In a *stale truncation*, a
+//! late response removes the last copy of a record.
+//!
 //! | file | job |
 //! |---|---|
 //! | `clusters.rs` | draws a cluster for each batch |
@@ -181,10 +186,13 @@ impl Walks {
                 let finding = Some(self.go_on_to_loss(finding, limits));
                 return Walked { finding, bound: Some(Bound::Goal), ..walked };
             } else {
+                // This is a loss outside the guarantee. It is reported only if nothing worse turns
+                // up.
                 walked.finding.get_or_insert(finding);
             }
         }
 
+        // If walks remain, a limit has ended them.
         let is_cut = walked.reach.walks < self.count;
         let bound = if is_cut { limit_reached(limits) } else { None };
         Walked { bound, ..walked }
@@ -238,11 +246,11 @@ impl Walks {
     /// Shortens a path, and moves it to the plainest of the clusters in which it hits the goal too.
     fn simplest(&self, scope: &Scope, goal: Goal, path: Vec<Action>) -> Finding {
         let path = shortened(&self.system(&self.protocol, scope), goal, path);
-        let mut plainer: Vec<&Scope> = self.scopes.iter().collect();
-        plainer.retain(|other| intricacy(other) < intricacy(scope));
-        plainer.sort_by_key(|other| intricacy(other));
+        let mut plainer_scopes: Vec<&Scope> = self.scopes.iter().collect();
+        plainer_scopes.retain(|other| intricacy(other) < intricacy(scope));
+        plainer_scopes.sort_by_key(|other| intricacy(other));
 
-        let moved = plainer.into_iter().find_map(|other| {
+        let moved = plainer_scopes.into_iter().find_map(|other| {
             let system = self.system(&self.protocol, other);
             if !self.goals(&system).contains(&goal) {
                 return None;
@@ -259,7 +267,7 @@ impl Walks {
     fn is_shared(&self, scope: &Scope, goal: Goal, path: &[Action]) -> bool {
         self.unchanged.as_ref().is_some_and(|unchanged| {
             let system = self.system(unchanged, &needed_by(scope, path));
-            self.near(&system, goal, path, NEAR_UNCHANGED).is_some()
+            self.search_near(&system, goal, path, NEAR_UNCHANGED).is_some()
         })
     }
 
@@ -271,13 +279,14 @@ impl Walks {
             return finding;
         }
 
-        let loss = self.near(&system, LOSS, path, AFTER_A_VIOLATION);
+        let loss = self.search_near(&system, LOSS, path, AFTER_A_VIOLATION);
         let loss = loss.map(|path| shortened(&system, LOSS, path));
         if let Some(loss) = loss.filter(|loss| !self.is_shared(&finding.scope, LOSS, loss)) {
             finding.paths.insert(0, (LOSS, loss));
             return finding;
         }
 
+        // No loss is near the violation, so take fresh walks in the clusters without a wrong disk.
         let mut scopes = self.scopes.clone();
         scopes.retain(|scope| scope.wrong_disks.unwrap_or(0) == 0);
         let for_loss = Self { scopes, only: Some(LOSS), count: FOR_A_LOSS, ..self.clone() };
@@ -286,7 +295,7 @@ impl Walks {
     }
 
     /// Looks for a path to the goal along this path and near it.
-    fn near(
+    fn search_near(
         &self,
         system: &System,
         goal: Goal,

@@ -1,4 +1,8 @@
 //! Released functions of the open modules that nothing here needs any more.
+//!
+//! The *open* modules are today's API, as opposed to the frozen one in this folder. The
+//! *safeguards* are klog's defences against a *wrong disk*, which has been rolled back or altered
+//! unnoticed.
 
 use klog_protocol::Protocol;
 

@@ -1,4 +1,9 @@
-//! The closed jobs.
+//! Jobs as the releases up to 0.2 had them.
+//!
+//! A *closed* type has exactly the released fields, and its *open* counterpart in `today` may grow.
+//! `to_open` converts one way, and `released` the other. The macro `closed!` defines both
+//! conversions: it converts a field that is marked `as open`, and gives the fields after `else`,
+//! which only the open type has, those values.
 
 use klog_terms::compat::bounds::Bounds;
 use klog_terms::compat::witness::Witness;

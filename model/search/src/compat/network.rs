@@ -1,4 +1,8 @@
-//! The network's functions for a closed state.
+//! The network's functions as the releases up to 0.2 had them.
+//!
+//! They work on the *closed* types, which have exactly the released fields and variants. Each
+//! forwards to the function of the same name in `today`, which has the documentation. `to_open`
+//! converts a closed value to today's *open* type.
 
 use std::sync::Arc;
 
@@ -144,6 +148,7 @@ pub fn delivered<'a>(state: &State<'a>, action: Action) -> Option<&'a InFlight> 
     today::delivered(state, action.to_open())
 }
 
+/// Reads a fetch response's records again from its sender's current log (bug B08).
 #[inline]
 pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) -> Flight<'a> {
     let Some(message) = flight.message().message() else { return flight };

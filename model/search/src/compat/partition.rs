@@ -1,4 +1,9 @@
-//! The closed partition. It takes each step in the open one, and converts the state both ways.
+//! The partition as the releases up to 0.2 had it, for the search engine.
+//!
+//! Its types are *closed*: they have exactly the released fields and variants. It takes each step
+//! in today's *open* partition, and converts the state both ways. `to_open` and `opened` convert to
+//! the open types, and `released` and `closed_parts` convert back. A set of goals is a bit mask,
+//! and the two partitions number their goals differently.
 
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -56,6 +61,9 @@ impl Partition {
         Self::of(Arc::new(today::System::new(protocol.to_open(), bounds.clone())))
     }
 
+    /// Wraps an open system. The closed numbers go to the properties, the count of states outside
+    /// the guarantee, the witnesses, the progress properties and the goals about acks, in this
+    /// order.
     #[inline]
     pub(super) fn of(system: Arc<today::System>) -> Self {
         let goals = Goal::every_row().chain(Goal::every_progress()).map(|goal| goal.to_open());
@@ -63,6 +71,7 @@ impl Partition {
         let number = |goal| system.space().system().number(goal).expect("a goal of every search");
         let mut numbers: Vec<_> = goals.chain(of_acks).map(number).collect();
         numbers.insert(Self::OUTSIDE_CLAIM, today::Partition::OUTSIDE_CLAIM);
+
         let worker = Arc::new(Mutex::new(system.space().worker()));
         Self { system, worker, numbers }
     }
@@ -82,11 +91,11 @@ impl Partition {
         today::Partition::guard_names()
     }
 
-    /// Renumbers a set of open goals.
+    /// Converts a bit mask of goals from today's numbers to the released ones.
     #[inline]
-    fn closed_goals(&self, open: u64) -> u64 {
+    fn closed_goals(&self, mask: u64) -> u64 {
         let numbers = self.numbers.iter().enumerate();
-        numbers.map(|(closed, number)| (open >> number & 1) << closed).sum()
+        numbers.map(|(closed, number)| (mask >> number & 1) << closed).sum()
     }
 }
 
@@ -130,6 +139,7 @@ impl System for Partition {
     ) -> LocalUpdate<NodeState> {
         let stimulus = match stimulus {
             Stimulus::Message(item) => Stimulus::Message(&item.to_open()),
+            // The release had an event for rebasing the partition epochs. Today that is a renaming.
             Stimulus::Event(&LocalEvent { event: Event::CountFrom { oldest }, .. }) => {
                 Stimulus::Event(&today::LocalEvent::Rename(today::symmetry::Renaming::from_epoch(
                     oldest,
@@ -139,6 +149,7 @@ impl System for Partition {
                 Stimulus::Event(&today::LocalEvent::new(*peer, event.to_open()))
             }
         };
+
         let mut open_effects = Vec::new();
         let update = self.open().react(actor, &local.to_open(), stimulus, &mut open_effects);
         effects.extend(open_effects.into_iter().map(|effect| match effect {
@@ -163,11 +174,14 @@ impl System for Partition {
         let mut after = before.clone();
         let mut open_step = self.system.space().step(&mut worker, &before, &mut after);
         self.open().take(&mut open_step, action.to_open());
+
+        // The step's output names messages by their interned numbers, which differ between the two.
         let mut told = std::mem::take(&mut open_step.told);
         for number in told.sent.iter_mut().chain(&mut told.discarded) {
             *number = step.intern_message(released(open_step.message(*number)));
         }
         step.told = told;
+
         step.assign(closed_parts(open_step.state));
         if *step.state == *step.before { StepOutcome::Stays } else { StepOutcome::Leads }
     }
@@ -223,13 +237,19 @@ impl System for Partition {
     }
 
     #[inline]
-    fn judge(&self, (): &mut (), state: &State<'_>, open: u64) -> u64 {
+    fn judge(&self, (): &mut (), state: &State<'_>, sought: u64) -> u64 {
         let hits = self.open().judge(&mut (), &opened(&self.system, state), u64::MAX);
-        self.closed_goals(hits) & open
+        self.closed_goals(hits) & sought
     }
 
     #[inline]
-    fn judge_step(&self, (): &mut (), action: Action, step: &Step<'_, '_, Self>, open: u64) -> u64 {
+    fn judge_step(
+        &self,
+        (): &mut (),
+        action: Action,
+        step: &Step<'_, '_, Self>,
+        sought: u64,
+    ) -> u64 {
         let envelope = |number: &u32| &step.message(*number).message().expect("sent").envelope;
         let transition = Transition {
             before: &self.view(step.before),
@@ -238,8 +258,10 @@ impl System for Partition {
             sent: &step.told.sent.iter().map(envelope).collect::<Vec<_>>(),
             answers: &step.told.answers,
         };
+
         let bits = (Self::FIRST_WITNESS..).map(|number| 1 << number).zip(WITNESSES);
-        let shown = bits.filter(|(bit, row)| open & bit != 0 && row.0.occurs_in(&transition));
+        let shown =
+            bits.filter(|(bit, (witness, ..))| sought & bit != 0 && witness.occurs_in(&transition));
         shown.map(|(bit, _)| bit).sum()
     }
 }

@@ -1,4 +1,8 @@
-//! The closed goals, and the searches of a closed system.
+//! Searches, traces and scenarios as the releases up to 0.2 had them.
+//!
+//! Their types are *closed*: they have exactly the released fields and variants. Each function
+//! converts its arguments to the *open* types of `today`, with `to_open` or `all_open`, calls the
+//! function of the same name there, and converts the result back with `released`.
 
 use std::sync::Arc;
 
@@ -56,14 +60,18 @@ impl SearchResult {
         self.paths.iter().find(|(found, _)| *found == goal).map(|(_, path)| path)
     }
 
+    /// Converts today's result, and drops the goals that the release did not have.
     #[inline]
     fn of(found: today::SearchResult) -> Self {
         let mut figures = found.figures;
+        // Today an election by logs is a kind of action of its own. The release counted it under
+        // the kind of `Action::RECOVER`.
         let elections = figures.actions.get(Action::RECOVER.to_open().kind_index()).copied();
         figures.actions.truncate(Action::KINDS.len());
         if let Some(elections) = elections {
             figures.actions[Action::RECOVER.kind_index()] += elections;
         }
+
         let paths = closed_pairs(&found.paths).into_iter();
         Self {
             paths: paths.map(|(goal, path)| (goal, released(&path))).collect(),
@@ -108,6 +116,7 @@ pub trait Confinement: Sync {
 
 type OpenAction = <Action as Released>::Open;
 
+/// Presents a closed confinement as an open one.
 struct Opened<'a> {
     by: &'a dyn Confinement,
     starts: Vec<Vec<OpenAction>>,
@@ -116,7 +125,8 @@ struct Opened<'a> {
 impl today::Confinement for Opened<'_> {
     #[inline]
     fn starts(&self) -> (&[Vec<OpenAction>], u32) {
-        (&self.starts, self.by.starts().1)
+        let (_, word) = self.by.starts();
+        (&self.starts, word)
     }
 
     #[inline]
@@ -153,7 +163,8 @@ pub fn search_confined(
     goal: AcksGoal,
     limits: &Limits,
 ) -> (Outcome, Option<Vec<Action>>) {
-    let by = Opened { by, starts: all_open(by.starts().0) };
+    let (prefixes, _) = by.starts();
+    let by = Opened { by, starts: all_open(prefixes) };
     let (outcome, path) = today::search_confined(&system.open, &by, goal.to_open(), limits);
     (outcome, released(&path))
 }

@@ -1,4 +1,9 @@
-//! The closed state. It keeps the last known ELR in the last byte of its budgets.
+//! The global state as the releases up to 0.2 had it.
+//!
+//! Its types are *closed*: they have exactly the released fields. `to_open` converts a value to
+//! today's *open* type, and `released` converts it back. The closed controller has no field for the
+//! last known ELR. So a closed state keeps that as a bit mask in the top byte of the last of its
+//! *words*, the integers that hold its budgets.
 
 use klog_terms::compat::action::Node;
 use klog_terms::compat::view::{Policy, ProcessState, Role};
@@ -42,13 +47,16 @@ pub(super) fn closed_parts(state: &today::state::State<'_>) -> Start<Partition> 
 pub(super) fn opened<'a>(system: &'a today::System, state: &State<'_>) -> today::state::State<'a> {
     let mut locals: Vec<_> =
         (0..state.actors()).map(|actor| state.local(actor).to_open()).collect();
+
+    // Move the last known ELR from the budgets to the controller.
     let mut words = state.plain_words().to_vec();
-    let known = words[Budgets::WORDS - 1] >> LAST_KNOWN_ELR;
-    words[Budgets::WORDS - 1] ^= known << LAST_KNOWN_ELR;
+    let elr_bits = words[Budgets::WORDS - 1] >> LAST_KNOWN_ELR;
+    words[Budgets::WORDS - 1] ^= elr_bits << LAST_KNOWN_ELR;
     words.truncate(levelwise::system::System::words(system.space().system()));
     if let OpenNode::Controller(controller) = &mut locals[0] {
-        controller.last_known_elr = (1..=8).filter(|n| known >> (n - 1) & 1 == 1).collect();
+        controller.last_known_elr = (1..=8).filter(|n| elr_bits >> (n - 1) & 1 == 1).collect();
     }
+
     let messages = state.in_flight().iter().map(|flight| flight.message().to_open()).collect();
     system.space().assemble(Start { locals, world: state.world().to_open(), words, messages })
 }

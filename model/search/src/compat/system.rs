@@ -1,4 +1,9 @@
-//! The closed system. Searches run in the open one; only single steps convert their states.
+//! The system and its walks as the releases up to 0.2 had them.
+//!
+//! Their types are *closed*: they have exactly the released fields and variants. Each wraps today's
+//! *open* type of the same name, which has the documentation. `to_open` and `opened` convert to the
+//! open types, and `released` and `closed_parts` convert back. Searches run in the open system, and
+//! only single steps convert their states. A *row* is an encoded state.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, OnceLock};

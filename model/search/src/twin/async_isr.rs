@@ -1,6 +1,10 @@
 //! A port of the TLA+ module AsyncIsr: ISR changes by request and update, under a fixed leader.
 //!
 //! Requests and updates are sets that never shrink, so any of them can arrive late, often or never.
+//!
+//! A *request* is the leader's proposal of an ISR, based on a version. An *update* is the
+//! controller's announcement of a new version. A `Set` is a bit mask of replicas, and the leader is
+//! replica 0.
 
 use std::fmt;
 
@@ -129,7 +133,7 @@ impl AsyncIsr {
     pub fn words(&self) -> usize {
         let widths = Widths::of(*self);
         let versions = u32::from(self.max_version) + 1;
-        words(widths.first(self.replicas) + versions * widths.of_version())
+        words(widths.header(self.replicas) + versions * widths.of_version())
     }
 
     /// Packs a state into [`Self::words`] words. It may be at most one step outside the state
@@ -163,7 +167,7 @@ impl AsyncIsr {
         let mut words = Reader::new(words);
         let mut state = self.initial();
 
-        let mut bits = words.take(widths.first(self.replicas));
+        let mut bits = words.take(widths.header(self.replicas));
         let controller_version = bits.take(widths.version) as u8;
         let leader_version = bits.take(widths.version) as u8;
         for offset in state.offsets_mut() {
@@ -563,7 +567,7 @@ impl Widths {
     }
 
     /// The number of bits for the controller's version, the leader's version and all end offsets.
-    fn first(&self, replicas: Id) -> u32 {
+    fn header(&self, replicas: Id) -> u32 {
         2 * self.version + self.offset * u32::from(replicas)
     }
 

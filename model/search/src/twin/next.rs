@@ -1,6 +1,12 @@
 //! The next-state relations of the TLA+ modules. Where the modules differ in an action, its
 //! variants follow each other, oldest first. A *presumed leader* is a replica that believes it
 //! leads.
+//!
+//! In the published modules, replicas read each other's state, and the controller's LeaderAndIsr
+//! requests form a list that is indexed by leader epoch. `state.quorum` is the controller's leader
+//! and ISR, and `twin` holds the module and its constants. Each function calls `each` with the
+//! arguments and the successor of every enabled step. It calls `blocked` with each removable
+//! *guard* that has prevented a step.
 
 use super::{
     Action, ActionName, Arguments, Constants, Guard, Id, LeaderAndIsr, Record, Replica, Set, State,
@@ -107,12 +113,12 @@ fn controller_shrink(twin: &Twin, state: &State, each: &mut impl FnMut(Arguments
     }
     let LeaderAndIsr { leader, isr } = state.quorum;
     for id in state.ids() {
-        let rest = isr.without(id);
+        let others = isr.without(id);
         if leader == Some(id) {
-            let isr = if rest == Set::EMPTY && isr.has(id) { isr } else { rest };
+            let isr = if others == Set::EMPTY && isr.has(id) { isr } else { others };
             each(Arguments::One(id), send_request(state, LeaderAndIsr { leader: None, isr }));
         } else if isr.has(id) {
-            each(Arguments::One(id), send_request(state, LeaderAndIsr { leader, isr: rest }));
+            each(Arguments::One(id), send_request(state, LeaderAndIsr { leader, isr: others }));
         }
     }
 }
@@ -323,11 +329,12 @@ fn fetch_fenced(
 /// Kip320FirstTry: a follower finds that its log has diverged, and truncates it.
 fn truncate_on_fetch(state: &State, each: &mut impl FnMut(Arguments, State)) {
     for (follower, leader) in followers(state) {
-        let own = state.replica(follower);
-        let leaders = state.replica(leader);
+        let follower_state = state.replica(follower);
+        let leader_state = state.replica(leader);
         let diverged = || {
-            let end = own.end();
-            end > leaders.end() || (end > 0 && epoch_at(own, end - 1) != epoch_at(leaders, end - 1))
+            let end = follower_state.end();
+            end > leader_state.end()
+                || (end > 0 && epoch_at(follower_state, end - 1) != epoch_at(leader_state, end - 1))
         };
         if agree(state, leader, follower) && diverged() {
             let to = common_end(state, leader, follower);

@@ -3,6 +3,10 @@
 //! Fields that can be derived are omitted. A replica's leader comes from the LeaderAndIsr request
 //! of its epoch, and the quorum's leader from the latest request. A record's epoch is stored once,
 //! so logs hold only ids.
+//!
+//! A packed state has three groups of fields, starting at the lowest bit. Each replica has its log,
+//! high watermark, epoch and ISR. Each request has its leader and ISR. The *trailer* has the epochs
+//! of all records, the next record's id, the number of requests, and the controller's ISR.
 
 use super::{Constants, LeaderAndIsr, Record, Set, State, Twin};
 
@@ -34,30 +38,30 @@ impl Bits {
 pub(super) struct Writer<'a> {
     words: &'a mut Vec<u32>,
     /// The bits that are not yet written, fewer than 64.
-    rest: Bits,
+    buffer: Bits,
 }
 
 impl<'a> Writer<'a> {
     pub fn new(words: &'a mut Vec<u32>) -> Self {
-        Self { words, rest: Bits::default() }
+        Self { words, buffer: Bits::default() }
     }
 
     /// Appends `bits`, whose unused high bits must be zero.
     #[inline]
     pub fn put(&mut self, bits: Bits) {
-        self.rest.put(bits.bits, bits.count);
+        self.buffer.put(bits.bits, bits.count);
         // If that fills 64 bits, write them, and keep the high bits that did not fit.
-        if let Some(count) = self.rest.count.checked_sub(u64::BITS) {
-            self.words.push(self.rest.bits as u32);
-            self.words.push((self.rest.bits >> u32::BITS) as u32);
-            self.rest = Bits { bits: bits.bits.unbounded_shr(bits.count - count), count };
+        if let Some(count) = self.buffer.count.checked_sub(u64::BITS) {
+            self.words.push(self.buffer.bits as u32);
+            self.words.push((self.buffer.bits >> u32::BITS) as u32);
+            self.buffer = Bits { bits: bits.bits.unbounded_shr(bits.count - count), count };
         }
     }
 
     /// Writes the remaining bits, padded to a word.
     #[inline]
     pub fn finish(self) {
-        let Bits { bits, count } = self.rest;
+        let Bits { bits, count } = self.buffer;
         if count > 0 {
             self.words.push(bits as u32);
         }
@@ -71,20 +75,20 @@ impl<'a> Writer<'a> {
 pub(super) struct Reader<'a> {
     words: &'a [u32],
     /// The bits that are read but not yet returned, fewer than 64.
-    rest: Bits,
+    buffer: Bits,
 }
 
 impl<'a> Reader<'a> {
     pub fn new(words: &'a [u32]) -> Self {
-        Self { words, rest: Bits::default() }
+        Self { words, buffer: Bits::default() }
     }
 
     /// The next `count` bits; higher bits of the result are unspecified. Missing words read as 0.
     #[inline]
     pub fn take(&mut self, count: u32) -> Bits {
-        let Bits { bits, count: buffered } = self.rest;
+        let Bits { bits, count: buffered } = self.buffer;
         if count <= buffered {
-            self.rest = Bits { bits: bits >> count, count: buffered - count };
+            self.buffer = Bits { bits: bits >> count, count: buffered - count };
             return Bits { bits, count };
         }
 
@@ -96,7 +100,7 @@ impl<'a> Reader<'a> {
         };
         self.words = words;
         let missing = count - buffered;
-        self.rest = Bits { bits: next.unbounded_shr(missing), count: u64::BITS - missing };
+        self.buffer = Bits { bits: next.unbounded_shr(missing), count: u64::BITS - missing };
         Bits { bits: bits | next << buffered, count }
     }
 }
@@ -124,7 +128,7 @@ struct Widths {
     record: u32,
     epoch: u32,
     /// An optional leader epoch, or a count of requests.
-    some_epoch: u32,
+    optional_epoch: u32,
     /// An optional leader.
     leader: u32,
     set: u32,
@@ -142,20 +146,20 @@ impl Widths {
         let offset = width(log_size);
         let record = width(max_records);
         let epoch = width(max_leader_epoch);
-        let some_epoch = width(max_leader_epoch + 1);
+        let optional_epoch = width(max_leader_epoch + 1);
         let leader = width(replicas);
         let set = replicas.into();
         let log = record * u32::from(log_size);
-        let replica = log + offset + some_epoch + set;
+        let replica = log + offset + optional_epoch + set;
         let epochs = epoch * u32::from(max_records);
         let requests = (leader + set) * (u32::from(max_leader_epoch) + 1);
-        Self { offset, record, epoch, some_epoch, leader, set, log, replica, epochs, requests }
+        Self { offset, record, epoch, optional_epoch, leader, set, log, replica, epochs, requests }
     }
 
     /// The total width of the fields that follow the requests.
     #[inline]
-    fn rest(&self) -> u32 {
-        self.epochs + self.record + self.some_epoch + self.set
+    fn trailer(&self) -> u32 {
+        self.epochs + self.record + self.optional_epoch + self.set
     }
 }
 
@@ -173,7 +177,7 @@ impl Twin {
     pub fn words(&self) -> usize {
         let widths = Widths::of(self.constants);
         let replicas = u32::from(self.constants.replicas) * widths.replica;
-        words(replicas + widths.requests + widths.rest())
+        words(replicas + widths.requests + widths.trailer())
     }
 
     /// Appends [`Twin::words`] words for a reachable state.
@@ -192,7 +196,7 @@ impl Twin {
             // Pad the log to its full width.
             bits.count = widths.log;
             bits.put(replica.hw.into(), widths.offset);
-            bits.put(optional(replica.epoch), widths.some_epoch);
+            bits.put(optional(replica.epoch), widths.optional_epoch);
             bits.put(replica.isr.bits().into(), widths.set);
             words.put(bits);
         }
@@ -208,7 +212,7 @@ impl Twin {
         let mut bits = Bits::default();
         bits.put(epochs, widths.epochs);
         bits.put(state.next_record.into(), widths.record);
-        bits.put(state.requests.count().into(), widths.some_epoch);
+        bits.put(state.requests.count().into(), widths.optional_epoch);
         bits.put(state.quorum.isr.bits().into(), widths.set);
         words.put(bits);
         words.finish();
@@ -225,17 +229,17 @@ impl Twin {
             *bits = words.take(widths.replica);
         }
         let mut requests = words.take(widths.requests);
-        let mut rest = words.take(widths.rest());
+        let mut trailer = words.take(widths.trailer());
 
         let mut state = self.initial();
-        let epochs = rest.take(widths.epochs);
-        state.next_record = rest.take(widths.record) as u8;
-        for _ in 0..rest.take(widths.some_epoch) {
+        let epochs = trailer.take(widths.epochs);
+        state.next_record = trailer.take(widths.record) as u8;
+        for _ in 0..trailer.take(widths.optional_epoch) {
             let leader = from_optional(requests.take(widths.leader));
             let isr = Set::from_bits(requests.take(widths.set) as u8);
             state.requests.push(LeaderAndIsr { leader, isr });
         }
-        state.quorum.isr = Set::from_bits(rest.take(widths.set) as u8);
+        state.quorum.isr = Set::from_bits(trailer.take(widths.set) as u8);
         state.quorum.leader = state.requests.newest().and_then(|request| request.leader);
 
         let State { requests, .. } = state;
@@ -246,7 +250,7 @@ impl Twin {
                 replica.log.push(Record { id, epoch });
             }
             replica.hw = bits.take(widths.offset) as u8;
-            replica.epoch = from_optional(bits.take(widths.some_epoch));
+            replica.epoch = from_optional(bits.take(widths.optional_epoch));
             replica.leader = replica.epoch.and_then(|epoch| requests.of(epoch)?.leader);
             replica.isr = Set::from_bits(bits.take(widths.set) as u8);
         }

@@ -1,5 +1,9 @@
 //! Compares the port with TLC's results, using both the engine and a search that stores whole
 //! states.
+//!
+//! The *twin* is the Rust port of a public TLA+ module, with values for its constants. A table's
+//! rows are sizes, and its columns are the modules, oldest first. `None` stands where there is no
+//! figure from TLC.
 
 mod actions;
 mod packing;
@@ -354,18 +358,25 @@ where
     M::Action: Clone + PartialEq,
 {
     let space = PackedSpace::new(model);
-    let [one, three] =
+    let [single_threaded, multi_threaded] =
         [1, 3].map(|threads| by_engine(&space, &Options { threads, ..Options::default() }));
-    assert!(one.exhausted() && three.exhausted());
-    assert_eq!((one.unique, &one.counts), (three.unique, &three.counts), "{model:?}");
-    assert_eq!(one.goals, three.goals, "{model:?}");
+    assert!(single_threaded.exhausted() && multi_threaded.exhausted());
+    assert_eq!(
+        (single_threaded.unique, &single_threaded.counts),
+        (multi_threaded.unique, &multi_threaded.counts),
+        "{model:?}"
+    );
+    assert_eq!(single_threaded.goals, multi_threaded.goals, "{model:?}");
+
     let reduced = ReducedSpace::new(model, 7);
-    let fewer = by_engine(&reduced, &Options { threads: 2, ..Options::default() });
-    assert_eq!(lengths(&one), lengths(&fewer), "{model:?}");
-    assert!(fewer.unique <= one.unique);
-    for (n, (goal, hit)) in fewer.goals.iter().enumerate() {
+    let symmetric = by_engine(&reduced, &Options { threads: 2, ..Options::default() });
+    assert_eq!(lengths(&single_threaded), lengths(&symmetric), "{model:?}");
+    assert!(symmetric.unique <= single_threaded.unique);
+
+    // Each path of the reduced search must violate its property in the unreduced model.
+    for (n, (goal, hit)) in symmetric.goals.iter().enumerate() {
         let Some(hit) = hit else { continue };
-        let path = reduced.path(&fewer, *hit).expect("a path");
+        let path = reduced.path(&symmetric, *hit).expect("a path");
         let mut state = model.init_states().remove(0);
         for action in path {
             state = model.next_state(&state, action).expect("an action that is enabled");
@@ -373,7 +384,7 @@ where
         let property = &model.properties()[n];
         assert!(!(property.condition)(&model, &state), "{} in {state:?}", goal.name);
     }
-    one
+    single_threaded
 }
 
 #[test]

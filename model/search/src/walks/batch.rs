@@ -1,4 +1,10 @@
 //! A batch of walks in one cluster. Each walk learns from the earlier ones of its batch.
+//!
+//! A *landmark* is a rare state that an earlier walk has passed, with its *trail*: the steps that
+//! led there. Most walks start from one. A step *deviates* if the protocol's changed rules make a
+//! difference in it. The chooser picks random steps by a *mood*, which sets the odds of failures
+//! and writes, and it *holds* some channels back to delay their messages. `sought` is the bit mask
+//! of the goals to look for.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -80,12 +86,12 @@ impl<'a> Batch<'a> {
 
     /// Looks for a hit along a script, after its end and near it.
     pub fn near(&mut self, script: &[Action], walks: u64) -> Option<Vec<Action>> {
-        let along = self.attempt(|batch| {
+        let along_script = self.attempt(|batch| {
             batch.follow(script)?;
             batch.landmarks[AT_DEVIATION].visit(batch.cursor.here(), &batch.trail, &Held::new());
             Continue(())
         });
-        match along.or_else(|| self.run(walks, &|| true))? {
+        match along_script.or_else(|| self.run(walks, &|| true))? {
             Find::Hit { path, .. } => Some(path),
             Find::Panic(_) => None,
         }
@@ -144,12 +150,14 @@ impl<'a> Batch<'a> {
 
     /// Takes a walk from the initial state, from a landmark, or along a variation of its way.
     fn walk(&mut self) -> Walking {
+        // A few walks start over, and pass through several moods.
         if self.random.one_in(16) {
             self.restart();
             let stretches = self.random.pick(&[2, 2, 2, 8]);
             return (0..stretches).try_for_each(|_| self.roam(self.stretch));
         }
 
+        // Pick a landmark from a group that has any. Mostly keep the channels that it held back.
         let mut group = self.random.below(3);
         while self.landmarks[group].is_empty() {
             group = self.random.below(3);
@@ -159,21 +167,23 @@ impl<'a> Batch<'a> {
         let landmark = landmarks.pick(&mut self.random);
         let held = if self.random.one_in(4) { Held::new() } else { landmark.held.clone() };
 
+        // Either go to the landmark, or follow a variation of the path to it.
         if landmark.trail.path.len() > 3 && self.random.one_in(2) {
             let path = landmark.trail.path.clone();
-            let change = self.random.pick(&[Self::vary, Self::splice]);
-            change(self, &path)?;
+            let variation = self.random.pick(&[Self::vary, Self::splice]);
+            variation(self, &path)?;
         } else {
             self.cursor.go_to(&landmark.state);
             self.trail.clone_from(&landmark.trail);
         }
         self.chooser.held = held;
 
-        let calm = self.stretch - 4;
-        let eventful = 2 + self.random.below(calm);
-        self.roam(eventful)?;
+        // Go on with failures for a while, and then without, so that their effects can show.
+        let calm_steps = self.stretch - 4;
+        let eventful_steps = 2 + self.random.below(calm_steps);
+        self.roam(eventful_steps)?;
         self.chooser.calm_down();
-        self.take(calm)
+        self.take(calm_steps)
     }
 
     fn restart(&mut self) {
@@ -224,6 +234,7 @@ impl<'a> Batch<'a> {
         self.take(steps)
     }
 
+    /// Takes random steps in the current mood.
     fn take(&mut self, steps: usize) -> Walking {
         for _ in 0..steps {
             self.has_room()?;
@@ -233,6 +244,7 @@ impl<'a> Batch<'a> {
         Continue(())
     }
 
+    /// Ends the walk, without a hit, once it has the most steps.
     fn has_room(&self) -> Walking {
         if self.trail.path.len() < self.longest { Continue(()) } else { Break(0) }
     }

@@ -3,6 +3,11 @@
 //! Uniform choices would crash brokers before anything is committed, and deliver every message
 //! soon. So a walk has a few kinds of failure, and otherwise runs promptly, except for some
 //! channels that it *holds* back.
+//!
+//! A *channel* is one kind of action between certain nodes, such as the fetches from one broker to
+//! another. An enabled action is a failure, a write, *held*, or else *prompt*. The odds of each are
+//! the [`Mood`], which is drawn again now and then. An action *stutters* if it changes nothing. The
+//! `cursor` holds the current state.
 
 use klog_terms::Action;
 use klog_terms::action::Connection;
@@ -106,6 +111,7 @@ impl Chooser {
                 continue;
             }
 
+            // A stuttering action is worth another try only once one of its nodes has changed.
             let are_unchanged =
                 |nodes: [u8; 2]| !nodes.iter().any(|&node| cursor.has_changed(node.into()));
             self.idle.retain(|action| action.nodes().is_some_and(are_unchanged));
@@ -135,6 +141,7 @@ impl Chooser {
     /// Picks the next action. By chance that is a failure, a write or a held action, and otherwise
     /// a prompt one.
     fn choose(&mut self, cursor: &Cursor<'_>) -> Option<Action> {
+        // Draw the kind of failure, if any, that this step may have.
         let kind = match self.burst.take() {
             Some(kind) if !self.random.one_in(3) => Some(kind),
             _ if self.random.one_in(self.mood.fails) => self.random.pick_any(&self.mood.kinds),
@@ -162,15 +169,15 @@ impl Chooser {
     /// Picks an action that is not held. It may hold some of those that it comes across.
     fn prompt(&mut self) -> Option<Action> {
         while !self.choices.prompt.is_empty() {
-            let at = self.random.below(self.choices.prompt.len());
-            let action = self.choices.prompt.swap_remove(at);
+            let index = self.random.below(self.choices.prompt.len());
+            let action = self.choices.prompt.swap_remove(index);
 
-            let holds = match action {
+            let holds_back = match action {
                 _ if is_leftover(action) => !self.random.one_in(4),
                 _ if is_delivery(action) => self.random.one_in(self.mood.holds),
                 _ => self.random.one_in(3 * self.mood.holds),
             };
-            if !holds {
+            if !holds_back {
                 return Some(action);
             }
             self.held.push(channel(action));
@@ -222,6 +229,7 @@ impl Chooser {
             };
 
             // A broker's metadata is one choice, which mostly applies many records.
+            // Such actions come in order of size, and each mostly replaces the one before it.
             match list.last_mut().filter(|last| channel(**last) == channel(action)) {
                 Some(_) if self.random.one_in(3) => {}
                 Some(fewer) => *fewer = action,

@@ -1,4 +1,8 @@
 //! Draws the clusters in which walks are taken if the user names no scenario and no failure.
+//!
+//! A *scope* is a cluster's size and settings, with a budget for each kind of failure and a total
+//! for all. A *wrong disk* is rolled back or altered unnoticed, which only klog's *safeguards*
+//! defend against.
 
 use klog_terms::Acks;
 use klog_terms::action::Node;
@@ -83,23 +87,25 @@ impl Sizes {
             let failures = random.pick(self.failures);
             let mut wrong_disks = choices[turn % choices.len()];
 
-            let mut most = Scope::each_kind(&resize(drawn.clone()), failures);
-            // Without the ELR, klog promises nothing about power losses, and has no safeguards.
+            let mut bounds = Scope::each_kind(&resize(drawn.clone()), failures);
+            // Without the ELR, klog promises nothing about power losses, and has no safeguards. If
+            // even the first choice has wrong disks, the cluster gets its ELR back instead.
             if drawn.elr == Elr::Off && choices[0].is_some() {
-                most.elr = Elr::On;
+                bounds.elr = Elr::On;
             } else if drawn.elr == Elr::Off {
-                most.power_losses = 0;
+                bounds.power_losses = 0;
                 wrong_disks = None;
             }
-            let most = resize(most);
-            if most.spares >= most.brokers {
+            // Apply the user's settings again, since they override these budgets too.
+            let bounds = resize(bounds);
+            if bounds.spares >= bounds.brokers {
                 continue;
             }
 
             // The searches of `Scope::any` have plain producers, then deletions, then retries.
-            let producers = Scope::any(failures, &most, &[most.clock]);
-            let wanted = random.pick(&[0, 0, 0, 1, 1, 1, 1, 1, 1, 1, 2, 3]);
-            scopes.push(producers[wanted % producers.len()].clone().with_wrong_disks(wrong_disks));
+            let variants = Scope::any(failures, &bounds, &[bounds.clock]);
+            let variant = random.pick(&[0, 0, 0, 1, 1, 1, 1, 1, 1, 1, 2, 3]);
+            scopes.push(variants[variant % variants.len()].clone().with_wrong_disks(wrong_disks));
         }
         scopes
     }
@@ -110,24 +116,24 @@ impl Sizes {
         let mut cluster =
             Bounds { brokers, min_isr, records, acks: vec![Acks::All], ..Bounds::NOTHING };
         // Is true in `times` of every `period` turns.
-        let comes = |times: usize, period: usize| turn * times % period < times;
+        let is_due = |times: usize, period: usize| turn * times % period < times;
 
-        if comes(2, 11) {
+        if is_due(2, 11) {
             cluster.unclean = Unclean::Allowed;
         }
-        if comes(1, 13) {
+        if is_due(1, 13) {
             cluster.elr = Elr::Off;
         }
-        if comes(2, 17) {
+        if is_due(2, 17) {
             cluster.clock = Clock::Exact;
         }
-        if comes(1, 19) {
+        if is_due(1, 19) {
             cluster.acks = vec![Acks::None, Acks::Leader, Acks::All];
         }
-        if comes(1, 23) {
+        if is_due(1, 23) {
             cluster.interleaving = Interleaving::Full;
         }
-        if comes(3, 29) && brokers > 2 {
+        if is_due(3, 29) && brokers > 2 {
             cluster.spares = 1;
         }
         cluster

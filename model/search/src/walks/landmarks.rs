@@ -1,5 +1,9 @@
 //! Remembers the cheapest way to each [situation](super::situations), so that later walks can
 //! start from the rare ones.
+//!
+//! A *situation* is a hash of a coarse description of a state, and each state is in several. A
+//! *landmark* is a state that a walk has kept, because no cheaper way to one of its situations was
+//! known. The *cost* of a way grows with its steps, and much more with its failures.
 
 use klog_terms::Action;
 use klog_terms::action::Node;
@@ -21,6 +25,9 @@ const CHEAP_LEVELS: usize = 6;
 
 /// A start is the rarest of this many landmarks.
 const CONTENDERS: usize = 8;
+
+/// A start from a situation wears it as much as this many visits.
+const WEAR_OF_START: u32 = 8;
 
 /// The steps of a walk so far.
 #[derive(Clone, Default)]
@@ -82,18 +89,23 @@ impl<'a> Landmarks<'a> {
 
     /// Counts a visit, and keeps the state if it is the cheapest so far in one of its situations.
     pub fn visit(&mut self, state: &State<'a>, trail: &Trail, held: &Held) {
+        // The other two actors are the controller and the client.
         let brokers = (state.actors() - 2) as Node;
         // Everything takes more steps in a large cluster.
         let step_cost = if brokers > 3 { 2 } else { 4 };
         let cost = step_cost * trail.path.len() + FAILURE * usize::from(trail.failures);
         let level = cost / FAILURE;
-        let landmark = self.kept.len();
+        let next_landmark = self.kept.len();
 
         let mut is_kept = false;
         for hash in situations(state, brokers) {
             let number = *self.numbers.entry(hash).or_insert(self.situations.len());
             if number == self.situations.len() {
-                self.situations.push(Situation { wear: 0, cost: usize::MAX, landmark });
+                self.situations.push(Situation {
+                    wear: 0,
+                    cost: usize::MAX,
+                    landmark: next_landmark,
+                });
             }
             let situation = &mut self.situations[number];
             situation.wear += 1;
@@ -101,12 +113,13 @@ impl<'a> Landmarks<'a> {
                 continue;
             }
 
+            // The situation has reached a cheaper level, and is listed there too.
             if level < situation.cost / FAILURE {
                 self.levels.resize(self.levels.len().max(level + 1), Vec::new());
                 self.levels[level].push(number);
             }
             situation.cost = cost;
-            situation.landmark = landmark;
+            situation.landmark = next_landmark;
             is_kept = true;
         }
 
@@ -133,7 +146,7 @@ impl<'a> Landmarks<'a> {
         let contenders = (0..CONTENDERS).map(|_| random.pick(level));
         let rarest = contenders.min_by_key(|number| self.situations[*number].wear);
         let situation = &mut self.situations[rarest.expect("there are contenders")];
-        situation.wear += 8;
+        situation.wear += WEAR_OF_START;
         &self.kept[situation.landmark]
     }
 }

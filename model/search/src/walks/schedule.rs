@@ -1,4 +1,9 @@
 //! Gives each batch its cluster and its number of walks, and runs the batches on all threads.
+//!
+//! A *batch* is a numbered group of walks in one cluster, or *scope*. A *find* is a goal that was
+//! hit, or a panic of the model. *The change* is what sets the protocol apart from the correct one:
+//! a fault, or a user's rule. A walk *meets* it in a step that the correct rules would take
+//! differently. `settled` lists the goals that are no longer sought.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -31,6 +36,7 @@ impl Walks {
         walked: &mut Walked,
     ) -> Found<'_> {
         let next_batch = AtomicU64::new(walked.batches as u64);
+        // The earliest batch with a find so far. Later ones stop, and earlier ones go on.
         let last_batch = AtomicU64::new(u64::MAX);
         let walks_done = AtomicU64::new(walked.reach.walks);
         let results = Mutex::new(BTreeMap::new());
@@ -80,7 +86,8 @@ impl Walks {
         goes_on: &dyn Fn() -> bool,
     ) -> (Reach, Found<'_>) {
         let quota = self.walks_of(batch);
-        let is_choosy = quota >= 512 && self.scopes.len() > 1 && !self.protocol.is_correct();
+        let may_change_cluster =
+            quota >= 512 && self.scopes.len() > 1 && !self.protocol.is_correct();
         // The initial state has depth 1.
         let longest = match limits.depth {
             Some(depth) => LONGEST.min(depth as usize - 1),
@@ -91,13 +98,14 @@ impl Walks {
         for probe in 0..=PROBES {
             let scope = self.probed_by(batch, probe);
             let system = self.system(&self.protocol, scope);
-            let open = self.goals(&system).into_iter().filter(|goal| !settled.contains(goal));
-            let sought = open.map(|goal| 1 << number(&system, goal)).sum();
+            let open_goals = self.goals(&system).into_iter().filter(|goal| !settled.contains(goal));
+            let sought = open_goals.map(|goal| 1 << number(&system, goal)).sum();
             let random = Random::new(self.seed, (batch << 8 | probe) as u64);
 
             let mut walks = Batch::new(&system, sought, longest, random);
+            // Take an eighth of the walks as a probe, and the others only if the batch stays.
             let mut find = walks.run(quota / 8, goes_on);
-            let stays = !is_choosy || probe == PROBES || walks.has_met_the_change();
+            let stays = !may_change_cluster || probe == PROBES || walks.has_met_the_change();
             if stays && find.is_none() {
                 find = walks.run(quota - reach.walks - walks.reach.walks, goes_on);
             }
@@ -125,7 +133,7 @@ impl Walks {
     /// more. A larger cluster gets fewer walks, so that it takes no more of the time.
     fn walks_of(&self, batch: usize) -> u64 {
         let fewest = self.scopes.iter().map(|scope| scope.bounds.brokers).min().unwrap_or(0);
-        let size = |batch: usize| {
+        let size_of_batch = |batch: usize| {
             let cost = match self.scope_of(batch).bounds.brokers - fewest {
                 0 => 1,
                 1 => 4,
@@ -135,8 +143,8 @@ impl Walks {
             SMALLEST.max(grown / cost)
         };
 
-        let before: u64 = (0..batch).map(size).sum();
-        size(batch).min(self.count.saturating_sub(before))
+        let earlier_walks: u64 = (0..batch).map(size_of_batch).sum();
+        size_of_batch(batch).min(self.count.saturating_sub(earlier_walks))
     }
 }
 

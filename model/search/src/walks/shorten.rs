@@ -1,4 +1,8 @@
 //! Shortens the path of a walk to a goal.
+//!
+//! A *script* is a list of actions, of which those that are not enabled are skipped. So a step can
+//! be left out of a path without repairing the later ones. A *scope* is a cluster with its budgets
+//! of failures.
 
 use std::sync::Arc;
 
@@ -29,10 +33,11 @@ pub fn shorten(system: &System, goal: Goal, path: Vec<Action>) -> Vec<Action> {
         path = scissors.cut(shorter);
     }
 
-    let needed = Arc::new(system.within(&needed_by(&system.scope(), &path)));
+    // With only this path's failures, the space is small enough for a breadth-first search.
+    let narrowed = Arc::new(system.within(&needed_by(&system.scope(), &path)));
     let depth = Some(path.len() as u32);
     let limits = Limits { states: Some(STATES), depth, ..Limits::default() };
-    let found = search(&needed, Some(goal), &limits);
+    let found = search(&narrowed, Some(goal), &limits);
     // The budgets of a producer's sends differ a little if there is no total.
     let shorter = found.path(goal).and_then(|path| scissors.follow(path, Metadata::AsWritten));
     shorter.filter(|shorter| shorter.len() < path.len()).unwrap_or(path)
@@ -81,17 +86,17 @@ impl<'a> Scissors<'a> {
     /// Leaves out ever smaller runs of steps, and then single steps and pairs, while that works.
     fn cut(&mut self, mut path: Vec<Action>) -> Vec<Action> {
         for width in [16, 8, 4, 2] {
-            let mut at = 0;
-            while at + width <= path.len() {
-                match self.without(&path, |step| (at..at + width).contains(&step)) {
+            let mut start = 0;
+            while start + width <= path.len() {
+                match self.without(&path, |step| (start..start + width).contains(&step)) {
                     Some(shorter) => path = shorter,
-                    None => at += width / 2,
+                    None => start += width / 2,
                 }
             }
         }
 
-        let ways = [Self::without_one, Self::with_plainer_failure, Self::without_two];
-        while let Some(shorter) = ways.iter().find_map(|way| way(self, &path)) {
+        let cuts = [Self::without_one, Self::with_plainer_failure, Self::without_two];
+        while let Some(shorter) = cuts.iter().find_map(|cut| cut(self, &path)) {
             path = shorter;
         }
         path
@@ -104,13 +109,14 @@ impl<'a> Scissors<'a> {
     /// Replaces a failure by one that takes effect at once, and needs no recovery.
     fn with_plainer_failure(&mut self, path: &[Action]) -> Option<Vec<Action>> {
         let brokers = 1..=self.start.actors() as Node - 2;
-        let plain = |n| [Action::FenceRunning { broker: n }, Action::Move { to: n }];
-        let failures = (0..path.len()).filter(|at| Failure::of(path[*at]).is_some());
-        let mut swaps =
-            failures.flat_map(|at| brokers.clone().flat_map(plain).map(move |by| (at, by)));
+        let plain_failures = |n| [Action::FenceRunning { broker: n }, Action::Move { to: n }];
+        let failures = (0..path.len()).filter(|index| Failure::of(path[*index]).is_some());
+        let mut swaps = failures.flat_map(|index| {
+            brokers.clone().flat_map(plain_failures).map(move |replacement| (index, replacement))
+        });
 
-        swaps.find_map(|(at, by)| {
-            let script = [&path[..at], &[by], &path[at + 1..]].concat();
+        swaps.find_map(|(index, replacement)| {
+            let script = [&path[..index], &[replacement], &path[index + 1..]].concat();
             self.without(&script, |_| false).filter(|shorter| shorter.len() < path.len())
         })
     }

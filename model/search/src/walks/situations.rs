@@ -3,6 +3,11 @@
 //! A *situation* says how a broker relates to the controller and to the committed records, and
 //! which of its beliefs and messages are out of date. It has no ids and no epochs. It only guides
 //! the walks, so leaving something out costs time, and never makes a verdict wrong.
+//!
+//! `Traits` hashes a sequence of such small facts. The *ghost* holds the history variables:
+//! `committed` has the value that was committed at each offset, and `choice` the log that an
+//! operator chose in a forced election. The controller's *kept starts* are the first offsets of the
+//! most recent leader epochs.
 
 use std::cmp::Ordering;
 
@@ -18,11 +23,12 @@ use crate::system::state::{State, StateExt as _};
 
 /// Hashes the situation of each broker, and that of the whole cluster.
 pub fn situations(state: &State<'_>, brokers: Node) -> SmallVec<[u64; 6]> {
-    let in_flight = in_flight(state);
+    let message_oddities = message_oddities(state);
     let mut hashes = SmallVec::new();
     let mut cluster = u64::from(state.ghost().committed.is_empty());
 
     for n in 1..=brokers {
+        // The cluster's hash sums up each broker's first traits, so it ignores their order.
         let mut traits = Traits(1);
         traits.of_copy(state, n);
         traits.of_history(state, n);
@@ -30,7 +36,7 @@ pub fn situations(state: &State<'_>, brokers: Node) -> SmallVec<[u64; 6]> {
 
         traits.of_process(state, n);
         traits.of_leader(state, n);
-        hashes.push(mix(traits.0).wrapping_add(in_flight[usize::from(n)].into()));
+        hashes.push(mix(traits.0).wrapping_add(message_oddities[usize::from(n)].into()));
     }
     hashes.push(cluster);
     hashes
@@ -59,13 +65,14 @@ impl Traits {
         let image = &state.controller().image;
         let committed = &state.ghost().committed;
 
+        // The sum is 2 for the leader, 1 for another member of the ISR, and otherwise 0.
         self.add(u8::from(image.leader == Some(n)) + u8::from(image.isr.contains(&n)));
         self.add(image.elr.contains(&n));
         self.add(broker.life == ProcessState::Up);
         self.compare(broker.log.len(), committed.len());
 
-        let contradicts = |(at, record): (usize, &Record)| {
-            committed.get(at).copied().flatten().is_some_and(|value| value != record.value)
+        let contradicts = |(offset, record): (usize, &Record)| {
+            committed.get(offset).copied().flatten().is_some_and(|value| value != record.value)
         };
         let diverges = |leader: Node| {
             let end = broker.log.len() as u8;
@@ -101,6 +108,7 @@ impl Traits {
         let leader = state.controller().image.leader.filter(|leader| *leader != n);
         let is_leaders = leader.is_some_and(|n| state.broker(n).log.get(offset) == Some(last));
         let is_committed = state.ghost().committed.get(offset) == Some(&Some(last.value));
+        // Each combination gets its own number. 0 stands for no truncation.
         self.add(1 + u8::from(is_leaders) + 2 * u8::from(is_committed));
     }
 
@@ -216,7 +224,7 @@ enum Oddity {
 }
 
 /// Returns for each node a bit for each [`Oddity`] of its messages.
-fn in_flight(state: &State<'_>) -> SmallVec<[u16; 8]> {
+fn message_oddities(state: &State<'_>) -> SmallVec<[u16; 8]> {
     let leader_epoch = state.controller().image.leader_epoch;
     let mut oddities = SmallVec::from_elem(0, state.actors());
 

@@ -1,3 +1,7 @@
+//! Tests the random walks. A *finding* is a violated property with a short path to it, and a
+//! *scope* is a cluster with its budgets of failures. A violation is *shared* if the `unchanged`
+//! protocol has it too. `with_own` replaces one of a protocol's rules.
+
 use klog_protocol::fault::Fault;
 use klog_terms::Acks;
 use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
@@ -46,7 +50,8 @@ fn a_violation_goes_on_to_the_loss_and_both_paths_need_no_other_failure() {
     assert!(paths.len() == 2 && paths[0].0 == LOSS, "{paths:?}");
     for (goal, path) in paths {
         let system = System::new(protocol.clone(), needed_by(&scope, &path));
-        assert_eq!(split_enabled(&system, &path).1, []);
+        let (_, skipped) = split_enabled(&system, &path);
+        assert_eq!(skipped, []);
         assert_eq!(replayed(&system, goal, &path).as_ref(), Some(&path));
         assert!(path.len() <= 22, "{path:?}");
     }

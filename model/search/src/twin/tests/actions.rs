@@ -1,4 +1,7 @@
 //! The actions' labels, their guards, and their symmetry under permutations of the replicas.
+//!
+//! `twin(module, size, without)` builds a ported TLA+ module. A size lists the replicas, the log
+//! size, the records and the largest leader epoch, and `without` is a guard to remove.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,12 +73,12 @@ const LAST: [Guard; 4] =
 fn a_guard_blocks_the_steps_that_its_removal_enables() {
     for module in &MODULES {
         let guarded = twin(module.name, (2, 2, 2, 2), None);
-        let steps = |twin: &Twin, state: &State| {
+        let count_steps = |twin: &Twin, state: &State| {
             let mut steps = 0;
             twin.successors(state, &mut |_, _| steps += 1);
             steps
         };
-        let mut all = BTreeMap::new();
+        let mut totals = BTreeMap::new();
         for state in reachable(&guarded) {
             let mut blocked = BTreeMap::new();
             guarded.explore(&state, &mut |_, _| (), &mut |guard| {
@@ -84,15 +87,19 @@ fn a_guard_blocks_the_steps_that_its_removal_enables() {
             for guard in module.guards {
                 let reported = blocked.remove(guard).unwrap_or(0);
                 let without = Twin { without: Some(*guard), ..guarded };
-                let more = steps(&without, &state) - steps(&guarded, &state);
+                let added_steps = count_steps(&without, &state) - count_steps(&guarded, &state);
                 // If several guards block a step, only the first is reported.
-                let fits = if LAST.contains(guard) { reported == more } else { reported >= more };
-                assert!(fits, "{} {}: {reported}, {more}", module.name, guard.name());
-                *all.entry(guard).or_insert(0) += reported;
+                let fits = if LAST.contains(guard) {
+                    reported == added_steps
+                } else {
+                    reported >= added_steps
+                };
+                assert!(fits, "{} {}: {reported}, {added_steps}", module.name, guard.name());
+                *totals.entry(guard).or_insert(0) += reported;
             }
             assert!(blocked.is_empty(), "{}: a guard of another module", module.name);
         }
-        assert!(all.values().all(|reported| *reported > 0), "{}: {all:?}", module.name);
+        assert!(totals.values().all(|reported| *reported > 0), "{}: {totals:?}", module.name);
     }
 }
 
@@ -100,38 +107,38 @@ fn a_guard_blocks_the_steps_that_its_removal_enables() {
 fn the_version_check_blocks_the_steps_that_its_removal_enables() {
     let guarded = async_twin(3, 2, 2, None);
     let without = AsyncIsr { without: Some(AsyncIsr::BLOCKING_GUARD), ..guarded };
-    let mut all = 0;
+    let mut total_blocked = 0;
     for state in reachable_async(guarded) {
         let mut steps = 0;
         let mut blocked = 0;
-        let mut more = 0;
+        let mut unguarded_steps = 0;
         guarded.explore(&state, &mut |_, _| steps += 1, &mut || blocked += 1);
-        without.successors(&state, &mut |_, _| more += 1);
-        assert_eq!(steps + blocked, more);
-        all += blocked;
+        without.successors(&state, &mut |_, _| unguarded_steps += 1);
+        assert_eq!(steps + blocked, unguarded_steps);
+        total_blocked += blocked;
     }
-    assert!(all > 0);
+    assert!(total_blocked > 0);
 }
 
 #[test]
 fn permutations_commute_with_steps() {
-    let of_all = MODULES
+    let twins = MODULES
         .iter()
-        .flat_map(|module| [(2, 2, 2, 1), (3, 1, 1, 1)].map(|of| twin(module.name, of, None)));
-    for twin in of_all {
+        .flat_map(|module| [(2, 2, 2, 1), (3, 1, 1, 1)].map(|size| twin(module.name, size, None)));
+    for twin in twins {
         for state in reachable(&twin) {
             for permutation in twin.orders() {
-                let mut before = Vec::new();
-                let mut after = Vec::new();
+                let mut permuted_first = Vec::new();
+                let mut stepped_first = Vec::new();
                 twin.successors(&state.permute(&permutation), &mut |action, next| {
-                    before.push((action, next));
+                    permuted_first.push((action, next));
                 });
                 twin.successors(&state, &mut |action, next| {
-                    after.push((action.permute(&permutation), next.permute(&permutation)));
+                    stepped_first.push((action.permute(&permutation), next.permute(&permutation)));
                 });
-                before.sort_unstable();
-                after.sort_unstable();
-                assert_eq!(before, after, "{twin:?} {permutation:?} {state:?}");
+                permuted_first.sort_unstable();
+                stepped_first.sort_unstable();
+                assert_eq!(permuted_first, stepped_first, "{twin:?} {permutation:?} {state:?}");
             }
         }
     }
@@ -154,17 +161,17 @@ fn async_isr_is_symmetric_in_its_followers() {
     let twin = async_twin(3, 2, 2, None);
     for state in reachable_async(twin) {
         for permutation in twin.orders() {
-            let mut before = Vec::new();
-            let mut after = Vec::new();
+            let mut permuted_first = Vec::new();
+            let mut stepped_first = Vec::new();
             twin.successors(&state.permute(&permutation), &mut |action, next| {
-                before.push((action, next));
+                permuted_first.push((action, next));
             });
             twin.successors(&state, &mut |action, next| {
-                after.push((action.permute(&permutation), next.permute(&permutation)));
+                stepped_first.push((action.permute(&permutation), next.permute(&permutation)));
             });
-            before.sort_unstable();
-            after.sort_unstable();
-            assert_eq!(before, after, "{permutation:?} {state:?}");
+            permuted_first.sort_unstable();
+            stepped_first.sort_unstable();
+            assert_eq!(permuted_first, stepped_first, "{permutation:?} {state:?}");
         }
     }
 }

@@ -1,4 +1,7 @@
 //! Packing round-trips and is injective on all reachable states.
+//!
+//! `twin(module, size, without)` builds a ported TLA+ module. A size lists the replicas, the log
+//! size, the records and the largest leader epoch, and `without` is a guard to remove.
 
 use std::collections::BTreeSet;
 
@@ -20,6 +23,7 @@ fn bits_are_read_as_they_were_written() {
         }
         writer.finish();
         assert_eq!(words.len(), pack::words(widths.iter().sum()));
+
         let mut reader = Reader::new(&words);
         for width in widths {
             let mut bits = reader.take(width);
@@ -32,9 +36,9 @@ fn bits_are_read_as_they_were_written() {
 
 fn twins() -> Vec<Twin> {
     let small = [(2, 1, 1, 0), (2, 1, 3, 1), (2, 2, 2, 1), (2, 2, 2, 2), (3, 1, 1, 1)];
-    let of_all = MODULES.iter().flat_map(|module| small.map(|of| twin(module.name, of, None)));
+    let of_all = MODULES.iter().flat_map(|module| small.map(|size| twin(module.name, size, None)));
     let large = [(2, 3, 3, 2), (2, 2, 2, 3), (3, 2, 2, 1), (4, 1, 1, 0)];
-    let of_newest = large.map(|of| twin("kip320", of, None));
+    let of_newest = large.map(|size| twin("kip320", size, None));
     let guards = Module::by_name("kip320").expect("a module").guards;
     let unguarded = guards.iter().map(|guard| twin("kip320", (2, 2, 2, 2), Some(*guard)));
     of_all.chain(of_newest).chain(unguarded).collect()
@@ -89,6 +93,7 @@ fn the_largest_constants_fit() {
     let twin = twin("kip320", (5, 8, 15, 7), None);
     assert_eq!(twin.constants.check(), Ok(()));
     let mut state = twin.initial();
+
     for (epoch, id) in (0..8).zip((0..5).cycle()) {
         state.requests.push(LeaderAndIsr { leader: Some(id), isr: Set::first(5).without(id) });
         state.quorum = LeaderAndIsr { leader: Some(id), isr: Set::first(5) };
@@ -105,6 +110,8 @@ fn the_largest_constants_fit() {
         }
     }
     state.next_record = 15;
+
+    // Packing must append to the words that are there.
     let mut words = vec![7];
     twin.pack(&state, &mut words);
     assert_eq!(words.len(), 1 + twin.words());
@@ -121,9 +128,9 @@ fn states_take_few_words() {
 
 #[test]
 fn constants_that_do_not_fit_are_named_with_their_range() {
-    let check = |of| constants(of).check().map_err(|error| error.to_string());
+    let check = |size| constants(size).check().map_err(|error| error.to_string());
     assert_eq!(check((1, 1, 1, 0)), Ok(()));
-    for (of, error) in [
+    for (size, error) in [
         ((0, 1, 1, 0), "--replicas must be 1 to 5, not 0"),
         ((6, 9, 1, 0), "--replicas must be 1 to 5, not 6"),
         ((5, 0, 1, 0), "--log-size must be 1 to 8, not 0"),
@@ -132,7 +139,7 @@ fn constants_that_do_not_fit_are_named_with_their_range() {
         ((5, 8, 16, 0), "--max-records must be 1 to 15, not 16"),
         ((5, 8, 15, 8), "--max-leader-epoch must be 0 to 7, not 8"),
     ] {
-        assert_eq!(check(of), Err(error.to_string()));
+        assert_eq!(check(size), Err(error.to_string()));
     }
     let check = |replicas, offset, version| {
         async_twin(replicas, offset, version, None).check().map_err(|error| error.to_string())

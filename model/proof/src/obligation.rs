@@ -2,6 +2,11 @@
 //! implies the theorems.
 //!
 //! A *clause* is one conjunct of the invariant.
+//!
+//! A *claim* is anything to prove: a clause, a theorem, or a *check*, which is an assertion within
+//! a step. Its `uses` names the claims that its proof is expected to need. A theorem or check that
+//! another claim uses is a *lemma*. Claims may mention the free variables `E`, an epoch, and `X`, a
+//! log.
 
 use crate::smt::{NamedTerm, Query};
 use crate::solver::{Answer, Solver};
@@ -58,7 +63,7 @@ impl Spec {
     pub fn obligations_beyond(&self, other: &Self) -> Vec<Obligation<'_>> {
         let known = other.obligations();
         let mut obligations = self.obligations();
-        obligations.retain(|own| !known.iter().any(|known| own.is_same_as(known)));
+        obligations.retain(|obligation| !known.iter().any(|known| obligation.is_same_as(known)));
         obligations
     }
 
@@ -83,6 +88,7 @@ impl Spec {
 
         let mut users = without.obligations();
         users.retain(|user| user.claim.uses.contains(&clause));
+        // Try those without a step first, and then those with the fewest hypotheses.
         users.sort_by_key(|user| (user.step().is_some(), user.claim.uses.len()));
 
         // If the solver gives up on one obligation, a later one may still show the need.

@@ -1,6 +1,12 @@
 //! Parses the declarations and steps of the specification.
 //!
 //! A definition is stored as its position in the text, and is parsed again wherever it is used.
+//!
+//! A declaration begins in the first column with a keyword. `fixed`, `field`, `state` and `ghost`
+//! declare *symbols*: constants, fields of messages, state variables and history variables.
+//! `define` and `action` are macros, for an expression and for statements. A `step` is a guarded
+//! transition, and a `clause` is one conjunct of the invariant. A *sort* is a type, and a *line* is
+//! the expression of one of the model's rules.
 
 mod expression;
 mod tokens;
@@ -98,6 +104,7 @@ impl Reader<'_> {
             }
             "state" => self.state(name, Kind::State)?,
             "ghost" => self.state(name, Kind::Ghost)?,
+            // A macro is only located here, and parsed where it is used.
             "define" => {
                 let definition = Meaning::Definition { start: self.position, scope: Vec::new() };
                 self.globals.insert(name, Rc::new(definition));

@@ -1,4 +1,9 @@
 //! Writes a solver query in SMT-LIB, and checks that it is decidable.
+//!
+//! A *sort* is a type, such as the brokers or the logs. A *symbol* is a constant or a function of
+//! the specification's state. A step changes symbols by *updates*, and the script defines each
+//! changed symbol's new value as `next.SYMBOL`. The parameters of the step, its *choices*, are
+//! named `the.NAME`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,6 +32,7 @@ impl fmt::Display for Query<'_> {
         for (sort, _) in Sort::QUANTIFIED {
             writeln!(f, "(declare-sort {sort:?} 0)")?;
         }
+        // Leader epochs and partition epochs are ordered through their numbers.
         for sort in [Sort::Epoch, Sort::Version] {
             writeln!(f, "(declare-fun {sort:?}.number ({sort:?}) Int)")?;
         }

@@ -1,4 +1,9 @@
 //! The specification under a given set of rules: its symbols, steps, invariant and theorems.
+//!
+//! A *symbol* is a constant or a function of the state, and a *sort* is a type, such as the brokers
+//! or the logs. A `Line` is the expression of one of the model's rules, which the specification
+//! calls by name. An *epoch start* is the offset at which a leader epoch began, which only the full
+//! protocol records.
 
 use std::collections::BTreeSet;
 

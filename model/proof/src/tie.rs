@@ -5,6 +5,11 @@
 //! cannot make the check pass, because each step's guards must hold, and `compare` must find the
 //! same state on both sides afterwards. Ghost variables depend on the path, so a model state is
 //! visited once for each history that reaches it.
+//!
+//! The model is the explicit one that searches run. The specification is the first-order one that
+//! the proof is about. A `Twin` runs the specification beside the model, and `twin.here` is its
+//! current state. A *row* is an encoded state of the model. The proof makes some *assumptions*, and
+//! the transitions that violate one are counted as left out.
 
 #[macro_use]
 mod twin;
@@ -82,11 +87,11 @@ pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
     let mut tie = Tie::default();
     let mut model_states = BTreeSet::new();
     // The states that follow a violated assumption, each with the name of that assumption.
-    let mut left_out = VecDeque::new();
+    let mut after_violation = VecDeque::new();
 
     // The search runs over pairs of a model state and a state of the specification.
     let start = (fingerprint(&initial.row(), twin.key()), (initial.row(), twin.here.clone()));
-    let mismatch = Bfs::default().explore(start, |(row, position), visit| {
+    let mismatch = Bfs::default().explore(start, |(row, spec_state), visit| {
         let before = &system.state(&row);
         // A model state can occur in several pairs, but its transitions count only once.
         let is_first_visit = model_states.insert(fingerprint(&row, []));
@@ -95,12 +100,13 @@ pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
             let outcome = &system.step(before, action);
             let next = outcome.row.row();
 
-            twin.here.clone_from(&position);
+            twin.here.clone_from(&spec_state);
+            // Match the transition, and check the invariant if it leads to a new pair.
             let followed = twin.follow(&Edge { before, action, outcome }).and_then(|()| {
                 if system.admits(&next)
                     && let Some(number) = visit.discover(action, fingerprint(&next, twin.key()))
                 {
-                    twin.check_invariant(Some(&position))?;
+                    twin.check_invariant(Some(&spec_state))?;
                     visit.enqueue(number, (next.clone(), twin.here.clone()));
                 }
                 Ok(())
@@ -114,7 +120,7 @@ pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
                     if is_first_visit {
                         *count += 1;
                     }
-                    left_out.push_back((next, assumption));
+                    after_violation.push_back((next, assumption));
                 }
                 Err(Stop::Differs(why)) => {
                     return ControlFlow::Break(Mismatch { path: visit.path_with(action), why });
@@ -131,12 +137,12 @@ pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
     tie.taken = twin.steps_taken();
 
     // Count the transitions that the model reaches only by violating an assumption.
-    while let Some((row, assumption)) = left_out.pop_front() {
+    while let Some((row, assumption)) = after_violation.pop_front() {
         if system.admits(&row) && model_states.insert(fingerprint(&row, [])) {
             let state = system.state(&row);
             for action in enabled(system, &state) {
                 *tie.left_out.entry(assumption).or_default() += 1;
-                left_out.push_back((system.step(&state, action).row.row(), assumption));
+                after_violation.push_back((system.step(&state, action).row.row(), assumption));
             }
         }
     }
@@ -157,11 +163,11 @@ pub fn tie_paths(spec: &Spec, system: &System, paths: &[Vec<Action>]) -> Result<
         twin.here.clone_from(&start);
         let mut before = system.initial();
         for (index, &action) in path.iter().enumerate() {
-            let position = twin.here.clone();
+            let spec_state = twin.here.clone();
             let outcome = system.step(&before, action);
             let followed = twin.follow(&Edge { before: &before, action, outcome: &outcome });
 
-            match followed.and_then(|()| twin.check_invariant(Some(&position))) {
+            match followed.and_then(|()| twin.check_invariant(Some(&spec_state))) {
                 Ok(()) => tie.edges += 1,
                 Err(Stop::Assumed(assumption)) => {
                     *tie.left_out.entry(assumption).or_default() += (path.len() - index) as u64;

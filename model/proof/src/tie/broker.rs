@@ -3,6 +3,11 @@
 //! `choose!` sets parameters of the next step, and `take!` takes a step of broker.spec. Parameters
 //! have the specification's names: `m` and `n` are brokers, `x` is a log, `e` is a leader epoch,
 //! and `v` and `w` are partition epochs. A *life* is a broker epoch.
+//!
+//! An `Edge` is one transition of the model, and a `Twin` runs the specification beside the model.
+//! `get!` reads a symbol of the specification's state. There, a log is an id: `log_below` returns
+//! that of a broker's log up to an offset. Each function fails if a guard of one of its steps is
+//! false.
 
 use klog_protocol::broker::follower::{divergence_offset, restarts_at};
 use klog_protocol::node::Event;
@@ -44,6 +49,7 @@ impl Twin<'_> {
                 self.close_proposal(edge, n)?;
             }
             Known::DeleteRecords { to, .. } => {
+                // Remember the longest deleted prefix, from which later logs are reconstructed.
                 if i32::from(to) > get!(self, length(self.here.deleted)) {
                     self.here.deleted = self.log_below(old, to)?;
                 }
@@ -91,6 +97,7 @@ impl Twin<'_> {
             | Known::RollBack { .. } => {}
         }
 
+        // Whatever the event was, a leader may also have proposed, advanced its HW or responded.
         self.lead(edge, n)?;
         self.complete_produces(edge, n)
     }
@@ -115,6 +122,7 @@ impl Twin<'_> {
         take!(self, crash, n = n, kept = self.log(new)?, loses_power = loses_power)
     }
 
+    /// Chooses the step by how the broker's role and epoch have changed.
     fn apply_metadata(&mut self, edge: &Edge<'_, '_>, n: Node, image: &Image) -> Followed {
         let (old, new) = edge.broker(n);
         choose!(self, m = n, n = n, v = image.partition_epoch);
@@ -127,6 +135,8 @@ impl Twin<'_> {
             if is_new_epoch {
                 take!(self, become_leader)
             } else if old.leads().is_none() {
+                // The broker was elected earlier, and the controller has now recorded its epoch's
+                // start.
                 take!(self, lead_from_start, kept = self.log(new)?)
             } else {
                 let is_newer = image.partition_epoch > old.partition_epoch;

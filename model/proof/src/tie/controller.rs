@@ -1,6 +1,11 @@
 //! Maps a step of the controller in the model to steps of the specification.
 //!
 //! `choose!` sets parameters of the next step, and `take!` takes a step of controller.spec.
+//!
+//! An `Edge` is one transition of the model, and a `Twin` runs the specification beside the model.
+//! `get!` reads a symbol of the specification's state. Parameters have the specification's names:
+//! `m` and `n` are brokers, `e` is a leader epoch, and `v` and `w` are partition epochs. A *record*
+//! is one version of the partition's metadata, so each new partition epoch has one.
 
 use klog_protocol::controller::reassignment::relied_on;
 use klog_protocol::rules::recovery::last_known_elr;
@@ -19,10 +24,11 @@ impl Twin<'_> {
         self.forget_starts(&edge.outcome.row.controller().image)
     }
 
+    /// Takes the steps that match what the controller does in this transition, if anything.
     fn follow_decision(&mut self, edge: &Edge<'_, '_>) -> Followed {
         let old = &edge.before.controller().image;
         let new = &edge.outcome.row.controller().image;
-        let is_recorded = new.partition_epoch != old.partition_epoch;
+        let has_new_record = new.partition_epoch != old.partition_epoch;
         let is_new_epoch = new.leader_epoch != old.leader_epoch;
         self.extend_bounds_past(new)?;
 
@@ -36,9 +42,10 @@ impl Twin<'_> {
                 self.choose_proposal(edge, old);
                 self.choose_record(old, new);
                 match is_accepted(edge) {
+                    // The proposal completes a reassignment that removes replicas.
                     true if is_new_epoch => take!(self, accept_and_remove),
                     true => take!(self, accept),
-                    false if is_recorded => take!(self, refuse),
+                    false if has_new_record => take!(self, refuse),
                     false => take!(self, refuse_without_record),
                 }
             }
@@ -48,7 +55,8 @@ impl Twin<'_> {
                 take!(self, note_records)
             }
             Action::Object { .. } => Err(Stop::Differs("the proof allows no objection".into())),
-            _ if !is_recorded => self.change_sessions(old, new),
+            _ if !has_new_record => self.change_sessions(old, new),
+            // The image has a history if the controller records where each epoch starts.
             Action::ElectByLogs if old.history.is_some() => {
                 self.choose_record(old, new);
                 self.elect_valid_log(edge, new.leader.expect("a leader is elected"))

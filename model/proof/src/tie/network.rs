@@ -2,6 +2,11 @@
 //!
 //! A message of the specification is the number of the table that holds its fields. A *network* is
 //! the symbol that holds the messages of one sort that are in flight.
+//!
+//! An `Edge` is one transition of the model, and a `Twin` runs the specification beside the model.
+//! `choose!` sets parameters of the specification's next step, `take!` takes a step, and `get!`
+//! reads a symbol. In the specification a fetch or a response carries a whole log, as an id, in
+//! place of offsets and records. A *life* is a broker epoch, and -1 stands for none.
 
 use klog_protocol::rules::BrokerFacts;
 use klog_protocol::rules::OFFSET_OUT_OF_RANGE;
@@ -128,6 +133,7 @@ impl Twin<'_> {
         let symbols = &self.names.symbols;
         let networks = [symbols.fetch, symbols.response, symbols.proposal];
 
+        // For each network, compute the table of the messages that stay.
         let remaining = networks.map(|network| {
             let stays = |message: &i32| {
                 live_proposals.contains(message)

@@ -1,5 +1,13 @@
 //! Maps the model's reports to the controller, and its use of epoch starts, to steps of the
 //! specification.
+//!
+//! An *epoch start* is the offset at which a leader epoch began. The *valid* part of a log is the
+//! prefix that the recorded starts do not contradict. The *horizon* says how far back the starts
+//! reach.
+//!
+//! A `Twin` runs the specification beside the model. `choose!` sets parameters of its next step,
+//! `take!` takes a step, and `get!` reads a symbol. There, a log is an id, and parameters that
+//! begin with `x` are logs.
 
 use klog_protocol::broker::log_report;
 use klog_protocol::controller::starts::count;
@@ -48,6 +56,8 @@ impl Twin<'_> {
         let valid_part = |n| self.below(self.reported(n).log, self.valid_end(edge.before, n));
         let valid_parts: Vec<i32> = self.nodes().map(valid_part).collect();
 
+        // The step needs three prefixes of the winner's log: up to its valid end, its HW and its
+        // log start.
         let Reported { log, hw } = self.reported(m);
         choose!(self, x_cut = self.below(log, self.valid_end(edge.before, m)));
         choose!(self, x_shown = self.below(log, hw));

@@ -1,4 +1,9 @@
 //! Runs the specification in lockstep with the model, and converts the model's values for it.
+//!
+//! A *world* is a state of the specification, with one number for each symbol. For a function or a
+//! set, that is the number of its interned *table* of values. The specification has no offsets or
+//! records, but only whole logs. A log is an id, and the symbols `prefix`, `length` and `last`
+//! describe it. A *life* is a broker epoch, and a *version* is a partition epoch.
 
 use std::iter::successors;
 use std::ops::RangeInclusive;
@@ -153,6 +158,7 @@ impl<'a> Twin<'a> {
         let leader = image.leader.expect("the model starts with a leader");
 
         let symbols = &self.names.symbols;
+        // Set the constants from which the specification builds its initial state.
         for (symbol, value) in [
             (symbols.no_epoch, -1),
             (symbols.first_leader, leader.into()),

@@ -1,4 +1,10 @@
 //! The drills of every fault and protocol together.
+//!
+//! A *drill* is a short list of an operator's steps that loses a record in the model. Its *causes*
+//! are the sets of faults with which it does so. A *kit* is the set of operations from which a
+//! search has chosen. An *outage* is a drill in which every broker goes down, and its `returns`
+//! gives the order in which they come back. A drill breaks a *promise*, which is that a record was
+//! acknowledged or, more weakly, that it was read. The stronger promise compares as less.
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
@@ -41,10 +47,13 @@ pub fn add(
     {
         return add_outage(drills, &outage, protocol);
     }
+
+    // The drill needs no cut, so the search with kills alone covers it.
     if kit == Kit::Cuts && Kit::Kills.has(&drill) {
         return Vec::new();
     }
 
+    // A drill that was just found has one cause.
     let cause = drill.causes[0].clone();
     let shows_same_loss = |earlier: &&mut Drill| {
         let is_as_good = earlier.operations() == drill.operations()

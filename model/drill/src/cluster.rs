@@ -1,4 +1,10 @@
 //! A cluster of the model under an operator's hands.
+//!
+//! An operator pauses, kills and starts brokers, cuts links, and writes and reads records. Between
+//! these *operations* the brokers run by themselves, until they are *at rest*: only fetches that
+//! change nothing remain. `walk` holds the model's state, and takes one action at a time. A
+//! *promise* is that a record was acknowledged or, more weakly, that it was read. The stronger
+//! promise compares as less.
 
 use std::collections::BTreeSet;
 
@@ -482,13 +488,17 @@ impl<'a> Cluster<'a> {
 
     /// Runs the brokers in one fair order until they only repeat themselves. Fetches go in rounds,
     /// after everything else. An expiry, or an election that may fail, waits for a state of rest.
-    pub fn settle(&mut self, sessions: bool) -> Result<(), Restless> {
-        let mut rounds: Vec<Vec<u32>> = Vec::new();
+    pub fn settle(&mut self, sessions_expire: bool) -> Result<(), Restless> {
+        let mut states_before_fetches: Vec<Vec<u32>> = Vec::new();
         for _ in 0..MOST_STEPS_TO_REST {
             self.check_epochs()?;
-            let mut actions = self.spontaneous(Timers { sessions, ..Timers::default() });
+            let mut actions =
+                self.spontaneous(Timers { sessions: sessions_expire, ..Timers::default() });
+            // A killed broker's session ends only in a wait, but a clean stop ends it at once.
             actions.retain(|next| match *next {
-                Action::Fence { broker } => sessions || self.life(broker) == ProcessState::Stopped,
+                Action::Fence { broker } => {
+                    sessions_expire || self.life(broker) == ProcessState::Stopped
+                }
                 _ => true,
             });
             if let Some(action) = actions.iter().find(|next| is_urgent(**next)) {
@@ -496,9 +506,10 @@ impl<'a> Cluster<'a> {
                 continue;
             }
 
+            // Deliver one round of fetches, unless an earlier round began in this state.
             let row = self.walk.row();
-            if !rounds.contains(&row) {
-                rounds.push(row);
+            if !states_before_fetches.contains(&row) {
+                states_before_fetches.push(row);
                 for action in actions {
                     if is_fetch(action) {
                         self.take(action);
@@ -507,13 +518,14 @@ impl<'a> Cluster<'a> {
                 continue;
             }
 
-            // The fetches have come back to a known state.
+            // The fetches have come back to a known state. Take the late actions until one of them
+            // changes the state. If none does, the brokers are at rest.
             let mut late = actions.into_iter().filter(|next| is_late(*next));
-            let changes = |action| {
+            let take_and_compare = |action| {
                 self.take(action);
                 self.walk.row() != row
             };
-            if !late.any(changes) {
+            if !late.any(take_and_compare) {
                 return Ok(());
             }
         }
@@ -531,9 +543,9 @@ impl<'a> Cluster<'a> {
         starts: BTreeSet<Moment>,
         timers: Timers,
     ) -> Result<BTreeSet<Moment>, Restless> {
-        let mut open: Vec<Moment> = starts.iter().cloned().collect();
+        let mut unvisited: Vec<Moment> = starts.iter().cloned().collect();
         let mut reached = starts;
-        while let Some(moment) = open.pop() {
+        while let Some(moment) = unvisited.pop() {
             self.go_to(&moment);
             self.check_epochs()?;
             for action in self.spontaneous(timers) {
@@ -541,7 +553,7 @@ impl<'a> Cluster<'a> {
                 self.take(action);
                 let next = self.moment();
                 if reached.insert(next.clone()) {
-                    open.push(next);
+                    unvisited.push(next);
                 }
             }
             if reached.len() > MOST_STATES {

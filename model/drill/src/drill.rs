@@ -1,6 +1,11 @@
 //! A drill, and the file format of drills.
 //!
 //! A drill starts with [`BROKERS`] replicas in sync. b1 leads, and has acknowledged record 1.
+//!
+//! A *drill* is a short list of an operator's steps that loses a record in the model, and that can
+//! be tried on a real cluster. A *remedy* is the operation that undoes a failure, and the
+//! *recovery* is the list of those that brings every broker back after the last step. A *cause*
+//! names faults, or a user's rules as `own:(RULE)`.
 
 use std::fmt;
 
@@ -128,12 +133,12 @@ impl Drill {
 
     /// Describes each step, and then those that bring the brokers back.
     pub fn describe_steps(&self) -> Vec<String> {
-        let all = [self.operations(), self.recovery()].concat();
-        let describe_at = |at: usize| match self.steps.get(at) {
-            Some(step) => step.describe(&all, at),
-            None => describe(&all, at),
+        let operations = [self.operations(), self.recovery()].concat();
+        let describe_at = |index: usize| match self.steps.get(index) {
+            Some(step) => step.describe(&operations, index),
+            None => describe(&operations, index),
         };
-        (0..all.len()).map(describe_at).collect()
+        (0..operations.len()).map(describe_at).collect()
     }
 
     pub fn has_optional_step(&self) -> bool {
@@ -143,11 +148,13 @@ impl Drill {
     /// Whether a broker that is paused or cut off becomes the leader on the way to the loss.
     pub fn elects_silent_broker(&self) -> bool {
         let operations = self.operations();
-        (1..self.steps.len()).any(|at| {
+        (1..self.steps.len()).any(|index| {
             let has_led =
-                |broker| self.steps[at - 1].then.iter().any(|before| before.leader == broker);
-            let must_lead = |broker| self.steps[at].then.iter().all(|after| after.leader == broker);
-            let silent = remedies(&operations[..=at])
+                |broker| self.steps[index - 1].then.iter().any(|before| before.leader == broker);
+            let must_lead =
+                |broker| self.steps[index].then.iter().all(|after| after.leader == broker);
+            // A broker whose remedy is no start is still running, so it is paused or cut off.
+            let silent = remedies(&operations[..=index])
                 .into_iter()
                 .filter(|remedy| !matches!(remedy, Operation::Start(_)));
             silent.map(Operation::broker).any(|broker| must_lead(broker) && !has_led(broker))
@@ -190,6 +197,7 @@ impl Drill {
             return Err("a step has no situation to wait for".into());
         }
 
+        // Every broker that the drill mentions must exist.
         let situations = self.steps.iter().flat_map(|step| step.then.iter().chain(&step.or));
         let awaited =
             situations.flat_map(|situation| situation.leader.iter().chain(&situation.isr));

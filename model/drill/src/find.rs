@@ -1,5 +1,11 @@
 //! Finds the drills of one protocol: for each cause of a loss, the shortest list of operations that
 //! loses a record in every order of messages, and keeps it under klog's rules.
+//!
+//! A *kit* is the set of operations from which a search chooses. A *cause* is a minimal set of
+//! faults and rules. A *promise* is that a record was acknowledged or, more weakly, that it was
+//! read, and the stronger one compares as less. A record is in *danger* if a replica that could be
+//! elected lacks it. The search tries one order of messages, so each loss is checked by a
+//! *forecast*, which tries all. A loss that some order avoids is *racy*.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -57,14 +63,15 @@ struct Finder<'a> {
 pub fn find(protocol: &Protocol, steps: u8, kit: Kit) -> Findings {
     let mut findings = find_among(protocol, steps, kit);
     for narrower in std::iter::successors(kit.narrower(), |kit| kit.narrower()) {
+        // A narrower kit's drill replaces those of its cause, unless they break a stronger promise.
         if findings.drills.iter().all(|drill| narrower.has(drill)) {
             continue;
         }
-        for plain in find_among(protocol, steps, narrower).drills {
-            findings
-                .drills
-                .retain(|drill| drill.causes != plain.causes || drill.loses < plain.loses);
-            findings.drills.push(plain);
+        for narrow_drill in find_among(protocol, steps, narrower).drills {
+            findings.drills.retain(|drill| {
+                drill.causes != narrow_drill.causes || drill.loses < narrow_drill.loses
+            });
+            findings.drills.push(narrow_drill);
         }
     }
 
@@ -128,11 +135,11 @@ impl Examiner for Finder<'_> {
 impl Finder<'_> {
     /// Makes a drill of a loss, unless its cause has one already or the loss depends on a race.
     fn consider(&mut self, operations: &[Operation], promise: Promise) {
-        let at = self.cause_of(operations, promise);
-        if self.causes[at].covers(promise) {
+        let cause_index = self.cause_of(operations, promise);
+        if self.causes[cause_index].covers(promise) {
             return;
         }
-        if self.causes[at].is_hopeless() {
+        if self.causes[cause_index].is_hopeless() {
             self.findings.unexamined += 1;
             return;
         }
@@ -142,10 +149,10 @@ impl Finder<'_> {
         let steps = if self.is_plainly_racy(operations, promise) {
             None
         } else {
-            self.steps(operations, promise, &self.causes[at].names)
+            self.steps(operations, promise, &self.causes[cause_index].names)
         };
 
-        let cause = &mut self.causes[at];
+        let cause = &mut self.causes[cause_index];
         let Some(steps) = steps else {
             cause.racy += 1;
             self.findings.racy += 1;
@@ -156,8 +163,8 @@ impl Finder<'_> {
         let name = name_of(&cause.names, promise);
         let causes = vec![cause.names.clone()];
 
-        let whole = [operations, &recovery(operations, &[])].concat();
-        let ending = replay(Cluster::new(self.system, self.backlog), &whole);
+        let with_recovery = [operations, &recovery(operations, &[])].concat();
+        let ending = replay(Cluster::new(self.system, self.backlog), &with_recovery);
         let record = ending.and_then(|ending| ending.lost_record());
         self.findings.drills.push(Drill {
             name,
@@ -171,9 +178,12 @@ impl Finder<'_> {
 
     /// Tries three other orders, which is much quicker than a forecast.
     fn is_plainly_racy(&self, operations: &[Operation], promise: Promise) -> bool {
-        let others = [(false, true), (true, false), (true, true)];
-        others.into_iter().any(|(is_reversed, skips_checkpoints)| {
-            let schedule = Schedule { is_reversed, skips_checkpoints };
+        let others = [
+            Schedule { is_reversed: false, skips_checkpoints: true },
+            Schedule { is_reversed: true, skips_checkpoints: false },
+            Schedule { is_reversed: true, skips_checkpoints: true },
+        ];
+        others.into_iter().any(|schedule| {
             let cluster = Cluster::new(self.system, self.backlog).with_schedule(schedule);
             let ending = replay(cluster, &[operations, &recovery(operations, &[])].concat());
             ending.and_then(|ending| ending.broken_promise()) != Some(promise)
@@ -183,8 +193,8 @@ impl Finder<'_> {
     /// Leaves out each read without which the operations still lose a record.
     fn without_idle_reads(&self, operations: &[Operation], promise: Promise) -> Vec<Operation> {
         let mut needed = operations.to_vec();
-        for at in (0..needed.len()).rev().filter(|at| operations[*at] == Operation::Read) {
-            let fewer = [&needed[..at], &needed[at + 1..]].concat();
+        for index in (0..needed.len()).rev().filter(|index| operations[*index] == Operation::Read) {
+            let fewer = [&needed[..index], &needed[index + 1..]].concat();
             if self.loses(self.system, &fewer, promise) {
                 needed = fewer;
             }
@@ -201,8 +211,8 @@ impl Finder<'_> {
     fn cause_of(&mut self, operations: &[Operation], promise: Promise) -> usize {
         let enough = self.causes.iter().enumerate();
         let enough = enough.filter(|(_, cause)| self.loses(&cause.alone, operations, promise));
-        if let Some((at, _)) = enough.min_by_key(|(_, cause)| !cause.covers(promise)) {
-            return at;
+        if let Some((index, _)) = enough.min_by_key(|(_, cause)| !cause.covers(promise)) {
+            return index;
         }
 
         let mut needed = self.system.protocol.based_on_klog();
@@ -248,19 +258,22 @@ impl Finder<'_> {
         if !klog.always_ends(Ending::Kept) {
             return None;
         }
+        // The same protocol without the cause, if that keeps the record.
         let fixed = forecast(&without(&self.system.protocol, cause), self.backlog);
         let fixed = fixed.filter(|fixed| fixed.always_ends(Ending::Kept));
 
-        let step = |(at, operation): (usize, &Operation)| {
-            let then = &faulty.situations[at];
+        // Each step lists the situations on the way to the loss in `then`, and those that only a
+        // correct system reaches in `or`.
+        let step = |(index, operation): (usize, &Operation)| {
+            let then = &faulty.situations[index];
             let correct = [&klog].into_iter().chain(&fixed);
             let correct: BTreeSet<_> =
-                correct.flat_map(|forecast| &forecast.situations[at]).collect();
+                correct.flat_map(|forecast| &forecast.situations[index]).collect();
             let or = correct.into_iter().filter(|other| !then.iter().any(|one| one.allows(other)));
             let or = or.cloned().collect();
             Step {
                 operation: *operation,
-                at_once: at_once[at],
+                at_once: at_once[index],
                 then: then.iter().cloned().collect(),
                 or,
             }
@@ -299,6 +312,7 @@ fn without(protocol: &Protocol, names: &[String]) -> Protocol {
 /// Names a drill after the gap in Kafka among its faults, or else after all of them. A rule is
 /// named by the decision that it replaces.
 fn name_of(cause: &[String], promise: Promise) -> String {
+    // The code of a gap that this project found in Kafka begins with X.
     let mut reports = cause.iter().filter_map(|name| Some(Fault::by_name(name)?.info().report));
     if let Some(gap) = reports.find(|report| report.starts_with('X')) {
         let gap = gap.split(',').next().unwrap_or(gap);

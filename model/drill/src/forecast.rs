@@ -1,5 +1,11 @@
 //! Tries one list of operations under a protocol, with every order of messages, every order of
 //! expiries, and every timing of checkpoints.
+//!
+//! An *operation* is something that an operator does, such as a write or a kill. A *moment* is a
+//! state of the cluster, and the forecast tracks the set of all that are possible. Usually the
+//! brokers come to rest before the next operation. If an operation is *hurried*, the next one
+//! follows at once on its *cue*: a new acknowledgement, or the pause or kill itself. A *situation*
+//! is what an operator can see: the leader, the ISR and the acknowledged records.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +31,8 @@ pub enum Prediction {
 
 /// Predicts the result of a drill on a system with these rules.
 pub fn predict(drill: &Drill, protocol: &Protocol) -> Prediction {
-    let is_on_course = |at: usize, actual: &Situation| {
-        let step = &drill.steps[at];
+    let is_on_course = |index: usize, actual: &Situation| {
+        let step = &drill.steps[index];
         step.then.iter().chain(&step.or).any(|expected| expected.allows(actual))
     };
     let at_once: Vec<bool> = drill.steps.iter().map(|step| step.at_once).collect();
@@ -86,20 +92,23 @@ fn follow(
 ) -> Result<Forecast, Restless> {
     let system = system(protocol);
     let mut cluster = Cluster::new(&system, backlog);
-    let rest = [operations, recovery, &[Operation::Write]].concat();
+    let after_first_write = [operations, recovery, &[Operation::Write]].concat();
     let start = BTreeSet::from([cluster.moment()]);
-    let mut moments = advance(&mut cluster, &start, Operation::Write, &rest, false)?;
+    let is_hurried = false;
+    let mut moments =
+        advance(&mut cluster, &start, Operation::Write, &after_first_write, is_hurried)?;
 
     let mut situations = vec![BTreeSet::new(); operations.len()];
-    for (at, operation) in rest.iter().enumerate() {
-        let later = &rest[at + 1..];
-        let is_hurried = at_once.get(at + 1) == Some(&true);
+    for (index, operation) in after_first_write.iter().enumerate() {
+        let later = &after_first_write[index + 1..];
+        let is_hurried = at_once.get(index + 1) == Some(&true);
         moments = advance(&mut cluster, &moments, *operation, later, is_hurried)?;
-        let Some(seen) = situations.get_mut(at) else { continue };
+        // The recovery and the last write have no situations to note.
+        let Some(seen) = situations.get_mut(index) else { continue };
         moments.retain(|moment| {
             cluster.go_to(moment);
             seen.insert(cluster.situation());
-            is_on_course(at, &cluster.situation())
+            is_on_course(index, &cluster.situation())
         });
     }
 
@@ -140,12 +149,14 @@ fn advance(
         is_hurried && (is_news || operation.silences())
     };
 
+    // A broker that starts before the next wait may be back within its old session.
     let before_wait =
         [&operation].into_iter().chain(later).take_while(|next| **next != Operation::Wait);
     let starts = before_wait.filter(|next| matches!(next, Operation::Start(_)));
     let restarts = starts.filter_map(|start| start.broker()).collect();
     let timers = Timers { restarts, ..Timers::after(operation) };
 
+    // `passages` returns every state that the brokers can pass through, in any order of messages.
     let mut next = BTreeSet::new();
     if is_hurried {
         next = cluster.passages(operated.clone(), timers)?;
@@ -159,6 +170,7 @@ fn advance(
     let kills = later.iter().filter(|next| matches!(next, Operation::Kill(_)));
     let checkpoints = kills.filter_map(|kill| kill.broker()).collect();
     let timers = Timers { checkpoints, ..timers };
+    // Without a cue, the next operation finds the brokers at rest.
     for moment in cluster.passages(operated, timers)? {
         cluster.go_to(&moment);
         if !cluster.may_be_at_rest() {

@@ -1,4 +1,8 @@
 //! The sets of operations among which a search chooses. More systems can take a smaller one.
+//!
+//! A *drill* is a short list of an operator's steps that loses a record, and a [`Kit`] is such a
+//! set. A broker is *silent* if it is paused or cut off. `remedies` returns the operations that
+//! would undo the failures that still last.
 
 use klog_terms::action::Node;
 
@@ -91,8 +95,8 @@ impl Kit {
 
     /// Whether a drill can be taken with this kit.
     pub(crate) fn has(self, drill: &Drill) -> bool {
-        let own = [self.operations(), vec![Operation::Read]].concat();
-        drill.operations().iter().all(|operation| own.contains(operation))
+        let in_kit = [self.operations(), vec![Operation::Read]].concat();
+        drill.operations().iter().all(|operation| in_kit.contains(operation))
             && (self.may_elect_silent_broker() || !drill.elects_silent_broker())
     }
 
@@ -100,6 +104,7 @@ impl Kit {
     pub(crate) fn tries(self, cluster: &Cluster<'_>, done: &[Operation], next: Operation) -> bool {
         match (self, next) {
             (_, Kill(_) | Wait) => true,
+            // A disk is damaged only before any broker has returned.
             (Self::Disks, _)
                 if next.damages_disk() && done.iter().any(|earlier| earlier.is_return()) =>
             {
@@ -107,11 +112,12 @@ impl Kit {
             }
             // A system that elects by majority can lose a record only if two replicas lack it.
             (Self::Disks, DropTail(broker)) => cluster.is_another_behind(broker),
-            // In an outage, a disk loses its tail instead.
+            // Only this broker may be down. In an outage, a disk loses its tail instead.
             (Self::Disks, ReplaceDisk(broker)) => remedies(done) == [Start(broker)],
             (Self::Disks | Self::Kills, Start(_)) => true,
             // Any other step would race with the end of that session.
             _ if cluster.has_killed_session() => false,
+            // Only one broker is cut off at a time.
             (Self::Cuts, Cut(_)) => !remedies(done).iter().any(|remedy| matches!(remedy, Heal(_))),
             (Self::Links, Cut(_)) => {
                 done.iter().filter(|earlier| matches!(earlier, Cut(_))).count() < MOST_CUTS

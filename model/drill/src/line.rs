@@ -1,4 +1,9 @@
 //! A drill as one line of steps, such as `cut follower, write!, kill leader, wait`.
+//!
+//! A *drill* is a short list of an operator's steps that may lose a record. A line names each
+//! broker by its *role*, such as `leader` or `other`, because real systems number and elect their
+//! brokers differently. A `!` makes a step *hurried*, so that the next one follows at once.
+//! `session 10s` at the start sets the session timeout.
 
 use std::fmt;
 use std::time::Duration;
@@ -130,19 +135,21 @@ impl Line {
         let mut roles = Roles::new((1..=BROKERS).collect());
         let mut line = Self::default();
 
-        for (at, operation) in drill.operations().into_iter().chain(drill.recovery()).enumerate() {
-            let is_hurried = drill.steps.get(at + 1).is_some_and(|next| next.at_once);
+        for (index, operation) in drill.operations().into_iter().chain(drill.recovery()).enumerate()
+        {
+            let is_hurried = drill.steps.get(index + 1).is_some_and(|next| next.at_once);
             line.steps.push(Step { act: roles.act(operation), is_hurried });
             roles.note(operation);
 
             // Nobody looks at the cluster between two failures that come at once.
             let is_seen = !(is_hurried && operation.silences());
-            let elected = drill.steps.get(at).and_then(|step| step.then[0].leader);
+            let elected = drill.steps.get(index).and_then(|step| step.then[0].leader);
             if is_seen && let Some(elected) = elected {
                 roles.leader = elected;
             }
         }
 
+        // Name the session timeout only if the line's own steps would imply another.
         let silence = drill.longest_silence();
         if silence != line.longest_silence() {
             line.session = Some(timing::session(silence, pace));
@@ -172,6 +179,7 @@ impl Line {
         let is_hurried = part.contains('!');
         let text = part.replace('!', " ").to_lowercase();
 
+        // Tables write `at once` after a step, which is like a `!` on the step before it.
         let text = match (text.trim_end().strip_suffix(prose::AT_ONCE), self.steps.last_mut()) {
             (Some(step), Some(previous)) => {
                 previous.is_hurried = true;
@@ -182,6 +190,7 @@ impl Line {
         };
 
         let words: Vec<&str> = text.split_whitespace().collect();
+        // The wording of a table, such as `replace b1's disk`, is accepted too.
         let act = match prose::as_typed(&words)[..] {
             ["session", ..] if is_hurried => {
                 return Err("is a setting, and takes no time; leave the ! out".into());
@@ -228,11 +237,11 @@ impl Line {
         let mut text = String::from("'");
         let mut column = start + 1;
 
-        for (at, part) in self.parts().iter().enumerate() {
-            if at > 0 && column + part.len() + ", ,".len() > width {
+        for (index, part) in self.parts().iter().enumerate() {
+            if index > 0 && column + part.len() + ", ,".len() > width {
                 column = start + 1;
                 text = text + ",\n" + &" ".repeat(column);
-            } else if at > 0 {
+            } else if index > 0 {
                 column += 2;
                 text += ", ";
             }
@@ -346,14 +355,14 @@ mod tests {
         assert_eq!(line.steps.len(), operations.len(), "{}: {line}", drill.name);
 
         let mut roles = Roles::new(vec![1, 2, 3]);
-        for (at, (step, operation)) in line.steps.iter().zip(operations).enumerate() {
-            let is_hurried = drill.steps.get(at + 1).is_some_and(|next| next.at_once);
+        for (index, (step, operation)) in line.steps.iter().zip(operations).enumerate() {
+            let is_hurried = drill.steps.get(index + 1).is_some_and(|next| next.at_once);
             assert_eq!(roles.operations(step.act), [operation], "{}: {line}", drill.name);
             assert_eq!(step.is_hurried, is_hurried, "{}: {line}", drill.name);
 
             roles.note(operation);
             let is_seen = !(is_hurried && operation.silences());
-            if let Some(taken) = drill.steps.get(at).filter(|_| is_seen) {
+            if let Some(taken) = drill.steps.get(index).filter(|_| is_seen) {
                 let situation = &taken.then[choice % taken.then.len()];
                 roles.leader = situation.leader.unwrap_or(roles.leader);
             }

@@ -1,4 +1,8 @@
 //! What an operator can do to a cluster.
+//!
+//! A *session* is a broker's registration with the controller, which expires if the broker stays
+//! silent. A *driver* is the program that carries out the operations on a real system. Records are
+//! numbered from 1, and record 1 is written before the first operation.
 
 use klog_terms::action::Node;
 use serde::{Deserialize, Serialize};
@@ -25,8 +29,8 @@ impl Link {
 
     /// Whether this link includes the connection between these two nodes.
     pub fn joins(self, one: Node, other: Node) -> bool {
-        let leads = |from, to| self.broker == from && self.peer.is_none_or(|peer| peer == to);
-        leads(one, other) || leads(other, one)
+        let covers = |from, to| self.broker == from && self.peer.is_none_or(|peer| peer == to);
+        covers(one, other) || covers(other, one)
     }
 
     fn describe(self) -> String {
@@ -161,7 +165,8 @@ pub fn remedies(operations: &[Operation]) -> Vec<Operation> {
                 remedies.retain(|remedy| !obsolete.contains(remedy));
                 remedies.push(Operation::Start(broker));
             }
-            done => remedies.retain(|remedy| *remedy != done),
+            // The operation may itself be a remedy, which is then no longer needed.
+            other => remedies.retain(|remedy| *remedy != other),
         }
     }
     remedies
@@ -180,6 +185,7 @@ pub fn recovery(operations: &[Operation], order: &[Node]) -> Vec<Operation> {
         recovery.push(Operation::Wait);
     }
 
+    // Heal first, then resume, then wait, and start last.
     recovery.sort_by_key(|operation| {
         let phase = match operation {
             Operation::Heal(_) => 0,

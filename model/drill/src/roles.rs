@@ -1,4 +1,9 @@
 //! Which broker a role stands for. A broker that is away keeps the role with which it left.
+//!
+//! A typed step, or [`Act`], names a broker by its role, as in `kill leader`. An [`Operation`]
+//! names it by number. [`Roles`] translates both ways, given the operations so far. A broker is
+//! *away* while it is paused, cut off or down, and its *remedies* are the operations that would
+//! bring it back. The *driver* is the program that operates a real cluster.
 
 use klog_terms::action::Node;
 
@@ -19,6 +24,13 @@ pub enum Role {
     /// b1 leads at first, and b2 and b3 follow.
     Initial(Node),
     Controller,
+}
+
+/// Whom a role means first, if both a broker that is there and one that is away can have it.
+#[derive(Clone, Copy)]
+enum Prefer {
+    Present,
+    Absent,
 }
 
 /// All brokers have the driver's numbers.
@@ -130,13 +142,14 @@ impl Roles {
             Act::On { verb, role, peer } => (verb, role, peer),
         };
 
-        let on = |broker: Node| -> Vec<Operation> {
+        let on_broker = |broker: Node| -> Vec<Operation> {
             let Some(peer) = peer else { return self.on(verb, broker, None) };
             let towards = |peer| self.on(verb, broker, Some(peer));
-            chosen(peer, self.candidates(peer, false).into_iter().map(towards))
+            chosen(peer, self.candidates(peer, Prefer::Present).into_iter().map(towards))
         };
         let is_for_absent = verb.is_return() || verb.damages_disk();
-        chosen(role, self.candidates(role, is_for_absent).into_iter().map(on))
+        let prefer = if is_for_absent { Prefer::Absent } else { Prefer::Present };
+        chosen(role, self.candidates(role, prefer).into_iter().map(on_broker))
     }
 
     /// The typed step that stands for this operation.
@@ -163,7 +176,7 @@ impl Roles {
 
     /// The roles that may stand for this node, the clearest first.
     fn names(&self, node: Node) -> Vec<Role> {
-        let Some(at) = self.initial.iter().position(|broker| *broker == node) else {
+        let Some(index) = self.initial.iter().position(|broker| *broker == node) else {
             return vec![Role::Controller];
         };
 
@@ -175,7 +188,7 @@ impl Roles {
         if !self.is_away(node) {
             names.extend([Role::Follower, Role::Other]);
         }
-        names.extend([Role::Oldest, Role::Newest, Role::Initial(at as Node + 1)]);
+        names.extend([Role::Oldest, Role::Newest, Role::Initial(index as Node + 1)]);
         names
     }
 
@@ -198,7 +211,8 @@ impl Roles {
     }
 
     /// The brokers that a role may mean, the likeliest first.
-    fn candidates(&self, role: Role, is_for_absent: bool) -> Vec<Node> {
+    fn candidates(&self, role: Role, prefer: Prefer) -> Vec<Node> {
+        // The brokers that went away in one of these roles, the oldest first.
         let left_as = |roles: &[Role]| -> Vec<Node> {
             self.away
                 .iter()
@@ -207,24 +221,27 @@ impl Roles {
                 .collect()
         };
         let reversed = |brokers: Vec<Node>| brokers.into_iter().rev().collect();
-        let everyone = left_as(&[Role::Leader, Role::Follower, Role::Other]);
-        let followers = left_as(&[Role::Follower, Role::Other]);
+        let all_away = left_as(&[Role::Leader, Role::Follower, Role::Other]);
+        let followers_away = left_as(&[Role::Follower, Role::Other]);
 
         let (present, absent) = match role {
             Role::Leader => (vec![self.meant_leader()], reversed(left_as(&[role]))),
-            Role::Follower => return [left_as(&[role]), self.followers(), followers].concat(),
+            Role::Follower => return [left_as(&[role]), self.followers(), followers_away].concat(),
             Role::Other => return [left_as(&[role]), reversed(self.followers())].concat(),
-            Role::Followers => (self.followers(), followers),
-            Role::All => ([vec![self.leader], self.followers()].concat(), everyone),
-            Role::Oldest => return everyone,
-            Role::Newest => return reversed(everyone),
+            Role::Followers => (self.followers(), followers_away),
+            Role::All => ([vec![self.leader], self.followers()].concat(), all_away),
+            Role::Oldest => return all_away,
+            Role::Newest => return reversed(all_away),
             Role::Initial(number) => return vec![self.initial[usize::from(number) - 1]],
             Role::Controller => return vec![CONTROLLER],
         };
 
-        let (first, mut rest) = if is_for_absent { (absent, present) } else { (present, absent) };
-        rest.retain(|broker| !first.contains(broker));
-        [first, rest].concat()
+        let (preferred, mut others) = match prefer {
+            Prefer::Present => (present, absent),
+            Prefer::Absent => (absent, present),
+        };
+        others.retain(|broker| !preferred.contains(broker));
+        [preferred, others].concat()
     }
 
     fn followers(&self) -> Vec<Node> {

@@ -1,5 +1,11 @@
 //! A breadth-first search over an operator's steps. After each step the brokers run in one order,
 //! so a loss is only a candidate until a forecast has tried every order.
+//!
+//! A *kit* is the set of operations to choose from. A *promise* is that a record was acknowledged
+//! or, more weakly, that it was read. A path has two stages. It first *prepares*, within the
+//! bounds, until a record is in *danger*: a replica that could be elected lacks it. It may then
+//! take a few more steps to *finish* the loss by electing that replica. A position is *hurried* if
+//! a pause or kill can still come before the brokers write their checkpoints.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::ControlFlow;
@@ -86,6 +92,7 @@ fn advance(
     cluster.operate(operation);
     cluster.settle(operation == Operation::Wait)?;
 
+    // The haste begins with an acknowledgement, and lasts through pauses and kills.
     let is_news = cluster.acknowledged_records().count() > acknowledged;
     let is_quick = matches!(operation, Operation::Write | Operation::Resume(_));
     let is_hurried = (is_quick && is_news) || (operation.silences() && is_hurried);
@@ -97,7 +104,8 @@ fn advance(
 
 /// Writes record 1.
 fn begin(cluster: &mut Cluster<'_>) -> Result<(), Restless> {
-    advance(cluster, Operation::Write, false)?;
+    let is_hurried = false;
+    advance(cluster, Operation::Write, is_hurried)?;
     cluster.checkpoint();
     Ok(())
 }
@@ -174,17 +182,17 @@ pub fn search(
     let start = Position { moment: cluster.moment(), left, is_hurried: false, waits: 0 };
     #[expect(clippy::disallowed_types, reason = "the set is never iterated")]
     let mut reached = std::collections::HashSet::from([start.clone()]);
-    let mut open = VecDeque::from([Pending { position: start, path: Vec::new(), beyond: 0 }]);
+    let mut queue = VecDeque::from([Pending { position: start, path: Vec::new(), beyond: 0 }]);
     let operations = kit.operations();
     let mut restless = 0;
     let mut tried = BTreeSet::new();
 
-    'search: while let Some(Pending { position, path, beyond }) = open.pop_front() {
+    'search: while let Some(Pending { position, path, beyond }) = queue.pop_front() {
         cluster.go_to(&position.moment);
         let danger = cluster.endangered_promise();
-        let is_new = danger.is_some_and(|promise| !examiner.is_known(&path, promise));
+        let is_new_danger = danger.is_some_and(|promise| !examiner.is_known(&path, promise));
         // The danger to a record that was only read may hide one to an acknowledged record.
-        if danger == Some(Promise::Acknowledged) && !is_new {
+        if danger == Some(Promise::Acknowledged) && !is_new_danger {
             continue;
         }
 
@@ -192,9 +200,9 @@ pub fn search(
         choices.retain(|next| cluster.allows(*next) && kit.tries(&cluster, &path, *next));
         let former_leader = cluster.leader();
         for operation in choices {
-            let is_within = beyond == 0 && may_prepare(&path, operation, steps);
-            let finishes = is_new && beyond < FINISHING_STEPS && may_finish(operation);
-            if !is_within && !finishes {
+            let prepares = beyond == 0 && may_prepare(&path, operation, steps);
+            let finishes = is_new_danger && beyond < FINISHING_STEPS && may_finish(operation);
+            if !prepares && !finishes {
                 continue;
             }
             let Some(left) = position.left.after(operation) else { continue };
@@ -204,6 +212,7 @@ pub fn search(
                 restless += 1;
                 continue;
             };
+            // Not every system elects a broker that is paused or cut off, so some kits rule it out.
             let elected = cluster.leader().filter(|leader| Some(*leader) != former_leader);
             if !kit.may_elect_silent_broker()
                 && elected.is_some_and(|leader| !cluster.is_heard(leader))
@@ -215,11 +224,13 @@ pub fn search(
                 tried.extend(operation.failure());
             }
             let mut path = [&path[..], &[operation]].concat();
+            // Read whenever that shows a new record, because a read makes a promise.
             if cluster.allows(Operation::Read) {
                 cluster.operate(Operation::Read);
                 path.push(Operation::Read);
             }
-            let may_go_on = (is_within && may_prepare(&path, Operation::Wait, steps))
+            // Give the path up if it has neither a step left nor a record in danger.
+            let may_go_on = (prepares && may_prepare(&path, Operation::Wait, steps))
                 || path.len() < FIRST_WRITE.into()
                 || cluster.endangered_promise().is_some();
             if !may_go_on {
@@ -239,9 +250,10 @@ pub fn search(
             if promise.is_some_and(|promise| examiner.on_loss(&path, promise).is_break()) {
                 break 'search;
             }
+            // Nothing worse can follow the loss of an acknowledged record.
             if promise != Some(Promise::Acknowledged) {
-                let beyond = if is_within { beyond } else { beyond + 1 };
-                open.push_back(Pending { position: next, path, beyond });
+                let beyond = if prepares { beyond } else { beyond + 1 };
+                queue.push_back(Pending { position: next, path, beyond });
             }
         }
     }

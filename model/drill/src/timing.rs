@@ -1,4 +1,8 @@
 //! The pace of a drill's steps, and the session timeout that outlasts them.
+//!
+//! The *pace* is the time between two steps. A broker is *silent* while it is paused, cut off or
+//! killed. Some drills need it to come back within its session, so the session timeout must outlast
+//! the longest such silence. A `Wait` lets the sessions expire on purpose.
 
 use std::time::Duration;
 
@@ -20,18 +24,20 @@ pub fn session(silence: usize, pace: Duration) -> Duration {
 impl Drill {
     /// The most steps for which a silent broker must keep its session.
     pub fn longest_silence(&self) -> usize {
-        let all = [self.operations(), self.recovery()].concat();
-        let silence = |at: usize| {
-            let remedy = remedies(&all[at..=at]).pop()?;
+        let operations = [self.operations(), self.recovery()].concat();
+        // A silence lasts from a failure to its remedy, or to the next wait. A kill counts only if
+        // its broker restarts before that wait, and a clean stop gives up the session.
+        let silence_from = |index: usize| {
+            let remedy = remedies(&operations[index..=index]).pop()?;
             let ends = [remedy, Operation::Wait];
-            let steps = all[at..].iter().position(|later| ends.contains(later))?;
-            match all[at] {
+            let steps = operations[index..].iter().position(|later| ends.contains(later))?;
+            match operations[index] {
                 Operation::Stop(_) => None,
-                Operation::Kill(_) => (all[at + steps] == remedy).then_some(steps),
+                Operation::Kill(_) => (operations[index + steps] == remedy).then_some(steps),
                 _ => Some(steps),
             }
         };
-        (0..all.len()).filter_map(silence).max().unwrap_or(0)
+        (0..operations.len()).filter_map(silence_from).max().unwrap_or(0)
     }
 }
 

@@ -4,6 +4,9 @@
 //! ```text
 //! cargo run --example any_failures -- [faults | mutants | NAME]...    # over two CPU hours for all
 //! ```
+//!
+//! A *change* is a protocol with one fault, which is a known broken rule, or with one mutant, which
+//! is a rule with an argument or its result changed.
 
 mod changes;
 
@@ -47,6 +50,7 @@ fn verdict(protocol: &Protocol) -> Verdict {
     verdict
 }
 
+/// Searches symbolically where that is possible. A search for progress is always explicit.
 fn search(job: Job) -> Report {
     let checks = if job.failures == Some(1) { Checks::Progress } else { Checks::Safety };
     let is_reduced = checks == Checks::Safety && job.protocol.asymmetric_rule().is_none();
@@ -65,15 +69,22 @@ fn finding(report: &Report) -> Option<&'static str> {
 
 /// Prints a line for each change, and returns the sentence with the totals. The lines come in small
 /// groups, so that an interrupted run has shown what it found.
-fn count(what: &str, changes: &[(String, Protocol)]) -> String {
+fn count(title: &str, changes: &[(String, Protocol)]) -> String {
     let verdicts = changes.chunks(4 * rayon::current_num_threads()).flat_map(|group| {
         group.par_iter().map(|(_, protocol)| verdict(protocol)).collect::<Vec<_>>()
     });
-    let (mut by_one, mut by_two, mut bounded) = (0, 0, 0);
+
+    let mut by_one = 0;
+    let mut by_two = 0;
+    let mut bounded = 0;
     for ((name, _), verdict) in changes.iter().zip(verdicts) {
         match verdict {
             Verdict::Caught(failures, how) => {
-                *(if failures == 1 { &mut by_one } else { &mut by_two }) += 1;
+                if failures == 1 {
+                    by_one += 1;
+                } else {
+                    by_two += 1;
+                }
                 println!("{name}: {how}");
             }
             Verdict::Passes => println!("{name}: passes"),
@@ -84,7 +95,7 @@ fn count(what: &str, changes: &[(String, Protocol)]) -> String {
         }
     }
     format!(
-        "{} of {} {what} are caught: {by_one} by any one failure, and {by_two} more by any two. \
+        "{} of {} {title} are caught: {by_one} by any one failure, and {by_two} more by any two. \
          {bounded} of the others are bounded.",
         by_one + by_two,
         changes.len(),
@@ -99,27 +110,32 @@ fn names_group(name: &str, title: &str) -> bool {
 fn main() -> ExitCode {
     let names: Vec<String> = std::env::args().skip(1).collect();
     let mut groups = [("known faults", faults()), ("surviving mutants", surviving_mutants())];
-    let known: Vec<_> = groups.iter().flat_map(|group| &group.1).map(|(name, _)| name).collect();
-    let is_group = |name: &str| groups.iter().any(|(what, _)| names_group(name, what));
+
+    let all_changes = groups.iter().flat_map(|(_, changes)| changes);
+    let known: Vec<_> = all_changes.map(|(name, _)| name).collect();
+    let is_group = |name: &str| groups.iter().any(|(title, _)| names_group(name, title));
     if let Some(name) = names.iter().find(|name| !known.contains(name) && !is_group(name)) {
         eprintln!("{name:?} is neither a fault nor a surviving mutant; see `check list faults`");
         return ExitCode::from(2);
     }
+
     // A panic of the model is a verdict here.
     std::panic::set_hook(Box::new(|_| {}));
+
     let is_asked =
-        |what: &str| names.is_empty() || names.iter().any(|name| names_group(name, what));
-    if groups.iter().any(|(what, _)| is_asked(what))
+        |title: &str| names.is_empty() || names.iter().any(|name| names_group(name, title));
+    if groups.iter().any(|(title, _)| is_asked(title))
         && !matches!(verdict(&Protocol::klog()), Verdict::Passes)
     {
         eprintln!("klog's own rules do not pass, so no count would mean anything");
         return ExitCode::FAILURE;
     }
-    for (what, changes) in &mut groups {
-        changes.retain(|(name, _)| is_asked(what) || names.contains(name));
+
+    for (title, changes) in &mut groups {
+        changes.retain(|(name, _)| is_asked(title) || names.contains(name));
     }
     let asked = groups.iter().filter(|(_, changes)| !changes.is_empty());
-    let totals: Vec<String> = asked.map(|(what, changes)| count(what, changes)).collect();
+    let totals: Vec<String> = asked.map(|(title, changes)| count(title, changes)).collect();
     println!("\n{}", totals.join("\n"));
     ExitCode::SUCCESS
 }

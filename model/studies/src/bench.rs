@@ -188,14 +188,15 @@ impl Case {
                 let constants =
                     Constants { replicas: 3, log_size: 2, max_records: 2, max_leader_epoch: 2 };
                 let module = Module::by_name("kip320").expect("a module");
-                plain(Twin { module, constants, without: None }, searcher)
+                by_either(Twin { module, constants, without: None }, searcher)
             }
-            Self::PackedLog(searcher) => plain(PackedLog, searcher),
+            Self::PackedLog(searcher) => by_either(PackedLog, searcher),
             Self::Partition(searcher) => partition("under-min-isr", searcher),
         }
     }
 }
 
+/// Times a search, which returns its numbers of distinct and of generated states.
 fn measure(run: impl FnOnce() -> (u64, u64)) -> Measurement {
     let before = peak_rss_bytes();
     let started = Instant::now();
@@ -225,7 +226,8 @@ where
     })
 }
 
-fn plain<M>(model: M, searcher: Searcher) -> Measurement
+/// Measures a stateright model that either checker can search.
+fn by_either<M>(model: M, searcher: Searcher) -> Measurement
 where
     M: levelwise::Codec + Send + Sync + 'static,
     M::State: std::hash::Hash + Clone + PartialEq + Send + Sync,

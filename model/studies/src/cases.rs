@@ -2,6 +2,10 @@
 //!
 //! Comments and faults cite a report by its code, as in "bug B03". `check list cases` prints the
 //! table. To add a report, add an entry to its category below.
+//!
+//! A *fault* is a known change that breaks one of the model's rules. Its `Detection` names the
+//! scenario in which a search catches it, the violated property, and the length of the shortest
+//! counterexample. A goal's `row()` is its id and its kind.
 
 use std::fmt::Write as _;
 
@@ -98,31 +102,31 @@ impl Coverage {
     /// A short description, with each name formatted by `quote`.
     #[deny(clippy::wildcard_enum_match_arm)]
     fn describe(self, quote: impl Fn(&str) -> String) -> String {
-        let fault = |fault: Fault| quote(fault.info().name);
+        let name_of = |fault: Fault| quote(fault.info().name);
         match self {
-            Self::Fault(broken) => match broken.info().caught {
+            Self::Fault(fault) => match fault.info().caught {
                 Detection::By(scenario, goal, steps) => {
                     let (id, _) = goal.row();
                     let property = quote(id);
                     let scenario = quote(scenario);
-                    format!("fault {}: {property} in {scenario}, {steps} steps", fault(broken))
+                    format!("fault {}: {property} in {scenario}, {steps} steps", name_of(fault))
                 }
                 Detection::With(other, scenario, goal, steps) => {
                     let (id, _) = goal.row();
                     let property = quote(id);
                     let scenario = quote(scenario);
-                    let both = format!("{} with {}", fault(broken), fault(other));
+                    let both = format!("{} with {}", name_of(fault), name_of(other));
                     format!("fault {both}: {property} in {scenario}, {steps} steps")
                 }
                 Detection::Never(_, why) => {
-                    format!("fault {}: not detected: {why}", fault(broken))
+                    format!("fault {}: not detected: {why}", name_of(fault))
                 }
                 _ => unreachable!("a new variant needs an arm here"),
             },
             Self::Script(name) => {
                 let SuiteRun { scenario, protocol, violated, .. } = shortest(name);
                 let rules = match &protocol.faults[..] {
-                    [broken] => fault(*broken),
+                    [fault] => name_of(*fault),
                     _ => quote(&protocol.name),
                 };
                 let (goal, steps) = violated[0];
@@ -144,14 +148,15 @@ impl Coverage {
 fn shortest(script: &str) -> SuiteRun {
     let entry = scripts().into_iter().find(|(name, ..)| *name == script);
     let (_, protocol, property, ..) = entry.expect("a case names a script that exists");
-    let breaks = |run: &SuiteRun| {
+    let violates_property = |run: &SuiteRun| {
         run.violated.iter().any(|(goal, _)| {
             let (id, _) = goal.row();
             id == property
         })
     };
-    let same = |run: &SuiteRun| run.protocol.faults == protocol.faults && breaks(run);
-    suite().into_iter().find(same).expect("the suite has a run for each script")
+    let is_match =
+        |run: &SuiteRun| run.protocol.faults == protocol.faults && violates_property(run);
+    suite().into_iter().find(is_match).expect("the suite has a run for each script")
 }
 
 /// The introduction of [`markdown`].

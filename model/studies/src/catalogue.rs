@@ -1,4 +1,9 @@
 //! The catalogue of the traces in `traces/`, each with its path, protocol and scenario.
+//!
+//! A trace records a path of the model, so that the real code can replay it. Each path leads to a
+//! *goal*: a violated property, or a *witness*, which is a situation such as an ISR shrink. An
+//! entry's `row` is that goal's id. A *fault* is a known change that breaks one of the rules, and a
+//! *script* is a path that is written out by hand.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
@@ -88,7 +93,7 @@ fn searched() -> Vec<Searched> {
         Some(Searched { name: info.name, scenario, protocol: Protocol::klog_with(&faults), goal })
     };
 
-    let version = |name| Protocol::by_name(name).expect("a version in the ladder");
+    let release = |name| Protocol::by_name(name).expect("a version in the ladder");
     let exact = Protocol::klog_with(&[Fault::EpochLookupExact]);
     let former = Protocol::plain().with_former_rules();
     let mut searched: Vec<_> = Fault::all().iter().filter_map(of_fault).collect();
@@ -96,13 +101,13 @@ fn searched() -> Vec<Searched> {
         Searched {
             name: "kip101-scenario-1",
             scenario: "one-crash",
-            protocol: version("kafka-0.10"),
+            protocol: release("kafka-0.10"),
             goal: Goal::Violate(Property::CommittedSurvives),
         },
         Searched {
             name: "kip101-scenario-2",
             scenario: "both-lose-power",
-            protocol: version("kafka-0.10"),
+            protocol: release("kafka-0.10"),
             goal: Goal::Violate(Property::LogsMatch),
         },
         Searched {
@@ -229,21 +234,21 @@ fn extend_to_divergence(system: &System, progress: Progress, path: &mut Vec<Acti
     }
 
     let start = path.iter().fold(system.initial(), |row, action| system.step(&row, *action).row);
-    let longer = Bfs::default().explore((start.row(), start.row()), |row, at| {
+    let longer = Bfs::default().explore((start.row(), start.row()), |row, visit| {
         let state = system.state(&row);
         let mut actions = Vec::new();
         system.enabled(&state, &mut actions);
         actions.retain(|action| progress.action_kinds().contains(&action.kind()));
 
         for action in actions {
-            let longer = [path.as_slice(), &at.path_with(action)].concat();
+            let longer = [path.as_slice(), &visit.path_with(action)].concat();
             // Check before deduplicating: the divergence may be that the state does not change.
             if diverges_at(system, &longer).is_some() {
                 return Break(longer);
             }
             let next = system.step(&state, action).row.row();
-            if let Some(number) = at.discover(action, next.clone()) {
-                at.enqueue(number, next);
+            if let Some(number) = visit.discover(action, next.clone()) {
+                visit.enqueue(number, next);
             }
         }
         Continue(())

@@ -1,4 +1,7 @@
 //! The paths of the releases up to 0.2: those of `klog_search::compat`, and this crate's.
+//!
+//! A type here is *closed*: it has exactly the released fields or variants, so that old programs
+//! still compile. It converts to today's *open* type of the same name, which does the work.
 
 #![allow(deprecated, missing_docs, reason = "the open items have the documentation")]
 

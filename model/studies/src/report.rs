@@ -1,4 +1,8 @@
 //! One run and its report: every property and witness of a scenario under a protocol.
+//!
+//! A *goal* is a property to violate, a progress property to lose, or a *witness*: a situation that
+//! the search should reach. Each goal is one [`Row`] of the report. A property of the kind
+//! `Witness` is a loss that the configuration may allow, so finding it is no violation.
 
 use std::time::Instant;
 
@@ -379,11 +383,13 @@ fn run_once(
     let started = Instant::now();
     let (goals, found) = job::search(job, limits, files, is_audit)?;
     let properties = goals.into_iter().map(|goal| row(job, &found, goal)).collect();
-    let names = (Action::kinds(), &Partition::guard_names()[..]);
+    let counter_names = (Action::kinds(), &Partition::guard_names()[..]);
+    // A search for all goals ends at one only if a violation has limited its number of states.
     let ended_at_violation =
         job.only.and_then(Goal::of).is_none() && found.figures.bound == Some(Bound::Goal);
 
-    let mut report = Report::new(job::subject(job), found.figures, names, properties, started);
+    let mut report =
+        Report::new(job::subject(job), found.figures, counter_names, properties, started);
     if ended_at_violation {
         report.bounded_by = Some("violation");
     }
@@ -428,6 +434,7 @@ fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {
 fn expected(expectation: &Expectation, goal: Goal) -> Option<(Outcome, Option<usize>)> {
     let is_listed = expectation.violated.iter().any(|(violated, _)| *violated == goal);
     match goal {
+        // Nothing is expected of a loss that the configuration may allow.
         Goal::Violate(property) if property.kind() == Kind::Witness => None,
         // A violation elsewhere may entail this one.
         Goal::Violate(property)

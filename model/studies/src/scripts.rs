@@ -2,6 +2,13 @@
 //!
 //! A search finds shorter paths to the same violations. The corner cases of recovery are scripted
 //! here too.
+//!
+//! A script is a list of actions with which the model reaches a violation or a *witness*, a
+//! situation of interest. It is recorded as a trace, which the real code replays. Broker 1 leads at
+//! first. The helpers at the end of the file abbreviate the actions: `fetch(from, to)` and
+//! `response(from, to)` deliver a message, and `apply(broker, n)` applies `n` metadata records.
+//! `begin` has the controller record the offset at which a new leader's epoch starts. A *wrong
+//! disk* is one that is altered or rolled back while its broker is down.
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
@@ -58,11 +65,11 @@ pub(crate) fn corners() -> Vec<Script> {
     let moving = Bounds { min_isr: 2, reassignments: 1, ..one_loss.clone() };
     let twice = Bounds { min_isr: 2, power_losses: 2, ..one_loss.clone() };
     let former = Protocol::plain().with_former_rules();
-    let cut = Witness::RecordsLost.id();
+    let records_lost = Witness::RecordsLost.id();
     let loss = Property::DataLoss.id();
     vec![
-        ("undecidable-older-committed", Protocol::plain(), cut, three(), undecidable(1)),
-        ("undecidable-newer-committed", Protocol::plain(), cut, three(), undecidable(2)),
+        ("undecidable-older-committed", Protocol::plain(), records_lost, three(), undecidable(1)),
+        ("undecidable-newer-committed", Protocol::plain(), records_lost, three(), undecidable(2)),
         ("reassigned-to-lost-copy", former, loss, moving, reassigned_to_lost_copy()),
         (
             "stale-checkpoint",
@@ -169,17 +176,17 @@ fn forgotten_start() -> Vec<Action> {
 /// Rule EP6: an operator forces the empty broker 2, which writes and deletes, and later broker 1,
 /// which serves its record again. Broker 1 then reboots, and loses nothing.
 fn forced_twice() -> Vec<Action> {
-    let replaces = |from, to| {
+    let replace_leader = |from, to| {
         let fence = Action::FenceRunning { broker: from };
         let unfence = Action::Unfence { broker: to };
         let election = [fence, catch_up(to), unfence, Action::ForceElection { to }];
         [election.as_slice(), &begins_to_lead(to)].concat()
     };
     let mut steps = vec![Action::FenceRunning { broker: 2 }, catch_up(1), produce(1, Acks::Leader)];
-    steps.extend(replaces(1, 2));
+    steps.extend(replace_leader(1, 2));
     steps.extend([produce(2, Acks::Leader); 2]);
     steps.push(Action::DeleteRecords { broker: 2, to: 1 });
-    steps.extend(replaces(2, 1));
+    steps.extend(replace_leader(2, 1));
     steps.extend([
         Action::PowerLoss { broker: 1, keep: 1 },
         Action::Fence { broker: 1 },

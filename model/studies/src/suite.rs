@@ -1,4 +1,10 @@
 //! The standard and deep suites: their runs, and the expected result of each.
+//!
+//! A *run* searches one scenario under one protocol. A *goal* is a property to violate or a
+//! *witness* to reach, and its `row()` is its id and kind. A *fault* is a known change that breaks
+//! one of the rules. The *safeguards* are klog's defences against a *wrong disk*, which has been
+//! rolled back or altered unnoticed. The *ladder* is the list of Kafka's releases that changed the
+//! protocol.
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::{Detection, Fault};
@@ -39,10 +45,12 @@ impl SuiteRun {
         let scenario = by_name(self.scenario).expect("the suite names scenarios that exist");
         let job = Job::new(self.scenario, self.protocol.clone(), scenario.scope());
         let witnesses = if self.protocol.is_correct() { scenario.witnesses } else { Vec::new() };
-        job.only(self.only.map(|goal| goal.row().0))
-            .asked(self.asked)
-            .symmetry(self.symmetry)
-            .expected(Some(expecting(self.violated.clone(), self.only, witnesses)))
+        let only_id = self.only.map(|goal| {
+            let (id, _) = goal.row();
+            id
+        });
+        let expected = expecting(self.violated.clone(), self.only, witnesses);
+        job.only(only_id).asked(self.asked).symmetry(self.symmetry).expected(Some(expected))
     }
 }
 
@@ -101,11 +109,12 @@ pub fn standard() -> Vec<Job> {
     // Erased values change no step, and can only take states from the target of a progress
     // property. So a property that holds with them holds without them.
     let named = suite().into_iter().map(|run| run.job().symmetry(run.protocol.is_correct()));
+
     let clusters = ANY_FAILURES.into_iter().filter(|cluster| !is_covered(*cluster));
     let wrong_disk = of_klog(&by_name("wrong-disk").expect("it exists"), Checks::Safety);
     let others = [wrong_disk.job().symmetry(true), stale_truncation()];
-    let any = clusters.flat_map(any_failures).chain(standard_topic());
-    named.chain(any.map(|job| job.method(Method::Symbolic))).chain(others).collect()
+    let any_failure_jobs = clusters.flat_map(any_failures).chain(standard_topic());
+    named.chain(any_failure_jobs.map(|job| job.method(Method::Symbolic))).chain(others).collect()
 }
 
 /// Lists the searches for any two failures with three brokers, min ISR 2 and one record.

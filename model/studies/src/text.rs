@@ -1,4 +1,8 @@
 //! Formats the report of a run, or parts of it, as plain text.
+//!
+//! Each *row* of a report is a property, or a *witness*: a situation that the search should reach.
+//! A *scope* is a cluster with a *budget* for each kind of failure, and perhaps a *total* for all
+//! kinds together. The run is a search, or else a number of random walks.
 
 use std::fmt::Write as _;
 
@@ -169,14 +173,14 @@ pub fn details(report: &Report) -> String {
 }
 
 fn row_text(row: &Row, exhausted: bool) -> String {
-    let at = match row.steps {
+    let where_found = match row.steps {
         Some(n) => format!(" at step {n}"),
         None if row.result == Outcome::Witnessed => String::new(),
         None => ", search for the shortest path not finished".into(),
     };
     match row.result {
-        Outcome::Violated => format!("VIOLATED{at}"),
-        Outcome::Witnessed => format!("witnessed{at}"),
+        Outcome::Violated => format!("VIOLATED{where_found}"),
+        Outcome::Witnessed => format!("witnessed{where_found}"),
         Outcome::Holds => "holds".into(),
         Outcome::NotFound if exhausted && row.is_open() => {
             "not found, but undecided: steps lead out of the bounds".into()
@@ -346,12 +350,14 @@ fn budgets(scope: &Scope) -> String {
         words.push(format!("among them {required}"));
     }
 
-    let all = Scope::each_kind(&scope.bounds, total);
+    let unrestricted = Scope::each_kind(&scope.bounds, total);
     for kind in Budget::ALL {
         match scope.most(kind) {
             // Other searches have the runs with a retry or a deletion.
             0 if matches!(kind, Budget::Sends | Budget::Deletions) => {}
-            0 if all.never_spent().any(|never| never == kind) => {}
+            // These settings rule the kind out anyway, as a slow clock rules out clock jumps.
+            0 if unrestricted.never_spent().any(|never| never == kind) => {}
+            // The total already says this.
             most if most == total => {}
             0 => words.push(format!("no {}", kind.label())),
             most => words.push(format!("at most {}", failures(most, kind))),

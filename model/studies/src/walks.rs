@@ -1,4 +1,8 @@
 //! The report of random walks.
+//!
+//! Walks are taken in *batches*, each in the next of a list of *scopes*: clusters with their
+//! budgets of failures. A *finding* is a violated property with a short path to it. The report has
+//! the same form as that of a search, with one *row* for each property.
 
 use std::time::Instant;
 
@@ -23,19 +27,20 @@ pub const ALL_TAKEN: &str = "walks";
 pub fn run(scenario: &str, walks: &Walks, limits: &Limits) -> Report {
     let started = Instant::now();
     let walked = walks.take(limits);
-    let used = &walks.scopes[..walked.batches.clamp(1, walks.scopes.len())];
+    let used_scopes = &walks.scopes[..walked.batches.clamp(1, walks.scopes.len())];
 
     let scope = match (&walks.scopes[..], &walked.finding) {
         ([only], _) => only.clone(),
         (_, Some(finding)) => needed_by_all(finding),
-        (_, None) => used.iter().max_by_key(|scope| size(scope)).expect("a cluster").clone(),
+        (_, None) => used_scopes.iter().max_by_key(|scope| size(scope)).expect("a cluster").clone(),
     };
     let rows = walks.goals_in(&scope).into_iter().map(|goal| row(goal, &walked)).collect();
     let subject = job::subject(&Job::new(scenario, walks.protocol.clone(), scope));
 
+    // Walks count the kinds of action, but not the guards that reject a request.
     let names = (Action::kinds(), &[][..]);
     let mut report = Report::new(subject, statistics(&walked), names, rows, started);
-    report.walks = Some(figures(walks, &walked, used));
+    report.walks = Some(figures(walks, &walked, used_scopes));
     report.bounded_by = Some(match walked.bound {
         None => ALL_TAKEN,
         Some(Bound::Goal) if walks.only.is_none() => "violation",
@@ -50,6 +55,7 @@ fn size(scope: &Scope) -> impl Ord {
     (scope.wrong_disks.unwrap_or(0) == 0, brokers, min_isr, scope.failures, records)
 }
 
+/// Returns the finding's cluster with only the failures that one of its paths needs.
 fn needed_by_all(Finding { scope, paths }: &Finding) -> Scope {
     let each: Vec<Scope> = paths.iter().map(|(_, path)| needed_by(scope, path)).collect();
     let most = |kind| each.iter().map(|needed| needed.bounds.budget(kind)).max().unwrap_or(0);
@@ -60,10 +66,12 @@ fn row(goal: Goal, walked: &Walked) -> Row {
     let (id, kind) = goal.row();
     let mut paths = walked.finding.iter().flat_map(|finding| &finding.paths);
     let path = paths.find(|(hit, _)| *hit == goal).map(|(_, path)| path);
+    // Walks never show that a property holds.
+    let is_settled = false;
     Row {
         id,
         kind: kind.name(),
-        result: Outcome::of(kind, path.is_some(), false),
+        result: Outcome::of(kind, path.is_some(), is_settled),
         expected: None,
         expected_steps: None,
         steps: path.map(Vec::len),

@@ -42,6 +42,14 @@ impl Replica {
         Self(log | hw << HW_AT | epoch << EPOCH_AT | u64::from(leads) << LEADS_AT)
     }
 
+    fn leader(log: u64, hw: u64, epoch: u64) -> Self {
+        Self::new(log, hw, epoch, true)
+    }
+
+    fn follower(log: u64, hw: u64, epoch: u64) -> Self {
+        Self::new(log, hw, epoch, false)
+    }
+
     fn log(self) -> u64 {
         self.0 & ((1 << HW_AT) - 1)
     }
@@ -93,55 +101,59 @@ fn successors(state: State, each: &mut impl FnMut(Action, State)) {
     let replica = |id| Replica::of(state, id);
     let newest = (0..REPLICAS).map(|id| replica(id).epoch()).max().unwrap_or(0);
     for id in 0..REPLICAS {
-        let own = replica(id);
+        let current = replica(id);
         if newest < LAST_EPOCH {
             for other in (0..REPLICAS).filter(|other| *other != id) {
                 let voter = replica(other);
-                if voter.end() <= own.end() {
-                    let leader = Replica::new(own.log(), own.hw(), newest + 1, true);
-                    let voter = Replica::new(voter.log(), voter.hw(), newest + 1, false);
+                if voter.end() <= current.end() {
+                    let leader = Replica::leader(current.log(), current.hw(), newest + 1);
+                    let voter = Replica::follower(voter.log(), voter.hw(), newest + 1);
                     let next = voter.put(leader.put(state, id), other);
                     each(Action::Elect(id as u8, other as u8), next);
                 }
             }
         }
-        if own.leads() {
-            lead(state, id, own, each);
+        if current.leads() {
+            lead(state, id, current, each);
         }
     }
 }
 
 /// Reports the steps of a leader and of its followers.
-fn lead(state: State, id: u64, own: Replica, each: &mut impl FnMut(Action, State)) {
-    let end = own.end();
+fn lead(state: State, id: u64, leader: Replica, each: &mut impl FnMut(Action, State)) {
+    let end = leader.end();
     if end < ENTRIES {
-        let log = own.log() | own.epoch() << (2 * end);
-        let next = Replica::new(log, own.hw(), own.epoch(), true).put(state, id);
+        let log = leader.log() | leader.epoch() << (2 * end);
+        let next = Replica::leader(log, leader.hw(), leader.epoch()).put(state, id);
         each(Action::Append(id as u8), next);
     }
 
     for other in (0..REPLICAS).filter(|other| *other != id) {
         let follower = Replica::of(state, other);
-        if follower.epoch() > own.epoch() {
+        if follower.epoch() > leader.epoch() {
             continue;
         }
-        let differs = own.log() ^ follower.log();
-        if differs != 0 {
-            let at = u64::from(differs.trailing_zeros()) / 2;
-            let log = below(own.log(), at + 1);
-            let hw = follower.hw().min(at);
-            let next = Replica::new(log, hw, own.epoch(), false).put(state, other);
+        let differing_bits = leader.log() ^ follower.log();
+        if differing_bits != 0 {
+            // Each entry has two bits. The follower takes the leader's log up to the first entry
+            // that differs, and including it.
+            let offset = u64::from(differing_bits.trailing_zeros()) / 2;
+            let log = below(leader.log(), offset + 1);
+            let hw = follower.hw().min(offset);
+            let next = Replica::follower(log, hw, leader.epoch()).put(state, other);
             each(Action::Copy(other as u8, id as u8), next);
-        } else if follower.hw() < own.hw() {
-            let next = Replica::new(follower.log(), own.hw(), own.epoch(), false).put(state, other);
+        } else if follower.hw() < leader.hw() {
+            let next =
+                Replica::follower(follower.log(), leader.hw(), leader.epoch()).put(state, other);
             each(Action::Tell(other as u8, id as u8), next);
         }
     }
 
-    let to = own.hw() + 1;
-    let has_prefix = |id: &u64| below(Replica::of(state, *id).log(), to) == below(own.log(), to);
+    // The next entry is committed once two replicas have the log up to it.
+    let to = leader.hw() + 1;
+    let has_prefix = |id: &u64| below(Replica::of(state, *id).log(), to) == below(leader.log(), to);
     if to <= end && (0..REPLICAS).filter(has_prefix).count() > 1 {
-        let next = Replica::new(own.log(), to, own.epoch(), true).put(state, id);
+        let next = Replica::leader(leader.log(), to, leader.epoch()).put(state, id);
         each(Action::Commit(id as u8), next);
     }
 }

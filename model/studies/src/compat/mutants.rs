@@ -1,4 +1,9 @@
-//! The mutants of the closed rules.
+//! Mutation testing as the releases up to 0.2 had it.
+//!
+//! Its types are *closed*: they have exactly the released fields and variants. The macro `closed!`
+//! defines their conversions to and from the *open* types in `today`, and converts the fields that
+//! are marked `as open`. Each function forwards to `today`, with `to_open` or `all_open` on its
+//! arguments and `released` on its result.
 
 use std::fmt;
 
@@ -50,6 +55,7 @@ pub mod evaluate {
 
     #[inline]
     pub fn evaluate(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Verdict {
+        // Only a goal that the release had may kill a mutant.
         released(&today::evaluate_by(&mutant.open, scenarios, limits, |goal| {
             Goal::closed(goal).is_some()
         }))

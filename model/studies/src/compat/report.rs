@@ -1,4 +1,9 @@
-//! The closed jobs and reports.
+//! Jobs and reports as the releases up to 0.2 had them.
+//!
+//! Their types are *closed*: they have exactly the released fields. `to_open` converts one to its
+//! *open* counterpart in `today`, which does the work, and `released` converts back. The macro
+//! `closed!` defines both: it converts a field that is marked `as open`, and gives the fields after
+//! `else`, which only the open type has, those values.
 
 use std::time::Instant;
 
@@ -157,11 +162,14 @@ pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Re
     Ok(report(job, &today::run_twice(&job.to_open(), limits, files)?))
 }
 
+/// Converts today's report, and names its protocol and faults as the closed job does.
 #[inline]
 fn report(job: &Job, open: &today::Report) -> Report {
     let mut report: Report = released(open);
     report.protocol.clone_from(&job.protocol.name);
     report.faults = job.protocol.fault_names();
+    // Today an election by logs is a kind of action of its own. The release counted it under the
+    // kind of `Action::RECOVER`.
     if let Some(elections) = report.actions.remove(Action::RECOVER.to_open().kind()) {
         *report.actions.entry(Action::RECOVER.kind()).or_default() += elections;
     }
@@ -202,17 +210,17 @@ pub mod text {
             "scenario", "protocol", "result", "states", "outside", "depth", "seconds", "search", "",
         ];
         let mut rows = vec![header.map(String::from)];
-        rows.extend(reports.iter().map(|r| {
+        rows.extend(reports.iter().map(|report| {
             [
-                r.scenario.clone(),
-                protocol(r),
-                findings(r),
-                thousands(r.unique),
-                thousands(r.outside_claim),
-                r.depth.to_string(),
-                format!("{:.1}", r.seconds),
-                verdict(r),
-                status(r).into(),
+                report.scenario.clone(),
+                protocol(report),
+                findings(report),
+                thousands(report.unique),
+                thousands(report.outside_claim),
+                report.depth.to_string(),
+                format!("{:.1}", report.seconds),
+                verdict(report),
+                status(report).into(),
             ]
         }));
         align(&rows, &[3, 4, 5, 6])

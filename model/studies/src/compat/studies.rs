@@ -1,5 +1,10 @@
 //! The suite, the cases, the catalogue of traces and the TLA+ port, as far as the closed types can
 //! express them.
+//!
+//! These are the paths of the releases up to 0.2. A *closed* type has exactly the released fields
+//! and variants. `to_open` converts one to its *open* counterpart in `today`, which does the work,
+//! and `released` converts back. The macro `closed!` defines both: it converts a field that is
+//! marked `as open`, and gives the fields after `else`, which only the open type has, those values.
 
 pub mod bench {
     pub use crate::bench::{Measurement as Measured, *};
@@ -37,12 +42,13 @@ pub mod cases {
         pub cases: &'static [Case],
     }
 
+    /// Converts the cases of a category at compile time, because the released table is a constant.
     const fn closed<const N: usize>(cases: &[today::Case]) -> [Case; N] {
         let newer = Coverage::NotHere { why: "only a newer fault covers it", nearest: "" };
         let mut closed = [Case { code: "", title: "", report: "", how: newer }; N];
-        let mut at = 0;
-        while at < N {
-            let today::Case { code, title, report, how } = cases[at];
+        let mut index = 0;
+        while index < N {
+            let today::Case { code, title, report, how } = cases[index];
             let how = match how {
                 today::Coverage::Fault(fault) => match Fault::of(fault) {
                     Some(fault) => Coverage::Fault(fault),
@@ -52,8 +58,8 @@ pub mod cases {
                 today::Coverage::Test(name) => Coverage::Test(name),
                 today::Coverage::NotHere { why, nearest } => Coverage::NotHere { why, nearest },
             };
-            closed[at] = Case { code, title, report, how };
-            at += 1;
+            closed[index] = Case { code, title, report, how };
+            index += 1;
         }
         closed
     }
@@ -122,16 +128,20 @@ pub mod catalogue {
 
     #[inline]
     pub fn catalogue() -> Vec<Entry> {
+        // Leave out the traces that need what the release lacked: newer faults, wrong disks, klog's
+        // safeguards and the scripted outage. An entry's `row` is the id of its goal.
         let mut entries = today::catalogue();
         entries.retain(|entry| Protocol::can_express(&entry.protocol));
         entries.retain(|entry| wrong_disks_of(entry.scenario).is_none());
         entries.retain(|entry| !entry.protocol.is_klog());
         entries.retain(|entry| entry.scenario != crate::scripts::OUTAGE);
+
         // The released trace of this name loses a committed record on two brokers.
         for entry in entries.iter_mut().filter(|entry| entry.name == "without-epochs") {
             entry.scenario = "shutdown";
             entry.row = "committed-survives";
         }
+
         // Under the former rules, two more scenarios show this error.
         let shown = entries.iter().find(|entry| entry.name == "reassign-error-108").cloned();
         let shown = shown.expect("the catalogue has it");
@@ -149,6 +159,7 @@ pub mod catalogue {
             let entry = today::Entry { wrong_disks, ..self.to_open() };
             let mut files: Vec<TraceFile> = released(&entry.record()?);
             for file in &mut files {
+                // A trace of the faulty run lists its faults by their released names.
                 if file.trace.header.faults == entry.protocol.without_former_rules().fault_names() {
                     file.trace = under(&self.protocol, file.trace.clone());
                 }
@@ -254,7 +265,8 @@ pub mod suite {
     fn with_former_length(protocol: &Protocol, violated: Vec<(Goal, usize)>) -> Vec<(Goal, usize)> {
         let [fault] = protocol.faults[..] else { return violated };
         let Detection::By(_, goal, steps) = fault.info().caught else { return violated };
-        violated.into_iter().map(|hit| if hit.0 == goal { (goal, steps) } else { hit }).collect()
+        let with_length = |(other, length)| (other, if other == goal { steps } else { length });
+        violated.into_iter().map(with_length).collect()
     }
 
     #[inline]

@@ -1,4 +1,9 @@
 //! Evaluates a mutant: runs the suite's scenarios, smallest first, until one detects (*kills*) it.
+//!
+//! A *mutant* is one of the protocol's rules with an argument or its result changed. A *scenario*
+//! bounds a search, and lists the *witnesses* that it must reach, such as an ISR shrink. A *probe*
+//! is a search in which the mutant panics as soon as it differs from its rule. It shows whether a
+//! scenario can tell the two apart at all.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -247,8 +252,8 @@ fn find_kill(rules: &Rules, scenario: &Scenario, limits: &Limits) -> Result<Opti
 
     let found = explore(rules, scenario, Checks::Progress, limits);
     let stalls = shortest_violation(&found, |goal| matches!(goal, Goal::Lose(_)));
-    let gives_up = |goal| goal == Goal::Violate(Property::OneCopySuffices);
-    Ok(stalls.or_else(|| shortest_violation(&found, gives_up)))
+    let loses_last_copy = |goal| goal == Goal::Violate(Property::OneCopySuffices);
+    Ok(stalls.or_else(|| shortest_violation(&found, loses_last_copy)))
 }
 
 /// The shortest counterexample among the selected goals.

@@ -1,4 +1,9 @@
 //! Searches a ported TLA+ module, and builds the same report as for any other run.
+//!
+//! The *twin* is the Rust port of a public TLA+ module. A search runs on one of two engines,
+//! `levelwise` or its distributed variant on timely, and with or without symmetry reduction. The
+//! distributed engine gives a path as *ordinals*: the index of each step's action among the enabled
+//! ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -148,6 +153,7 @@ where
         Some(only) => vec![only],
         None => job.module.holds(),
     };
+    // The engine takes the properties to check as a bit mask.
     let properties = model.properties();
     let goal_bit = |(n, property): (usize, &stateright::Property<M>)| {
         if checked.contains(&property.name) { 1 << n } else { 0 }
@@ -158,6 +164,8 @@ where
 
     let labels = |path: Vec<M::Action>| path.iter().map(ToString::to_string).collect::<Vec<_>>();
     let builder = ReportBuilder { job, checked, names, started };
+
+    // Each combination has its own type of state space, and its own way to recover a path.
     if limits.engine == Engine::Timely && job.symmetry {
         let space = Arc::new(ReducedSpace::new(model, seed));
         let outcome = across::of_space(&space, goals, until, limits);

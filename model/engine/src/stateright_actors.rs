@@ -1,4 +1,13 @@
 //! Adapts stateright's [`ActorModel`] to a [`System`] with the same states, steps and counts.
+//!
+//! A [`System`] splits a state into parts that are interned separately: each actor's *local* state,
+//! the *world* (here the model's history), and the messages in flight. An interned value is known
+//! by its *number*. A *choice* is an enabled action. Taking it builds a [`Step`], in which an actor
+//! *reacts* to a message or an event. The engine memoizes each reaction, and the step then applies
+//! the reaction's *effects*, which here are the sent messages.
+//!
+//! A reaction's `flag` means here that stateright would ignore it as a no-op. Properties need
+//! stateright's own form of a state, which a *mirror* rebuilds.
 
 mod mirror;
 
@@ -145,6 +154,7 @@ where
             Direction::Out => self.model.record_msg_out,
         };
         let Envelope { src, dst, ref msg } = *envelope;
+        // The change is memoized under this key, so it must identify the message and the direction.
         let key = u64::from(number) << 1 | direction as u64;
         step.change_world(key, |history| {
             record(&self.model.cfg, history, Envelope { src, dst, msg })
@@ -153,8 +163,8 @@ where
 
     /// Delivers the message at this index. Unless the network is ordered, a message that its
     /// receiver ignores stays in flight.
-    fn deliver(&self, step: &mut Step<'_, '_, Self>, at: usize) -> StepOutcome {
-        let message_ref = step.state.in_flight()[at];
+    fn deliver(&self, step: &mut Step<'_, '_, Self>, index: usize) -> StepOutcome {
+        let message_ref = step.state.in_flight()[index];
         let NetworkEntry::Sent(envelope) = message_ref.message() else {
             unreachable!("what is delivered was sent")
         };
@@ -167,11 +177,12 @@ where
 
         self.record(step, message_ref.number(), Direction::In, envelope);
         if self.duplicating {
+            // The message stays in flight, and replaces the one that was delivered last.
             step.retain(|message_ref| matches!(message_ref.message(), NetworkEntry::Sent(_)));
             let last = step.intern_message(NetworkEntry::Last(envelope.clone()));
             step.send(last);
         } else {
-            step.remove(at);
+            step.remove(index);
         }
         self.apply_effects(step, reaction);
         StepOutcome::Leads
@@ -195,17 +206,18 @@ where
         hits
     }
 
-    /// Applies an event to an actor. `own` is the event's id, unique within the actor's current
-    /// state.
-    fn event(
+    /// Applies an event to an actor. `event_id` is the event's id, unique within the actor's
+    /// current state.
+    fn apply_event(
         &self,
         step: &mut Step<'_, '_, Self>,
         actor: u16,
-        own: u32,
+        event_id: u32,
         event: impl FnOnce(&Local<A>) -> Event<A::Timer, A::Random>,
     ) -> StepOutcome {
-        let reaction = step.react_to_own_event(actor.into(), own, event);
-        if reaction.flag {
+        let reaction = step.react_to_own_event(actor.into(), event_id, event);
+        let is_ignored = reaction.flag;
+        if is_ignored {
             return StepOutcome::Stays;
         }
         self.apply_effects(step, reaction);
@@ -322,21 +334,23 @@ where
 
     fn take(&self, step: &mut Step<'_, '_, Self>, choice: Choice) -> StepOutcome {
         match choice {
-            Choice::Drop(at) => {
-                step.remove(at.into());
+            Choice::Drop(index) => {
+                step.remove(index.into());
                 StepOutcome::Leads
             }
-            Choice::Deliver(at, _) => self.deliver(step, at.into()),
-            Choice::Timeout(actor, n) => self.event(step, actor, timeout(n), |local| {
+            Choice::Deliver(index, _) => self.deliver(step, index.into()),
+            Choice::Timeout(actor, n) => self.apply_event(step, actor, timeout_id(n), |local| {
                 let timer = local.timers.iter().nth(n.into());
                 Event::Timeout(timer.expect("a timer that is set").clone())
             }),
-            Choice::Crash(actor) => self.event(step, actor, CRASH, |_| Event::Crash),
-            Choice::Recover(actor) => self.event(step, actor, RECOVER, |_| Event::Recover),
-            Choice::Random(actor, key, n) => self.event(step, actor, random(key, n), |local| {
-                let (key, random) = nth_random(local, key, n);
-                Event::Random(key.clone(), random.clone())
-            }),
+            Choice::Crash(actor) => self.apply_event(step, actor, CRASH, |_| Event::Crash),
+            Choice::Recover(actor) => self.apply_event(step, actor, RECOVER, |_| Event::Recover),
+            Choice::Random(actor, key, n) => {
+                self.apply_event(step, actor, random_id(key, n), |local| {
+                    let (key, random) = nth_random(local, key, n);
+                    Event::Random(key.clone(), random.clone())
+                })
+            }
         }
     }
 
@@ -568,12 +582,12 @@ const CRASH: u32 = 0;
 const RECOVER: u32 = 1;
 
 /// The id of the event that the n-th timer fires.
-fn timeout(n: u16) -> u32 {
+fn timeout_id(n: u16) -> u32 {
     2 + u32::from(n)
 }
 
 /// The id of the event that selects the n-th value of the random choice with index `key`.
-fn random(key: u16, n: u16) -> u32 {
+fn random_id(key: u16, n: u16) -> u32 {
     assert!(key < 1 << 14 && n < 1 << 14, "at most 16,384 random choices");
     1 << 28 | u32::from(key) << 14 | u32::from(n)
 }

@@ -5,6 +5,12 @@
 //! fault budgets), and the interned messages in flight. A *choice* is an action that is enabled in
 //! a state. An actor's reaction to a message or event in a given local state is computed once per
 //! thread.
+//!
+//! [`Actors`] turns a [`System`] into a [`Space`] that the search can explore. A visit reports to
+//! the search's [`Sink`] which *goals* (properties) a state *hits*, that is, violates or witnesses.
+//! Sets of goals are bit masks, and a goal is *open* while the search still needs it evaluated. The
+//! visit then reports the successor of each choice. A system can opt in to one of two faster kinds
+//! of visit, which memoize whole steps: [`System::apart`] and [`System::has_footprints`].
 
 mod cache;
 mod footprints;
@@ -481,7 +487,7 @@ impl<S: System> Space for Actors<S> {
     }
 
     fn visit(&self, worker: &mut Worker<S>, row: &[u32], sink: &mut impl Sink<S::Action>) {
-        let Worker { memos, expander, steps, scratch, choices, row: out } = worker;
+        let Worker { memos, expander, steps, scratch, choices, row: successor_row } = worker;
         let system = &self.system;
         let store = &self.store;
 
@@ -499,6 +505,7 @@ impl<S: System> Space for Actors<S> {
             return steps.visit(&visit, &mut Tools { memos, scratch }, sink);
         }
 
+        // Otherwise decode the state, evaluate its goals, and execute each of its choices.
         let before = self.state(row);
         let step_goals = system.step_goals();
         let open = sink.open() & !step_goals;
@@ -521,8 +528,8 @@ impl<S: System> Space for Actors<S> {
                     sink.leaves(kind, action);
                 }
                 StepOutcome::Leads => {
-                    step.state.write(out);
-                    sink.step(kind, step.state.fingerprint(), out, action);
+                    step.state.write(successor_row);
+                    sink.step(kind, step.state.fingerprint(), successor_row, action);
                 }
                 StepOutcome::Stays => sink.stays(kind, action),
             }

@@ -1,4 +1,10 @@
 //! Rebuilds stateright's `ActorModelState` from a row, so that properties can be evaluated on it.
+//!
+//! A *row* is the engine's packed form of a state, which is read through a [`RowView`]. It holds
+//! the interned *number* of each actor's *local* state, of the *world* (stateright's history), and
+//! of each message in flight. The messages are sorted by *key*, and oldest first within a key. On
+//! an ordered network the key identifies the queue from one actor to another. On an unordered
+//! network it identifies the message, so that all copies of a message form one "queue".
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
@@ -179,46 +185,46 @@ where
     where
         S: System<Local = Local<A>, World = H, Message = NetworkEntry<A::Msg>>,
     {
-        let first = self.locals.is_empty();
-        if first {
+        let is_first_update = self.locals.is_empty();
+        if is_first_update {
             self.locals.resize(self.cache.len(), u32::MAX);
         }
 
-        for n in 0..self.locals.len() {
-            if self.locals[n] != view.local_number(n) {
-                self.set_local(n, view);
+        for actor in 0..self.locals.len() {
+            if self.locals[actor] != view.local_number(actor) {
+                self.set_local(actor, view);
             }
         }
-        if first || self.world != view.world_number() {
+        if is_first_update || self.world != view.world_number() {
             self.world = view.world_number();
             self.state.history = view.world().clone();
         }
         self.set_network(view);
     }
 
-    /// Swaps actor `n`'s old local state back into the cache, and the new one in.
-    fn set_local<S>(&mut self, n: usize, view: &RowView<'_, S>)
+    /// Swaps actor `actor`'s old local state back into the cache, and the new one in.
+    fn set_local<S>(&mut self, actor: usize, view: &RowView<'_, S>)
     where
         S: System<Local = Local<A>, World = H, Message = NetworkEntry<A::Msg>>,
     {
-        let new = view.local_number(n) as usize;
-        let old = std::mem::replace(&mut self.locals[n], new as u32) as usize;
+        let new = view.local_number(actor) as usize;
+        let old = std::mem::replace(&mut self.locals[actor], new as u32) as usize;
         let state = &mut self.state;
-        let cache = &mut self.cache[n];
+        let cache = &mut self.cache[actor];
 
         if let Some(Some(cached)) = cache.locals.get_mut(old) {
-            cached.swap(state, n);
+            cached.swap(state, actor);
         }
         if cache.locals.get(new).is_none_or(Option::is_none) {
-            cache.insert(new, view.local(n));
+            cache.insert(new, view.local(actor));
         }
         match cache.locals.get_mut(new) {
             Some(Some(cached)) => {
-                cached.swap(state, n);
-                cache.timers.swap_in(cached.timers, &mut state.timers_set[n]);
-                cache.random.swap_in(cached.random, &mut state.random_choices[n]);
+                cached.swap(state, actor);
+                cache.timers.swap_in(cached.timers, &mut state.timers_set[actor]);
+                cache.random.swap_in(cached.random, &mut state.random_choices[actor]);
             }
-            _ => cache.copy_in(view.local(n), state, n),
+            _ => cache.copy_in(view.local(actor), state, actor),
         }
     }
 
@@ -229,35 +235,40 @@ where
     {
         let old = &self.in_flight[..];
         let new = view.in_flight();
-        let mut of_old = old.iter().zip(new).take_while(|(old, new)| old == new).count();
-        let mut of_new = of_old;
+        let mut old_index = old.iter().zip(new).take_while(|(old, new)| old == new).count();
+        let mut new_index = old_index;
 
-        while of_old < old.len() || of_new < new.len() {
-            let gone = old.get(of_old).copied();
-            let present = new.get(of_new).copied();
-            if gone == present {
-                of_old += 1;
-                of_new += 1;
+        while old_index < old.len() || new_index < new.len() {
+            let old_message = old.get(old_index).copied();
+            let new_message = new.get(new_index).copied();
+            if old_message == new_message {
+                old_index += 1;
+                new_index += 1;
                 continue;
             }
 
             // The lists differ in the queue with the lower key.
             let key_of = |number: u32| view.key(number);
-            let key = match (gone.map(key_of), present.map(key_of)) {
-                (Some(gone), Some(present)) => gone.min(present),
-                (gone, present) => gone.or(present).expect("one of them is there"),
+            let key = match (old_message.map(key_of), new_message.map(key_of)) {
+                (Some(old_key), Some(new_key)) => old_key.min(new_key),
+                (old_key, new_key) => old_key.or(new_key).expect("one of them is there"),
             };
-            let of_queue = |number: &&u32| view.key(**number) == key;
+            let is_in_queue = |number: &&u32| view.key(**number) == key;
             // Earlier messages of this queue are the same in both lists.
-            let from = of_new - new[..of_new].iter().rev().take_while(of_queue).count();
-            of_old += old[of_old..].iter().take_while(of_queue).count();
-            of_new += new[of_new..].iter().take_while(of_queue).count();
+            let queue_start =
+                new_index - new[..new_index].iter().rev().take_while(is_in_queue).count();
+            old_index += old[old_index..].iter().take_while(is_in_queue).count();
+            new_index += new[new_index..].iter().take_while(is_in_queue).count();
 
-            let present = &new[from..of_new];
-            let sample =
-                present.first().copied().or(gone).expect("the queue has an old or a new message");
+            // Any message of the queue identifies it. If the queue is now empty, use an old one.
+            let present = &new[queue_start..new_index];
+            let sample = present
+                .first()
+                .copied()
+                .or(old_message)
+                .expect("the queue has an old or a new message");
             let present = present.iter().map(|number| view.message_ref(*number).message());
-            set(&mut self.state.network, view.message_ref(sample).message(), present);
+            replace_queue(&mut self.state.network, view.message_ref(sample).message(), present);
         }
 
         self.in_flight.clear();
@@ -302,7 +313,7 @@ fn clear<M: Eq + Hash>(network: &mut Network<M>) {
 
 /// Replaces the contents of the queue that `sample` belongs to with `present`. On an unordered
 /// network, replaces all copies of `sample`.
-fn set<'m, M>(
+fn replace_queue<'m, M>(
     network: &mut Network<M>,
     sample: &NetworkEntry<M>,
     mut present: impl ExactSizeIterator<Item = &'m NetworkEntry<M>>,

@@ -1,4 +1,7 @@
 //! A bounded cache whose keys are sums of fingerprints.
+//!
+//! One thread uses it to memoize answers that depend on only a part of a state. A key is already a
+//! good hash, so its low bits select a *set* of two entries. An insert evicts the older of the two.
 
 use std::num::Wrapping;
 
@@ -57,8 +60,8 @@ impl<V: Copy + Default> Cache<V> {
             self.sets.extend_from_within(..);
         }
 
-        let at = self.index(key);
-        let set = &mut self.sets[at];
+        let index = self.index(key);
+        let set = &mut self.sets[index];
         // The newer entry moves to second place, unless it has this key and is replaced.
         let kept = usize::from(set.keys[0] == key);
         *set = Set { keys: [key, set.keys[kept]], values: [value, set.values[kept]] };

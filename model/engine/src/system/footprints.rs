@@ -1,4 +1,10 @@
 //! Declarations of what a system's steps depend on, so that visits can be memoized.
+//!
+//! A state consists of each actor's local state, the *world* (shared or ghost state), a few plain
+//! integers, and queues of messages. A *choice* is an enabled action, and a *step* is its
+//! execution. The search caches a step's changes under a hash of its [`Footprint`], and reuses them
+//! in every state that agrees on that part. A [`Summary`] lets a step depend on less than a whole
+//! actor.
 
 use super::System;
 

@@ -16,6 +16,13 @@
 //! integers ([`System::words`]). A state's *sum* adds up one hash per component, and determines its
 //! fingerprint. A *step goal* is a goal that is evaluated on steps. A goal is *open* while the
 //! search still has to evaluate it.
+//!
+//! A state arrives as a *row* of interned numbers: one per actor, one for the world, then the
+//! words, and then one per message in flight. Messages are sorted by queue, oldest first, and a
+//! message's hash depends on how many are ahead of it in its queue. In a bit mask of messages, bit
+//! n stands for the n-th message of the visited row. A *choice* is an enabled action, and its
+//! *footprint* is the part of the state that it depends on. A system may also *discard* messages
+//! after a step, depending on the actors' new states.
 
 mod canonical;
 mod components;
@@ -177,16 +184,16 @@ impl Delta {
 
     /// Appends a value. Returns `None` if it does not fit.
     fn push(&mut self, value: u32) -> Option<()> {
-        let at = self.len();
-        *self.values.get_mut(at)? = value;
+        let position = self.len();
+        *self.values.get_mut(position)? = value;
         self.counts += 1;
         Some(())
     }
 
     /// Records a changed entry of the row. Returns `None` if it does not fit.
     fn set(&mut self, index: usize, value: u32) -> Option<()> {
-        let at = self.entries();
-        *self.indices.get_mut(at)? = index as u8;
+        let position = self.entries();
+        *self.indices.get_mut(position)? = index as u8;
         self.counts += 16;
         self.push(value)
     }
@@ -232,20 +239,20 @@ impl Successor {
 
     /// Writes this successor of the visited state to `row`.
     #[inline]
-    fn write<S: System>(&self, row: &mut Vec<u32>, at: &Visit<'_, S>, shared: &SharedMemo) {
-        let world = at.system.actors();
-        let first = at.first_message();
+    fn write<S: System>(&self, row: &mut Vec<u32>, visit: &Visit<'_, S>, shared: &SharedMemo) {
+        let world = visit.system.actors();
+        let first = visit.first_message();
         row.clear();
-        row.extend_from_slice(at.row);
+        row.extend_from_slice(visit.row);
         self.locals().for_each(|(actor, number)| row[actor] = number);
         row[world] = self.world;
         if let Some(words) = self.words(shared) {
             row[world + 1..first].copy_from_slice(words);
         }
 
-        let messages = &at.row[first..];
+        let messages = &visit.row[first..];
         let sends = self.delta.sends();
-        row.resize(at.row.len() + sends.len(), 0);
+        row.resize(visit.row.len() + sends.len(), 0);
         let mut from = 0;
         let mut len = first;
         // Copies the old messages up to `end`. To avoid a branch, a removed message is copied too,
@@ -269,9 +276,9 @@ impl Successor {
 
     /// Writes the edits that turn the visited row into this successor.
     #[inline]
-    fn edit<S: System>(&self, edits: &mut Edits<'_>, at: &Visit<'_, S>, shared: &SharedMemo) {
-        let world = at.system.actors();
-        let first = at.first_message();
+    fn edit<S: System>(&self, edits: &mut Edits<'_>, visit: &Visit<'_, S>, shared: &SharedMemo) {
+        let world = visit.system.actors();
+        let first = visit.first_message();
         self.locals().for_each(|(actor, number)| edits.set(actor, number));
         if self.delta.world != 0 {
             edits.set(world, self.world);
@@ -294,6 +301,23 @@ impl Successor {
         }
         remove_from(0, edits);
     }
+}
+
+/// Moves the n-th lowest bit of `bits` to the position of the n-th lowest set bit of `positions`,
+/// like the x86 instruction `pdep`.
+#[inline]
+fn deposit_bits(mut bits: u16, positions: u32) -> u64 {
+    let mut deposited = 0;
+    let mut positions = u64::from(positions);
+    while bits != 0 {
+        let lowest_position = positions & positions.wrapping_neg();
+        // This is all ones or all zeros, so that it takes the place of a branch.
+        let mask_if_set = u64::from(bits & 1).wrapping_neg();
+        deposited |= lowest_position & mask_if_set;
+        positions &= positions.wrapping_sub(1);
+        bits >>= 1;
+    }
+    deposited
 }
 
 /// Where a step leads: out of bounds, or to a successor. The `u64` is the sum of the successor's
@@ -476,8 +500,8 @@ impl<S: System> StepMemo<S> {
     /// Prefetches the cache entries for upcoming visits, which would otherwise spend most of their
     /// time waiting for memory.
     #[inline(never)]
-    pub fn announce(&mut self, at: &Visit<'_, S>) {
-        self.sum_up(at);
+    pub fn announce(&mut self, visit: &Visit<'_, S>) {
+        self.load_current(visit);
         self.verdicts.prefetch(self.current.judged[usize::from(self.is_summarized)]);
         self.shapes.prefetch(self.current.shape);
 
@@ -500,18 +524,18 @@ impl<S: System> StepMemo<S> {
     /// Reports the goals that the state hits to `sink`, and then the result of each of its choices.
     pub fn visit(
         &mut self,
-        at: &Visit<'_, S>,
+        visit: &Visit<'_, S>,
         tools: &mut Tools<'_, S>,
         sink: &mut impl Sink<S::Action>,
     ) {
-        let system = at.system;
-        let (hits, first) = self.begin(at, tools.scratch, sink.open(), sink.expands());
+        let system = visit.system;
+        let (hits, first) = self.begin(visit, tools.scratch, sink.open(), sink.expands());
         each_bit(hits, |goal| sink.hit(goal));
 
         for n in 0..self.shape.end as usize - first {
             let enabled = self.enabled[first + n];
             let key = self.current.keys[n];
-            let (mut target, hits) = match self.reuse(at, enabled.messages, key) {
+            let (mut target, hits) = match self.reuse(visit, enabled.messages, key) {
                 Some(target) => {
                     // Each four bits hold a guard's index plus one.
                     let mut guards = usize::from(self.next.delta.guards);
@@ -521,10 +545,10 @@ impl<S: System> StepMemo<S> {
                     }
                     (target, 0)
                 }
-                None => self.execute(at, tools, enabled, key, &mut |guard| sink.refused(guard)),
+                None => self.execute(visit, tools, enabled, key, &mut |guard| sink.refused(guard)),
             };
             if system.canonicalizes() {
-                target = self.canonicalize(at, tools.memos, target);
+                target = self.canonicalize(visit, tools.memos, target);
             }
 
             let choice = enabled.choice;
@@ -532,7 +556,7 @@ impl<S: System> StepMemo<S> {
             let action = || {
                 system
                     .plain_action(choice)
-                    .unwrap_or_else(|| system.action(at.state(self.current.sum), choice))
+                    .unwrap_or_else(|| system.action(visit.state(self.current.sum), choice))
             };
             match target {
                 Target::Outside => sink.leaves(kind, action),
@@ -540,8 +564,8 @@ impl<S: System> StepMemo<S> {
                     sink.stays(kind, action);
                 }
                 Target::Edited(sum) => {
-                    let edit = |edits: &mut Edits<'_>| self.next.edit(edits, at, &self.shared);
-                    sink.edited(kind, fingerprint_of(sum), (at.row, edit), action);
+                    let edit = |edits: &mut Edits<'_>| self.next.edit(edits, visit, &self.shared);
+                    sink.edited(kind, fingerprint_of(sum), (visit.row, edit), action);
                 }
                 Target::Written(sum) => sink.step(kind, fingerprint_of(sum), &self.row, action),
             }
@@ -554,36 +578,36 @@ impl<S: System> StepMemo<S> {
     #[inline(never)]
     fn begin(
         &mut self,
-        at: &Visit<'_, S>,
+        visit: &Visit<'_, S>,
         scratch: &mut S::Scratch,
         open: u64,
         expands: bool,
     ) -> (u64, usize) {
-        let of_steps = open & at.system.step_goals();
+        let of_steps = open & visit.system.step_goals();
         if of_steps != self.goals.open {
             self.goals = StepGoals::new(&self.shared, of_steps);
         }
-        if self.current.row != at.row {
-            self.sum_up(at);
+        if self.current.row != visit.row {
+            self.load_current(visit);
         }
 
         self.shape = Shape::default();
         if expands {
             let known =
                 self.current.choices.or_else(|| self.shapes.get(self.current.shape).copied());
-            self.shape = known.unwrap_or_else(|| self.list_choices(at));
+            self.shape = known.unwrap_or_else(|| self.list_choices(visit));
             self.current.choices = Some(self.shape);
             self.current.fetch_steps(&self.enabled, &self.steps);
         }
 
         let open = open & !of_steps;
         let first = self.shape.first as usize;
-        self.is_summarized = open & !at.system.summarized_goals() == 0;
+        self.is_summarized = open & !visit.system.summarized_goals() == 0;
         let key = self.current.judged[usize::from(self.is_summarized)];
         match self.verdicts.get(key) {
             Some((hits, evaluated)) if open & !evaluated == 0 => (open & hits, first),
             _ => {
-                let hits = at.system.judge(scratch, at.state(self.current.sum), open);
+                let hits = visit.system.judge(scratch, visit.state(self.current.sum), open);
                 self.verdicts.insert(key, (hits, open));
                 (open & hits, first)
             }
@@ -592,43 +616,43 @@ impl<S: System> StepMemo<S> {
 
     /// Computes the hashes and cache keys of the visited state, and stores them in
     /// [`Self::current`].
-    fn sum_up(&mut self, at: &Visit<'_, S>) {
-        let actors = at.system.actors();
+    fn load_current(&mut self, visit: &Visit<'_, S>) {
+        let actors = visit.system.actors();
         let current = &mut *self.current;
-        at.row.clone_into(&mut current.row);
+        visit.row.clone_into(&mut current.row);
         current.choices = None;
         current.keys.clear();
 
-        let (words, messages) = at.row[actors + 1..].split_at(at.system.words());
+        let (words, messages) = visit.row[actors + 1..].split_at(visit.system.words());
         assert!(actors <= MAX_ACTORS && messages.len() <= MAX_MESSAGES);
-        let words = at.sum_of_words(words);
-        let world = Wrapping(self.components.world(at, at.row[actors]).fingerprint);
+        let words = visit.sum_of_words(words);
+        let world = Wrapping(self.components.world(visit, visit.row[actors]).fingerprint);
 
-        let mut nodes = world;
+        let mut world_and_actors = world;
         let mut wide = world;
-        let mut judged = world;
+        let mut world_and_goal_summaries = world;
         let mut shape = words;
         let mut others = Wrapping(0);
-        for (actor, number) in at.row[..actors].iter().enumerate() {
-            let local = self.components.local(at, actor, *number);
+        for (actor, number) in visit.row[..actors].iter().enumerate() {
+            let local = self.components.local(visit, actor, *number);
             current.parts[ACTORS + actor].0 = local.fingerprint;
-            current.parts[EXPOSED + actor].0 = local.more.exposed;
+            current.parts[EXPOSED + actor].0 = local.keys.exposed;
             current.actor_flags[actor] = local.flags;
-            nodes += local.fingerprint;
-            judged += local.more.judged;
-            shape += local.more.enabling;
-            others += local.more.narrow;
-            wide += local.more.wide;
+            world_and_actors += local.fingerprint;
+            world_and_goal_summaries += local.keys.goal_summary;
+            shape += local.keys.enabling;
+            others += local.keys.narrow;
+            wide += local.keys.wide;
         }
         current.parts[OTHERS] = others;
         current.parts[WORDS] = words;
-        current.judged = [nodes, judged];
+        current.judged = [world_and_actors, world_and_goal_summaries];
         current.wide = wide;
 
         let mut queues = QueueSum::default();
         for (n, number) in messages.iter().enumerate() {
-            let &Known { fingerprint, flags, more: QueueKey { key: queue, hash } } =
-                self.components.message(at, *number);
+            let &Known { fingerprint, flags, keys: QueueKey { key: queue, hash } } =
+                self.components.message(visit, *number);
             current.parts[PLACED + n].0 = queues.add(queue, fingerprint);
             current.parts[MESSAGES + n].0 = fingerprint;
             current.queues[n] = queue;
@@ -637,12 +661,13 @@ impl<S: System> StepMemo<S> {
         }
         current.queues[messages.len()] = u64::MAX;
         current.shape = shape;
-        current.sum = (nodes + words).0.wrapping_add(queues.sum);
+        current.sum = (world_and_actors + words).0.wrapping_add(queues.sum);
     }
 
     /// Appends the state's choices to `enabled`.
     #[inline(never)]
-    fn list_choices(&mut self, at: &Visit<'_, S>) -> Shape {
+    fn list_choices(&mut self, visit: &Visit<'_, S>) -> Shape {
+        // If `enabled` is full, empty it, and forget the shapes that point into it.
         let shapes = self.shared.thread_scale * SHAPES;
         if self.enabled.len() > 2 * shapes {
             self.enabled.clear();
@@ -653,18 +678,18 @@ impl<S: System> StepMemo<S> {
         }
 
         let first = self.enabled.len();
-        at.system.choices(at.state(self.current.sum), &mut |choice| {
+        visit.system.choices(visit.state(self.current.sum), &mut |choice| {
             self.enabled.push(Enabled { choice, messages: 0, id: 0, parts: 0 });
         });
 
-        let queues = &self.current.queues[..at.row.len() - at.first_message()];
+        let queues = &self.current.queues[..visit.row.len() - visit.first_message()];
         let mut groups = [0; MAX_MESSAGES];
         let mut behind = 0;
         let mut discardable = 0;
         for (n, &queue) in queues.iter().enumerate() {
-            groups[n] = at.system.queue_group(queue);
+            groups[n] = visit.system.queue_group(queue);
             behind |= u32::from(n > 0 && queues[n - 1] == queue) << n;
-            discardable |= u32::from(at.system.may_discard(queue)) << n;
+            discardable |= u32::from(visit.system.may_discard(queue)) << n;
         }
         // Returns a bit mask of the messages whose queue is in one of these groups.
         let messages_in = |set: u64| {
@@ -675,8 +700,9 @@ impl<S: System> StepMemo<S> {
             groups.fold(0, |mask, group| mask << 1 | u64::from(group & set != 0))
         };
 
+        // Translate each footprint into a bit mask of `Current::parts`.
         for enabled in &mut self.enabled[first..] {
-            let Some(footprint) = at.system.footprint(enabled.choice) else { continue };
+            let Some(footprint) = visit.system.footprint(enabled.choice) else { continue };
             let mut parts = footprint.actors << ACTORS
                 | footprint.peers << EXPOSED
                 | u64::from(footprint.others) << OTHERS
@@ -708,7 +734,7 @@ impl<S: System> StepMemo<S> {
     /// more likely to be in the CPU cache.
     fn share_list(&mut self, first: usize) -> (u32, u32) {
         let list = &self.enabled[first..];
-        let own = (first as u32, self.enabled.len() as u32);
+        let new_range = (first as u32, self.enabled.len() as u32);
         let facts = |enabled: &Enabled<_>| (enabled.id, enabled.parts, enabled.messages);
         let key = Wrapping(
             list.iter().fold(GOLDEN, |key, enabled| mix(key ^ enabled.id ^ enabled.parts)),
@@ -723,14 +749,17 @@ impl<S: System> StepMemo<S> {
             self.enabled.truncate(first);
             return (from, to);
         }
-        self.lists.insert(key, own);
-        own
+        self.lists.insert(key, new_range);
+        new_range
     }
 
     /// Looks up a memoized step, and stores its successor in [`Self::next`]. Returns `None` on a
-    /// cache miss.
+    /// cache miss. `removable` is the bit mask of the messages that the step may remove.
+    ///
+    /// The successor is not built. Its sum is that of the visited state, corrected for the changed
+    /// actors and words, the world, the removed messages and the sent messages, in that order.
     #[inline]
-    fn reuse(&mut self, at: &Visit<'_, S>, removable: u32, key: Key) -> Option<Target> {
+    fn reuse(&mut self, visit: &Visit<'_, S>, removable: u32, key: Key) -> Option<Target> {
         let delta = self.steps.get(key)?;
         // The step must be known to miss every goal that is still open.
         if self.goals.within.get(usize::from(delta.missed)) != Some(&true) {
@@ -745,7 +774,7 @@ impl<S: System> StepMemo<S> {
             return Some(Target::Outside);
         }
 
-        self.next.world = at.row[at.system.actors()];
+        self.next.world = visit.row[visit.system.actors()];
         if delta.world != 0 {
             let &(world, adds) = self.worlds.get(self.current.wide + Wrapping(delta.world))?;
             self.next.world = world;
@@ -753,18 +782,10 @@ impl<S: System> StepMemo<S> {
         }
 
         // `delta.removed` has one bit per removable message. Spread those bits over the positions
-        // of these messages. Without a branch, each turn takes the lowest bit of `removable`, and
-        // keeps it if the lowest bit of `bits` is set.
-        let mut removed = 0;
-        let mut removable = u64::from(removable);
-        let mut bits = delta.removed;
-        while bits != 0 {
-            removed |= removable & removable.wrapping_neg() & u64::from(bits & 1).wrapping_neg();
-            removable &= removable.wrapping_sub(1);
-            bits >>= 1;
-        }
+        // of these messages.
+        let mut removed = deposit_bits(delta.removed, removable);
         if delta.end == End::Discards {
-            removed |= self.discards(at, removed);
+            removed |= self.discards(visit, removed);
         }
 
         let Current { parts, queues, .. } = &*self.current;
@@ -773,6 +794,7 @@ impl<S: System> StepMemo<S> {
         // for the removed messages and for those that move up.
         let mut touched = removed;
         while touched != 0 {
+            // Each turn handles one queue, from its first removed message to its end.
             // `ahead` counts the kept messages in front of message `n` in its queue.
             let mut n = touched.trailing_zeros() as usize;
             let mut ahead = 0_usize;
@@ -795,22 +817,22 @@ impl<S: System> StepMemo<S> {
 
         // Each sent message goes to the end of its queue. The sends and the old messages are both
         // sorted by queue, so one pass over the old ones finds all places.
-        let mut old = 0;
+        let mut next_old = 0;
         let mut last_queue = 0;
         let mut last_queue_len = 0;
         for (&number, before) in self.next.delta.sends().iter().zip(&mut self.next.sent_before) {
-            let &Known { fingerprint, more: QueueKey { key: queue, .. }, .. } =
-                self.components.message(at, number);
+            let &Known { fingerprint, keys: QueueKey { key: queue, .. }, .. } =
+                self.components.message(visit, number);
             let mut ahead = if last_queue == queue { last_queue_len } else { 0 };
-            while queues[old] < queue {
-                old += 1;
+            while queues[next_old] < queue {
+                next_old += 1;
             }
-            while queues[old] == queue {
-                ahead += (!removed >> old & 1) as usize;
-                old += 1;
+            while queues[next_old] == queue {
+                ahead += (!removed >> next_old & 1) as usize;
+                next_old += 1;
             }
             sum = sum.wrapping_add(message_term(fingerprint, ahead));
-            *before = old;
+            *before = next_old;
             last_queue = queue;
             last_queue_len = ahead + 1;
         }
@@ -823,21 +845,21 @@ impl<S: System> StepMemo<S> {
     /// Returns a bit mask of the messages that `System::discards` drops from the successor
     /// [`Self::next`]. Skips the messages in `removed`.
     #[inline(never)]
-    fn discards(&mut self, at: &Visit<'_, S>, removed: u64) -> u64 {
+    fn discards(&mut self, visit: &Visit<'_, S>, removed: u64) -> u64 {
         let mut others = self.current.parts[OTHERS];
         let locals = || self.next.locals();
         for (actor, number) in locals() {
-            others -= Wrapping(self.components.local(at, actor, at.row[actor]).more.narrow);
-            others += Wrapping(self.components.local(at, actor, number).more.narrow);
+            others -= Wrapping(self.components.local(visit, actor, visit.row[actor]).keys.narrow);
+            others += Wrapping(self.components.local(visit, actor, number).keys.narrow);
         }
 
         let mut discarded = 0;
         each_bit(u64::from(self.shape.discardable) & !removed, |n| {
             let key = others + self.current.parts[MESSAGES + n];
             let discards = self.discarded.get(key).copied().unwrap_or_else(|| {
-                let mut after = at.state(self.current.sum).clone();
+                let mut after = visit.state(self.current.sum).clone();
                 locals().for_each(|(actor, number)| after.set_local(actor, number));
-                let discards = at.system.discards(&after, after.in_flight()[n].message());
+                let discards = visit.system.discards(&after, after.in_flight()[n].message());
                 self.discarded.insert(key, discards);
                 discards
             });
@@ -851,17 +873,18 @@ impl<S: System> StepMemo<S> {
     #[inline(never)]
     fn execute(
         &mut self,
-        at: &Visit<'_, S>,
+        visit: &Visit<'_, S>,
         Tools { memos, scratch }: &mut Tools<'_, S>,
         enabled: Enabled<S::Choice>,
         key: Key,
         reject: &mut dyn FnMut(usize),
     ) -> (Target, u64) {
-        let system = at.system;
+        let system = visit.system;
         let choice = enabled.choice;
-        let before = at.state(self.current.sum);
+        let before = visit.state(self.current.sum);
         let mut after = before.clone();
         let mut step = Step::new(system, memos, before, &mut after);
+        // `Some` tells the step that it is memoized. It sets the value if it defers its discards.
         step.discards = Some(false);
         if system.take(&mut step, choice) == StepOutcome::Stays {
             step.state.clone_from(before);
@@ -880,10 +903,11 @@ impl<S: System> StepMemo<S> {
         let leaves = !system.admits(scratch, step.state);
         let discards = step.discards == Some(true);
 
+        // A cached step reports no hit, so a step that hits a goal must be executed every time.
         if hits == 0
             && let Some(guards) = guards
             && let Some(missed) = self.goals.index
-            && let Some(delta) = self.difference(at, &step, enabled)
+            && let Some(delta) = self.delta_of(visit, &step, enabled)
         {
             let end = if leaves {
                 End::OutOfBounds
@@ -909,9 +933,9 @@ impl<S: System> StepMemo<S> {
 
     /// Returns the changes that a step made. Returns `None` if it changed a part of the state that
     /// its `Footprint` does not declare, or if the changes do not fit in a [`Delta`].
-    fn difference(
+    fn delta_of(
         &mut self,
-        at: &Visit<'_, S>,
+        visit: &Visit<'_, S>,
         step: &Step<'_, '_, S>,
         Enabled { messages, id, parts, .. }: Enabled<S::Choice>,
     ) -> Option<Delta> {
@@ -925,15 +949,15 @@ impl<S: System> StepMemo<S> {
         let mut delta = Delta::default();
         let mut exposed = Key::default();
 
-        for n in (0..at.system.actors()).filter(|n| at.row[*n] != after.local_number(*n)) {
+        for n in (0..visit.system.actors()).filter(|n| visit.row[*n] != after.local_number(*n)) {
             if !is_declared(ACTORS + n) {
                 return None;
             }
             delta.set(n, after.local_number(n))?;
-            let old = *self.components.local(at, n, at.row[n]);
-            let new = self.components.local(at, n, after.local_number(n));
+            let old = *self.components.local(visit, n, visit.row[n]);
+            let new = self.components.local(visit, n, after.local_number(n));
             delta.sum = delta.sum.wrapping_add(new.fingerprint.wrapping_sub(old.fingerprint));
-            exposed += Wrapping(old.more.exposed) + Wrapping(mix(new.more.exposed));
+            exposed += Wrapping(old.keys.exposed) + Wrapping(mix(new.keys.exposed));
         }
 
         if before.plain_words() != after.plain_words() {
@@ -941,7 +965,7 @@ impl<S: System> StepMemo<S> {
                 return None;
             }
             delta.set(ALL_WORDS, self.shared.words.intern(after.plain_words().into()))?;
-            let adds = at.sum_of_words(after.plain_words()) - self.current.parts[WORDS];
+            let adds = visit.sum_of_words(after.plain_words()) - self.current.parts[WORDS];
             delta.sum = delta.sum.wrapping_add(adds.0);
         }
 
@@ -970,6 +994,7 @@ impl<S: System> StepMemo<S> {
         let Some(cause) = step.widened else {
             return (before.world_number() == after.world_number()).then_some(delta);
         };
+        // The value 0 is reserved for a step that leaves the world alone.
         delta.world = mix(exposed.0 ^ !cause).max(1);
         let adds = after.world_fingerprint().wrapping_sub(before.world_fingerprint());
         self.worlds.insert(self.current.wide + Wrapping(delta.world), (after.world_number(), adds));

@@ -3,6 +3,12 @@
 //!
 //! Each component contributes one hash, its *term*, to the state's *sum*. The fingerprint is
 //! derived from that sum, so a step only has to update the terms of the components that it changes.
+//!
+//! The components are each actor's *local* state, the *world* (shared or ghost state), a few plain
+//! *words* (integers), and the messages in flight. All but the words are interned. An interned
+//! entry has a *number*, which is stored in the state's packed form, the *row*. It also has a
+//! `mark`, which is its fingerprint. Messages are sorted by the *key* of their queue, oldest first,
+//! and a message's term depends on its position in its queue.
 
 use std::hash::{Hash, Hasher};
 
@@ -261,16 +267,18 @@ impl<'a, S: System> State<'a, S> {
 
     /// Hashes the message at this index together with its position in its queue.
     #[inline]
-    fn term_at(&self, at: usize) -> u64 {
-        let message_ref = self.in_flight[at];
-        let ahead =
-            self.in_flight[..at].iter().rev().take_while(|other| other.key() == message_ref.key());
+    fn term_at(&self, index: usize) -> u64 {
+        let message_ref = self.in_flight[index];
+        let ahead = self.in_flight[..index]
+            .iter()
+            .rev()
+            .take_while(|other| other.key() == message_ref.key());
         message_term(message_ref.0.mark, ahead.count())
     }
 
     /// Replaces one term of the sum.
     #[inline]
-    fn replace(&mut self, old: u64, new: u64) {
+    fn replace_term(&mut self, old: u64, new: u64) {
         self.sum = self.sum.wrapping_sub(old).wrapping_add(new);
         self.changed = true;
     }
@@ -335,21 +343,21 @@ impl<'a, S: System> State<'a, S> {
     pub(super) fn set_local(&mut self, actor: usize, number: u32) {
         let local = self.store.locals[actor].get(number);
         let old = std::mem::replace(&mut self.locals[actor], local);
-        self.replace(old.mark, local.mark);
+        self.replace_term(old.mark, local.mark);
     }
 
     #[inline]
     pub(super) fn set_world(&mut self, number: u32) {
         let world = self.store.worlds.get(number);
         let old = std::mem::replace(&mut self.world, world);
-        self.replace(old.mark, world.mark);
+        self.replace_term(old.mark, world.mark);
     }
 
     #[inline]
     pub(super) fn set_word(&mut self, n: usize, word: u32) {
         let seed = self.store.seed();
         let old = std::mem::replace(&mut self.words[n], word);
-        self.replace(word_term(n, old, seed), word_term(n, word, seed));
+        self.replace_term(word_term(n, old, seed), word_term(n, word, seed));
     }
 
     /// Puts a message at the end of its queue.
@@ -357,24 +365,25 @@ impl<'a, S: System> State<'a, S> {
     pub(super) fn send(&mut self, number: u32) {
         let message_ref = MessageRef(self.store.messages.get(number));
         let before = self.in_flight.iter().rposition(|other| other.key() <= message_ref.key());
-        let at = before.map_or(0, |at| at + 1);
-        self.in_flight.insert(at, message_ref);
-        self.replace(0, self.term_at(at));
+        let index = before.map_or(0, |index| index + 1);
+        self.in_flight.insert(index, message_ref);
+        self.replace_term(0, self.term_at(index));
     }
 
     /// Removes a message. Later messages of its queue move up.
     #[inline]
-    pub(super) fn remove(&mut self, at: usize) -> MessageRef<'a, S::Message> {
-        let key = self.in_flight[at].key();
-        let behind = self.in_flight[at + 1..].iter().take_while(|other| other.key() == key).count();
+    pub(super) fn remove(&mut self, index: usize) -> MessageRef<'a, S::Message> {
+        let key = self.in_flight[index].key();
+        let behind =
+            self.in_flight[index + 1..].iter().take_while(|other| other.key() == key).count();
 
-        // Take the terms of all affected messages out of the sum, and add those that remain anew.
-        for moved in at..=at + behind {
-            self.replace(self.term_at(moved), 0);
+        // Subtract the terms of all affected messages, and add the new terms of those that remain.
+        for moved in index..=index + behind {
+            self.replace_term(self.term_at(moved), 0);
         }
-        let removed = self.in_flight.remove(at);
-        for moved in at..at + behind {
-            self.replace(0, self.term_at(moved));
+        let removed = self.in_flight.remove(index);
+        for moved in index..index + behind {
+            self.replace_term(0, self.term_at(moved));
         }
         removed
     }

@@ -1,4 +1,11 @@
 //! Builds the successor of a state, memoizing actors' reactions and changes of the world.
+//!
+//! A state consists of each actor's *local* state, the *world* (shared or ghost state), a few plain
+//! integers, and the messages in flight. Locals, worlds and messages are interned, and known by
+//! their *numbers*. A [`System`] executes an action by calling the methods of a [`Step`]. A
+//! *reaction* is what an actor does on a message or event: its new local state, and its *effects*,
+//! such as sends. It depends only on the local state and the input, so each thread computes it
+//! once.
 
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -210,6 +217,7 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         true
     }
 
+    /// Adds an operation to the step's record, if the step is being recorded.
     #[inline]
     fn note(&mut self, note: impl FnOnce(&mut StepRecord)) {
         if let Some(record) = &mut self.record {
@@ -281,6 +289,7 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         stimulus: u64,
         compute: impl FnOnce(&Self, &mut Effects<S>) -> LocalUpdate<S::Local>,
     ) -> Reaction {
+        // Numbers have 31 bits, so a stimulus with its two bits of type fits below bit 33.
         let key = u64::from(self.state.local_number(actor)) << 33 | stimulus;
         self.memos.stats.asked += 1;
         match self.memos.reactions[actor].get(&key) {
@@ -289,6 +298,7 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         }
     }
 
+    /// Runs a reaction for the first time, interns its results, and memoizes it under `key`.
     #[cold]
     fn compute(
         &mut self,

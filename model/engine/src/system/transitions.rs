@@ -4,6 +4,14 @@
 //! effect of each choice as a [`Delta`]. A state's fingerprint is derived from a sum with one hash
 //! per component, so a delta yields the successor's fingerprint without building the successor. The
 //! successor's row is built only if the state is new.
+//!
+//! A *row* is a packed state: one interned number for each actor's *local* state, one for the
+//! *world* (the shared state), a few plain words, and one for each message in flight. Messages are
+//! sorted by the *key* of their queue, oldest first. A message's hash ([`message_term`]) depends on
+//! how many are ahead of it in its queue. A *choice* is an enabled action. In a decomposable system
+//! it belongs either to a message at the head of its queue, or to one actor (an *own* choice, such
+//! as a timeout). An actor *hears* if it can receive messages. Successors go to the search's
+//! [`Sink`].
 
 use smallvec::SmallVec;
 
@@ -69,7 +77,7 @@ impl Expander {
             let view = RowView {
                 store: visit.store,
                 row: visit.row,
-                first: current.first,
+                first: current.first_message,
                 components: Some(&cache.components),
             };
             let hits = visit.decomposable.judge(scratch, &view, open);
@@ -143,8 +151,9 @@ impl TransitionCache {
         sink: &mut impl Sink<S::Action>,
     ) {
         self.stats.asked += 1;
-        let at = candidate.at().expect("an actor's own deltas are cached with its state");
-        let message = visit.row[current.first + at];
+        let message_index =
+            candidate.message_index().expect("an actor's own deltas are cached with its state");
+        let message = visit.row[current.first_message + message_index];
         let delta = self.components.add(&mut self.deltas, visit.row, candidate.actor(), message);
         self.execute(visit, current, Candidate { delta, ..candidate }, sink);
     }
@@ -199,10 +208,10 @@ impl<'v, S: System> Visit<'v, S> {
     fn choice(&self, current: &CurrentState, candidate: Candidate) -> S::Choice {
         let state = self.state();
         let mut chosen = None;
-        match (candidate.at(), candidate.actor()) {
-            (Some(at), actor) => {
-                let message = state.in_flight()[at].message();
-                self.decomposable.of_message(at, message, &mut |choice, to| {
+        match (candidate.message_index(), candidate.actor()) {
+            (Some(message_index), actor) => {
+                let message = state.in_flight()[message_index].message();
+                self.decomposable.of_message(message_index, message, &mut |choice, to| {
                     if to == actor {
                         chosen.get_or_insert(choice);
                     }
@@ -231,7 +240,7 @@ struct CurrentState {
     /// The non-empty queues, as a mask of [`queue_bit`]s.
     queues: u64,
     /// The index of the first message in the row.
-    first: usize,
+    first_message: usize,
     /// The sum of [`Decomposable::weight`] over the local states.
     weight: u32,
     locals: Vec<LocalInfo>,
@@ -248,7 +257,7 @@ struct Candidate {
     /// The actor that reacts, or [`NO_ACTOR`].
     actor: u16,
     /// The index of the message, or [`NO_MESSAGE`].
-    at: u16,
+    message_index: u16,
     /// The amount by which removing the message lowers the sum of the state's component hashes.
     removed_sum: u64,
 }
@@ -261,7 +270,7 @@ impl Candidate {
     /// A choice of an actor that involves no message.
     #[inline]
     fn own(actor: usize, delta: u32) -> Self {
-        Self { delta, actor: actor as u16, at: NO_MESSAGE, removed_sum: 0 }
+        Self { delta, actor: actor as u16, message_index: NO_MESSAGE, removed_sum: 0 }
     }
 
     #[inline]
@@ -270,8 +279,8 @@ impl Candidate {
     }
 
     #[inline]
-    fn at(self) -> Option<usize> {
-        (self.at != NO_MESSAGE).then_some(self.at.into())
+    fn message_index(self) -> Option<usize> {
+        (self.message_index != NO_MESSAGE).then_some(self.message_index.into())
     }
 }
 
@@ -306,7 +315,7 @@ impl CurrentState {
         for (n, word) in words.iter().enumerate() {
             sum = sum.wrapping_add(word_term(n, *word, store.seed()));
         }
-        self.first = actors + 1 + words.len();
+        self.first_message = actors + 1 + words.len();
         self.weight = weight;
         self.load_messages(row, in_flight, sum, components)
     }
@@ -327,20 +336,20 @@ impl CurrentState {
         // The current queue, the previous message's position in it, and its first candidate.
         let mut queue = None;
         let mut ahead = 0;
-        let mut of_queue = 0;
+        let mut first_candidate = 0;
 
-        for (at, &number) in (0..).zip(in_flight) {
+        for (message_index, &number) in (0..).zip(in_flight) {
             let info = components.message(number)?;
             if queue == Some(info.key) {
                 // This message moves up when the head of its queue is removed, which changes its
                 // hash.
-                let now = message_term(info.fingerprint, ahead + 1);
-                let then = message_term(info.fingerprint, ahead);
-                for candidate in &mut candidates[of_queue..] {
+                let term = message_term(info.fingerprint, ahead + 1);
+                let term_after_removal = message_term(info.fingerprint, ahead);
+                for candidate in &mut candidates[first_candidate..] {
                     candidate.removed_sum =
-                        candidate.removed_sum.wrapping_add(now).wrapping_sub(then);
+                        candidate.removed_sum.wrapping_add(term).wrapping_sub(term_after_removal);
                 }
-                sum = sum.wrapping_add(now);
+                sum = sum.wrapping_add(term);
                 ahead += 1;
                 continue;
             }
@@ -348,12 +357,12 @@ impl CurrentState {
             // Only the head of a queue, or the first copy of an unordered message, enables choices.
             queue = Some(info.key);
             ahead = 0;
-            of_queue = candidates.len();
+            first_candidate = candidates.len();
             sum = sum.wrapping_add(info.fingerprint);
             queues |= queue_bit(info.key);
 
             // Returns the choice for this `Destination::map`, unless its receiver cannot hear.
-            let reached = |map: u32| {
+            let candidate_for = |map: u32| {
                 let actor = match locals.get(map as usize) {
                     Some(local) if local.hears => Some(map as usize),
                     Some(_) => return None,
@@ -362,13 +371,13 @@ impl CurrentState {
                 let (map, key) = components.delta_key(row, actor, number);
                 let delta = components.deltas[map].get(key).map_or(NO_DELTA, |delta| *delta);
                 let actor = actor.map_or(NO_ACTOR, |actor| actor as u16);
-                Some(Candidate { delta, actor, at, removed_sum: info.fingerprint })
+                Some(Candidate { delta, actor, message_index, removed_sum: info.fingerprint })
             };
             if info.receiver == NOT_SINGLE {
                 candidates.extend(
-                    components.destinations(number).iter().filter_map(|to| reached(to.map)),
+                    components.destinations(number).iter().filter_map(|to| candidate_for(to.map)),
                 );
-            } else if let Some(candidate) = reached(info.receiver) {
+            } else if let Some(candidate) = candidate_for(info.receiver) {
                 candidates.push(candidate);
             }
         }
@@ -447,7 +456,8 @@ const UNCACHED_RANGE: Span = Span { start: u32::MAX, end: 0 };
 #[derive(Clone, Copy, Debug)]
 struct Destination {
     kind: u32,
-    /// An index into [`ComponentCache::deltas`].
+    /// An index into [`ComponentCache::deltas`]: the receiver, or the number of actors if the
+    /// choice has no receiver.
     map: u32,
 }
 
@@ -607,19 +617,19 @@ impl StepRecord {
     }
 
     /// Records the removal of a message. A `Delta` can hold only one, which precedes all sends.
-    pub fn remove(&mut self, at: usize) {
+    pub fn remove(&mut self, message_index: usize) {
         if self.removed.is_some() || !self.sends.is_empty() {
             self.uncacheable = true;
         }
-        self.removed = Some(at);
+        self.removed = Some(message_index);
     }
 
     /// Whether the step touched only this actor and removed only the message at this index.
-    fn is_confined_to(&self, actor: Option<usize>, at: Option<usize>) -> bool {
+    fn is_confined_to(&self, actor: Option<usize>, message_index: Option<usize>) -> bool {
         let short = |len: usize| u8::try_from(len).is_ok();
         !self.uncacheable
             && self.local.is_none_or(|(changed, _)| Some(changed) == actor)
-            && self.removed == at
+            && self.removed == message_index
             && short(self.sends.len())
             && short(self.worlds.len())
     }
@@ -659,6 +669,7 @@ struct Delta {
     kind: u8,
 }
 
+/// The value of [`Delta::local`] if the actor's state does not change.
 const SAME: u32 = u32::MAX;
 
 /// The state being expanded, its encoding, the thread's cache, and one of the state's choices.
@@ -738,20 +749,25 @@ impl Deltas {
         Context { current, row, components, candidate }: Context<'_>,
         delta: &Delta,
     ) -> u64 {
-        let in_flight = &row[current.first..];
+        let in_flight = &row[current.first_message..];
         let sends = self.sends(delta);
-        let mut extra = 0_u64;
+        let mut correction = 0_u64;
         for (n, send) in sends.iter().enumerate() {
-            let of_queue = |number: &&u32| components.key(**number) == send.key;
-            let taken = candidate.at().and_then(|at| in_flight.get(at)).filter(of_queue);
-            let waiting = in_flight.iter().filter(of_queue).count() - usize::from(taken.is_some());
+            let is_in_queue = |number: &&u32| components.key(**number) == send.key;
+            let removed = candidate
+                .message_index()
+                .and_then(|message_index| in_flight.get(message_index))
+                .filter(is_in_queue);
+            let waiting =
+                in_flight.iter().filter(is_in_queue).count() - usize::from(removed.is_some());
             if waiting > 0 {
-                let before = sends[..n].iter().filter(|other| other.key == send.key).count();
-                extra = extra.wrapping_add(message_term(send.fingerprint, waiting + before));
-                extra = extra.wrapping_sub(message_term(send.fingerprint, before));
+                let sent_earlier = sends[..n].iter().filter(|other| other.key == send.key).count();
+                correction =
+                    correction.wrapping_add(message_term(send.fingerprint, waiting + sent_earlier));
+                correction = correction.wrapping_sub(message_term(send.fingerprint, sent_earlier));
             }
         }
-        extra
+        correction
     }
 
     fn sends(&self, delta: &Delta) -> &[SentMessage] {
@@ -767,7 +783,7 @@ impl Deltas {
         delta: &Delta,
         world: u32,
     ) {
-        let in_flight = &row[current.first..];
+        let in_flight = &row[current.first_message..];
         if let Some(actor) = candidate.actor()
             && delta.local != SAME
         {
@@ -777,19 +793,19 @@ impl Deltas {
             edits.set(current.world_at(), world);
         }
 
-        let taken = candidate.at().map(|at| {
-            edits.remove(current.first + at);
-            components.key(in_flight[at])
+        let removed_key = candidate.message_index().map(|message_index| {
+            edits.remove(current.first_message + message_index);
+            components.key(in_flight[message_index])
         });
 
         let sends = self.sends(delta);
         for (n, send) in sends.iter().enumerate() {
             // Messages are sorted by key, and a new one goes to the end of its queue.
-            let ahead = |number: &&u32| components.key(**number) <= send.key;
-            let mut index = in_flight.iter().take_while(ahead).count();
+            let is_ahead = |number: &&u32| components.key(**number) <= send.key;
+            let mut index = in_flight.iter().take_while(is_ahead).count();
             index += sends[..n].iter().filter(|other| other.key <= send.key).count();
-            index -= usize::from(taken.is_some_and(|taken| taken <= send.key));
-            edits.insert(current.first + index, send.number);
+            index -= usize::from(removed_key.is_some_and(|removed_key| removed_key <= send.key));
+            edits.insert(current.first_message + index, send.number);
         }
     }
 
@@ -802,7 +818,7 @@ impl Deltas {
         record: &StepRecord,
     ) {
         let delta = &mut self.all[candidate.delta as usize];
-        let is_confined = record.is_confined_to(candidate.actor(), candidate.at());
+        let is_confined = record.is_confined_to(candidate.actor(), candidate.message_index());
         delta.status = match outcome {
             StepOutcome::Stays => DeltaStatus::Stays,
             StepOutcome::Leads if is_confined => DeltaStatus::Leads,
@@ -867,11 +883,11 @@ impl<V: Copy + Default> FlatMap<V> {
     #[inline]
     fn find(&self, key: u64) -> usize {
         // Fibonacci hashing: the high bits of the product depend on all bits of the key.
-        let mut at = (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> self.shift) as usize;
-        while self.slots[at].0 != key + 1 && self.slots[at].0 != 0 {
-            at = (at + 1) & (self.slots.len() - 1);
+        let mut slot = (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> self.shift) as usize;
+        while self.slots[slot].0 != key + 1 && self.slots[slot].0 != 0 {
+            slot = (slot + 1) & (self.slots.len() - 1);
         }
-        at
+        slot
     }
 
     /// Looks up `key`, which must be less than `u64::MAX`.
@@ -890,8 +906,8 @@ impl<V: Copy + Default> FlatMap<V> {
             *self = larger;
         }
 
-        let at = self.find(key);
-        let (replaced, _) = std::mem::replace(&mut self.slots[at], (key + 1, value));
+        let slot = self.find(key);
+        let (replaced, _) = std::mem::replace(&mut self.slots[slot], (key + 1, value));
         if replaced == 0 {
             self.len += 1;
         }

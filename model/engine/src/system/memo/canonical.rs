@@ -1,5 +1,13 @@
-//! Turns a successor into its canonical state. Most are canonical already, which their flags show,
-//! and most others need only a renaming that is cached for each component.
+//! Turns a successor into its *canonical* state: the one that represents all equivalent states.
+//!
+//! A state is a *row* of interned numbers: one per actor, one for the shared state, a few plain
+//! *words*, and one per message. Its *sum* adds up the hashes of these components, and determines
+//! its fingerprint. Each component also has *flags*, whose meaning only the [`System`] knows. From
+//! their union, the system predicts what canonicalization would do. Most states are canonical
+//! already, and most others need only a renaming that is cached for each component.
+//!
+//! A successor is a [`Target`] with its sum. It is either `Edited`, and then `self.next` holds its
+//! differences from the visited state `self.current`, or it is `Written` out in `self.row`.
 
 use super::{StepMemo, Target, Visit, WORDS};
 use crate::system::step::MemoTables;
@@ -10,69 +18,73 @@ impl<S: System> StepMemo<S> {
     #[inline(never)]
     pub(super) fn canonicalize(
         &mut self,
-        at: &Visit<'_, S>,
+        visit: &Visit<'_, S>,
         memos: &mut MemoTables<S>,
-        to: Target,
+        target: Target,
     ) -> Target {
-        let system = at.system;
-        let words = system.actors() + 1..at.first_message();
-        let (sum, flags) = match to {
+        let system = visit.system;
+        let word_range = system.actors() + 1..visit.first_message();
+
+        // Write the successor out to `self.row`, unless it is known to need no change.
+        let (sum, flags) = match target {
             Target::Written(sum) => {
-                let (_, flags) = self.components.sum_and_flags(at, &self.row);
+                let (_, flags) = self.components.sum_and_flags(visit, &self.row);
                 (sum, flags)
             }
             Target::Edited(sum) if sum != self.current.sum => {
-                let flags = self.flags_of_next(at);
-                let words = self.next.words(&self.shared).unwrap_or(&at.row[words.clone()]);
+                let flags = self.flags_of_next(visit);
+                let words = self.next.words(&self.shared).unwrap_or(&visit.row[word_range.clone()]);
                 if !system.may_drop(flags, words)
                     && system.canonical_form(flags, words) == CanonicalForm::Same
                 {
-                    return to;
+                    return target;
                 }
-                self.next.write(&mut self.row, at, &self.shared);
+                self.next.write(&mut self.row, visit, &self.shared);
                 (sum, flags)
             }
-            _ => return to,
+            // The step leaves the bounds, or changes nothing.
+            _ => return target,
         };
 
-        let (sum, flags) = self.drop_messages(at, flags).unwrap_or((sum, flags));
-        let form = system.canonical_form(flags, &self.row[words]);
+        let (sum, flags) = self.drop_messages(visit, flags).unwrap_or((sum, flags));
+        let form = system.canonical_form(flags, &self.row[word_range]);
         if form == CanonicalForm::Same {
             return Target::Written(sum);
         }
 
+        // Keep a copy, because a renaming that fails leaves the row partly renamed.
         self.spare.clone_from(&self.row);
-        if let CanonicalForm::Renamed(by) = form
-            && self.components.rename(at, by, &mut self.row).is_some()
+        if let CanonicalForm::Renamed(renaming) = form
+            && self.components.rename(visit, renaming, &mut self.row).is_some()
         {
-            let (sum, _) = self.sum_and_flags_of_row(at);
+            let (sum, _) = self.sum_and_flags_of_row(visit);
             return Target::Written(sum);
         }
 
         // No cached renaming applies, so decode the state and ask the system.
-        let before = State::with_sum(system, at.store, &self.spare, sum);
+        let before = State::with_sum(system, visit.store, &self.spare, sum);
         let mut after = before.clone();
         system.canonicalize(&mut Step::new(system, memos, &before, &mut after));
         after.write(&mut self.row);
-        if let CanonicalForm::Renamed(by) = form {
-            self.components.learn_renaming(at, by, [&self.spare, &self.row]);
+        if let CanonicalForm::Renamed(renaming) = form {
+            self.components.learn_renaming(visit, renaming, [&self.spare, &self.row]);
         }
         Target::Written(after.sum)
     }
 
     /// The combined [`System::flags`] of the components of [`Self::next`].
     #[inline]
-    fn flags_of_next(&mut self, at: &Visit<'_, S>) -> u64 {
+    fn flags_of_next(&mut self, visit: &Visit<'_, S>) -> u64 {
         let mut of_actors = self.current.actor_flags;
         for (actor, number) in self.next.locals() {
-            of_actors[actor] = self.components.local(at, actor, number).flags;
+            of_actors[actor] = self.components.local(visit, actor, number).flags;
         }
-        let of_world = self.components.world(at, self.next.world).flags;
+        let of_world = self.components.world(visit, self.next.world).flags;
         let mut flags = of_actors.into_iter().fold(of_world, |all, flags| all | flags);
-        let messages = (1 << (at.row.len() - at.first_message())) - 1;
+        let messages = (1 << (visit.row.len() - visit.first_message())) - 1;
         each_bit(messages & !self.next.removed, |n| flags |= self.current.message_flags[n]);
         for sent in self.next.delta.sends() {
-            flags |= self.components.message(at, *sent).flags;
+            flags |= self.components.message(visit, *sent).flags;
         }
         flags
     }
@@ -80,15 +92,15 @@ impl<S: System> StepMemo<S> {
     /// Removes the messages that [`System::dropped`] selects from [`Self::row`]. Returns the new
     /// sum and flags, unless it selects none.
     #[inline]
-    fn drop_messages(&mut self, at: &Visit<'_, S>, flags: u64) -> Option<(u64, u64)> {
-        let first = at.first_message();
-        let words = at.system.actors() + 1..first;
-        if !at.system.may_drop(flags, &self.row[words]) {
+    fn drop_messages(&mut self, visit: &Visit<'_, S>, flags: u64) -> Option<(u64, u64)> {
+        let first = visit.first_message();
+        let words = visit.system.actors() + 1..first;
+        if !visit.system.may_drop(flags, &self.row[words]) {
             return None;
         }
 
-        let state = RowView { store: at.store, row: &self.row, first, components: None };
-        let mut dropped = at.system.dropped(&state);
+        let state = RowView { store: visit.store, row: &self.row, first, components: None };
+        let mut dropped = visit.system.dropped(&state);
         if dropped == 0 {
             return None;
         }
@@ -97,17 +109,17 @@ impl<S: System> StepMemo<S> {
             self.row.remove(first + last as usize);
             dropped ^= 1 << last;
         }
-        Some(self.sum_and_flags_of_row(at))
+        Some(self.sum_and_flags_of_row(visit))
     }
 
     /// The sum of hashes and the combined flags of [`Self::row`].
     #[inline]
-    fn sum_and_flags_of_row(&mut self, at: &Visit<'_, S>) -> (u64, u64) {
-        let (sum, flags) = self.components.sum_and_flags(at, &self.row);
-        let [old, new] =
-            [at.row, &self.row].map(|row| &row[at.system.actors() + 1..at.first_message()]);
+    fn sum_and_flags_of_row(&mut self, visit: &Visit<'_, S>) -> (u64, u64) {
+        let (sum, flags) = self.components.sum_and_flags(visit, &self.row);
+        let [old, new] = [visit.row, &self.row]
+            .map(|row| &row[visit.system.actors() + 1..visit.first_message()]);
         let words =
-            if old.iter().eq(new) { self.current.parts[WORDS] } else { at.sum_of_words(new) };
+            if old.iter().eq(new) { self.current.parts[WORDS] } else { visit.sum_of_words(new) };
         ((sum + words).0, flags)
     }
 }

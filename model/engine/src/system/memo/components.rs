@@ -1,5 +1,12 @@
 //! What a thread knows about each interned component, so that it can hash and rename a row without
 //! decoding it.
+//!
+//! A *row* is a packed state: one interned number for each actor's *local* state, one for the
+//! *world* (the shared state), a few plain *words*, and one for each message in flight. Locals,
+//! worlds and messages are the *components*. A state's *sum* adds up their fingerprints. Their
+//! *flags* let the [`System`] predict how a state is canonicalized. A *renaming* is one way to do
+//! so, which maps each component to another. The [`Visit`] gives access to the system and to the
+//! interned values.
 
 use std::num::Wrapping;
 use std::ops::Range;
@@ -16,7 +23,8 @@ use crate::system::{Component, Summary, System};
 pub struct Known<T> {
     pub fingerprint: u64,
     pub flags: u64,
-    pub more: T,
+    /// The component's contributions to cache keys, which depend on its type.
+    pub keys: T,
 }
 
 /// Returns the entry for a component's number, calling `learn` if it is missing.
@@ -27,25 +35,27 @@ fn known<T: Copy + Default>(
     learn: impl FnOnce() -> Known<T>,
 ) -> &Known<T> {
     #[cold]
-    fn add<T: Copy + Default>(table: &mut Vec<T>, at: usize, learn: impl FnOnce() -> T) {
-        table.resize(table.len().max(at + 1), T::default());
-        table[at] = learn();
+    fn add<T: Copy + Default>(table: &mut Vec<T>, index: usize, learn: impl FnOnce() -> T) {
+        table.resize(table.len().max(index + 1), T::default());
+        table[index] = learn();
     }
-    let at = number as usize;
-    if table.get(at).is_none_or(|known| known.fingerprint == 0) {
-        add(table, at, learn);
+
+    let index = number as usize;
+    if table.get(index).is_none_or(|known| known.fingerprint == 0) {
+        add(table, index, learn);
     }
-    &table[at]
+    &table[index]
 }
 
-/// The fields of a [`Summary`], and the [`System::goal_summary`].
+/// Hashes of the parts of an actor's state that the caches depend on: the fields of its
+/// [`Summary`], and its [`System::goal_summary`].
 #[derive(Clone, Copy, Default)]
 pub struct LocalKeys {
     pub enabling: u64,
     pub narrow: u64,
     pub wide: u64,
     pub exposed: u64,
-    pub judged: u64,
+    pub goal_summary: u64,
 }
 
 /// The key of a message's queue, and a hash of that key.
@@ -82,63 +92,67 @@ impl Components {
     #[inline]
     pub fn local<S: System>(
         &mut self,
-        at: &Visit<'_, S>,
+        visit: &Visit<'_, S>,
         actor: usize,
-        n: u32,
+        number: u32,
     ) -> &Known<LocalKeys> {
-        known(&mut self.locals[actor], n, || {
-            let entry = at.store.locals[actor].get(n);
-            let Summary { enabling, narrow, wide, exposed } = at.system.summary(&entry.value);
-            let judged = at.system.goal_summary(&entry.value);
-            let [enabling, narrow, wide, exposed, judged] =
-                [enabling, narrow, wide, exposed, judged]
-                    .map(|part| mix(part ^ mix(actor as u64 + 1)));
+        known(&mut self.locals[actor], number, || {
+            let entry = visit.store.locals[actor].get(number);
+            let Summary { enabling, narrow, wide, exposed } = visit.system.summary(&entry.value);
+            let goal_summary = visit.system.goal_summary(&entry.value);
+            let hash_with_actor = |part: u64| mix(part ^ mix(actor as u64 + 1));
             Known {
                 fingerprint: entry.mark,
-                flags: at.system.flags(Component::Local(actor, &*entry.value)),
-                more: LocalKeys { enabling, narrow, wide, exposed, judged },
+                flags: visit.system.flags(Component::Local(actor, &*entry.value)),
+                keys: LocalKeys {
+                    enabling: hash_with_actor(enabling),
+                    narrow: hash_with_actor(narrow),
+                    wide: hash_with_actor(wide),
+                    exposed: hash_with_actor(exposed),
+                    goal_summary: hash_with_actor(goal_summary),
+                },
             }
         })
     }
 
     #[inline]
-    pub fn world<S: System>(&mut self, at: &Visit<'_, S>, n: u32) -> &Known<()> {
-        known(&mut self.worlds, n, || {
-            let entry = at.store.worlds.get(n);
-            let flags = at.system.flags(Component::World(&entry.value));
-            Known { fingerprint: entry.mark, flags, more: () }
+    pub fn world<S: System>(&mut self, visit: &Visit<'_, S>, number: u32) -> &Known<()> {
+        known(&mut self.worlds, number, || {
+            let entry = visit.store.worlds.get(number);
+            let flags = visit.system.flags(Component::World(&entry.value));
+            Known { fingerprint: entry.mark, flags, keys: () }
         })
     }
 
     #[inline]
-    pub fn message<S: System>(&mut self, at: &Visit<'_, S>, n: u32) -> &Known<QueueKey> {
-        known(&mut self.messages, n, || {
-            let message = at.store.message_ref(n);
+    pub fn message<S: System>(&mut self, visit: &Visit<'_, S>, number: u32) -> &Known<QueueKey> {
+        known(&mut self.messages, number, || {
+            let message = visit.store.message_ref(number);
             Known {
                 fingerprint: message.fingerprint(),
-                flags: at.system.flags(Component::Message(message.message())),
-                more: QueueKey { key: message.key(), hash: mix(!message.key()) },
+                flags: visit.system.flags(Component::Message(message.message())),
+                keys: QueueKey { key: message.key(), hash: mix(!message.key()) },
             }
         })
     }
 
     /// Returns the sum and the flags of a row's components other than its words.
     #[inline]
-    pub fn sum_and_flags<S: System>(&mut self, at: &Visit<'_, S>, row: &[u32]) -> (Key, u64) {
-        let actors = at.system.actors();
-        let world = self.world(at, row[actors]);
+    pub fn sum_and_flags<S: System>(&mut self, visit: &Visit<'_, S>, row: &[u32]) -> (Key, u64) {
+        let actors = visit.system.actors();
+        let world = self.world(visit, row[actors]);
         let mut sum = Wrapping(world.fingerprint);
         let mut flags = world.flags;
         for (actor, number) in row[..actors].iter().enumerate() {
-            let local = self.local(at, actor, *number);
+            let local = self.local(visit, actor, *number);
             sum += local.fingerprint;
             flags |= local.flags;
         }
 
         let mut queues = QueueSum::default();
-        for number in &row[at.first_message()..] {
-            let message = self.message(at, *number);
-            queues.add(message.more.key, message.fingerprint);
+        for number in &row[visit.first_message()..] {
+            let message = self.message(visit, *number);
+            queues.add(message.keys.key, message.fingerprint);
             flags |= message.flags;
         }
         (sum + Wrapping(queues.sum), flags)
@@ -147,15 +161,20 @@ impl Components {
     /// Renames each actor's state and each message of a row. Returns `None`, with only a part
     /// renamed, unless [`Self::learn_renaming`] has seen them all.
     #[inline]
-    pub fn rename<S: System>(&self, at: &Visit<'_, S>, by: u8, row: &mut [u32]) -> Option<()> {
-        let (of_messages, of_actors) = self.renamed.get(self.tables_of(by))?.split_last()?;
+    pub fn rename<S: System>(
+        &self,
+        visit: &Visit<'_, S>,
+        renaming: u8,
+        row: &mut [u32],
+    ) -> Option<()> {
+        let (of_messages, of_actors) = self.renamed.get(self.tables_of(renaming))?.split_last()?;
         let look_up = |table: &[u32], number: u32| {
             table.get(number as usize).copied().filter(|renamed| *renamed != UNKNOWN)
         };
         for (number, table) in row.iter_mut().zip(of_actors) {
             *number = look_up(table, *number)?;
         }
-        for number in &mut row[at.first_message()..] {
+        for number in &mut row[visit.first_message()..] {
             *number = look_up(of_messages, *number)?;
         }
         Some(())
@@ -164,14 +183,14 @@ impl Components {
     /// Remembers what a renaming has made of each component of a row.
     pub fn learn_renaming<S: System>(
         &mut self,
-        at: &Visit<'_, S>,
-        by: u8,
+        visit: &Visit<'_, S>,
+        renaming: u8,
         [old, new]: [&[u32]; 2],
     ) {
         let actors = self.locals.len();
-        let tables = self.tables_of(by);
+        let tables = self.tables_of(renaming);
         self.renamed.resize(self.renamed.len().max(tables.end), Vec::new());
-        for index in (0..actors).chain(at.first_message()..old.len()) {
+        for index in (0..actors).chain(visit.first_message()..old.len()) {
             // All messages share the table that follows those of the actors.
             let table = &mut self.renamed[tables.start + index.min(actors)];
             let number = old[index] as usize;

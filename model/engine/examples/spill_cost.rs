@@ -1,6 +1,9 @@
 //! Measures the cost of spilling, checkpointing and resuming on a space of ten million states.
 //!
 //! `cargo run --release -p levelwise --example spill_cost -- THREADS [grid|random] [FOLDER]`
+//!
+//! The space is written by hand. A state is a *row* of three words, and `visit` passes each
+//! successor with its fingerprint to the search's `Sink`.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -61,6 +64,7 @@ impl Space for Synthetic {
 fn cpu() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    // After the command's name come 11 other fields, and then user and system time in 1/100 s.
     fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / 100.0
 }
 
@@ -73,15 +77,20 @@ fn main() {
     let threads = args.next().map_or(1, |n| n.parse().expect("a number of threads"));
     let space = Synthetic { random: args.next().as_deref() == Some("random") };
     let folder = args.next().map_or_else(std::env::temp_dir, PathBuf::from).join("spill_cost");
+
+    // Runs a search, prints a line about it, and returns its peak memory.
     let measure = |what: &str, run: &dyn Fn() -> Outcome| {
-        let (start, before) = (Instant::now(), cpu());
+        let start = Instant::now();
+        let cpu_before = cpu();
         let outcome = run();
-        let (seconds, used) = (start.elapsed().as_secs_f64(), cpu() - before);
+        let seconds = start.elapsed().as_secs_f64();
+        let cpu_seconds = cpu() - cpu_before;
+
         let states = u32::try_from(outcome.unique).expect("ten million states");
-        let per_second = f64::from(states) / used / 1e6;
+        let per_second = f64::from(states) / cpu_seconds / 1e6;
         assert!(outcome.disk.is_none(), "{:?}", outcome.disk);
         println!(
-            "{what:30} {} states {seconds:6.2} s, {used:6.2} of cpu: {per_second:5.2} M/s  \
+            "{what:30} {} states {seconds:6.2} s, {cpu_seconds:6.2} of cpu: {per_second:5.2} M/s  \
                 {:4} MiB  {:5} MiB written",
             outcome.unique,
             mib(outcome.bytes),
@@ -89,19 +98,24 @@ fn main() {
         );
         outcome.bytes
     };
+
     let base = Options { threads, ..Options::default() };
-    let most = measure("in memory", &|| levelwise::search(&space, &base));
+    let peak_in_memory = measure("in memory", &|| levelwise::search(&space, &base));
+
     let spilling = |memory| Options {
         limits: Limits { memory: Some(memory), ..Limits::default() },
         spill: Some(Spill::to(&folder)),
         ..base.clone()
     };
-    measure("spilling, enough memory", &|| levelwise::search(&space, &spilling(2 * most)));
-    for part in [2, 4, 8] {
-        let memory = (most / part).max(16 << 20);
+    measure("spilling, enough memory", &|| {
+        levelwise::search(&space, &spilling(2 * peak_in_memory))
+    });
+    for divisor in [2, 4, 8] {
+        let memory = (peak_in_memory / divisor).max(16 << 20);
         let what = format!("spilling, {} MiB", mib(memory));
         measure(&what, &|| levelwise::search(&space, &spilling(memory)));
     }
+
     let checkpoint = Checkpoint {
         time: Some(Duration::from_secs(1)),
         ..Checkpoint::to(folder.join("kept"), "the example")
@@ -114,6 +128,7 @@ fn main() {
         levelwise::resume(&space, &checkpointing).expect("an intact checkpoint")
     });
     std::fs::remove_dir_all(&folder).expect("it was made");
+
     measure("all of it, with checkpoints", &|| levelwise::search(&space, &checkpointing));
     std::fs::remove_dir_all(&folder).expect("it was made");
 }

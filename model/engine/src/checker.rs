@@ -1,4 +1,11 @@
 //! Implements stateright's `Checker` on the result of a finished search.
+//!
+//! [`check`] runs the search on a *space*, which is a stateright model in the form that this crate
+//! explores. Each property of the model is one *goal* of the search, and bit n of `Options::goals`
+//! selects the n-th. A *hit* is stateright's discovery: a state that violates an `always` property
+//! or satisfies a `sometimes` property. An `eventually` property is checked afterwards, on the
+//! state graph, and its counterexample is a [`Lasso`]: a path that ends in a cycle or a terminal
+//! state.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -152,11 +159,13 @@ impl<S: ModelSpace> Checker<S::Model> for CheckResult<'_, S> {
 
     /// Whether every property is decided: it has a counterexample or witness, or provably has none.
     fn is_done(&self) -> bool {
-        let open = |(_, answer): &(String, Answer<Lasso>)| matches!(answer, Answer::Open(_));
+        let is_inconclusive =
+            |(_, answer): &(String, Answer<Lasso>)| matches!(answer, Answer::Open(_));
         let explored = self.all_selected && self.outcome.exhausted();
         let properties = self.model().properties();
         let all_found = properties.iter().all(|property| self.has_discovery(property.name));
-        (explored && !self.eventually.iter().any(open)) || (all_found && !properties.is_empty())
+        (explored && !self.eventually.iter().any(is_inconclusive))
+            || (all_found && !properties.is_empty())
     }
 
     fn report<R>(self, reporter: &mut R) -> Self

@@ -9,6 +9,11 @@
 //! lists belong to an incomplete level and are ignored.
 //!
 //! The states themselves are not stored. Resuming regenerates them by following the links.
+//!
+//! A *level* is the set of states at one depth of the breadth-first search. A *goal* is a property
+//! that the search checks, and its *hit* is the position of its first violation or witness. The
+//! counts say how often each *kind* of action was taken, how often each *guard* refused an action,
+//! and how many states satisfy each *tally*, a goal that is only counted.
 
 use std::fmt::Write as _;
 use std::fs::{self, File, TryLockError};
@@ -104,7 +109,7 @@ const NEW_MANIFEST: &str = "manifest.new";
 const FINGERPRINT_BYTES: usize = size_of::<u64>();
 
 /// Bytes that are hashed and appended at a time.
-const PIECE: usize = 32 * 1024;
+const PENDING_BYTES: usize = 32 * 1024;
 
 /// Writes a checkpoint during a search.
 pub struct CheckpointWriter {
@@ -117,7 +122,7 @@ pub struct CheckpointWriter {
     fingerprints: Column,
     links: Column,
     /// The number of states so far in the level being discovered.
-    open: u64,
+    states_in_level: u64,
     levels: Vec<LevelSummary>,
     /// The snapshot of the last complete level, unless it has been written.
     latest: Option<Snapshot>,
@@ -141,7 +146,8 @@ impl CheckpointWriter {
         for name in [FINGERPRINTS, LINKS, NEW_MANIFEST] {
             ensure_unused(folder, name)?;
         }
-        let files = [open(&folder.join(FINGERPRINTS), true)?, open(&folder.join(LINKS), true)?];
+        let create = |name| open(&folder.join(name), IfMissing::Create);
+        let files = [create(FINGERPRINTS)?, create(LINKS)?];
         Self::new(checkpoint, header, files, Vec::new())
     }
 
@@ -179,7 +185,7 @@ impl CheckpointWriter {
             fingerprints: column(fingerprints, FINGERPRINT_BYTES, FINGERPRINTS, "fingerprints")?,
             links: column(links, Links::BYTES, LINKS, "links")?,
             quota: quota.clone(),
-            open: 0,
+            states_in_level: 0,
             latest: None,
             written_levels: levels.len(),
             written_at: Instant::now(),
@@ -189,14 +195,14 @@ impl CheckpointWriter {
 
     /// Appends a state to the level being discovered.
     pub fn push(&mut self, fingerprint: u64, link: Link) -> Result<(), DiskError> {
-        self.open += 1;
+        self.states_in_level += 1;
         self.fingerprints.push(&fingerprint.to_le_bytes())?;
         self.links.push(&link.encode())
     }
 
     /// Completes the level being discovered, and writes the manifest if it is due.
     pub fn close(&mut self, snapshot: Snapshot) -> Result<(), DiskError> {
-        let states = std::mem::take(&mut self.open);
+        let states = std::mem::take(&mut self.states_in_level);
         let fingerprints = self.fingerprints.close()?;
         let links = self.links.close()?;
         self.levels.push(LevelSummary { states, fingerprints, links });
@@ -238,7 +244,7 @@ impl CheckpointWriter {
     /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         let columns = [&self.fingerprints, &self.links];
-        let columns = columns.map(|column| column.file.bytes() + column.piece.capacity() as u64);
+        let columns = columns.map(|column| column.file.bytes() + column.pending.capacity() as u64);
         columns.iter().sum::<u64>() + (self.levels.capacity() * size_of::<LevelSummary>()) as u64
     }
 }
@@ -247,24 +253,28 @@ impl CheckpointWriter {
 struct Column {
     file: AppendFile,
     hash: Box<Xxh3>,
-    piece: Vec<u8>,
+    pending: Vec<u8>,
 }
 
 impl Column {
     fn new(file: File, from: u64, path: PathBuf, what: &'static str, quota: Quota) -> Self {
         let file = AppendFile::new(file, from, path, what, quota);
-        Self { file, hash: Box::default(), piece: Vec::with_capacity(PIECE + FINGERPRINT_BYTES) }
+        Self {
+            file,
+            hash: Box::default(),
+            pending: Vec::with_capacity(PENDING_BYTES + FINGERPRINT_BYTES),
+        }
     }
 
     fn push(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
-        self.piece.extend_from_slice(bytes);
-        if self.piece.len() >= PIECE { self.flush() } else { Ok(()) }
+        self.pending.extend_from_slice(bytes);
+        if self.pending.len() >= PENDING_BYTES { self.flush() } else { Ok(()) }
     }
 
     fn flush(&mut self) -> Result<(), DiskError> {
-        self.file.append(&self.piece)?;
-        self.hash.update(&self.piece);
-        self.piece.clear();
+        self.file.append(&self.pending)?;
+        self.hash.update(&self.pending);
+        self.pending.clear();
         Ok(())
     }
 
@@ -299,8 +309,15 @@ fn ensure_unused(folder: &Path, name: &str) -> Result<(), DiskError> {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfMissing {
+    Create,
+    Fail,
+}
+
 /// Opens a checkpoint file and locks it exclusively.
-fn open(path: &Path, may_create: bool) -> Result<File, DiskError> {
+fn open(path: &Path, if_missing: IfMissing) -> Result<File, DiskError> {
+    let may_create = if_missing == IfMissing::Create;
     let failed = |e: &io::Error| DiskError::new(path, "open it", e);
     let file = File::options().read(true).write(true).create(may_create).truncate(false).open(path);
     let file = file.map_err(|e| failed(&e))?;
@@ -363,7 +380,7 @@ impl CheckpointReader {
         let [fingerprints, links] = [FINGERPRINTS, LINKS].map(|name| {
             let path = folder.join(name);
             if path.exists() {
-                return Ok(open(&path, false)?);
+                return Ok(open(&path, IfMissing::Fail)?);
             }
             Err(ResumeError::Damaged {
                 file: path,
@@ -381,6 +398,7 @@ impl CheckpointReader {
     /// the data files hold all states.
     fn validate(&self, manifest: &Path) -> Result<(), ResumeError> {
         let states = self.levels.iter().try_fold(0_u64, |sum, level| sum.checked_add(level.states));
+        // With this bound, the lengths of the files that are computed below cannot overflow.
         let states = states.filter(|states| (1..1 << 56).contains(states));
         let is_saved = |hit: &Hit| {
             let level = self.levels.get(hit.level as usize);
@@ -622,9 +640,9 @@ impl Header {
         file: &Path,
     ) -> Result<(Snapshot, Vec<LevelSummary>), ResumeError> {
         let text = verify(bytes, file)?;
-        let mut lines = Lines { file, rest: text.lines(), number: 1 };
+        let mut lines = Lines { file, unread: text.lines(), number: 1 };
         // `verify` has checked the first line.
-        lines.rest.next();
+        lines.unread.next();
         for (what, expected) in &self.lines {
             let got = lines.raw()?;
             if got.split_once(' ') != Some((what, expected)) {
@@ -644,12 +662,14 @@ impl Header {
             refused: lines.value("refused", |value| counters(value, self.count("guard")))?,
             tallies: lines.value("tallies", |value| counters(value, self.goals))?,
         };
-        let hit = |text: &str| if text == NONE { Some(None) } else { parse_hit(text).map(Some) };
-        let hits = (0..self.goals).map(|_| lines.value("hit", hit));
+
+        // The outer `Option` says whether the text is valid, and the inner whether there is a hit.
+        let parse = |text: &str| if text == NONE { Some(None) } else { parse_hit(text).map(Some) };
+        let hits = (0..self.goals).map(|_| lines.value("hit", parse));
         let hits = hits.collect::<Result<_, _>>()?;
 
         let mut levels = Vec::new();
-        while lines.rest.clone().next().is_some_and(|line| !line.starts_with("check ")) {
+        while lines.unread.clone().next().is_some_and(|line| !line.starts_with("check ")) {
             levels.push(lines.value("level", parse_level)?);
         }
         Ok((Snapshot { counts, hits }, levels))
@@ -695,14 +715,14 @@ fn verify<'a>(bytes: &'a [u8], file: &Path) -> Result<&'a str, ResumeError> {
 /// The unread lines of a manifest. `number` is that of the line that was read last.
 struct Lines<'a> {
     file: &'a Path,
-    rest: std::str::Lines<'a>,
+    unread: std::str::Lines<'a>,
     number: usize,
 }
 
 impl<'a> Lines<'a> {
     fn raw(&mut self) -> Result<&'a str, ResumeError> {
         self.number += 1;
-        self.rest.next().ok_or_else(|| self.parse_error("a line", "the end"))
+        self.unread.next().ok_or_else(|| self.parse_error("a line", "the end"))
     }
 
     /// Reads the next line, which must have the key `what`, and parses its value with `read`.

@@ -2,6 +2,10 @@
 //! memory or on disk. Each state is packed into a *row* of 32-bit words.
 //!
 //! A [`Frontier`] collects the next level, and becomes a [`Queue`] when that level is expanded.
+//!
+//! When memory runs short, the search *spills* blocks to a file. It also moves visited fingerprints
+//! to disk. After that, a state that looks new is *unconfirmed* until a batched lookup on disk has
+//! shown whether it is a duplicate. Unconfirmed states are always at the end of the frontier.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -79,19 +83,19 @@ impl Block {
 /// The states of the next level, in discovery order.
 #[derive(Debug, Default)]
 pub struct Frontier {
-    slots: Vec<Slot>,
+    blocks: Vec<StoredBlock>,
     len: u64,
-    /// Heap memory owned by the slots.
+    /// Heap memory owned by the blocks.
     heap_bytes: u64,
     /// The number of leading blocks whose states need no further check for duplicates on disk.
     confirmed: usize,
-    /// How many blocks were written to the file.
+    /// The number of leading blocks that were written to the file.
     written: usize,
     file: Option<AppendFile>,
 }
 
 /// Two adjacent blocks are merged if the result has at most this many states.
-const SMALL: usize = 128;
+const MAX_MERGED_STATES: usize = 128;
 
 impl Frontier {
     pub fn len(&self) -> u64 {
@@ -99,15 +103,15 @@ impl Frontier {
     }
 
     pub fn states_in_memory(&self) -> usize {
-        self.slots[self.written..].iter().map(Slot::len).sum()
+        self.blocks[self.written..].iter().map(StoredBlock::len).sum()
     }
 
     pub fn push(&mut self, block: Block) {
         self.len += block.len() as u64;
-        let is_last_unconfirmed = self.slots.len() > self.confirmed;
-        match self.slots.last_mut() {
-            Some(Slot::InMemory(last))
-                if is_last_unconfirmed && last.len() + block.len() <= SMALL =>
+        let is_last_unconfirmed = self.blocks.len() > self.confirmed;
+        match self.blocks.last_mut() {
+            Some(StoredBlock::InMemory(last))
+                if is_last_unconfirmed && last.len() + block.len() <= MAX_MERGED_STATES =>
             {
                 self.heap_bytes -= last.bytes();
                 last.append(&block);
@@ -115,7 +119,7 @@ impl Frontier {
             }
             _ if block.len() > 0 => {
                 self.heap_bytes += block.bytes();
-                self.slots.push(Slot::InMemory(block));
+                self.blocks.push(StoredBlock::InMemory(block));
             }
             _ => {}
         }
@@ -123,36 +127,37 @@ impl Frontier {
 
     /// Marks all states added so far as checked for duplicates.
     pub fn confirm_all(&mut self) {
-        self.confirmed = self.slots.len();
+        self.confirmed = self.blocks.len();
     }
 
     /// Applies the result of a check for duplicates: keeps the n-th unchecked state if `keep(n)` is
     /// true, and drops it otherwise.
     pub fn confirm_where(&mut self, mut keep: impl FnMut(usize) -> bool) {
-        let unconfirmed = self.slots.split_off(self.confirmed);
-        let written = self.written;
-        self.written = written.min(self.confirmed);
+        let unconfirmed = self.blocks.split_off(self.confirmed);
+        let written_before = self.written;
+        self.written = written_before.min(self.confirmed);
 
-        // The number of unchecked states in the blocks before `slot`.
-        let mut number = 0;
-        for (at, mut slot) in (self.confirmed..).zip(unconfirmed) {
-            let len = slot.len();
-            self.heap_bytes -= slot.bytes();
+        // The number of unchecked states in the blocks before `stored`.
+        let mut states_before = 0;
+        for (block_index, mut stored) in (self.confirmed..).zip(unconfirmed) {
+            let len = stored.len();
+            self.heap_bytes -= stored.bytes();
             self.len -= len as u64;
-            slot.retain(|n| keep(number + n));
-            number += len;
+            stored.retain(|n| keep(states_before + n));
+            states_before += len;
 
-            match slot {
-                Slot::InMemory(block) => self.push(block),
-                Slot::OnDisk(spilled) if spilled.len() > 0 => {
+            // Put the block back, unless all of its states were duplicates.
+            match stored {
+                StoredBlock::InMemory(block) => self.push(block),
+                StoredBlock::OnDisk(spilled) if spilled.len() > 0 => {
                     self.len += spilled.len() as u64;
                     self.heap_bytes += spilled.bytes();
-                    if at < written {
+                    if block_index < written_before {
                         self.written += 1;
                     }
-                    self.slots.push(Slot::OnDisk(spilled));
+                    self.blocks.push(StoredBlock::OnDisk(spilled));
                 }
-                Slot::OnDisk(_) => {}
+                StoredBlock::OnDisk(_) => {}
             }
         }
         self.confirm_all();
@@ -160,40 +165,48 @@ impl Frontier {
 
     /// Moves all blocks to disk.
     pub fn spill(&mut self, dir: &SpillDir) -> Result<(), DiskError> {
-        for slot in &mut self.slots[self.written..] {
-            self.heap_bytes -= slot.bytes();
-            slot.spill(dir, &mut self.file)?;
-            self.heap_bytes += slot.bytes();
+        for stored in &mut self.blocks[self.written..] {
+            self.heap_bytes -= stored.bytes();
+            stored.spill(dir, &mut self.file)?;
+            self.heap_bytes += stored.bytes();
             self.written += 1;
         }
         Ok(())
     }
 
     pub fn into_queue(self) -> Queue {
-        let tail = self.slots.len() - self.written;
-        let Self { slots, len, heap_bytes, file, .. } = self;
-        Queue { slots: slots.into(), from: 0, first: 0, left: len, heap_bytes, tail, file }
+        let never_spilled = self.blocks.len() - self.written;
+        let Self { blocks, len, heap_bytes, file, .. } = self;
+        Queue {
+            blocks: blocks.into(),
+            next_in_block: 0,
+            next_in_level: 0,
+            left: len,
+            heap_bytes,
+            never_spilled,
+            file,
+        }
     }
 
     pub fn bytes(&self) -> u64 {
-        let slots = self.slots.capacity() * size_of::<Slot>();
-        self.heap_bytes + slots as u64 + self.file.as_ref().map_or(0, AppendFile::bytes)
+        let blocks = self.blocks.capacity() * size_of::<StoredBlock>();
+        self.heap_bytes + blocks as u64 + self.file.as_ref().map_or(0, AppendFile::bytes)
     }
 }
 
 /// The states of the current level that have not been expanded yet.
 #[derive(Debug, Default)]
 pub struct Queue {
-    slots: VecDeque<Slot>,
+    blocks: VecDeque<StoredBlock>,
     /// The index of the next state within the first block.
-    from: usize,
+    next_in_block: usize,
     /// The index of the next state within the level.
-    first: u32,
+    next_in_level: u32,
     left: u64,
-    /// Heap memory owned by the slots.
+    /// Heap memory owned by the blocks.
     heap_bytes: u64,
     /// The number of blocks at the back of the queue that have never been spilled to disk.
-    tail: usize,
+    never_spilled: usize,
     file: Option<AppendFile>,
 }
 
@@ -221,18 +234,18 @@ impl Queue {
 
     /// Loads at least the next `count` states. Returns how much memory they take.
     pub fn load(&mut self, count: usize) -> Result<u64, DiskError> {
-        let mut count = count + self.from;
+        let mut count = count + self.next_in_block;
         let mut bytes = 0;
-        for slot in &mut self.slots {
-            self.heap_bytes -= slot.bytes();
-            let loaded = slot.load(self.file.as_ref());
-            self.heap_bytes += slot.bytes();
+        for stored in &mut self.blocks {
+            self.heap_bytes -= stored.bytes();
+            let loaded = stored.load(self.file.as_ref());
+            self.heap_bytes += stored.bytes();
             loaded?;
-            bytes += slot.bytes();
-            if slot.len() >= count {
+            bytes += stored.bytes();
+            if stored.len() >= count {
                 break;
             }
-            count -= slot.len();
+            count -= stored.len();
         }
         Ok(bytes)
     }
@@ -241,18 +254,18 @@ impl Queue {
     pub fn spill(&mut self, keep: usize, dir: &SpillDir) -> Result<(), DiskError> {
         let mut kept = 0;
         let mut states = 0;
-        while kept < self.slots.len() && states < self.from + keep {
-            states += self.slots[kept].len();
+        while kept < self.blocks.len() && states < self.next_in_block + keep {
+            states += self.blocks[kept].len();
             kept += 1;
         }
-        let kept = kept.max(self.slots.len().saturating_sub(self.tail));
+        let kept = kept.max(self.blocks.len().saturating_sub(self.never_spilled));
 
-        for slot in self.slots.range_mut(kept..) {
-            self.heap_bytes -= slot.bytes();
-            slot.spill(dir, &mut self.file)?;
-            self.heap_bytes += slot.bytes();
+        for stored in self.blocks.range_mut(kept..) {
+            self.heap_bytes -= stored.bytes();
+            stored.spill(dir, &mut self.file)?;
+            self.heap_bytes += stored.bytes();
         }
-        self.tail = 0;
+        self.never_spilled = 0;
         Ok(())
     }
 
@@ -260,10 +273,10 @@ impl Queue {
     /// disk.
     pub fn slices(&self, mut count: usize) -> Vec<BlockSlice<'_>> {
         let mut slices = Vec::new();
-        let mut from = self.from;
-        let mut first = self.first;
-        for slot in &self.slots {
-            let Slot::InMemory(block) = slot else { break };
+        let mut from = self.next_in_block;
+        let mut first = self.next_in_level;
+        for stored in &self.blocks {
+            let StoredBlock::InMemory(block) = stored else { break };
             let to = block.len().min(from + count);
             slices.push(BlockSlice { block, range: from..to, first });
             count -= to - from;
@@ -279,27 +292,27 @@ impl Queue {
     /// Removes the first `visited` states from the queue.
     pub fn advance(&mut self, visited: usize) {
         self.left -= visited as u64;
-        self.first += visited as u32;
-        self.from += visited;
-        while let Some(slot) = self.slots.front()
-            && self.from >= slot.len()
+        self.next_in_level += visited as u32;
+        self.next_in_block += visited;
+        while let Some(stored) = self.blocks.front()
+            && self.next_in_block >= stored.len()
         {
-            self.from -= slot.len();
-            self.heap_bytes -= slot.bytes();
-            self.slots.pop_front();
+            self.next_in_block -= stored.len();
+            self.heap_bytes -= stored.bytes();
+            self.blocks.pop_front();
         }
-        self.tail = self.tail.min(self.slots.len());
+        self.never_spilled = self.never_spilled.min(self.blocks.len());
     }
 
     pub fn bytes(&self) -> u64 {
-        let slots = self.slots.capacity() * size_of::<Slot>();
-        self.heap_bytes + slots as u64 + self.file.as_ref().map_or(0, AppendFile::bytes)
+        let blocks = self.blocks.capacity() * size_of::<StoredBlock>();
+        self.heap_bytes + blocks as u64 + self.file.as_ref().map_or(0, AppendFile::bytes)
     }
 }
 
 /// A block of a level.
 #[derive(Debug)]
-enum Slot {
+enum StoredBlock {
     InMemory(Block),
     OnDisk(SpilledBlock),
 }
@@ -361,7 +374,7 @@ impl SpilledBlock {
     }
 }
 
-impl Slot {
+impl StoredBlock {
     fn len(&self) -> usize {
         match self {
             Self::InMemory(block) => block.len(),

@@ -6,6 +6,10 @@
 //! refer to. The states themselves are regenerated on demand ([`Graph::for_each_state`],
 //! [`Walk::replay`]).
 //!
+//! A [`Space`] is the model, as the search sees it. It packs each state into a *row* of 32-bit
+//! words, and *emits* the initial states and each state's actions to a [`Sink`], always in the same
+//! order. An *ordinal* is a position in that order. A *level* is the set of states at one depth.
+//!
 //! The graph takes 12 bytes per state, 6 per action, and one bit per state and tally, plus 16 to 24
 //! bytes per state while it is recorded.
 //!
@@ -218,9 +222,11 @@ impl Graph {
     ///
     /// If there is no kind with one of the names.
     pub fn kinds_named(&self, names: &[&str]) -> Kinds {
-        let number = |name: &&str| self.kinds.iter().position(|kind| kind == name);
-        let number = |name| number(name).unwrap_or_else(|| panic!("no kind is named {name}"));
-        names.iter().map(number).collect()
+        let index_of = |name: &&str| {
+            let index = self.kinds.iter().position(|kind| kind == name);
+            index.unwrap_or_else(|| panic!("no kind is named {name}"))
+        };
+        names.iter().map(index_of).collect()
     }
 
     /// The kinds that label at least one edge.
@@ -270,11 +276,11 @@ impl Graph {
 
     /// The actions of a state, in emission order.
     pub fn edges(&self, state: u32) -> impl Iterator<Item = Edge> {
-        (0..).zip(self.span(state)).map(|(ordinal, at)| Edge {
-            kind: (self.kinds_of[at] & !STAYS).into(),
+        (0..).zip(self.span(state)).map(|(ordinal, action)| Edge {
+            kind: (self.kinds_of[action] & !STAYS).into(),
             ordinal,
-            stays: self.kinds_of[at] & STAYS != 0,
-            target: Some(self.targets[at]).filter(|target| *target != OUTSIDE),
+            stays: self.kinds_of[action] & STAYS != 0,
+            target: Some(self.targets[action]).filter(|target| *target != OUTSIDE),
         })
     }
 
@@ -317,11 +323,11 @@ impl Graph {
 
     /// Memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
-        let own = self.ends.capacity() * size_of::<u64>()
+        let vectors = self.ends.capacity() * size_of::<u64>()
             + self.known.capacity() * size_of::<u32>()
             + self.kinds_of.capacity() * size_of::<u16>()
             + self.targets.capacity() * size_of::<u32>();
-        own as u64 + self.marks.iter().map(BitSet::bytes).sum::<u64>()
+        vectors as u64 + self.marks.iter().map(BitSet::bytes).sum::<u64>()
     }
 
     /// The shortest walk to a state: the one on which the search found it.
@@ -332,17 +338,17 @@ impl Graph {
     pub fn path_to(&self, state: u32) -> Walk {
         assert!((state as usize) < self.len(), "there is no state {state}");
         let mut steps = Vec::new();
-        let mut at = state;
-        while at as usize >= self.starts.len() {
+        let mut current = state;
+        while current as usize >= self.starts.len() {
             // States discovered from the same predecessor have consecutive numbers, in action
             // order.
-            let from = self.known.partition_point(|known| *known <= at) as u32;
-            let step = self.steps(from).find(|step| step.to == at);
+            let from = self.known.partition_point(|known| *known <= current) as u32;
+            let step = self.steps(from).find(|step| step.to == current);
             steps.push(step.expect("a state is found from another one"));
-            at = from;
+            current = from;
         }
         steps.reverse();
-        Walk { start: self.starts[at as usize], first: at, steps }
+        Walk { start: self.starts[current as usize], first: current, steps }
     }
 
     /// The actions of a state that stay within the bounds.
@@ -370,6 +376,8 @@ impl Graph {
         space.initial(&mut worker, &mut collector);
         let mut diverged = collector.collected != starts.len();
 
+        // Of each state's successors, keep only those that the search first found through it. The
+        // rows of the next level then come in the order of their state numbers.
         let mut state = 0;
         let mut wanted = Vec::new();
         for depth in 0.. {
@@ -403,16 +411,16 @@ impl Graph {
     fn discovering_actions(&self, state: u32, ordinals: &mut Vec<usize>) {
         ordinals.clear();
         // The number that the next new state gets.
-        let mut next = if state == 0 {
+        let mut next_new_state = if state == 0 {
             self.starts.len() as u32
         } else {
             let Some(&known) = self.known.get(state as usize - 1) else { return };
             known
         };
-        for (ordinal, at) in self.span(state).enumerate() {
-            if self.targets[at] == next {
+        for (ordinal, action) in self.span(state).enumerate() {
+            if self.targets[action] == next_new_state {
                 ordinals.push(ordinal);
-                next += 1;
+                next_new_state += 1;
             }
         }
     }

@@ -59,14 +59,18 @@ impl<T: Hash + PartialEq> Interner<T> {
         let hash = of_value(&value, self.seed);
         let shard = &self.numbers[hash as usize % SHARDS];
         let mut numbers = shard.lock().expect("not poisoned");
-        let matches =
-            |&(known, number): &(u64, u32)| known == hash && self.get(number).value == value;
+        let matches = |&(stored_hash, number): &(u64, u32)| {
+            stored_hash == hash && self.get(number).value == value
+        };
         if let Some(&(_, number)) = numbers.find(mix(hash), matches) {
             return number;
         }
 
+        // The value is new. If unequal values have the same hash, derive another fingerprint from
+        // their count.
         let collisions =
-            numbers.iter_hash(mix(hash)).filter(|(known, _)| *known == hash).count() as u64;
+            numbers.iter_hash(mix(hash)).filter(|(stored_hash, _)| *stored_hash == hash).count()
+                as u64;
         let mark = if collisions == 0 {
             hash
         } else {
@@ -74,9 +78,10 @@ impl<T: Hash + PartialEq> Interner<T> {
             mix(hash ^ collisions.wrapping_mul(0x9e37_79b9))
         };
 
-        let index = self.entries.push_with(|at| Entry { value, mark, number: number_of(at) });
+        let index =
+            self.entries.push_with(|position| Entry { value, mark, number: number_of(position) });
         let number = number_of(index);
-        numbers.insert_unique(mix(hash), (hash, number), |&(known, _)| mix(known));
+        numbers.insert_unique(mix(hash), (hash, number), |&(stored_hash, _)| mix(stored_hash));
         number
     }
 

@@ -1,5 +1,11 @@
 //! Spaces for stateright `Model`s: with interned states, with packed states, and with symmetry
 //! reduction.
+//!
+//! A [`Space`] is what the search explores. It represents each state as a *row* of 32-bit words,
+//! with a 64-bit fingerprint. Its `visit` method first reports to a [`Sink`] which *goals*
+//! (properties) a state *hits*, that is, violates or witnesses. Then it reports each action: as a
+//! `step` to a successor, as one that `stays` (a no-op), or as one that `leaves` the model's
+//! boundary.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -360,19 +366,20 @@ impl<M: Symmetric> ReducedSpace<M> {
     }
 
     /// Packs the smallest permutation of `state` into `row`, and returns that permutation's index.
-    fn canonical(&self, state: &M::State, row: &mut Vec<u32>, other: &mut Vec<u32>) -> u16 {
+    /// `candidate` is scratch space.
+    fn canonical(&self, state: &M::State, row: &mut Vec<u32>, candidate: &mut Vec<u32>) -> u16 {
         row.clear();
         self.model.pack(state, row);
-        let mut by = 0;
+        let mut best = 0;
         for (n, renaming) in self.renamings.iter().enumerate().skip(1) {
-            other.clear();
-            self.model.pack(&self.model.rename(state, renaming), other);
-            if other < row {
-                std::mem::swap(row, other);
-                by = n as u16;
+            candidate.clear();
+            self.model.pack(&self.model.rename(state, renaming), candidate);
+            if candidate < row {
+                std::mem::swap(row, candidate);
+                best = n as u16;
             }
         }
-        by
+        best
     }
 
     /// The path to a hit, as actions of the unreduced model.
@@ -396,9 +403,9 @@ impl<M: Symmetric> ReducedSpace<M> {
         // state of the unreduced model.
         let mut order = inverse(&self.orders[self.first_renaming(ordinals[0])]);
         let mut actions = Vec::with_capacity(path.steps.len());
-        for ((action, by), _) in path.steps {
+        for ((action, applied), _) in path.steps {
             actions.push(self.model.rename_action(action, &self.model.renaming(&order)));
-            order = compose(&order, &inverse(&self.orders[usize::from(by)]));
+            order = compose(&order, &inverse(&self.orders[usize::from(applied)]));
         }
         Ok(actions)
     }

@@ -1,4 +1,8 @@
 //! The options and limits of a search, and their validation.
+//!
+//! The search is breadth first. A *level* is the set of states at one depth, and is expanded in
+//! *rounds*, between which the limits are checked. A *goal* is a property, which is *hit* when the
+//! search finds a violation or a witness. To *spill* is to move data from memory to disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -53,6 +57,7 @@ impl Options {
             return Err(OptionsError::Zero(what));
         }
 
+        // Spilling starts at the limit on memory, unless a test has set thresholds in `tight`.
         if self.spill.as_ref().is_some_and(|spill| spill.tight.is_none()) {
             let got = memory.ok_or(OptionsError::SpillWithoutLimit)?;
             if got < MIN_SPILL_MEMORY {
@@ -115,7 +120,11 @@ impl Limits {
 
     /// The maximum number of states to expand before the limits are checked again.
     pub(crate) fn round(&self, unique: u64) -> usize {
-        let room = self.states.map_or(ROUND, |limit| limit.saturating_sub(unique) / 8);
+        // Rounds shrink as the limit on states comes near, so that the search overshoots it little.
+        let room = match self.states {
+            Some(limit) => limit.saturating_sub(unique) / 8,
+            None => ROUND,
+        };
         room.clamp(1, ROUND) as usize
     }
 }

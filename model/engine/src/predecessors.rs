@@ -2,6 +2,9 @@
 //!
 //! A state's *link* has two parts. The *parent* is the predecessor's index in the previous level.
 //! The *ordinal* is the index of the predecessor's action that leads to the state.
+//!
+//! A *level* is the set of states at one depth. The links of a complete level are packed into about
+//! one byte each. When memory runs short they are *spilled*: appended to a file, at 6 bytes each.
 
 use std::sync::Arc;
 
@@ -88,6 +91,7 @@ struct PackedLinks {
     len: usize,
 }
 
+/// The byte that precedes a link which is written in full.
 const ESCAPE: u8 = u8::MAX;
 
 impl PackedLinks {
@@ -116,12 +120,14 @@ impl PackedLinks {
 
     /// Returns the link of each state from index `n` on.
     fn from(&self, n: usize) -> impl Iterator<Item = Link> {
-        let (at, mut last_parent) =
+        // Each link is encoded relative to the one before. So decode from the nearest indexed link,
+        // and skip those before `n`.
+        let (offset, mut last_parent) =
             self.index.get(n / PIECE).copied().unwrap_or((self.bytes.len(), 0));
-        let mut rest = &self.bytes[at..];
+        let mut unread = &self.bytes[offset..];
         let links = std::iter::from_fn(move || {
-            let link = match *rest.split_off_first()? {
-                ESCAPE => Link::decode(rest.split_off(..Links::BYTES)?.try_into().ok()?),
+            let link = match *unread.split_off_first()? {
+                ESCAPE => Link::decode(unread.split_off(..Links::BYTES)?.try_into().ok()?),
                 byte => Link {
                     parent: last_parent.wrapping_add((byte >> 5).into()),
                     ordinal: (byte & 31).into(),
@@ -143,7 +149,8 @@ pub fn grown_capacity(capacity: usize, len: usize) -> usize {
     if len <= capacity { capacity } else { len.max(2 * capacity) }
 }
 
-/// The number of links that are encoded at a time.
+/// The number of links between two entries of [`PackedLinks::index`], and also the number that are
+/// written to the file at a time.
 const PIECE: usize = 4096;
 
 /// The links of all levels. The *open* level is the one being discovered.

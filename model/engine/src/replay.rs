@@ -1,4 +1,9 @@
 //! Reconstructs the path to a hit: follows predecessor links back, then replays the actions.
+//!
+//! A *hit* is the state or step at which the search found a violation or a witness. The search
+//! keeps no old states, but only how each was reached. A [`Space`] (the model) emits its initial
+//! states and each state's actions to a [`Sink`], always in the same order. So a path is determined
+//! by its *ordinals*, the positions in that order. States are packed into *rows* of 32-bit words.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -83,14 +88,14 @@ pub(crate) fn replay_with_fingerprints<S: Space>(
     ordinals: &[u16],
 ) -> Result<FingerprintedPath<S::Action>, ReplayError> {
     let mut worker = space.worker();
-    let (first, rest) = ordinals.split_first().ok_or(ReplayError { step: 0 })?;
-    let mut picker = Picker::new(*first);
+    let (start_ordinal, action_ordinals) = ordinals.split_first().ok_or(ReplayError { step: 0 })?;
+    let mut picker = Picker::new(*start_ordinal);
     space.initial(&mut worker, &mut picker);
     let (fingerprint, start) = picker.start.ok_or(ReplayError { step: 0 })?;
 
     let mut fingerprints = vec![fingerprint];
-    let mut path = Path { start, steps: Vec::with_capacity(rest.len()) };
-    for (n, ordinal) in rest.iter().enumerate() {
+    let mut path = Path { start, steps: Vec::with_capacity(action_ordinals.len()) };
+    for (n, ordinal) in action_ordinals.iter().enumerate() {
         let mut picker = Picker::new(*ordinal);
         let visit = || space.visit(&mut worker, path.last(), &mut picker);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(visit)) {
@@ -98,11 +103,16 @@ pub(crate) fn replay_with_fingerprints<S: Space>(
             if picker.picked.is_none() {
                 resume_unwind(panic);
             }
+            // The panic may have left the worker's caches and buffers half updated.
             worker = space.worker();
         }
 
-        let (action, row) = picker.picked.ok_or(ReplayError { step: n + 1 })?;
-        let (fingerprint, row) = row.unwrap_or_else(|| (fingerprints[n], path.last().to_vec()));
+        let (action, successor) = picker.picked.ok_or(ReplayError { step: n + 1 })?;
+        let (fingerprint, row) = match successor {
+            Some(successor) => successor,
+            // A no-op, or an action that leaves the bounds, repeats the previous state.
+            None => (fingerprints[n], path.last().to_vec()),
+        };
         path.steps.push((action, row));
         fingerprints.push(fingerprint);
     }
@@ -115,31 +125,31 @@ type FingerprintedRow = (u64, Vec<u32>);
 /// A sink that picks one initial state or one action by its position in emission order.
 struct Picker<A> {
     /// How many actions remain to be skipped.
-    before: usize,
+    to_skip: usize,
     start: Option<FingerprintedRow>,
     picked: Option<(A, Option<FingerprintedRow>)>,
 }
 
 impl<A> Picker<A> {
     fn new(ordinal: u16) -> Self {
-        Self { before: ordinal.into(), start: None, picked: None }
+        Self { to_skip: ordinal.into(), start: None, picked: None }
     }
 
     fn offer(&mut self, action: impl FnOnce() -> A, to: Option<(u64, &[u32])>) {
-        if self.before == 0 && self.picked.is_none() {
+        if self.to_skip == 0 && self.picked.is_none() {
             self.picked =
                 Some((action(), to.map(|(fingerprint, row)| (fingerprint, row.to_vec()))));
         }
-        self.before = self.before.saturating_sub(1);
+        self.to_skip = self.to_skip.saturating_sub(1);
     }
 }
 
 impl<A> Sink<A> for Picker<A> {
     fn start(&mut self, fingerprint: u64, row: &[u32]) {
-        if self.before == 0 && self.start.is_none() {
+        if self.to_skip == 0 && self.start.is_none() {
             self.start = Some((fingerprint, row.to_vec()));
         }
-        self.before = self.before.saturating_sub(1);
+        self.to_skip = self.to_skip.saturating_sub(1);
     }
 
     fn step(&mut self, _: usize, fingerprint: u64, row: &[u32], action: impl FnOnce() -> A) {

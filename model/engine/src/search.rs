@@ -5,6 +5,13 @@
 //! visited set, and the [`store`] keeps the new ones in the order in which a single thread would
 //! have found them. So the first hit of a goal has a shortest path, and counts, hits and paths do
 //! not depend on the number of threads.
+//!
+//! The *space* is the model. A *goal* is one of its properties, and is *hit* by a violation or a
+//! witness. A *tally* is a goal whose hits are only counted. A level is a [`Frontier`] while it is
+//! discovered, and a [`Queue`] while it is expanded. The workers return one *chunk* of results per
+//! block of states. A [`Bound`] is a reason to stop early. When memory runs short, the store
+//! *spills* to disk, and must then *confirm* that states which look new are not among those on
+//! disk.
 
 pub(crate) mod erased;
 mod resume;
@@ -22,7 +29,6 @@ use crate::options::{Options, Until};
 use crate::outcome::{Bound, Counts, Hit, Outcome, Panic, Verdict};
 use crate::predecessors::Predecessors;
 use crate::space::{Goal, GoalKind, MemoStats, Space};
-use crate::spill::Spiller;
 use crate::visited::OutOfMemory;
 use erased::{DynSpace, Erased};
 use store::{Frontiers, Stop, Store};
@@ -100,6 +106,14 @@ fn empty_outcome(space: &dyn DynSpace, stop: Stop) -> Outcome {
     }
 }
 
+/// How the visit of a level ended.
+struct LevelResult {
+    /// The bound that stopped the search, if any.
+    stopped_by: Option<Bound>,
+    /// How many states of the level were not expanded.
+    unexpanded: u64,
+}
+
 struct Search<'a> {
     space: &'a dyn DynSpace,
     options: &'a Options,
@@ -148,7 +162,8 @@ impl<'a> Search<'a> {
         options: &'a Options,
         graph: Option<&'a mut Recorder>,
     ) -> Result<Self, Stop> {
-        let mut search = Self::new(space, options, graph.is_none())?;
+        let may_spill = graph.is_none();
+        let mut search = Self::new(space, options, may_spill)?;
         search.graph = graph;
         if let Some(checkpoint) = &options.checkpoint
             && search.graph.is_none()
@@ -164,26 +179,26 @@ impl<'a> Search<'a> {
         let mut frontier = Frontier::default();
         let inserted = self.workers.start(&mut self.store.visited);
         let started = self.collect(inserted, &mut frontier).and_then(|()| self.check_goals());
-        let mut end = started.err().map(|stop| self.record_stop(stop));
+        let mut stopped_by = started.err().map(|stop| self.record_stop(stop));
 
-        let is_resumable = end.is_none() && frontier.len() > 0;
+        let is_resumable = stopped_by.is_none() && frontier.len() > 0;
         if let Err(stop) = self.close_level(is_resumable) {
             let by = self.record_stop(stop);
-            end = end.or(Some(by));
+            stopped_by = stopped_by.or(Some(by));
         }
-        self.run_from(frontier, end, watch)
+        self.run_from(frontier, stopped_by, watch)
     }
 
-    /// Searches from the last complete level, whose states are in `frontier`. `end` is the bound
-    /// that has already stopped the search, if any.
+    /// Searches from the last complete level, whose states are in `frontier`. `stopped_by` is the
+    /// bound that has already stopped the search, if any.
     fn run_from(
         &mut self,
         mut frontier: Frontier,
-        mut end: Option<Bound>,
+        mut stopped_by: Option<Bound>,
         watch: &mut dyn FnMut(&Progress),
     ) -> Verdict {
         loop {
-            if let Some(by) = end {
+            if let Some(by) = stopped_by {
                 return Verdict::Bounded { by, left: frontier.len() };
             }
             if frontier.len() == 0 {
@@ -192,17 +207,24 @@ impl<'a> Search<'a> {
             }
 
             let mut next = Frontier::default();
-            let (reached, left) = self.level(std::mem::take(&mut frontier), &mut next, watch);
-            if let Some(by) = reached.or_else(|| self.at_last_level().then_some(Bound::Depth)) {
+            let level = self.visit_level(std::mem::take(&mut frontier), &mut next, watch);
+            stopped_by = level.stopped_by;
+            if stopped_by.is_none() && self.at_last_level() {
+                stopped_by = Some(Bound::Depth);
+            }
+            if let Some(by) = stopped_by {
+                // The next level may be incomplete, so a checkpoint must not end with it.
+                let is_resumable = false;
                 if self.store.levels.open_len() > 0
-                    && let Err(stop) = self.close_level(false)
+                    && let Err(stop) = self.close_level(is_resumable)
                 {
                     self.record_stop(stop);
                 }
-                return Verdict::Bounded { by, left: left + next.len() };
+                return Verdict::Bounded { by, left: level.unexpanded + next.len() };
             }
 
-            end = self.close_level(next.len() > 0).err().map(|stop| self.record_stop(stop));
+            let is_resumable = next.len() > 0;
+            stopped_by = self.close_level(is_resumable).err().map(|stop| self.record_stop(stop));
             frontier = next;
         }
     }
@@ -213,25 +235,25 @@ impl<'a> Search<'a> {
         self.options.limits.depth.is_some_and(|limit| levels >= u64::from(limit))
     }
 
-    /// Visits all states of a level. Returns the bound that stopped the search, if any, and how
-    /// many states of the level were not expanded.
-    fn level(
+    /// Visits the states of a level, round by round, and collects the new states in `next`. At the
+    /// limit on depth, the states are checked but not expanded.
+    fn visit_level(
         &mut self,
         level: Frontier,
         next: &mut Frontier,
         watch: &mut dyn FnMut(&Progress),
-    ) -> (Option<Bound>, u64) {
+    ) -> LevelResult {
         let expands = !self.at_last_level();
         let total = level.len();
         let mut queue = level.into_queue();
 
-        let mut end = None;
-        while end.is_none() && queue.left() > 0 {
+        let mut stopped_by = None;
+        while stopped_by.is_none() && queue.left() > 0 {
             let round = self.round(&mut queue, next, expands);
             let round = round.and_then(|()| self.check_goals());
-            self.measure(queue.bytes() + next.bytes());
+            self.update_peak_memory(queue.bytes() + next.bytes());
             watch(&self.progress(queue.left() + next.len()));
-            end = match round {
+            stopped_by = match round {
                 Ok(()) => self.options.limits.reached(self.store.unique, self.bytes),
                 Err(stop) => Some(self.record_stop(stop)),
             };
@@ -240,15 +262,19 @@ impl<'a> Search<'a> {
         // Check for duplicates on disk first, so that no duplicate is reported as a new state.
         if let Err(error) = self.store.confirm(next, self.workers.pool()) {
             let by = self.record_stop(error.into());
-            end = end.or(Some(by));
+            stopped_by = stopped_by.or(Some(by));
         }
-        self.measure(queue.bytes() + next.bytes());
+        self.update_peak_memory(queue.bytes() + next.bytes());
 
-        match (end, self.panic.as_ref().and_then(|panic| panic.at)) {
-            (None, _) => (None, if expands { 0 } else { total }),
-            (Some(Bound::Panic), Some(at)) => (end, total - u64::from(at.index)),
-            (Some(_), _) => (end, queue.left()),
-        }
+        let panicked_state = self.panic.as_ref().and_then(|panic| panic.at);
+        let unexpanded = match (stopped_by, panicked_state) {
+            (None, _) if expands => 0,
+            (None, _) => total,
+            // Results after a panic were dropped, although the queue has moved past their states.
+            (Some(Bound::Panic), Some(state)) => total - u64::from(state.index),
+            (Some(_), _) => queue.left(),
+        };
+        LevelResult { stopped_by, unexpanded }
     }
 
     /// Visits one round of states. The size of a round does not depend on spilling.
@@ -265,11 +291,11 @@ impl<'a> Search<'a> {
         let left_after_round = queue.left().saturating_sub(round);
 
         while queue.left() > left_after_round {
-            let room = (queue.left() - left_after_round) as usize;
+            let max_states = (queue.left() - left_after_round) as usize;
             if self.store.spiller.is_some() {
-                self.step_and_spill(queue, next, room, config)?;
+                self.step_and_spill(queue, next, max_states, config)?;
             } else {
-                let mut slices = queue.slices(room);
+                let mut slices = queue.slices(max_states);
                 slices.truncate(self.workers.blocks_per_batch());
                 let inserted = self.workers.round(&mut self.store.visited, &slices, config);
                 queue.advance(slices.iter().map(|slice| slice.range.len()).sum());
@@ -286,27 +312,30 @@ impl<'a> Search<'a> {
         &mut self,
         queue: &mut Queue,
         next: &mut Frontier,
-        room: usize,
+        max_states: usize,
         config: VisitConfig,
     ) -> Result<(), Stop> {
-        let step = self.store.spiller.as_ref().map_or(room, Spiller::step).min(room);
-        let loaded = queue.load(step)?;
-        let slices = queue.slices(step);
+        let batch_size = match &self.store.spiller {
+            Some(spiller) => spiller.step().min(max_states),
+            None => max_states,
+        };
+        let loaded_bytes = queue.load(batch_size)?;
+        let slices = queue.slices(batch_size);
         let count = slices.iter().map(|slice| slice.range.len()).sum();
         self.workers.generate(&slices, config);
 
         let pending = self.workers.emitted(self.space.bytes());
-        self.measure(queue.bytes() + next.bytes());
+        self.update_peak_memory(queue.bytes() + next.bytes());
         let mut frontiers = Frontiers { queue, used: count, next };
         self.store.make_room(&pending, &mut frontiers, self.workers.pool())?;
 
         let inserted = self.workers.insert(&mut self.store.visited, &queue.slices(count));
         queue.advance(count);
         let collected = self.collect(inserted, next);
-        self.measure(queue.bytes() + next.bytes());
+        self.update_peak_memory(queue.bytes() + next.bytes());
 
         if let Some(spiller) = &mut self.store.spiller {
-            let buffers_are_too_large = spiller.adapt(pending.buffers + loaded);
+            let buffers_are_too_large = spiller.adapt(pending.buffers + loaded_bytes);
             if buffers_are_too_large {
                 self.workers.shrink();
             }
@@ -416,7 +445,7 @@ impl<'a> Search<'a> {
     }
 
     /// Updates the highest memory use. `frontiers` is the memory of the current and the next level.
-    fn measure(&mut self, frontiers: u64) {
+    fn update_peak_memory(&mut self, frontiers: u64) {
         let graph = self.graph.as_ref().map_or(0, |graph| graph.bytes());
         let others = frontiers + graph + self.space.bytes();
         let bytes = self.store.bytes() + self.workers.bytes() + others;

@@ -7,6 +7,10 @@
 //! the same order.
 //!
 //! In this file, a *step* is the batch of states that are visited between two checks of memory.
+//!
+//! A run is read in *blocks* of fingerprints, and the first fingerprint of each block stays in
+//! memory as an index. A *link* records from which predecessor, and by which action, a state was
+//! reached.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -76,6 +80,7 @@ pub struct Spiller {
     pub runs: Runs,
     pub dir: SpillDir,
     limit: Option<u64>,
+    /// The low thresholds that a test has set.
     tight: Option<SpillThresholds>,
     max_step: usize,
     step: usize,
@@ -275,8 +280,9 @@ impl Candidates {
     /// one group.
     pub fn bytes_with(&self, more: usize, threads: usize) -> u64 {
         let capacity = grown_capacity(self.fingerprints.capacity(), self.len() + more);
-        let each = size_of::<(u64, u32)>() * threads.min(GROUPS) / GROUPS + size_of::<u32>() + 1;
-        let lookup = (self.len() + more) * each;
+        let lookup_bytes_per_state =
+            size_of::<(u64, u32)>() * threads.min(GROUPS) / GROUPS + size_of::<u32>() + 1;
+        let lookup = (self.len() + more) * lookup_bytes_per_state;
         (capacity * size_of::<u64>() + lookup) as u64 + self.links.bytes_with(more)
     }
 }
@@ -404,7 +410,8 @@ impl Run {
         if intact { Ok(()) } else { Err(self.file.corrupted()) }
     }
 
-    /// Calls `found` for each of the sorted `wanted` fingerprints that is in the run.
+    /// Looks up the sorted `wanted` fingerprints, each of which comes with its candidate's index.
+    /// Calls `found` with the index of each that is in the run.
     fn find(
         &self,
         wanted: &[(u64, u32)],
@@ -416,30 +423,30 @@ impl Run {
         };
 
         // Find the range of blocks that may contain a wanted fingerprint.
-        let until = self.index.partition_point(|entry| entry.first <= most);
+        let end_block = self.index.partition_point(|entry| entry.first <= most);
         let mut block = self.index.partition_point(|entry| entry.first <= least).saturating_sub(1);
         // With at least one wanted fingerprint per block, it pays to read several blocks at once.
-        let is_dense = wanted.len() >= until - block;
+        let is_dense = wanted.len() >= end_block - block;
 
         let mut wanted = wanted;
-        while block < until {
-            let count = if is_dense { WINDOW.min(until - block) } else { 1 };
+        while block < end_block {
+            let count = if is_dense { WINDOW.min(end_block - block) } else { 1 };
             self.read(block, count, buffer)?;
 
             // Look for the fingerprints that are below the first one of the next block.
-            let in_reach = match self.index.get(block + count) {
+            let buffered_count = match self.index.get(block + count) {
                 Some(next) => wanted.partition_point(|(fingerprint, _)| *fingerprint < next.first),
                 None => wanted.len(),
             };
-            let (here, rest) = wanted.split_at(in_reach);
-            merge_join(here, buffer, found);
+            let (in_buffer, later) = wanted.split_at(buffered_count);
+            merge_join(in_buffer, buffer, found);
 
             // Skip to the block that may contain the next wanted fingerprint.
-            let Some(&(least, _)) = rest.first() else { break };
+            let Some(&(least, _)) = later.first() else { break };
             block += count;
-            let ahead = &self.index[block..until];
+            let ahead = &self.index[block..end_block];
             block += ahead.partition_point(|entry| entry.first <= least).saturating_sub(1);
-            wanted = rest;
+            wanted = later;
         }
         Ok(())
     }
@@ -455,16 +462,16 @@ fn checksum(block: &[u64]) -> u64 {
 
 /// Calls `found` for each wanted fingerprint that is present. Both inputs are sorted.
 fn merge_join(wanted: &[(u64, u32)], present: &[u64], found: &mut impl FnMut(u32)) {
-    let mut at = 0;
+    let mut position = 0;
     for &(fingerprint, number) in wanted {
         // Double the stride until it passes the fingerprint, and then search within that window.
         let mut stride = 1;
-        while at + stride < present.len() && present[at + stride] < fingerprint {
+        while position + stride < present.len() && present[position + stride] < fingerprint {
             stride *= 2;
         }
-        let window = &present[at..present.len().min(at + stride + 1)];
-        at += window.partition_point(|other| *other < fingerprint);
-        if present.get(at) == Some(&fingerprint) {
+        let window = &present[position..present.len().min(position + stride + 1)];
+        position += window.partition_point(|other| *other < fingerprint);
+        if present.get(position) == Some(&fingerprint) {
             found(number);
         }
     }

@@ -149,15 +149,17 @@ impl Shard {
         ReservedShard { slots: &mut self.words.as_mut_slice()[..self.capacity], len: &mut self.len }
     }
 
+    /// Increases the capacity by a third, and moves every fingerprint to its new slot.
     #[cold]
     fn grow(&mut self) -> Result<(), OutOfMemory> {
-        let before = self.capacity;
-        let capacity = before + before / 3;
+        let old_capacity = self.capacity;
+        let capacity = old_capacity + old_capacity / 3;
         if capacity > self.words.as_slice().len() {
+            // Reserve address space for later growth too, or else only what is needed now.
             let words = Words::zeroed(capacity.saturating_mul(RESERVE_FACTOR));
             let mut words = words.or_else(|_| Words::zeroed(capacity)).map_err(|_| OutOfMemory)?;
             words.advise_huge_pages(capacity);
-            words.as_mut_slice()[..before].copy_from_slice(self.slots());
+            words.as_mut_slice()[..old_capacity].copy_from_slice(self.slots());
             self.words = words;
         }
         self.words.advise_huge_pages(capacity);
@@ -166,27 +168,30 @@ impl Shard {
         let slots = self.slots_mut();
         // Write to the new slots although they are already zero. Reading a fresh page before
         // writing it would cause two page faults, and the second interrupts all other threads.
-        slots[before..].fill(0);
+        slots[old_capacity..].fill(0);
 
         // Rehash in place from the end, so that entries move into the part that is already done.
         // Those that would move backwards or wrap around are reinserted afterwards.
-        let mut rest = Vec::new();
-        for at in (0..before).rev() {
-            let fingerprint = std::mem::take(&mut slots[at]);
-            if fingerprint != 0 {
-                let mut to = ideal_slot(fingerprint, capacity);
-                if to >= at {
-                    while to < capacity && slots[to] != 0 {
-                        to += 1;
-                    }
-                }
-                match slots.get_mut(to).filter(|_| to >= at) {
-                    Some(slot) => *slot = fingerprint,
-                    None => rest.push(fingerprint),
-                }
+        let mut deferred = Vec::new();
+        for from in (0..old_capacity).rev() {
+            let fingerprint = std::mem::take(&mut slots[from]);
+            if fingerprint == 0 {
+                continue;
+            }
+            let mut to = ideal_slot(fingerprint, capacity);
+            if to < from {
+                deferred.push(fingerprint);
+                continue;
+            }
+            while to < capacity && slots[to] != 0 {
+                to += 1;
+            }
+            match slots.get_mut(to) {
+                Some(slot) => *slot = fingerprint,
+                None => deferred.push(fingerprint),
             }
         }
-        for fingerprint in rest {
+        for fingerprint in deferred {
             insert_into(slots, fingerprint);
         }
         Ok(())
@@ -207,9 +212,9 @@ impl Shard {
         // Move the fingerprints to the front. Without a branch, an empty slot is copied too, and
         // then overwritten.
         let mut len = 0;
-        for at in 0..slots.len() {
-            slots[len] = slots[at];
-            len += usize::from(slots[at] != 0);
+        for index in 0..slots.len() {
+            slots[len] = slots[index];
+            len += usize::from(slots[index] != 0);
         }
         slots[..len].sort_unstable();
         &slots[..len]
@@ -236,10 +241,10 @@ pub struct ReservedShard<'a> {
 impl ReservedShard<'_> {
     #[inline]
     pub fn prefetch(&self, fingerprint: u64) {
-        let at = ideal_slot(nonzero(fingerprint), self.slots.len());
-        prefetch(&self.slots[at]);
+        let index = ideal_slot(nonzero(fingerprint), self.slots.len());
+        prefetch(&self.slots[index]);
         // Probing often runs into the next cache line.
-        prefetch(&self.slots[(at + 6).min(self.slots.len() - 1)]);
+        prefetch(&self.slots[(index + 6).min(self.slots.len() - 1)]);
     }
 
     /// Inserts a fingerprint, and returns whether it was new.
@@ -254,15 +259,15 @@ impl ReservedShard<'_> {
 /// Inserts a nonzero fingerprint by linear probing, and returns whether it was new.
 #[inline]
 fn insert_into(slots: &mut [u64], fingerprint: u64) -> bool {
-    let mut at = ideal_slot(fingerprint, slots.len());
+    let mut index = ideal_slot(fingerprint, slots.len());
     loop {
-        match slots[at] {
+        match slots[index] {
             0 => {
-                slots[at] = fingerprint;
+                slots[index] = fingerprint;
                 return true;
             }
             present if present == fingerprint => return false,
-            _ => at = if at + 1 == slots.len() { 0 } else { at + 1 },
+            _ => index = if index + 1 == slots.len() { 0 } else { index + 1 },
         }
     }
 }

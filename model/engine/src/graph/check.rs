@@ -3,6 +3,11 @@
 //! A liveness property has a fair violation if and only if it has one that is a [`Lasso`]. The
 //! check computes the [`Region`] in which a violating run can stay, finds its strongly connected
 //! components (SCCs), and picks the nearest one that meets the [`Acceptance`] condition.
+//!
+//! States are numbered in breadth-first order. A *goal* is here the index of a *tally*: a state
+//! predicate for which the graph has *marked* the states that satisfy it. A state is *expanded* if
+//! the graph has its actions. An action may *leave the bounds* of the model, and then has no
+//! target. A [`Scope`] says whether such actions, and no-ops, are ignored.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -218,17 +223,18 @@ impl Graph {
         }
 
         // States that are unexpanded or can leave the bounds might reach the goal.
-        let leaves = |state| {
-            let mut all = self.edges(state);
-            !self.scope.closed && all.any(|edge| edge.target.is_none() && allowed(edge.kind))
+        let can_leave = |state| {
+            let mut edges = self.edges(state);
+            !self.scope.closed && edges.any(|edge| edge.target.is_none() && allowed(edge.kind))
         };
-        let unknown = |state: &u32| *state as usize >= self.expanded() || leaves(*state);
-        reaching += reverse.mark_ancestors(&mut seen, states.clone().filter(unknown));
+        let might_reach_goal =
+            |state: &u32| *state as usize >= self.expanded() || can_leave(*state);
+        reaching += reverse.mark_ancestors(&mut seen, states.clone().filter(might_reach_goal));
         if let Some(first) = states.clone().find(|state| !seen.contains(*state as usize)) {
             return Answer::Violated(StuckStates { first, count: (self.len() - reaching) as u64 });
         }
 
-        let leaving = states.filter(|state| leaves(*state)).count() as u64;
+        let leaving = states.filter(|state| can_leave(*state)).count() as u64;
         Answer::Open(Unexplored { unexpanded: self.unexpanded(), leaving })
     }
 
@@ -247,7 +253,7 @@ impl Graph {
         self.find_lasso(&Query {
             from: SuffixStart::Initial,
             avoids,
-            lacks: None,
+            keeps_leaving: None,
             fair,
             scope: self.scope,
         })
@@ -261,7 +267,7 @@ impl Graph {
         self.find_lasso(&Query {
             from: SuffixStart::Anywhere,
             avoids,
-            lacks: None,
+            keeps_leaving: None,
             fair,
             scope: self.scope,
         })
@@ -271,11 +277,11 @@ impl Graph {
     ///
     /// The cycle of a counterexample has a state in which `goal` is false.
     pub fn eventually_always(&self, goal: usize, fair: &Fairness) -> Answer<Lasso> {
-        let lacks = Some(self.marked(goal));
+        let keeps_leaving = Some(self.marked(goal));
         self.find_lasso(&Query {
             from: SuffixStart::Initial,
             avoids: None,
-            lacks,
+            keeps_leaving,
             fair,
             scope: self.scope,
         })
@@ -288,7 +294,7 @@ impl Graph {
         self.find_lasso(&Query {
             from: SuffixStart::Marked(cause),
             avoids,
-            lacks: None,
+            keeps_leaving: None,
             fair,
             scope: self.scope,
         })
@@ -309,7 +315,7 @@ impl Graph {
         let answer = |n| {
             let avoids = Some(self.marked(n));
             let from = SuffixStart::Initial;
-            self.find_lasso(&Query { from, avoids, lacks: None, fair: &fair, scope })
+            self.find_lasso(&Query { from, avoids, keeps_leaving: None, fair: &fair, scope })
         };
         selected.map(|(n, goal)| (goal.name.clone(), answer(n))).collect()
     }
@@ -319,26 +325,33 @@ impl Graph {
         let region = self.region(query);
         let acceptance = Acceptance::new(self, query);
 
-        let ends = |state: &u32| {
+        // A run stutters forever in a terminal state, so that state alone must meet all conditions.
+        // Of two states, the one with the lower rank in the region has the shorter path.
+        let is_violating_terminal = |state: &u32| {
             let met = acceptance.met_in(*state) == acceptance.all;
             met && self.is_terminal(*state, query.scope)
         };
-        let end = region.states.iter().copied().find(ends).map(|state| region.rank(state));
+        let terminal_rank = region
+            .states
+            .iter()
+            .copied()
+            .find(is_violating_terminal)
+            .map(|state| region.rank(state));
 
-        let mut cycle = None;
+        let mut cycle_rank = None;
         let components = Components::new(self, &region, |components, states| {
             if acceptance.accepts(components, states) {
                 let first = states.iter().map(|state| region.rank(*state)).min();
-                cycle = [cycle, first].into_iter().flatten().min();
+                cycle_rank = min_present(cycle_rank, first);
             }
         });
 
-        let nearest = [end, cycle].into_iter().flatten().min();
+        let nearest = min_present(terminal_rank, cycle_rank);
         let Some(rank) = nearest else { return self.not_violated(query, &region) };
         let entry = region.states[rank as usize];
         let mut walk = region.path_to(entry);
         let stem = walk.steps.len();
-        if nearest != end {
+        if nearest != terminal_rank {
             walk.steps.extend(acceptance.cycle(&components, entry));
         }
         Answer::Violated(Lasso { walk, stem })
@@ -369,6 +382,11 @@ impl Graph {
             Answer::Open(Unexplored { unexpanded: self.unexpanded(), leaving })
         }
     }
+}
+
+/// The lower of two ranks, either of which may be missing.
+fn min_present(one: Option<u32>, other: Option<u32>) -> Option<u32> {
+    [one, other].into_iter().flatten().min()
 }
 
 /// The predecessors of every state, in compressed sparse row form.
@@ -404,7 +422,7 @@ impl ReverseGraph {
         Self { starts, sources }
     }
 
-    fn of(&self, state: u32) -> &[u32] {
+    fn predecessors(&self, state: u32) -> &[u32] {
         let state = state as usize;
         &self.sources[self.starts[state] as usize..self.starts[state + 1] as usize]
     }
@@ -418,7 +436,7 @@ impl ReverseGraph {
             while let Some(state) = stack.pop() {
                 if seen.insert(state as usize) {
                     new += 1;
-                    stack.extend_from_slice(self.of(state));
+                    stack.extend_from_slice(self.predecessors(state));
                 }
             }
         }
@@ -435,12 +453,12 @@ enum SuffixStart {
 }
 
 /// Describes the fair runs that violate a liveness property. If `avoids` is given, such a run stays
-/// outside that set from some point on. If `lacks` is given, the run visits states outside that set
-/// infinitely often.
+/// outside that set from some point on. If `keeps_leaving` is given, the run visits states outside
+/// that set infinitely often.
 struct Query<'a> {
     from: SuffixStart,
     avoids: Option<&'a BitSet>,
-    lacks: Option<&'a BitSet>,
+    keeps_leaving: Option<&'a BitSet>,
     fair: &'a Fairness,
     scope: Scope,
 }
@@ -468,29 +486,29 @@ impl<'a> Region<'a> {
         let allowed = |state: u32| avoided.is_none_or(|avoided| !avoided.contains(state as usize));
 
         let mut levels = graph.levels();
-        let mut from = 0;
+        let mut first_unexpanded = 0;
         loop {
             // Add the states that satisfy `begins` level by level, so that `states` stays ordered
             // by distance from the initial states.
             let level = levels.next();
-            let ends = level.is_none() && from == region.states.len();
+            let is_finished = level.is_none() && first_unexpanded == region.states.len();
             for state in
                 level.into_iter().flatten().filter(|&state| allowed(state) && begins(state))
             {
                 region.add(state, NONE);
             }
-            if ends {
+            if is_finished {
                 return region;
             }
 
-            let to = region.states.len();
-            for n in from..to {
+            let end_of_level = region.states.len();
+            for n in first_unexpanded..end_of_level {
                 let state = region.states[n];
                 for step in graph.steps(state).filter(|step| allowed(step.to)) {
                     region.add(step.to, state);
                 }
             }
-            from = to;
+            first_unexpanded = end_of_level;
         }
     }
 
@@ -516,14 +534,14 @@ impl<'a> Region<'a> {
     /// Returns the shortest walk to `state` that enters the region and then stays inside.
     fn path_to(&self, state: u32) -> Walk {
         let mut steps = Vec::new();
-        let mut at = state;
-        while self.parents[at as usize] != NONE {
-            let parent = self.parents[at as usize];
-            let step = self.graph.steps(parent).find(|step| step.to == at);
+        let mut current = state;
+        while self.parents[current as usize] != NONE {
+            let parent = self.parents[current as usize];
+            let step = self.graph.steps(parent).find(|step| step.to == current);
             steps.push(step.expect("a state was reached by an action"));
-            at = parent;
+            current = parent;
         }
-        let mut walk = self.graph.path_to(at);
+        let mut walk = self.graph.path_to(current);
         walk.steps.extend(steps.into_iter().rev());
         walk
     }
@@ -554,7 +572,7 @@ struct Components<'a> {
 impl<'a> Components<'a> {
     /// Calls `each` with the states of every SCC as soon as it is complete.
     fn new(graph: &'a Graph, region: &'a Region<'a>, mut each: impl FnMut(&Self, &[u32])) -> Self {
-        let mut all = Self {
+        let mut components = Self {
             graph,
             region,
             index: vec![0; graph.len()],
@@ -565,12 +583,12 @@ impl<'a> Components<'a> {
             completed: 0,
         };
         for &root in &region.states {
-            if all.index[root as usize] == 0 {
-                all.discover(root);
-                all.walk(&mut each);
+            if components.index[root as usize] == 0 {
+                components.discover(root);
+                components.walk(&mut each);
             }
         }
-        all
+        components
     }
 
     /// Whether two states are in the same complete component.
@@ -642,7 +660,7 @@ struct Acceptance<'a> {
     /// The union of all entries of `bits`.
     kinds: u128,
     /// The cycle must visit a state outside this set. The `u128` is the bit for that condition.
-    lacks: Option<(u128, &'a BitSet)>,
+    keeps_leaving: Option<(u128, &'a BitSet)>,
     changing: bool,
     scope: Scope,
     /// The mask of all conditions.
@@ -660,16 +678,24 @@ impl<'a> Acceptance<'a> {
             next = next.checked_shl(1).filter(|next| *next != 0).expect("at most 127 fair kinds");
         }
 
-        // The `lacks` condition takes the bit above those of the kinds.
+        // The `keeps_leaving` condition takes the bit above those of the kinds.
         let kinds = next - 1;
-        let lacks = query.lacks.map(|marks| (next, marks));
-        let all = kinds | lacks.map_or(0, |(bit, _)| bit);
-        Self { graph, bits, kinds, lacks, changing: query.fair.changing, scope: query.scope, all }
+        let keeps_leaving = query.keeps_leaving.map(|marks| (next, marks));
+        let all = kinds | keeps_leaving.map_or(0, |(bit, _)| bit);
+        Self {
+            graph,
+            bits,
+            kinds,
+            keeps_leaving,
+            changing: query.fair.changing,
+            scope: query.scope,
+            all,
+        }
     }
 
     /// Returns the conditions that a cycle meets by visiting `state`. A fairness condition is met
-    /// if its kind of action is disabled there. The `lacks` condition is met if `state` is not in
-    /// that set.
+    /// if its kind of action is disabled there. The `keeps_leaving` condition is met if `state` is
+    /// not in that set.
     ///
     /// An action that leaves the model's bounds counts as enabled, unless `scope` ignores it.
     fn met_in(&self, state: u32) -> u128 {
@@ -677,7 +703,7 @@ impl<'a> Acceptance<'a> {
         let edges = self.graph.enabled_edges(state, self.scope).filter(counts);
         let enabled = edges.fold(0, |all, edge| all | self.bits[edge.kind]);
         let disabled = self.kinds & !enabled;
-        match self.lacks {
+        match self.keeps_leaving {
             Some((bit, marks)) if !marks.contains(state as usize) => disabled | bit,
             _ => disabled,
         }
@@ -722,14 +748,14 @@ impl<'a> Acceptance<'a> {
         let inside = |from| self.inside(components, from);
         let mut missing = self.all & !self.met_in(entry);
         let mut steps = Vec::new();
-        let mut at = entry;
-        while missing != 0 || at != entry || steps.is_empty() {
-            let path = shortest_path(at, inside, |step| {
+        let mut current = entry;
+        while missing != 0 || current != entry || steps.is_empty() {
+            let path = shortest_path(current, inside, |step| {
                 if missing == 0 { step.to == entry } else { self.met_by(step) & missing != 0 }
             });
             for step in path {
                 missing &= !self.met_by(&step);
-                at = step.to;
+                current = step.to;
                 steps.push(step);
             }
         }
@@ -737,23 +763,24 @@ impl<'a> Acceptance<'a> {
     }
 }
 
-/// Returns a shortest path that ends with a step that satisfies `wanted`. Such a path must exist.
+/// Returns a shortest path that ends with a step that satisfies `is_wanted`. Such a path must
+/// exist.
 fn shortest_path<I: Iterator<Item = Step>>(
     from: u32,
-    next: impl Fn(u32) -> I,
-    wanted: impl Fn(&Step) -> bool,
+    steps_from: impl Fn(u32) -> I,
+    is_wanted: impl Fn(&Step) -> bool,
 ) -> Vec<Step> {
     let mut found_by = BTreeMap::new();
     let mut queue = VecDeque::from([from]);
     while let Some(state) = queue.pop_front() {
-        for step in next(state) {
-            if wanted(&step) {
+        for step in steps_from(state) {
+            if is_wanted(&step) {
                 let mut path = vec![step];
-                let mut at = step.from;
-                while at != from {
-                    let earlier: Step = found_by[&at];
+                let mut current = step.from;
+                while current != from {
+                    let earlier: Step = found_by[&current];
                     path.push(earlier);
-                    at = earlier.from;
+                    current = earlier.from;
                 }
                 path.reverse();
                 return path;

@@ -1,7 +1,12 @@
 //! Records the state graph during a search.
 //!
-//! States are numbered in discovery order. The workers' results (*chunks*) are recorded in that
-//! order too, so each successor either has a number already or gets the next one.
+//! A worker thread expands one block of states at a time. Its result is a [`Chunk`], which has the
+//! fingerprints of all successors, and an [`EdgeLog`] with the actions of each state. A successor
+//! is *fresh* if it was not in the visited set yet. States are numbered in discovery order. The
+//! chunks are recorded in that order too, so a fresh successor gets the next number, and every
+//! other successor has one already.
+//!
+//! A state's *marks* are a bit mask of the recorded state predicates that it satisfies.
 
 use super::{Graph, OUTSIDE, STAYS};
 use crate::memory::{Words, prefetch};
@@ -24,10 +29,16 @@ pub struct EdgeLog {
     expands: bool,
     /// The kind and target of each action, in emission order.
     actions: Vec<(u16, EdgeTarget)>,
-    /// For each visited state, the end index of its entries in `actions`, and a bit mask of the
-    /// state predicates that it satisfies.
-    visits: Vec<(u32, u64)>,
+    visits: Vec<LoggedVisit>,
     /// The state predicates that the state being visited satisfies so far.
+    marks: u64,
+}
+
+/// What an [`EdgeLog`] holds for one visited state.
+#[derive(Clone, Copy, Debug)]
+struct LoggedVisit {
+    /// Where the state's entries in [`EdgeLog::actions`] end.
+    actions_end: u32,
     marks: u64,
 }
 
@@ -56,14 +67,15 @@ impl EdgeLog {
     #[inline]
     pub fn close(&mut self) {
         if self.enabled {
-            self.visits.push((self.actions.len() as u32, self.marks));
+            let actions_end = self.actions.len() as u32;
+            self.visits.push(LoggedVisit { actions_end, marks: self.marks });
             self.marks = 0;
         }
     }
 
     pub fn bytes(&self) -> u64 {
         (self.actions.capacity() * size_of::<(u16, EdgeTarget)>()
-            + self.visits.capacity() * size_of::<(u32, u64)>()) as u64
+            + self.visits.capacity() * size_of::<LoggedVisit>()) as u64
     }
 }
 
@@ -135,7 +147,7 @@ impl Recorder {
         // The chunk has one fingerprint for each edge to a successor, in the order of the actions.
         let mut successor_index = 0;
         let mut actions_start = 0;
-        for &(actions_end, marks) in &chunk.edges.visits {
+        for &LoggedVisit { actions_end, marks } in &chunk.edges.visits {
             // States are visited in the order of their numbers.
             self.graph.mark(self.visited_count, marks);
             let state = self.visited_count as u32;
@@ -218,11 +230,11 @@ fn halves(fingerprint: u64) -> [u32; 2] {
 #[inline]
 fn find(slots: &[Slot], fingerprint: u64) -> usize {
     let [low, high] = halves(fingerprint);
-    let mut at = ideal_slot(fingerprint, slots.len());
-    while !matches!(slots[at], [0, 0, _]) && slots[at][..2] != [low, high] {
-        at = if at + 1 == slots.len() { 0 } else { at + 1 };
+    let mut index = ideal_slot(fingerprint, slots.len());
+    while !matches!(slots[index], [0, 0, _]) && slots[index][..2] != [low, high] {
+        index = if index + 1 == slots.len() { 0 } else { index + 1 };
     }
-    at
+    index
 }
 
 impl StateIndex {
@@ -252,8 +264,8 @@ impl StateIndex {
         words.advise_huge_pages(capacity / 2 * 3);
         let larger: &mut [Slot] = bytemuck::cast_slice_mut(words.as_mut_slice());
         for &[low, high, number] in self.slots().iter().filter(|slot| slot[..2] != [0, 0]) {
-            let at = find(larger, u64::from(low) | u64::from(high) << 32);
-            larger[at] = [low, high, number];
+            let index = find(larger, u64::from(low) | u64::from(high) << 32);
+            larger[index] = [low, high, number];
         }
         self.words = words;
         Ok(())
@@ -264,9 +276,9 @@ impl StateIndex {
     fn add(&mut self, fingerprint: u64) -> u32 {
         let number = self.len as u32;
         let slots: &mut [Slot] = bytemuck::cast_slice_mut(self.words.as_mut_slice());
-        let at = find(slots, fingerprint);
+        let index = find(slots, fingerprint);
         let [low, high] = halves(fingerprint);
-        slots[at] = [low, high, number];
+        slots[index] = [low, high, number];
         self.len += 1;
         number
     }

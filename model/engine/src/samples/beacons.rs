@@ -112,7 +112,7 @@ impl Actor for Node {
             *answered += 1;
             *waiting = false;
             o.cancel_timer(setup.timer(id, Alarm::Late));
-            setup.call(id, *asked, o);
+            setup.schedule_next_request(id, *asked, o);
         }
     }
 
@@ -130,10 +130,12 @@ impl Actor for Node {
             *asked += 1;
             *waiting = true;
         } else if *again < setup.patience {
+            // The request timed out, so retry it.
             *again += 1;
         } else {
+            // No retry is left, so give up on this request.
             *waiting = false;
-            return setup.call(id, *asked, o);
+            return setup.schedule_next_request(id, *asked, o);
         }
         o.send(beacon, Msg::Ask(*asked));
         o.set_timer(setup.timer(id, Alarm::Late), model_timeout());
@@ -146,7 +148,7 @@ impl Setup {
     }
 
     /// Schedules the next request, if there is one.
-    fn call(&self, id: Id, asked: u8, o: &mut Out<Node>) {
+    fn schedule_next_request(&self, id: Id, asked: u8, o: &mut Out<Node>) {
         if asked < self.rounds {
             o.set_timer(self.timer(id, Alarm::Call), model_timeout());
         }

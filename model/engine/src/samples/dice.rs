@@ -53,6 +53,7 @@ pub enum Chance {
 }
 
 impl Player {
+    /// The name under which stateright keeps one of the player's pending random choices.
     fn key(&self, id: Id, what: &str) -> String {
         if self.0.tagged { format!("{what} {}", usize::from(id)) } else { what.to_owned() }
     }

@@ -61,9 +61,9 @@ impl Model for Mutex {
                 At::Waiting
             }
             At::Waiting => {
-                let flag = last.at[other] != At::Away;
-                let first = self.polite && last.turn == me;
-                if self.careful && flag && !first {
+                let other_wants_in = last.at[other] != At::Away;
+                let has_turn = self.polite && last.turn == me;
+                if self.careful && other_wants_in && !has_turn {
                     return None;
                 }
                 At::Inside

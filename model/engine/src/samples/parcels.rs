@@ -57,7 +57,7 @@ pub enum Msg {
 }
 
 impl Setup {
-    fn all(&self) -> u8 {
+    fn total_parcels(&self) -> u8 {
         self.parcels * self.doors as u8
     }
 }
@@ -88,8 +88,10 @@ impl Actor for Node {
         // A duplicating network can deliver a message any number of times. To keep the model
         // finite, each counter stops at one more than its expected total.
         match (self, msg, **state) {
-            (Self::Depot(setup), Msg::Receipt, State::Depot(back)) if back <= setup.all() => {
-                *state.to_mut() = State::Depot(back + 1);
+            (Self::Depot(setup), Msg::Receipt, State::Depot(receipts))
+                if receipts <= setup.total_parcels() =>
+            {
+                *state.to_mut() = State::Depot(receipts + 1);
             }
             (Self::Door(setup), Msg::Parcel(number), State::Door { came, last, disorder })
                 if came <= setup.parcels =>
@@ -122,12 +124,12 @@ pub fn model(setup: &Setup) -> ActorModel<Node, Setup> {
         .property(Expectation::Always, "no more come than were sent", |model, state| {
             state.actor_states.iter().all(|node| match **node {
                 State::Door { came, .. } => came <= model.cfg.parcels,
-                State::Depot(back) => back <= model.cfg.all(),
+                State::Depot(receipts) => receipts <= model.cfg.total_parcels(),
             })
         })
         .property(Expectation::Sometimes, "all receipts are back", |model, state| {
             state.actor_states.iter().any(|node| match **node {
-                State::Depot(back) => back == model.cfg.all(),
+                State::Depot(receipts) => receipts == model.cfg.total_parcels(),
                 State::Door { .. } => false,
             })
         })

@@ -68,6 +68,7 @@ impl Actor for Runner {
         match recoveries {
             // The baton of team 0 is in flight in the initial state.
             0 if usize::from(id) == 0 => (1..teams).for_each(|team| throw(team, 0)),
+            // The spare baton has a number that no team has, and starts on the last leg.
             1 => throw(teams, legs - 1),
             _ => {}
         }

@@ -65,8 +65,8 @@ pub fn model(setup: &Setup) -> ActorModel<Neighbour, Setup> {
         .actors((0..count).map(|id| Neighbour { others: model_peers(id, count) }))
         .init_network(setup.wire.network())
         .within_boundary(|setup, state| {
-            let low = state.actor_states.iter().all(|level| **level <= setup.highest);
-            low && state.network.len() <= setup.crowd
+            let are_levels_low = state.actor_states.iter().all(|level| **level <= setup.highest);
+            are_levels_low && state.network.len() <= setup.crowd
         })
         .property(Expectation::Always, "nobody leaves the boundary", |model, state| {
             state.actor_states.iter().all(|level| **level <= model.cfg.highest)
@@ -75,8 +75,9 @@ pub fn model(setup: &Setup) -> ActorModel<Neighbour, Setup> {
             state.actor_states.iter().all(|level| **level < model.cfg.highest)
         })
         .property(Expectation::Sometimes, "two stand equally high above the ground", |_, state| {
-            let all = &state.actor_states;
-            let equal = |i: usize| all[..i].iter().any(|other| **other == *all[i]);
-            (0..all.len()).any(|i| *all[i] > 0 && equal(i))
+            let levels = &state.actor_states;
+            let equals_an_earlier =
+                |i: usize| levels[..i].iter().any(|other| **other == *levels[i]);
+            (0..levels.len()).any(|i| *levels[i] > 0 && equals_an_earlier(i))
         })
 }

@@ -2,6 +2,11 @@
 //!
 //! This saves compile time, because only the code that visits a block is generic over the model.
 //! The code for levels, threads, spilling and checkpoints is compiled once, in this crate.
+//!
+//! A space is the model, and its states are packed into *rows* of 32-bit words. Each method here
+//! only forwards to the [`Space`] method of the same name, or runs the space with a concrete
+//! receiver for its states: a [`Chunk`] during a search, and a [`Picker`] while a checkpoint is
+//! resumed.
 
 use super::resume::Picker;
 use super::workers::{Chunk, VisitConfig};
@@ -29,10 +34,15 @@ pub trait DynSpace: Sync {
 
 /// A space together with one thread's [`Space::Worker`].
 pub trait DynWorker: Send {
+    /// Buffers the initial states in `chunk`.
     fn start(&mut self, chunk: &mut Chunk);
+    /// Visits the states of `slice`, and buffers their successors in `chunk`.
     fn generate(&mut self, chunk: &mut Chunk, slice: &BlockSlice<'_>, config: VisitConfig);
+    /// Offers each initial state to `picker`, which keeps those that a checkpoint needs.
     fn pick_initial(&mut self, picker: &mut Picker<'_>);
+    /// Offers each successor of a state to `picker`.
     fn pick_successors(&mut self, row: &[u32], picker: &mut Picker<'_>);
+    /// The statistics of this thread's memoization.
     fn memo(&self) -> MemoStats;
 }
 

@@ -1,5 +1,11 @@
 //! Resumes a search from a checkpoint: loads the visited set and the predecessor links, then
 //! regenerates the frontier by expanding its ancestors again.
+//!
+//! A checkpoint holds no states. For each state of each *level* (depth), it has a fingerprint and a
+//! *link*: the index of the *parent* in the previous level, and the *ordinal* (position) of the
+//! action that the parent took. The states of the last level are needed as *rows*, in the model's
+//! packed form. So the model is run again from its initial states, level by level, and a [`Picker`]
+//! keeps only the successors that lead to the last level. These are called *wanted*.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -14,7 +20,7 @@ use crate::space::{Sink, Space};
 use crate::visited::shard_of;
 
 /// The number of fingerprints that are loaded between two checks of memory.
-const PIECE: usize = 16 * 1024;
+const FINGERPRINTS_PER_BATCH: usize = 16 * 1024;
 
 /// Resumes a search from the checkpoint in [`Options::checkpoint`].
 ///
@@ -50,7 +56,8 @@ fn resume_erased(
     check_limits(&saved, options)?;
 
     let failed = |stop| resume_error(stop, checkpoint);
-    let mut search = Search::new(space, options, true).map_err(failed)?;
+    let may_spill = true;
+    let mut search = Search::new(space, options, may_spill).map_err(failed)?;
     let frontier = search.restore(&saved, checkpoint)?;
     search.resumed = saved.levels.len() as u64;
     search.store.checkpoint = Some(CheckpointWriter::resume(checkpoint, header, saved)?);
@@ -130,25 +137,25 @@ impl Search<'_> {
     ) -> Result<(), ResumeError> {
         let failed = |stop| resume_error(stop, checkpoint);
         let mut records = saved.fingerprints(level)?;
-        let mut piece = Vec::with_capacity(PIECE);
+        let mut batch = Vec::with_capacity(FINGERPRINTS_PER_BATCH);
         loop {
-            while piece.len() < PIECE
+            while batch.len() < FINGERPRINTS_PER_BATCH
                 && let Some(next) = records.fingerprint()?
             {
-                piece.push(next);
+                batch.push(next);
             }
-            if piece.is_empty() {
+            if batch.is_empty() {
                 return Ok(());
             }
 
             let mut pending =
-                PendingStates { states: piece.len(), ..PendingStates::none(self.space.bytes()) };
-            for fingerprint in &piece {
+                PendingStates { states: batch.len(), ..PendingStates::none(self.space.bytes()) };
+            for fingerprint in &batch {
                 pending.shards[shard_of(*fingerprint)] += 1;
             }
             self.make_room(&pending).map_err(failed)?;
 
-            for fingerprint in piece.drain(..) {
+            for fingerprint in batch.drain(..) {
                 let is_new =
                     self.store.visited.insert(fingerprint).map_err(|error| failed(error.into()))?;
                 if !is_new {
@@ -181,7 +188,7 @@ impl Search<'_> {
         let mut next = Frontier::default();
         let mut frontiers = Frontiers { queue: &mut queue, used: 0, next: &mut next };
         let made = self.store.make_room(pending, &mut frontiers, self.workers.pool());
-        self.measure(0);
+        self.update_peak_memory(0);
         made
     }
 
@@ -194,23 +201,27 @@ impl Search<'_> {
     ) -> Result<Frontier, ResumeError> {
         let mut frontier = self.rebuild_first(saved, ancestors)?;
         for level in 1..saved.levels.len() {
+            // The queue holds only the wanted states of the previous level. `parents` yields the
+            // index that each of them has in the whole level.
             let mut queue = std::mem::take(&mut frontier).into_queue();
             let mut parents = ancestors.indices(level - 1);
-            let mut next_wanted = wanted(saved, ancestors, level)?;
+            let mut next_wanted = wanted_reader(saved, ancestors, level)?;
             let mut upcoming = next_wanted()?;
             while queue.left() > 0 {
                 self.check_interrupt(saved)?;
-                let step = STEP * self.options.threads.clamp(1, MAX_THREADS);
-                queue.load(step)?;
-                let slices = queue.slices(step);
+                let batch_size = STATES_PER_THREAD * self.options.threads.clamp(1, MAX_THREADS);
+                queue.load(batch_size)?;
+                let slices = queue.slices(batch_size);
 
+                // Make one job per block of parents. The wanted states are ordered by parent, so
+                // each job takes the next few.
                 let mut jobs = Vec::with_capacity(slices.len());
                 for slice in &slices {
                     let indices: Vec<u32> = parents.by_ref().take(slice.range.len()).collect();
-                    let last = indices.last().copied().unwrap_or_default();
+                    let last_parent = indices.last().copied().unwrap_or_default();
                     let mut wanted = Vec::new();
                     while let Some(state) = upcoming
-                        && state.parent <= last
+                        && state.parent <= last_parent
                     {
                         wanted.push(state);
                         upcoming = next_wanted()?;
@@ -250,7 +261,7 @@ impl Search<'_> {
         saved: &CheckpointReader,
         ancestors: &Ancestors,
     ) -> Result<Frontier, ResumeError> {
-        let mut next_wanted = wanted(saved, ancestors, 0)?;
+        let mut next_wanted = wanted_reader(saved, ancestors, 0)?;
         let mut all = Vec::new();
         while let Some(wanted) = next_wanted()? {
             all.push(wanted);
@@ -280,7 +291,7 @@ impl Search<'_> {
         let pending = PendingStates::none(self.space.bytes() + ancestors.bytes());
         let mut frontiers = Frontiers { queue, used: 0, next };
         let made = self.store.make_room(&pending, &mut frontiers, self.workers.pool());
-        self.measure(queue.bytes() + next.bytes() + ancestors.bytes());
+        self.update_peak_memory(queue.bytes() + next.bytes() + ancestors.bytes());
         made
     }
 }
@@ -294,7 +305,7 @@ struct PickJob<'a> {
 }
 
 /// The number of states that a thread visits between two checks of memory.
-const STEP: usize = 4096;
+const STATES_PER_THREAD: usize = 4096;
 
 /// One bit per state of each level: set for the states of the last level and their ancestors.
 struct Ancestors(Vec<Vec<u64>>);
@@ -361,8 +372,8 @@ struct SavedState {
     fingerprint: u64,
 }
 
-/// Reads, in order, the states of a level that are marked in [`Ancestors`].
-fn wanted<'a>(
+/// Returns a function that reads the next state of a level that is marked in [`Ancestors`].
+fn wanted_reader<'a>(
     saved: &'a CheckpointReader,
     ancestors: &'a Ancestors,
     level: usize,

@@ -3,6 +3,10 @@
 //! A *chunk* holds the successors of one block of states. It is generated, inserted into each group
 //! of shards of the visited set, and compacted to its new states. Each group receives the chunks in
 //! order, so thread timing does not affect which states count as new.
+//!
+//! A *round* is a batch of blocks that the search expands between two checks of its limits. The
+//! visited set is split by fingerprint into *shards*, and the shards into at most one *group* per
+//! thread.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -29,9 +33,10 @@ pub fn on_each_thread(pool: &ThreadPool, work: &(dyn Fn(usize) + Sync)) {
     let others = 1..pool.current_num_threads();
     let running = &AtomicUsize::new(others.len());
     pool.in_place_scope(|scope| {
-        for me in others {
+        for thread in others {
             scope.spawn(move |_| {
-                work(me);
+                work(thread);
+                // Keep a thread of the pool spinning until it has found other work.
                 pool.spawn(|| spin_until(|| rayon::yield_now() == Some(Yield::Executed)));
                 running.fetch_sub(1, Relaxed);
             });
@@ -67,17 +72,17 @@ struct Board {
     /// which extracts their new states.
     inserted: Vec<usize>,
     /// The number of chunks whose compaction has not started.
-    left: usize,
+    uncompacted: usize,
     /// The number of threads that sleep until a task finishes.
     waiting: usize,
 }
 
 impl Board {
-    /// Picks the next task for thread `me`. A thread prefers its own group of shards and its own
+    /// Picks the next task for a thread. A thread prefers its own group of shards and its own
     /// chunks, which are likely to be in its CPU cache. It takes other threads' tasks when there is
     /// nothing left to generate.
-    fn take(&mut self, me: usize) -> Option<Task> {
-        self.take_begun(&|owner| owner == me)
+    fn take(&mut self, thread: usize) -> Option<Task> {
+        self.take_begun(&|owner| owner == thread)
             .or_else(|| self.take_new_chunk())
             .or_else(|| self.take_begun(&|_| true))
     }
@@ -94,23 +99,23 @@ impl Board {
     /// Picks a task for a chunk that is already generated, if `accepts` the task's owner. Thread n
     /// owns the insertions into group n, and the compaction of the chunks that it generated.
     fn take_begun(&mut self, accepts: &dyn Fn(usize) -> bool) -> Option<Task> {
-        for (n, group) in self.groups.iter_mut().enumerate() {
+        for (group_index, group) in self.groups.iter_mut().enumerate() {
             let is_generated = matches!(self.generated.get(group.next_chunk), Some(Some(_)));
-            if accepts(n) && !group.is_busy && is_generated {
+            if accepts(group_index) && !group.is_busy && is_generated {
                 group.is_busy = true;
-                return Some(Task::Insert { chunk: group.next_chunk, group: n });
+                return Some(Task::Insert { chunk: group.next_chunk, group: group_index });
             }
         }
 
-        let at =
+        let position =
             self.inserted.iter().position(|&chunk| self.generated[chunk].is_some_and(accepts))?;
-        self.left = self.left.saturating_sub(1);
-        Some(Task::Compact { chunk: self.inserted.swap_remove(at) })
+        self.uncompacted = self.uncompacted.saturating_sub(1);
+        Some(Task::Compact { chunk: self.inserted.swap_remove(position) })
     }
 
-    fn finish(&mut self, me: usize, task: Task) {
+    fn finish(&mut self, thread: usize, task: Task) {
         match task {
-            Task::Generate { chunk } => self.generated[chunk] = Some(me),
+            Task::Generate { chunk } => self.generated[chunk] = Some(thread),
             Task::Insert { chunk, group } => {
                 self.groups[group] = Group { next_chunk: chunk + 1, is_busy: false };
                 if self.groups.iter().all(|group| group.next_chunk > chunk) {
@@ -134,7 +139,7 @@ impl Schedule {
             chunks,
             groups: vec![Group::default(); groups],
             inserted: Vec::new(),
-            left: chunks,
+            uncompacted: chunks,
             waiting: 0,
         };
         Self { board: Mutex::new(board), changed: Condvar::new() }
@@ -144,17 +149,17 @@ impl Schedule {
         self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs tasks as thread `me` until none is left to start.
-    pub fn work(&self, me: usize, mut run: impl FnMut(Task)) {
-        let _leaving = Leaving(self);
+    /// Runs tasks as this thread until none is left to start.
+    pub fn work(&self, thread: usize, mut run: impl FnMut(Task)) {
+        let _end_round = EndRoundOnDrop(self);
         let mut board = self.lock();
         let mut spins = 0;
-        while board.left > 0 {
-            if let Some(task) = board.take(me) {
+        while board.uncompacted > 0 {
+            if let Some(task) = board.take(thread) {
                 drop(board);
                 run(task);
                 board = self.lock();
-                board.finish(me, task);
+                board.finish(thread, task);
                 if board.waiting > 0 {
                     self.changed.notify_all();
                 }
@@ -173,11 +178,11 @@ impl Schedule {
 }
 
 /// Ends the round when dropped, so that no thread waits for a task that has panicked.
-struct Leaving<'a>(&'a Schedule);
+struct EndRoundOnDrop<'a>(&'a Schedule);
 
-impl Drop for Leaving<'_> {
+impl Drop for EndRoundOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.lock().left = 0;
+        self.0.lock().uncompacted = 0;
         self.0.changed.notify_all();
     }
 }
@@ -191,12 +196,16 @@ mod tests {
     fn under_any_timing_each_task_follows_those_that_it_needs() {
         for seed in 0..50 {
             let schedule = Schedule::new(7, 2);
-            let (mut board, mut running, mut done) = (schedule.lock(), [None; 3], Vec::new());
-            for me in (0..200).map(|n| mix(seed << 8 | n) as usize % 3) {
-                done.extend(running[me].inspect(|task| board.finish(me, *task)));
-                running[me] = board.take(me);
+            let mut board = schedule.lock();
+            let mut running = [None; 3];
+            let mut done = Vec::new();
+
+            // In each turn, a random thread finishes its task and takes another.
+            for thread in (0..200).map(|n| mix(seed << 8 | n) as usize % 3) {
+                done.extend(running[thread].inspect(|task| board.finish(thread, *task)));
+                running[thread] = board.take(thread);
                 let has = |chunk, group| done.contains(&Task::Insert { chunk, group });
-                match running[me] {
+                match running[thread] {
                     Some(Task::Insert { chunk, group }) => {
                         assert!(done.contains(&Task::Generate { chunk }));
                         assert!((0..chunk).all(|earlier| has(earlier, group)));
@@ -205,7 +214,7 @@ mod tests {
                     _ => {}
                 }
             }
-            assert_eq!((done.len(), board.left), (7 * 4, 0));
+            assert_eq!((done.len(), board.uncompacted), (7 * 4, 0));
         }
     }
 }

@@ -1,5 +1,11 @@
 //! The storage of a search: visited set, predecessor links and checkpoint, and the order in which
 //! data is spilled when memory runs short.
+//!
+//! To *spill* is to move data to disk. The visited set is spilled as a *run*, a sorted file of
+//! fingerprints, and then starts empty. From then on, a state that is new to the visited set is
+//! only a *candidate*. To *confirm* the candidates is to look them up in the runs, and to drop the
+//! duplicates. The [`Spiller`] knows the limit on memory and decides what fits. A [`Chunk`] holds
+//! the successors that a worker generated from one block of states.
 
 use rayon::ThreadPool;
 use rayon::prelude::*;
@@ -165,7 +171,11 @@ impl Store {
     }
 
     /// Writes the visited set to disk as a sorted run, and clears it.
-    fn flush(&mut self, next: &mut Frontier, pool: Option<&ThreadPool>) -> Result<(), DiskError> {
+    fn spill_visited(
+        &mut self,
+        next: &mut Frontier,
+        pool: Option<&ThreadPool>,
+    ) -> Result<(), DiskError> {
         self.confirm(next, pool)?;
         let spiller = self.spiller.as_mut().expect("spilling is enabled");
         let mut shards: Vec<&mut Shard> = self.visited.shards_mut().collect();
@@ -181,7 +191,8 @@ impl Store {
         Ok(())
     }
 
-    /// Spills until the pending states fit, or nothing is left to spill.
+    /// Spills until the pending states fit, or nothing is left to spill. The cheapest remedies come
+    /// first.
     pub fn make_room(
         &mut self,
         pending: &PendingStates,
@@ -192,28 +203,30 @@ impl Store {
             return Ok(());
         }
 
+        // The visited set may take only its share of the memory, even if everything would fit.
         let forecast = self.forecast(pending, frontiers);
         let spiller = self.spiller.as_mut().expect("checked above");
         if spiller.visited_is_full(&forecast) && spiller.is_worth_a_run(self.visited.len()) {
-            self.flush(frontiers.next, pool)?;
+            self.spill_visited(frontiers.next, pool)?;
         }
         if self.fits(pending, frontiers) {
             return Ok(());
         }
 
-        self.spill_cold(frontiers)?;
+        self.spill_links_and_frontiers(frontiers)?;
         if self.fits(pending, frontiers) {
             return Ok(());
         }
 
+        // Confirming frees the candidates, and turns the new ones into links that can be spilled.
         self.confirm(frontiers.next, pool)?;
-        self.spill_cold(frontiers)?;
+        self.spill_links_and_frontiers(frontiers)?;
         let spiller = self.spiller.as_ref().expect("checked above");
         if self.fits(pending, frontiers) || !spiller.is_worth_a_run(self.visited.len()) {
             return Ok(());
         }
 
-        self.flush(frontiers.next, pool)?;
+        self.spill_visited(frontiers.next, pool)?;
         if !self.fits(pending, frontiers) {
             // A cleared visited set keeps its capacity, so only a new one frees memory.
             self.visited = VisitedSet::new()?;
@@ -223,7 +236,10 @@ impl Store {
 
     /// Spills predecessor links and frontiers. They are the cheapest data to spill, because they
     /// are written and read only once.
-    fn spill_cold(&mut self, frontiers: &mut Frontiers<'_>) -> Result<(), DiskError> {
+    fn spill_links_and_frontiers(
+        &mut self,
+        frontiers: &mut Frontiers<'_>,
+    ) -> Result<(), DiskError> {
         let dir = &self.spiller.as_ref().expect("spilling is enabled").dir;
         self.levels.spill(dir)?;
         frontiers.next.spill(dir)?;

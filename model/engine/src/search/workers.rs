@@ -4,6 +4,12 @@
 //! block. Then each thread inserts the successors that belong to its shards of the visited set,
 //! chunk by chunk in order. Finally each chunk is compacted to its new states, in emission order.
 //! The phases overlap as the [`Schedule`] allows, and no result depends on thread timing.
+//!
+//! A *round* is a batch of states that are expanded between two checks of the limits. The model (a
+//! [`Space`]) packs each state into a *row* of 32-bit words. It *emits* a state's actions to a
+//! [`Sink`], here the chunk, always in the same order. An action's position in that order is its
+//! *ordinal*. A successor is *fresh* if it was not in the visited set, which is split by
+//! fingerprint into *shards*. A *goal* is a property, and a *hit* is its violation or witness.
 
 use std::mem::take;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -146,55 +152,61 @@ impl<'a> WorkerPool<'a> {
         let groups: Vec<_> = visited.shards().chunks(shards_per_group).collect();
         let chunks: Vec<_> = self.chunks[..self.used].iter_mut().map(RwLock::new).collect();
         // For each chunk, the bit masks of the new successors, one mask per group of shards.
-        let found: Vec<Mutex<Vec<Vec<u64>>>> = chunks.iter().map(|_| Mutex::default()).collect();
+        let fresh_by_group: Vec<Mutex<Vec<Vec<u64>>>> =
+            chunks.iter().map(|_| Mutex::default()).collect();
         let schedule = Schedule::new(self.used, groups.len());
-        let is_full = AtomicBool::new(false);
+        let is_out_of_memory = AtomicBool::new(false);
         let workers = &self.workers;
 
-        on_each_thread(self.pool.as_ref().expect("several threads"), &|me| {
-            let mut worker = workers[me].lock().expect("not poisoned");
-            let write = |chunk: usize| chunks[chunk].write().expect("not poisoned");
-            let mut owned = Vec::new();
+        on_each_thread(self.pool.as_ref().expect("several threads"), &|thread| {
+            let mut worker = workers[thread].lock().expect("not poisoned");
+            let lock_chunk = |chunk: usize| chunks[chunk].write().expect("not poisoned");
+            let mut scratch = Vec::new();
             let mut spare = SpareBuffers::default();
-            schedule.work(me, |task| match task {
+            schedule.work(thread, |task| match task {
                 Task::Generate { chunk } => {
                     if let Some(config) = config {
                         let slice = &slices[chunk];
-                        let mut chunk = write(chunk);
+                        let mut chunk = lock_chunk(chunk);
                         spare.lend(&mut chunk);
                         worker.generate(&mut chunk, slice, config);
+                        // The duplicate filter is free again at once. The successors' buffers come
+                        // back only after compaction.
                         spare.recent = take(&mut chunk.recent);
                     }
                 }
-                Task::Insert { chunk: at, group } => {
-                    let chunk = chunks[at].read().expect("not poisoned");
+                Task::Insert { chunk: index, group } => {
+                    let chunk = chunks[index].read().expect("not poisoned");
                     let locked =
                         groups[group].iter().map(|shard| shard.lock().expect("not poisoned"));
                     let first_shard = group * shards_per_group;
                     match chunk.insert_some(
                         &mut locked.collect::<Vec<_>>(),
                         first_shard,
-                        &mut owned,
+                        &mut scratch,
                     ) {
-                        Ok(fresh) => found[at].lock().expect("not poisoned").push(fresh),
-                        Err(OutOfMemory) => is_full.store(true, Relaxed),
+                        Ok(fresh) => {
+                            fresh_by_group[index].lock().expect("not poisoned").push(fresh);
+                        }
+                        Err(OutOfMemory) => is_out_of_memory.store(true, Relaxed),
                     }
                 }
-                Task::Compact { chunk: at } => {
-                    let mut chunk = write(at);
-                    for fresh in found[at].lock().expect("not poisoned").drain(..) {
+                Task::Compact { chunk: index } => {
+                    // Each successor belongs to one group, so the union of the masks has them all.
+                    let mut chunk = lock_chunk(index);
+                    for fresh in fresh_by_group[index].lock().expect("not poisoned").drain(..) {
                         for (of_all_groups, of_group) in chunk.fresh.iter_mut().zip(fresh) {
                             *of_all_groups |= of_group;
                         }
                     }
-                    chunk.compact(Some(&slices[at]));
+                    chunk.compact(Some(&slices[index]));
                     if config.is_some() {
                         spare.take_back(&mut chunk);
                     }
                 }
             });
         });
-        if is_full.into_inner() { Err(OutOfMemory) } else { Ok(()) }
+        if is_out_of_memory.into_inner() { Err(OutOfMemory) } else { Ok(()) }
     }
 
     /// Runs jobs in parallel, and returns their results in order.
@@ -430,19 +442,19 @@ impl Chunk {
 
     /// Inserts all successors into the visited set, to which the caller has exclusive access.
     pub fn insert_all(&mut self, shards: &mut [&mut Shard]) -> Result<(), OutOfMemory> {
-        let all = &self.fingerprints;
-        let mut more = [0; SHARDS];
-        self.count_by_shard(&mut more);
-        shards.iter_mut().zip(more).try_for_each(|(shard, more)| shard.reserve(more))?;
+        let fingerprints = &self.fingerprints;
+        let mut per_shard = [0; SHARDS];
+        self.count_by_shard(&mut per_shard);
+        shards.iter_mut().zip(per_shard).try_for_each(|(shard, more)| shard.reserve(more))?;
         let mut shards: Vec<ReservedShard<'_>> =
             shards.iter_mut().map(|shard| shard.open()).collect();
 
         // Each insert is likely to miss the CPU cache, so the prefetches run ahead of the inserts.
-        for &next in all.iter().take(PREFETCH_DISTANCE) {
+        for &next in fingerprints.iter().take(PREFETCH_DISTANCE) {
             shards[shard_of(next)].prefetch(next);
         }
-        let mut ahead = all.iter().skip(PREFETCH_DISTANCE);
-        for (fresh, group) in self.fresh.iter_mut().zip(all.chunks(64)) {
+        let mut ahead = fingerprints.iter().skip(PREFETCH_DISTANCE);
+        for (fresh, group) in self.fresh.iter_mut().zip(fingerprints.chunks(64)) {
             let mut bits = 0;
             for (n, &fingerprint) in group.iter().enumerate() {
                 if let Some(&next) = ahead.next() {
@@ -455,41 +467,44 @@ impl Chunk {
         Ok(())
     }
 
-    /// Inserts the successors that belong to `shards`, the first of which is shard `from`. Returns
-    /// one bit per successor, set for those that are new. `owned` is scratch space.
+    /// Inserts the successors that belong to `shards`, the first of which is shard `first_shard`.
+    /// Returns one bit per successor, set for those that are new. `selected` is scratch space.
     pub fn insert_some(
         &self,
         shards: &mut [impl std::ops::DerefMut<Target = Shard>],
-        from: usize,
-        owned: &mut Vec<u32>,
+        first_shard: usize,
+        selected: &mut Vec<u32>,
     ) -> Result<Vec<u64>, OutOfMemory> {
-        assert!(from + shards.len() <= SHARDS);
-        owned.resize(owned.len().max(self.fingerprints.len()), 0);
+        assert!(first_shard + shards.len() <= SHARDS);
+        selected.resize(selected.len().max(self.fingerprints.len()), 0);
 
-        // Collect in `owned` the successors that belong to `shards`. The loop uses no `if`, because
-        // the CPU could not predict that branch.
-        let mut more = [0; SHARDS];
+        // Collect in `selected` the successors that belong to `shards`. The loop uses no `if`,
+        // because the CPU could not predict that branch.
+        let mut per_shard = [0; SHARDS];
         let mut count = 0;
         for (n, fingerprint) in self.fingerprints.iter().enumerate() {
             let shard = shard_of(*fingerprint);
-            more[shard] += 1;
-            owned[count] = n as u32;
-            count += usize::from(shard.wrapping_sub(from) < shards.len());
+            per_shard[shard] += 1;
+            selected[count] = n as u32;
+            count += usize::from(shard.wrapping_sub(first_shard) < shards.len());
         }
-        let owned = &owned[..count];
+        let selected = &selected[..count];
 
-        shards.iter_mut().zip(&more[from..]).try_for_each(|(shard, more)| shard.reserve(*more))?;
+        shards
+            .iter_mut()
+            .zip(&per_shard[first_shard..])
+            .try_for_each(|(shard, more)| shard.reserve(*more))?;
         let mut shards: Vec<ReservedShard<'_>> =
             shards.iter_mut().map(|shard| shard.open()).collect();
 
         let mut fresh = vec![0; self.fresh.len()];
-        for (at, &n) in owned.iter().enumerate() {
-            if let Some(&next) = owned.get(at + PREFETCH_DISTANCE) {
+        for (position, &n) in selected.iter().enumerate() {
+            if let Some(&next) = selected.get(position + PREFETCH_DISTANCE) {
                 let next = self.fingerprints[next as usize];
-                shards[shard_of(next) - from].prefetch(next);
+                shards[shard_of(next) - first_shard].prefetch(next);
             }
             let fingerprint = self.fingerprints[n as usize];
-            let is_new = shards[shard_of(fingerprint) - from].insert(fingerprint);
+            let is_new = shards[shard_of(fingerprint) - first_shard].insert(fingerprint);
             fresh[n as usize / 64] |= u64::from(is_new) << (n % 64);
         }
         Ok(fresh)
@@ -514,9 +529,11 @@ impl Chunk {
 
                 let successor = self.successors[n];
                 let words = &self.words[self.start_of(n)..successor.end as usize];
-                match parents.filter(|_| successor.edited) {
-                    None => block.push(words),
-                    Some(parents) => block.push_edited(parents.row_of(successor.parent), words),
+                match parents {
+                    Some(parents) if successor.edited => {
+                        block.push_edited(parents.row_of(successor.parent), words);
+                    }
+                    _ => block.push(words),
                 }
                 self.links.push(successor.parent, successor.ordinal);
 
@@ -711,8 +728,8 @@ impl RecentFilter {
     fn is_duplicate(&mut self, fingerprint: u64) -> bool {
         // 0 marks an empty slot.
         let fingerprint = nonzero(fingerprint);
-        let at = fingerprint as usize & self.0.len().wrapping_sub(1);
-        match self.0.get_mut(at) {
+        let index = fingerprint as usize & self.0.len().wrapping_sub(1);
+        match self.0.get_mut(index) {
             Some(slot) => std::mem::replace(slot, fingerprint) == fingerprint,
             None => false,
         }

@@ -1,5 +1,10 @@
 //! Forms the cluster: the processes connect, and check in a handshake that they run the same
 //! search.
+//!
+//! Each process listens on its own address from the hosts file, dials every process with a lower
+//! index, and accepts every one with a higher index. A process runs several *workers*, which are
+//! threads of timely. The sockets then go to a [`Monitor`], which sends heartbeats and records the
+//! first failure, and timely reads and writes through it.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream, ToSocketAddrs};
@@ -87,7 +92,8 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         if !self.builders.is_empty() {
             self.monitor.fail(Failure::Left);
-            self.monitor.disconnect(false);
+            let has_search_ended = false;
+            self.monitor.disconnect(has_search_ended);
         }
     }
 }
@@ -114,17 +120,19 @@ impl Cluster {
 
         let per_process = config.workers.max(1);
         let sockets = Connector::listen(config, per_process)?.connect_all()?;
-        let io = |error: io::Error| ConnectError::Io(error.to_string());
-        let monitor = Monitor::new(Some(Connections::new(sockets, config.patience).map_err(io)?));
+        let io_error = |error: io::Error| ConnectError::Io(error.to_string());
+        let monitor =
+            Monitor::new(Some(Connections::new(sockets, config.patience).map_err(io_error)?));
         let shared = Arc::clone(&monitor);
         std::thread::spawn(move || shared.connections.as_ref().map(Connections::send_heartbeats));
 
         let Hooks { refill, spill, .. } = Hooks::default();
-        let own = allocator::ProcessBuilder::new_typed_vector(per_process, refill, spill);
-        let streams = PeerStream::all(&monitor).map_err(io)?;
+        let in_process = allocator::ProcessBuilder::new_typed_vector(per_process, refill, spill);
+        let streams = PeerStream::all(&monitor).map_err(io_error)?;
         let hooks = Hooks::default();
-        let built = initialize_networking_from_sockets(own, streams, process, per_process, hooks);
-        let (builders, guard) = built.map_err(io)?;
+        let built =
+            initialize_networking_from_sockets(in_process, streams, process, per_process, hooks);
+        let (builders, guard) = built.map_err(io_error)?;
 
         // Dropping the guard would join timely's network threads, and panic if one of them has
         // unwound after a lost connection. The join is unnecessary, because the monitor tracks
@@ -295,14 +303,14 @@ impl<'a> Connector<'a> {
             })
         };
 
-        let is_new = theirs.process != ours.process && theirs.process < ours.processes;
+        let is_another_member = theirs.process != ours.process && theirs.process < ours.processes;
         if theirs.version != ours.version {
             let remedy = "start all processes from the same build";
             differs("version", &theirs.version, &ours.version, remedy)
         } else if theirs.processes != ours.processes {
             let remedy = "start all processes with the same hosts file";
             differs("number of processes", &theirs.processes, &ours.processes, remedy)
-        } else if theirs.process as usize != process || !is_new {
+        } else if theirs.process as usize != process || !is_another_member {
             Err(ConnectError::Taken { process: theirs.process as usize })
         } else if theirs.workers != ours.workers {
             let remedy = "give all processes the same number";

@@ -1,4 +1,10 @@
 //! How the states of a space are serialized for another process.
+//!
+//! A space is a model as the search sees it, and stores each state as a *row* of 32-bit words. The
+//! row of a packed model means the same in every process, and is sent as it is. The row of an actor
+//! system has one id for each actor's state, one for the *world* (the shared state), a few plain
+//! words, and one id for each message in flight. Those ids refer to values that one process has
+//! interned, so they must be translated.
 
 use levelwise::fingerprint::{mix, of_words};
 use levelwise::system::{Actors, State, System};
@@ -142,10 +148,10 @@ fn write_id(
     out: &mut Vec<u8>,
     value: impl FnOnce() -> Vec<u8>,
 ) {
-    let first = sent.is_first(slot, id);
+    let is_first = sent.is_first(slot, id);
     // The lowest bit says whether the value follows.
-    out.extend_from_slice(&(id << 1 | u32::from(first)).to_le_bytes());
-    if first {
+    out.extend_from_slice(&(id << 1 | u32::from(is_first)).to_le_bytes());
+    if is_first {
         let value = value();
         out.extend_from_slice(&(value.len() as u32).to_le_bytes());
         out.extend_from_slice(&value);
@@ -156,7 +162,7 @@ fn json(value: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("a part of a state is plain data")
 }
 
-fn word(bytes: &mut &[u8]) -> Result<u32, UnpackError> {
+fn read_word(bytes: &mut &[u8]) -> Result<u32, UnpackError> {
     let (word, rest) = bytes.split_first_chunk::<4>().ok_or(UnpackError)?;
     *bytes = rest;
     Ok(u32::from_le_bytes(*word))
@@ -170,13 +176,14 @@ fn read_id<T: DeserializeOwned>(
     ids: &mut IdMap,
     intern: impl FnOnce(T) -> u32,
 ) -> Result<u32, UnpackError> {
-    let code = word(bytes)?;
+    let code = read_word(bytes)?;
     let remote = code >> 1;
-    if code & 1 == 0 {
+    let value_follows = code & 1 == 1;
+    if !value_follows {
         return ids.0.get(&key(slot, remote)).copied().ok_or(UnpackError);
     }
 
-    let len = word(bytes)? as usize;
+    let len = read_word(bytes)? as usize;
     let (value, rest) = bytes.split_at_checked(len).ok_or(UnpackError)?;
     *bytes = rest;
     let local = intern(serde_json::from_slice(value).map_err(|_| UnpackError)?);
@@ -230,7 +237,7 @@ where
         }
         row.push(read_id(actors, bytes, ids, |world| self.intern_world(world))?);
         for _ in 0..words {
-            row.push(word(bytes)?);
+            row.push(read_word(bytes)?);
         }
         while !bytes.is_empty() {
             row.push(read_id(actors + 1, bytes, ids, |message| self.intern_message(message))?);

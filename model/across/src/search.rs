@@ -2,6 +2,12 @@
 //!
 //! The dataflow has one operator, which drives a [`Shard`]. Its output is fed back to it with the
 //! next timestamp, so a timestamp is a level of the breadth-first search.
+//!
+//! Each worker thread has one shard, with the states whose fingerprints hash to it. All shards add
+//! up the same reports, so each arrives at the same [`Totals`]. A *goal* is a property, and a *hit*
+//! is its violation or witness. A path is a list of *ordinals*: the index of an initial state, and
+//! then of each action among those of its state. A [`Backtrace`] is such a list, collected from the
+//! end. The [`Monitor`] records the first failure of a connection or a worker.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -140,7 +146,7 @@ fn build_dataflow(worker: &mut Worker, shard: &Rc<RefCell<Shard>>) {
         let messages = messages.unary_frontier(by_receiver, "level", |capability, info| {
             let activator = scope.activator_for(info.address);
             let mut capability: Option<Capability<u64>> = Some(capability);
-            let mut begun = false;
+            let mut has_begun_level = false;
             move |(input, frontier), output| {
                 let mut shard = shard.borrow_mut();
                 input.for_each(|time, envelopes| {
@@ -148,32 +154,35 @@ fn build_dataflow(worker: &mut Worker, shard: &Rc<RefCell<Shard>>) {
                     shard.receive(level, envelopes.drain(..));
                 });
 
-                while let Some(mut at) = capability.take() {
-                    if !begun {
+                // The capability is the right to send at the current level. It is put back unless
+                // the shard is done, and dropping it lets the dataflow finish.
+                while let Some(mut current) = capability.take() {
+                    if !has_begun_level {
                         // Wait for all messages of the previous level.
-                        if frontier.less_equal(at.time()) {
-                            capability = Some(at);
+                        if frontier.less_equal(current.time()) {
+                            capability = Some(current);
                             return;
                         }
                         shard.begin();
-                        begun = true;
+                        has_begun_level = true;
                     }
 
-                    let mut session = output.session(&at);
+                    let mut session = output.session(&current);
                     let next = shard.work(&mut |envelope| session.give(envelope));
                     drop(session);
                     match next {
                         Next::Done => return,
                         Next::More => {
-                            capability = Some(at);
+                            // Yield, so that timely can move messages, and ask to be called again.
+                            capability = Some(current);
                             activator.activate();
                             return;
                         }
                         Next::Level => {
                             shard.level += 1;
-                            at.downgrade(&shard.level);
-                            capability = Some(at);
-                            begun = false;
+                            current.downgrade(&shard.level);
+                            capability = Some(current);
+                            has_begun_level = false;
                         }
                     }
                 }
@@ -242,7 +251,7 @@ impl Outcome {
         let lost = if ended { None } else { monitor.first_failure() };
         let verdict = match totals.verdict {
             Some(verdict) if ended => verdict,
-            _ => Verdict::Bounded { by: Bound::Worker, left: totals.last },
+            _ => Verdict::Bounded { by: Bound::Worker, left: totals.last_level_size },
         };
 
         // The path to a goal's hit, or to the panic. After a failure it may be incomplete.
@@ -253,15 +262,18 @@ impl Outcome {
             let backtrace = backtraces.iter().find(|backtrace| backtrace.goal == goal)?;
             Some(backtrace.ordinals.iter().rev().copied().collect::<Vec<u16>>())
         };
-        let hit = |goal: usize, at: FirstHit| Hit {
-            steps: at.level as usize + usize::from(at.location.ordinal.is_some()),
-            ordinals: path_to(Some(goal)),
+        let with_path = |goal: usize, first: FirstHit| {
+            let is_hit_by_action = first.location.ordinal.is_some();
+            let steps = first.level as usize + usize::from(is_hit_by_action);
+            Hit { steps, ordinals: path_to(Some(goal)) }
         };
-        let hits = totals.hits.iter().enumerate().map(|(goal, at)| at.map(|at| hit(goal, at)));
+        let hits = totals.hits.iter().enumerate();
+        let hits = hits.map(|(goal, first)| first.map(|first| with_path(goal, first)));
 
         let panic = match &totals.stop {
-            Some((_, StopReason::Panic(at, message))) => {
-                Some(Panic { message: message.clone(), ordinals: at.and_then(|_| path_to(None)) })
+            Some((_, StopReason::Panic(state, message))) => {
+                let ordinals = if state.is_some() { path_to(None) } else { None };
+                Some(Panic { message: message.clone(), ordinals })
             }
             _ => None,
         };
@@ -280,7 +292,7 @@ impl Outcome {
         let counts = if ended {
             totals.counts
         } else {
-            Counts { tallies: totals.counts.tallies, ..totals.before }
+            Counts { tallies: totals.counts.tallies, ..totals.counts_before_last_level }
         };
         Self {
             verdict,
@@ -320,15 +332,15 @@ impl Outcome {
 
             // The goal may be hit by the path's last state or by its last action. To check the
             // action, visit the state before it.
-            let hits = |len: usize, ordinal| {
+            let is_hit_after = |len: usize, ordinal| {
                 let mut check = GoalCheck::new(n, ordinal);
                 let path = replay(space, &ordinals[..len])?;
                 space.visit(&mut space.worker(), path.last(), &mut check);
                 Ok(check.hits)
             };
             let last = ordinals.last().copied();
-            let at_state = hits(ordinals.len(), None)?;
-            let at_action = ordinals.len() > 1 && hits(ordinals.len() - 1, last)?;
+            let at_state = is_hit_after(ordinals.len(), None)?;
+            let at_action = ordinals.len() > 1 && is_hit_after(ordinals.len() - 1, last)?;
             if !same_length || !(at_state || at_action) {
                 return Err(ReplayError { step: *steps });
             }

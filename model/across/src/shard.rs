@@ -2,6 +2,12 @@
 //!
 //! A shard receives and sends [`Envelope`]s, and does not know how they are transported. For each
 //! level the dataflow calls `receive`, then `begin`, then `work` until the level is finished.
+//!
+//! A worker *owns* the states whose fingerprints hash to it. A *level* is the set of states at one
+//! depth, and the *frontier* is this worker's part of it. Each state is packed into a *row* of
+//! 32-bit words. A worker sends every successor to its owner, and ends the level with a report to
+//! all workers, which add them up to the same [`Totals`]. A *goal* is a property, and a *hit* is
+//! its violation or witness. An *ordinal* is the index of an action among those of its state.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -23,7 +29,7 @@ use crate::search::SearchOptions;
 use crate::totals::Totals;
 
 /// The number of states to visit before yielding to the dataflow.
-const SLICE: usize = 512;
+const STATES_PER_SLICE: usize = 512;
 
 /// The number of states at which a batch is sent.
 const BATCH: usize = 1024;
@@ -81,7 +87,7 @@ pub struct Backtrace {
     /// The indices of the path's actions found so far, in reverse order.
     pub ordinals: Vec<u16>,
     /// The state whose predecessor is needed next; `None` when the path is complete.
-    at: Option<u64>,
+    state: Option<u64>,
 }
 
 /// One worker's access to the state space. This trait hides the space's type, so that the dataflow
@@ -218,6 +224,7 @@ impl Shard {
             }
         }
 
+        // Start this level's report and counters from zero.
         self.report =
             LevelReport { hits: vec![None; self.totals.hits.len()], ..LevelReport::default() };
         self.counts.clone_from(&self.totals.counts);
@@ -305,6 +312,7 @@ impl Shard {
                     ordinal: header.ordinal,
                 };
                 if self.visited.insert(header.fingerprint, predecessor) {
+                    // Another fingerprint means that the row was not rebuilt as it was sent.
                     if !same_process && self.space.fingerprint(&row) != header.fingerprint {
                         return Err(UnpackError);
                     }
@@ -336,11 +344,15 @@ impl Shard {
         for (goal, hit) in self.totals.hits.iter().enumerate() {
             let Some(hit) = hit else { continue };
             let ordinals = Vec::from_iter(hit.location.ordinal);
-            let at = Some(hit.location.fingerprint);
-            self.backtraces.push(Backtrace { goal: Some(goal), ordinals, at });
+            let state = Some(hit.location.fingerprint);
+            self.backtraces.push(Backtrace { goal: Some(goal), ordinals, state });
         }
-        if let Some((_, StopReason::Panic(Some(at), _))) = self.totals.stop {
-            self.backtraces.push(Backtrace { goal: None, ordinals: Vec::new(), at: Some(at) });
+        if let Some((_, StopReason::Panic(Some(state), _))) = self.totals.stop {
+            self.backtraces.push(Backtrace {
+                goal: None,
+                ordinals: Vec::new(),
+                state: Some(state),
+            });
         }
         self.end_if_traced();
     }
@@ -348,18 +360,19 @@ impl Shard {
     fn extend_backtrace(&mut self, step: PathStep) {
         let backtrace = &mut self.backtraces[step.backtrace as usize];
         backtrace.ordinals.push(step.ordinal);
-        backtrace.at = step.parent;
+        backtrace.state = step.parent;
     }
 
     fn end_if_traced(&mut self) {
-        if self.backtraces.iter().all(|backtrace| backtrace.at.is_none()) {
+        if self.backtraces.iter().all(|backtrace| backtrace.state.is_none()) {
             self.stage = Stage::Ended;
         }
     }
 
     /// Does one slice of work, passing outgoing messages to `send`.
     pub fn work(&mut self, send: &mut impl FnMut(Envelope)) -> Next {
-        let more = self.stage == Stage::Search && self.report.stop.is_none() && self.visit();
+        let has_more_to_visit =
+            self.stage == Stage::Search && self.report.stop.is_none() && self.visit();
         let from = self.topology.index as u32;
         let mut send_to = |to: usize, message: Message| {
             send(Envelope { to: to as u32, from, sequence: self.sent, message });
@@ -369,10 +382,11 @@ impl Shard {
         match self.stage {
             Stage::Ended => Next::Done,
             Stage::Trace => {
+                // Each level extends every path by one step, which only that state's owner knows.
                 for (n, backtrace) in self.backtraces.iter().enumerate() {
-                    let Some(at) = backtrace.at else { continue };
-                    if self.topology.owner(at) == self.topology.index {
-                        let step = step_back(&self.visited, n, at);
+                    let Some(state) = backtrace.state else { continue };
+                    if self.topology.owner(state) == self.topology.index {
+                        let step = step_back(&self.visited, n, state);
                         for to in 0..self.topology.workers {
                             send_to(to, Message::PathStep(step));
                         }
@@ -381,6 +395,7 @@ impl Shard {
                 Next::Level
             }
             Stage::CountRemaining(_) => {
+                // The new states of this level are counted, but not expanded.
                 self.report.left = self.report.new;
                 let report = self.finish_report();
                 self.broadcast(&report, send);
@@ -390,7 +405,7 @@ impl Shard {
                 for (to, batch) in self.out.take_full() {
                     send_to(to, Message::States(batch));
                 }
-                if more {
+                if has_more_to_visit {
                     return Next::More;
                 }
                 for (to, batch) in self.out.take_all() {
@@ -443,7 +458,7 @@ impl Shard {
             tallies: self.totals.tallies,
             expands: self.expands(),
         };
-        for _ in 0..SLICE {
+        for _ in 0..STATES_PER_SLICE {
             let Some((fingerprint, row)) = self.frontier.first() else { break };
             let mut sink = Visit {
                 options,
@@ -490,10 +505,10 @@ impl Shard {
     }
 }
 
-/// Returns the step that first led to the state `at`, which this worker owns.
-fn step_back(visited: &VisitedSet, backtrace: usize, at: u64) -> PathStep {
+/// Returns the step that first led to the state `state`, which this worker owns.
+fn step_back(visited: &VisitedSet, backtrace: usize, state: u64) -> PathStep {
     let Predecessor { parent, level, ordinal } =
-        visited.get(at).expect("an owner knows its states");
+        visited.get(state).expect("an owner knows its states");
     PathStep { backtrace: backtrace as u32, parent: (level > 0).then_some(parent), ordinal }
 }
 

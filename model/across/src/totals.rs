@@ -1,4 +1,9 @@
 //! The global state of the search: the sum of all level reports, and the decision to stop.
+//!
+//! A *level* is the set of states at one depth. After each, every worker sends a [`LevelReport`] to
+//! all workers, and each adds them up in the same order. So all reach the same decision without a
+//! coordinator. A *goal* is a property, and a *hit* is its violation or witness. A [`Bound`] is a
+//! reason to stop before every state is explored.
 
 use levelwise::{Bound, Counts, GoalKind, MemoStats, Space, Until, Verdict};
 
@@ -21,7 +26,7 @@ pub struct Totals {
     pub depth: u64,
     pub counts: Counts,
     /// `counts` without the last level.
-    pub before: Counts,
+    pub counts_before_last_level: Counts,
     /// The first hit of each goal.
     pub hits: Vec<Option<FirstHit>>,
     /// Peak memory used for states, summed over all workers.
@@ -30,7 +35,7 @@ pub struct Totals {
     /// States discovered but not expanded.
     pub left: u64,
     /// States of the last level, whose successors have not been deduplicated yet.
-    pub last: u64,
+    pub last_level_size: u64,
     /// The worker that stopped the search, and why.
     pub stop: Option<(usize, StopReason)>,
     /// The goals to find, one bit each.
@@ -62,13 +67,13 @@ impl Totals {
         Self {
             unique: 0,
             depth: 0,
-            before: counts.clone(),
+            counts_before_last_level: counts.clone(),
             counts,
             hits: vec![None; goals.len()],
             bytes: 0,
             memo: MemoStats::default(),
             left: 0,
-            last: 0,
+            last_level_size: 0,
             stop: None,
             targets: options.goals & targets,
             limits_after: (0..goals.len()).map(|goal| space.limit_after(goal)).collect(),
@@ -91,9 +96,9 @@ impl Totals {
     /// Adds the reports of a level, one per worker in worker order.
     pub fn add(&mut self, level: u32, reports: Vec<LevelReport>) {
         let new: u64 = reports.iter().map(|report| report.new).sum();
-        self.before.clone_from(&self.counts);
+        self.counts_before_last_level.clone_from(&self.counts);
         self.unique += new;
-        self.last = new;
+        self.last_level_size = new;
         if new > 0 {
             self.depth = u64::from(level) + 1;
         }

@@ -98,8 +98,8 @@ impl Monitor {
 
     /// Waits until all workers have exited.
     fn wait_for_workers(&self) {
-        let left = self.changed.wait_while(self.state(), |state| state.workers > 0);
-        drop(left);
+        let state = self.changed.wait_while(self.state(), |state| state.workers > 0);
+        drop(state);
     }
 
     /// Closes the connections: gracefully if the search has `ended`, otherwise with an abort.
@@ -294,7 +294,7 @@ pub struct PeerStream {
     process: usize,
     reader: BufReader<TcpStream>,
     /// Unread bytes of the current frame.
-    left: usize,
+    unread_in_frame: usize,
 }
 
 impl PeerStream {
@@ -312,7 +312,7 @@ impl PeerStream {
         let writer =
             connections.peer(process).writer.lock().unwrap_or_else(PoisonError::into_inner);
         let reader = BufReader::new(writer.socket.try_clone()?);
-        Ok(Self { monitor: Arc::clone(monitor), process, reader, left: 0 })
+        Ok(Self { monitor: Arc::clone(monitor), process, reader, unread_in_frame: 0 })
     }
 
     fn connections(&self) -> &Connections {
@@ -335,13 +335,13 @@ impl PeerStream {
 
     /// Reads dataflow bytes, handling control frames in between; 0 at the end of the stream.
     fn read_data(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.left == 0 {
+        while self.unread_in_frame == 0 {
             let mut header = [0; 5];
             self.reader.read_exact(&mut header)?;
             let [kind, len @ ..] = header;
             let len = u32::from_le_bytes(len) as usize;
             match kind {
-                DATA => self.left = len,
+                DATA => self.unread_in_frame = len,
                 HEARTBEAT if len == 0 => {}
                 DONE if len == 0 => {
                     self.connections().close_one();
@@ -360,9 +360,9 @@ impl PeerStream {
             }
         }
 
-        let limit = self.left.min(buffer.len());
+        let limit = self.unread_in_frame.min(buffer.len());
         let read = self.reader.read(&mut buffer[..limit])?;
-        self.left -= read;
+        self.unread_in_frame -= read;
         if read == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(read) }
     }
 }

@@ -1,4 +1,8 @@
 //! Clusters on loopback. Each process is simulated by a thread with its own space.
+//!
+//! The space is `Stairs`, a small model of counters. A `summary` holds the verdict, the counts and
+//! the path lengths of a search, and `engine_summary` is that of the single-process engine. A
+//! cluster's `question` describes the search, and must be the same in all of its processes.
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
@@ -19,7 +23,8 @@ use crate::workers::{engine_summary, summary};
 /// The operating system does not hand out a port as free while a connection uses it. A process can
 /// still bind that port explicitly.
 fn hosts(processes: usize) -> (Hosts, Vec<TcpStream>) {
-    let (mut lines, mut reservations) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut reservations = Vec::new();
     for _ in 0..processes {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound");
@@ -31,7 +36,8 @@ fn hosts(processes: usize) -> (Hosts, Vec<TcpStream>) {
 }
 
 fn config(hosts: &Hosts, process: usize) -> ClusterConfig<'_> {
-    let (wait, patience) = (Duration::from_secs(20), Duration::from_secs(10));
+    let wait = Duration::from_secs(20);
+    let patience = Duration::from_secs(10);
     ClusterConfig { hosts, process, workers: 2, question: "stairs", wait, patience }
 }
 
@@ -60,10 +66,11 @@ fn search_and_verify(options: &SearchOptions) -> impl Fn(usize, Cluster) -> Outc
 
 #[test]
 fn two_and_three_processes_find_what_the_engine_finds() {
-    let one = SearchOptions { goals: 1, until: Until::AllHit, ..SearchOptions::default() };
+    let first_goal_only =
+        SearchOptions { goals: 1, until: Until::AllHit, ..SearchOptions::default() };
     let limits = Limits { depth: Some(4), ..Limits::default() };
     let shallow = SearchOptions { limits, ..SearchOptions::default() };
-    for options in [SearchOptions::default(), one, shallow] {
+    for options in [SearchOptions::default(), first_goal_only, shallow] {
         let space = Arc::new(Stairs::small().space());
         let expected = engine_summary(&space, &options);
         let local = search(&space, Cluster::local(1), &options);
@@ -104,10 +111,12 @@ fn an_unreachable_process_is_named() {
         let result = Cluster::connect(&ClusterConfig { wait, ..config(&hosts, process) });
         let error = result.err().expect("nobody is there");
         assert!(matches!(&error, ConnectError::NotThere { process, .. } if *process == other));
-        let (text, address) = (error.to_string(), hosts.address(other));
+        let text = error.to_string();
+        let address = hosts.address(other);
         let prefix = format!("process {other} ({address}) was not reached within 0 s: ");
         assert!(text.starts_with(&prefix) && text.contains("; start it"), "{text}");
     }
+
     let out_of_range = Cluster::connect(&config(&hosts, 2)).err().map(|error| error.to_string());
     assert_eq!(
         out_of_range.as_deref(),
@@ -118,22 +127,24 @@ fn an_unreachable_process_is_named() {
 #[test]
 fn processes_with_different_settings_reject_each_other() {
     let (hosts, _reservations) = hosts(2);
-    let other = |n, workers, question: &'static str| {
+    let connect_error = |n, workers, question: &'static str| {
         let config = ClusterConfig { workers, question, ..config(&hosts, n) };
         Cluster::connect(&config).err().map(|error| error.to_string()).unwrap_or_default()
     };
-    let both = |workers, question: &'static str| {
+    // Process 0 has the usual settings, and process 1 the given ones.
+    let errors_of_both = |workers, question: &'static str| {
         thread::scope(|scope| {
-            let one = scope.spawn(|| other(1, workers, question));
-            [other(0, 2, "stairs"), one.join().expect("no panic")]
+            let one = scope.spawn(|| connect_error(1, workers, question));
+            [connect_error(0, 2, "stairs"), one.join().expect("no panic")]
         })
     };
-    for text in both(2, "ladders") {
+
+    for text in errors_of_both(2, "ladders") {
         assert!(text.contains("differs in its question: `"), "{text}");
         assert!(text.contains(": ladders`") && text.contains(": stairs`"), "{text}");
         assert!(text.ends_with("; start all processes with the same flags"), "{text}");
     }
-    for text in both(3, "stairs") {
+    for text in errors_of_both(3, "stairs") {
         assert!(text.contains("differs in its number of workers: "), "{text}");
     }
 }

@@ -1,4 +1,9 @@
 //! For any number of workers, the counts, verdicts and path lengths equal those of `levelwise`.
+//!
+//! The model is `Stairs`, a few counters that go up. Its *goals* are its four properties, and
+//! `SearchOptions::goals` selects them by a bit mask. Bit 0 is the invariant "never two twos". Bit
+//! 3 is an `eventually` property, which a search only counts. A *hit* is a violation or a witness,
+//! and its `ordinals` are the index of an initial state followed by the index of each action.
 
 use std::sync::Arc;
 
@@ -44,14 +49,14 @@ pub fn engine_summary(space: &PackedSpace<Stairs>, options: &SearchOptions) -> S
 
 fn for_each_worker_count(options: &SearchOptions) -> Vec<Outcome> {
     let expected = engine_summary(&Stairs::small().space(), options);
-    let with = |workers| {
+    let search_with_workers = |workers| {
         let space = Arc::new(Stairs::small().space());
         let outcome = search(&space, Cluster::local(workers), options);
         assert_eq!(summary(&outcome), expected, "{workers} workers");
         outcome.verify(&*space).expect("each path leads to its goal");
         outcome
     };
-    [1, 2, 3].map(with).to_vec()
+    [1, 2, 3].map(search_with_workers).to_vec()
 }
 
 #[test]
@@ -92,6 +97,7 @@ fn a_bound_on_states_ends_between_levels() {
     assert_eq!(summary(&one), summary(&three));
     assert_eq!(one.bound(), Some(Bound::States));
     assert!((50..300).contains(&one.unique), "{}", one.unique);
+
     // A limit equal to the number of states still lets the search reach every state.
     let whole = search(&space, Cluster::local(1), &SearchOptions::default());
     let limits = Limits { states: Some(whole.unique), ..Limits::default() };

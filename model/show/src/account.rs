@@ -2,6 +2,11 @@
 //!
 //! The command line, the Explorer and the exports all show these rows. `klog-check` adds the cause
 //! and the fix, because it takes the protocol's rules to find them.
+//!
+//! An [`Incident`] says what went wrong on a path, and the [`History`] knows in which steps each
+//! record was written, committed, copied and removed. Brokers are named `b1`, `b2` and so on, and
+//! records `v1`, `v2` by their values. A [`ClusterView`] is the state of all nodes at the path's
+//! end.
 
 use klog_terms::{ClusterView, World as _};
 use maud::{Markup, html};
@@ -77,7 +82,7 @@ impl Account {
     }
 
     pub fn row(&self, label: &str) -> Option<&str> {
-        self.rows.iter().find(|(own, _)| *own == label).map(|(_, text)| text.as_str())
+        self.rows.iter().find(|(row_label, _)| *row_label == label).map(|(_, text)| text.as_str())
     }
 
     /// Renders the account for a page that has [`STYLE`], with `more` below it.
@@ -103,6 +108,7 @@ pub fn promise(record: &RecordHistory) -> (&'static str, String) {
 
 /// Says when a record was lost. A leader lacked it first in the step `visible`.
 fn when(record: &RecordHistory, visible: usize) -> String {
+    // This is `None` if some copy is left, or was deleted on purpose.
     let gone: Option<Vec<usize>> = record.copies.iter().map(Replica::cut).collect();
     let last_gone = gone.and_then(|steps| steps.into_iter().max());
 
@@ -118,8 +124,8 @@ fn when(record: &RecordHistory, visible: usize) -> String {
 /// Renders a text whose commands and rules stand between backticks.
 pub fn with_code(text: &str) -> Markup {
     html! {
-        @for (at, part) in text.split('`').enumerate() {
-            @if at % 2 == 1 { code { (part) } } @else { (part) }
+        @for (index, part) in text.split('`').enumerate() {
+            @if index % 2 == 1 { code { (part) } } @else { (part) }
         }
     }
 }

@@ -1,4 +1,8 @@
 //! A trace as one SVG: the pictures of its decisive steps, side by side.
+//!
+//! A trace is a recorded run of the model. A [`Scene`] is the state after a step, with the
+//! *history* of each record so far. Scene 0 is the start. A *frame* is the picture of one scene,
+//! below a heading such as "Step 9: lost" and the sentence that describes the step.
 
 use std::fmt::Write as _;
 
@@ -11,13 +15,13 @@ use crate::palette;
 use crate::scene::Scene;
 use crate::sequence::{escape, title};
 
-const FRAMES: usize = 3;
+const MAX_FRAMES: usize = 3;
 /// At this width, three frames are legible in a README without zooming.
 const FRAME_WIDTH: usize = 310;
 const MARGIN: usize = 14;
-const LINE: usize = 17;
+const LINE_HEIGHT: usize = 17;
 /// The font size of a frame's sentence.
-const SIZE: usize = 13;
+const FONT_SIZE: usize = 13;
 
 const FRAME_STYLE: &str = "\
     .frames>rect{fill:var(--klog-page);stroke:var(--klog-edge)}\
@@ -28,7 +32,7 @@ const FRAME_STYLE: &str = "\
     .frames>.by{font-size:12px;fill:var(--klog-soft)}";
 
 struct Frame {
-    word: &'static str,
+    label: &'static str,
     step: usize,
     lines: Vec<String>,
     picture: Picture,
@@ -40,19 +44,19 @@ pub fn frames(trace: &Trace) -> String {
     let scenes: Vec<Scene> = Scene::along(trace).collect();
     let frames: Vec<Frame> = decisive_steps(&scenes)
         .into_iter()
-        .map(|(step, word)| {
+        .map(|(step, label)| {
             let picture = Picture::of(&scenes[step], FRAME_WIDTH, Options::default());
-            let lines = wrap(&sentence(trace, &scenes, step), picture.width - 8, SIZE);
-            Frame { word, step, lines, picture }
+            let lines = wrap(&sentence(trace, &scenes, step), picture.width - 8, FONT_SIZE);
+            Frame { label, step, lines, picture }
         })
         .collect();
 
     // Every picture starts below the longest sentence.
     let most_lines = frames.iter().map(|frame| frame.lines.len()).max().unwrap_or(0);
-    let top = MARGIN + 30 + LINE * most_lines;
+    let top = MARGIN + 30 + LINE_HEIGHT * most_lines;
 
     let mut body = String::new();
-    let mut text = |class: &str, x: usize, y: usize, words: &str| {
+    let mut add_text = |class: &str, x: usize, y: usize, words: &str| {
         let _ =
             writeln!(body, "<text class=\"{class}\" x=\"{x}\" y=\"{y}\">{}</text>", escape(words));
     };
@@ -60,14 +64,14 @@ pub fn frames(trace: &Trace) -> String {
     let mut pictures = String::new();
     let mut description = String::new();
     let mut x = MARGIN;
-    for Frame { word, step, lines, picture } in &frames {
-        text(&format!("head {word}"), x + 4, MARGIN + 18, &format!("Step {step}: {word}"));
+    for Frame { label, step, lines, picture } in &frames {
+        add_text(&format!("head {label}"), x + 4, MARGIN + 18, &format!("Step {step}: {label}"));
         for (number, line) in lines.iter().enumerate() {
-            text("say", x + 4, MARGIN + 39 + number * LINE, line);
+            add_text("say", x + 4, MARGIN + 39 + number * LINE_HEIGHT, line);
         }
         let shifted = format!("<g class=\"lanes\" transform=\"translate({x} {top})\">");
         let _ = writeln!(pictures, "{shifted}{}</g>", picture.body);
-        let _ = write!(description, "Step {step}, {word}: {} ", lines.join(" "));
+        let _ = write!(description, "Step {step}, {label}: {} ", lines.join(" "));
         x += picture.width + MARGIN;
     }
 
@@ -76,8 +80,8 @@ pub fn frames(trace: &Trace) -> String {
     let mut y = top + tallest + 4;
     let title = title(trace);
     for line in wrap(&title, x - 2 * MARGIN - 8, 12) {
-        y += LINE;
-        text("by", MARGIN + 4, y, &line);
+        y += LINE_HEIGHT;
+        add_text("by", MARGIN + 4, y, &line);
     }
 
     let width = x;
@@ -95,7 +99,7 @@ pub fn frames(trace: &Trace) -> String {
     )
 }
 
-/// Picks up to [`FRAMES`] key steps, in order, each with a short label.
+/// Picks up to [`MAX_FRAMES`] key steps, in order, each with a short label.
 pub(crate) fn decisive_steps(scenes: &[Scene]) -> Vec<(usize, &'static str)> {
     let last = scenes.len() - 1;
     let history = &scenes[last].history;
@@ -117,10 +121,10 @@ pub(crate) fn decisive_steps(scenes: &[Scene]) -> Vec<(usize, &'static str)> {
     candidates.push((0, "start"));
 
     let mut chosen: Vec<(usize, &str)> = Vec::new();
-    for (step, word) in candidates {
+    for (step, label) in candidates {
         let is_new = chosen.iter().all(|&(other, _)| other != step);
-        if is_new && chosen.len() < FRAMES {
-            chosen.push((step, word));
+        if is_new && chosen.len() < MAX_FRAMES {
+            chosen.push((step, label));
         }
     }
     chosen.sort_unstable();
@@ -180,7 +184,7 @@ mod tests {
             // Of several losses, the most severe is shown.
             let is_shown = losses.iter().any(|loss| shows(loss.step))
                 || losses.is_empty() && shows(trace.steps.len());
-            assert!(is_shown && headings.len() <= FRAMES, "{name}: {headings:?}");
+            assert!(is_shown && headings.len() <= MAX_FRAMES, "{name}: {headings:?}");
         }
     }
 }

@@ -2,6 +2,13 @@
 //! lost it.
 //!
 //! A history is updated step by step, and its size does not depend on the length of the path.
+//!
+//! A *path* is a run of the model. Its steps are numbered from 1, and a [`ClusterView`] is the
+//! state between two of them. A record is known by its *value*, and written `v1`. A broker is
+//! written `b1`. A record is *lost* if a client relies on it and the current leader lacks it.
+//! [`Appended`] detects that: it keeps a [`Loss`] entry for every record, whose `step` is 0 unless
+//! the record is lost. Two logs *diverge* if they differ at an offset that both brokers take for
+//! committed.
 
 use std::collections::BTreeMap;
 
@@ -186,7 +193,7 @@ impl History {
     /// Says what has become of the committed records, on a path that has lost none.
     pub fn outcome(&self) -> String {
         let committed = self.records.iter().filter(|record| record.committed.is_some());
-        let each = committed.map(|record| {
+        let clauses = committed.map(|record| {
             let holders = record.copies.iter().filter(|copy| copy.gone.is_none());
             let mut holders: Vec<Node> = holders.map(|copy| copy.broker).collect();
             holders.sort_unstable();
@@ -201,9 +208,9 @@ impl History {
             }
         });
 
-        match &each.collect::<Vec<_>>()[..] {
+        match &clauses.collect::<Vec<_>>()[..] {
             [] => "No record is committed in these steps, so none is lost.".to_owned(),
-            each => format!("The committed {}.", each.join(", and ")),
+            clauses => format!("The committed {}.", clauses.join(", and ")),
         }
     }
 
@@ -258,8 +265,9 @@ impl History {
 
         // Of the copies that were removed, prefer that of the leader which lacks the record.
         let mut removed = record.copies.iter().filter(|copy| copy.cut().is_some());
-        let is_leaders = |copy: &&Replica| loss.is_some_and(|loss| loss.leader == copy.broker);
-        let copy = removed.clone().find(is_leaders).or(removed.next());
+        let belongs_to_leader =
+            |copy: &&Replica| loss.is_some_and(|loss| loss.leader == copy.broker);
+        let copy = removed.clone().find(belongs_to_leader).or(removed.next());
         match copy.and_then(|copy| copy.gone) {
             Some((step, Removal::PowerLoss)) => milestones.push((step, "power loss")),
             Some((step, _)) => milestones.push((step, "truncated")),
@@ -285,20 +293,20 @@ impl RecordHistory {
     /// Whether this step acknowledges the record with acks=all, or leaves it below the high
     /// watermark of a broker that believes it leads.
     fn is_committed(&self, step: &Step, after: &ClusterView) -> bool {
-        let has = |node| {
+        let has_record = |node| {
             let record = after.log(node).get(usize::from(self.offset));
             record.is_some_and(|record| record.value == self.value)
         };
         let mut leaders = after.nodes().filter(|node| after.leads(*node).is_some());
         step.committed.contains(&(self.offset, self.value))
-            || leaders.any(|node| has(node) && self.offset < after.hw(node))
+            || leaders.any(|node| has_record(node) && self.offset < after.hw(node))
     }
 
     fn follow_copies(&mut self, step: &Step, after: &ClusterView) {
         for &broker in step.brokers.keys() {
             let view = after.broker(broker);
             let record = view.log.get(usize::from(self.offset));
-            let has = record.is_some_and(|record| record.value == self.value);
+            let has_record = record.is_some_and(|record| record.value == self.value);
             let removal = match step.action {
                 Action::PowerLoss { .. } => Removal::PowerLoss,
                 Action::AlterDisk { .. } | Action::RollBack { .. } => Removal::WrongDisk,
@@ -307,9 +315,9 @@ impl RecordHistory {
             };
 
             match self.copies.iter_mut().find(|copy| copy.broker == broker) {
-                Some(copy) if has => copy.gone = None,
+                Some(copy) if has_record => copy.gone = None,
                 Some(copy) => copy.gone = copy.gone.or(Some((step.step, removal))),
-                None if has => self.copies.push(Replica { broker, gone: None }),
+                None if has_record => self.copies.push(Replica { broker, gone: None }),
                 None => {}
             }
         }
@@ -338,23 +346,23 @@ impl RecordHistory {
 
     /// Describes which brokers held the record, and which still do.
     pub fn holders(&self) -> String {
-        let held = |copy: &Replica| match copy.gone {
+        let describe = |copy: &Replica| match copy.gone {
             None => format!("b{} still has it", copy.broker),
             Some((step, Removal::Deleted)) => {
                 format!("b{} until a client had it deleted, in step {step}", copy.broker)
             }
             Some((step, _)) => format!("b{} until step {step}", copy.broker),
         };
-        let copies: Vec<String> = self.copies.iter().map(held).collect();
+        let copies: Vec<String> = self.copies.iter().map(describe).collect();
 
-        let rest = if copies.len() == 1 {
+        let remark = if copies.len() == 1 {
             " Nobody else ever had it."
         } else if self.copies.iter().all(|copy| copy.gone.is_some()) {
             " No copy is left."
         } else {
             ""
         };
-        format!("{}.{rest}", copies.join("; "))
+        format!("{}.{remark}", copies.join("; "))
     }
 
     /// Says what became of this broker's copy, as a predicate about the broker.

@@ -1,5 +1,11 @@
 //! Reconstructs the messages in flight along a trace, to match each delivery with the step that
 //! sent it. A trace records only sends and discards.
+//!
+//! A trace is a recorded run of the model, whose nodes are the controller and the brokers. Messages
+//! of one kind from one node to another form a FIFO *channel*, and a delivery takes the oldest. A
+//! request whose connection is `Broken`, by a reset or by its sender's exit, may still arrive, but
+//! gets no response. The controller's metadata records travel apart from the messages, in one queue
+//! per broker. [`Known`] is an action in a form that can be matched exhaustively.
 
 use std::collections::BTreeSet;
 
@@ -40,14 +46,20 @@ pub(crate) enum Delivery {
     Metadata(usize),
 }
 
-/// The metadata records that brokers have yet to apply: the broker, and the step that published the
-/// record.
+/// The metadata records that brokers have yet to apply, oldest first.
 #[derive(Clone, Debug, Default)]
-pub struct Unapplied(Vec<(Node, usize)>);
+pub struct Unapplied(Vec<UnappliedRecord>);
+
+#[derive(Clone, Debug)]
+struct UnappliedRecord {
+    broker: Node,
+    /// The step that published the record.
+    published: usize,
+}
 
 impl Unapplied {
     pub fn count(&self, broker: Node) -> usize {
-        self.0.iter().filter(|(node, _)| *node == broker).count()
+        self.0.iter().filter(|record| record.broker == broker).count()
     }
 
     /// Applies a step. If a broker applies metadata in it, returns the step that published the
@@ -56,21 +68,22 @@ impl Unapplied {
         let mut newest = None;
         if let Action::ApplyMetadata { broker, records } = step.action {
             for _ in 0..records {
-                if let Some(at) = self.0.iter().position(|(node, _)| *node == broker) {
-                    let (_, published) = self.0.remove(at);
-                    newest = Some(published);
+                if let Some(index) = self.0.iter().position(|record| record.broker == broker) {
+                    newest = Some(self.0.remove(index).published);
                 }
             }
         }
 
-        self.0.retain(|(node, _)| Some(*node) != ended(step.action));
-        self.0.extend(step.published_to.iter().map(|node| (*node, step.step)));
+        self.0.retain(|record| Some(record.broker) != exiting_broker(step.action));
+        for &broker in &step.published_to {
+            self.0.push(UnappliedRecord { broker, published: step.step });
+        }
         newest
     }
 }
 
 /// Returns the broker whose process exits in this action.
-fn ended(action: Action) -> Option<Node> {
+fn exiting_broker(action: Action) -> Option<Node> {
     match action {
         Action::Crash { broker } | Action::PowerLoss { broker, .. } | Action::Stop { broker } => {
             Some(broker)
@@ -98,12 +111,12 @@ impl InFlight {
 
     /// Applies a step and returns what it receives.
     pub fn advance(&mut self, step: &Step) -> Delivery {
-        let read = match self.records.advance(step) {
+        let received = match self.records.advance(step) {
             Some(published) => Delivery::Metadata(published),
-            None => self.read(step.action),
+            None => self.take_delivered(step.action),
         };
 
-        if let Some(broker) = ended(step.action) {
+        if let Some(broker) = exiting_broker(step.action) {
             self.disconnect(broker);
         }
         if let Action::Reset { one, other } = step.action {
@@ -118,8 +131,10 @@ impl InFlight {
         }
 
         // The response to a request from a broken connection is lost.
-        let response_lost =
-            matches!(&read, Delivery::Message(request) if request.connection == Connection::Broken);
+        let response_lost = match &received {
+            Delivery::Message(request) => request.connection == Connection::Broken,
+            Delivery::Nothing | Delivery::Metadata(_) => false,
+        };
         for envelope in &step.sent {
             let kind = Kind::of(&envelope.message);
             // A fetch is retried until its receiver is back.
@@ -140,14 +155,15 @@ impl InFlight {
         for discarded in &step.discarded {
             self.discard(discarded);
         }
-        read
+        received
     }
 
-    fn read(&mut self, action: Action) -> Delivery {
+    /// Removes the message that an action delivers, if any.
+    fn take_delivered(&mut self, action: Action) -> Delivery {
         let (to, channel) = route(action);
         let Some((from, connection, kind)) = channel else { return Delivery::Nothing };
         match self.messages.iter().position(|sent| sent.is_on(from, to, connection, kind)) {
-            Some(at) => Delivery::Message(self.messages.remove(at)),
+            Some(index) => Delivery::Message(self.messages.remove(index)),
             None => Delivery::Nothing,
         }
     }
@@ -183,8 +199,8 @@ impl InFlight {
         let matches = |sent: &PendingMessage| {
             sent.connection == discarded.connection && sent.envelope == discarded.envelope
         };
-        if let Some(at) = self.messages.iter().position(matches) {
-            self.messages.remove(at);
+        if let Some(index) = self.messages.iter().position(matches) {
+            self.messages.remove(index);
         }
     }
 }
@@ -194,7 +210,7 @@ pub(crate) fn delivered(scene: &Scene, action: Action) -> Option<&Envelope> {
     let (to, channel) = route(action);
     let (from, connection, kind) = channel?;
 
-    let on_connection = scene.in_flight.iter().filter(|(own, _)| *own == connection);
+    let on_connection = scene.in_flight.iter().filter(|(sent_on, _)| *sent_on == connection);
     let between = on_connection.filter(|(_, sent)| sent.from == from && sent.to == to);
     between.map(|(_, sent)| sent).find(|sent| Kind::of(&sent.message) == kind)
 }
@@ -276,7 +292,7 @@ mod tests {
                 let reads = is_delivery(step.action);
                 match in_flight.advance(step) {
                     Delivery::Nothing => assert!(!reads, "{context} finds nothing"),
-                    Delivery::Metadata(at) => assert!(at < step.step, "{context}"),
+                    Delivery::Metadata(published) => assert!(published < step.step, "{context}"),
                     Delivery::Message(sent) => check_responses(&sent, step, &context),
                 }
             }

@@ -2,6 +2,12 @@
 //! offset.
 //!
 //! This file has the text form and the labels. The SVG uses the same labels, so the two agree.
+//!
+//! A [`ClusterView`] is one state of the model. Its `ghost` is bookkeeping that no node can read,
+//! such as the committed value at each offset. The controller's `image` is its metadata of the
+//! partition. In the labels, `b1` is a broker, `e0` a leader epoch, and `e0:1` the record with
+//! value 1 from that epoch. A leader's *proposal* is an AlterPartition request whose result it does
+//! not know yet, and its *maximal ISR* is its ISR plus the brokers that it has proposed to add.
 
 pub mod legend;
 pub mod svg;
@@ -35,7 +41,7 @@ pub(crate) fn text_after(cluster: &ClusterView, incident: Option<Incident>) -> S
     }
 
     let committed = cluster.ghost.committed.iter().enumerate();
-    let committed = committed.filter_map(|(at, value)| Some(format!("{at}:{}", (*value)?)));
+    let committed = committed.filter_map(|(offset, value)| Some(format!("{offset}:{}", (*value)?)));
     let _ = writeln!(text, "committed (offset:value): {}", list(committed));
 
     for node in cluster.nodes() {
@@ -163,7 +169,7 @@ impl fmt::Display for Member {
 fn isr_sets(view: &BrokerView) -> Vec<(&'static str, Vec<Member>)> {
     let Role::Leader { isr, pending, .. } = &view.role else { return Vec::new() };
     let committed = isr.iter().map(|&node| Member { node, pending: false });
-    let proposed = pending.iter().flat_map(|proposal| &proposal.isr).map(|member| member.0);
+    let proposed = pending.iter().flat_map(|proposal| &proposal.isr).map(|&(node, _)| node);
     let joining = proposed.filter(|node| !isr.contains(node));
     let joining = joining.map(|node| Member { node, pending: true });
     let mut maximal: Vec<Member> = committed.clone().chain(joining).collect();
@@ -178,15 +184,17 @@ fn notes(cluster: &ClusterView, node: Node) -> Vec<String> {
     if let Role::Leader { pending, followers, .. } = &view.role {
         notes.push(hw_formula(view, node, followers));
         for follower in followers {
-            let of = follower.broker;
-            let actual = cluster.log(of).len();
+            let id = follower.broker;
+            let actual_leo = cluster.log(id).len();
             match follower.leo {
-                Some(leo) if usize::from(leo) == actual => {}
+                Some(leo) if usize::from(leo) == actual_leo => {}
                 Some(leo) => {
-                    notes.push(format!("believes LEO of b{of} is {leo}, actually {actual}"));
+                    notes.push(format!("believes LEO of b{id} is {leo}, actually {actual_leo}"));
                 }
                 None => {
-                    notes.push(format!("no fetch from b{of} in this epoch, actually LEO {actual}"));
+                    notes.push(format!(
+                        "no fetch from b{id} in this epoch, actually LEO {actual_leo}"
+                    ));
                 }
             }
         }
@@ -218,21 +226,25 @@ fn notes(cluster: &ClusterView, node: Node) -> Vec<String> {
 
 /// Compares the high watermark with the smallest LEO of the maximal ISR, as the leader knows it.
 fn hw_formula(view: &BrokerView, node: Node, followers: &[FollowerState]) -> String {
-    let maximal = isr_sets(view).pop().map(|set| set.1).unwrap_or_default();
-    let leo = |of: Node| {
-        let follower = followers.iter().find(|follower| follower.broker == of);
-        if of == node { Some(view.log.len()) } else { Some(follower?.leo?.into()) }
+    let (_, maximal_isr) = isr_sets(view).pop().unwrap_or_default();
+    let known_leo = |id: Node| {
+        let follower = followers.iter().find(|follower| follower.broker == id);
+        if id == node { Some(view.log.len()) } else { Some(follower?.leo?.into()) }
     };
-    let leos: Vec<_> = maximal.iter().map(|member| (member.node, leo(member.node))).collect();
-    let words =
-        leos.iter().map(|(of, leo)| leo.map_or(format!("b{of} ?"), |leo| format!("b{of} {leo}")));
-    let words = words.collect::<Vec<_>>().join(", ");
-    let least = leos.iter().map(|(_, leo)| *leo).min().flatten();
-    let sum = format!("min LEO of maximal ISR = min({words})");
+
+    let terms = maximal_isr.iter().map(|member| match known_leo(member.node) {
+        Some(leo) => format!("b{} {leo}", member.node),
+        None => format!("b{} ?", member.node),
+    });
+    let terms = terms.collect::<Vec<_>>().join(", ");
+    let formula = format!("min LEO of maximal ISR = min({terms})");
+
+    // `None` is less than any number, so one unknown LEO makes the minimum unknown.
+    let least = maximal_isr.iter().map(|member| known_leo(member.node)).min().flatten();
     match least {
-        Some(least) if least == usize::from(view.hw) => format!("HW = {sum} = {least}"),
-        Some(least) => format!("HW {} ≠ {sum} = {least}", view.hw),
-        None => format!("HW {}; {sum} = ?", view.hw),
+        Some(least) if least == usize::from(view.hw) => format!("HW = {formula} = {least}"),
+        Some(least) => format!("HW {} ≠ {formula} = {least}", view.hw),
+        None => format!("HW {}; {formula} = ?", view.hw),
     }
 }
 

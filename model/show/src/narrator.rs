@@ -3,6 +3,12 @@
 //! A sentence begins with the `event`, and goes on with what the `broker` or the `controller`
 //! makes of it. It ends with any record that is lost by that. Every command, export and page takes
 //! its sentences from here; [`crate::text`] has the model's own terms.
+//!
+//! A [`Scene`] is one state of the model (its `view`), with the messages in flight and the
+//! `history` of each record. A record is known by its value and written `v1`, and a broker is
+//! written `b1`. The *actor* is the node at which a step happens. A typical sentence is "b3's fetch
+//! confirms v1, so b1 commits it", where ", so b1 " is the *link* from the event to the actor's
+//! first *reaction*.
 
 mod broker;
 mod controller;
@@ -110,11 +116,12 @@ impl Sentence {
 
     /// With its turning point in capitals, for a terminal.
     pub fn stressed(&self) -> String {
-        let word = self.turn.map(Turn::word);
-        match word.and_then(|word| Some((word, self.text.rsplit_once(word)?))) {
-            Some((word, (front, back))) => format!("{front}{}{back}", word.to_uppercase()),
-            None => self.text.clone(),
+        if let Some(word) = self.turn.map(Turn::word)
+            && let Some((front, back)) = self.text.rsplit_once(word)
+        {
+            return format!("{front}{}{back}", word.to_uppercase());
         }
+        self.text.clone()
     }
 }
 
@@ -136,8 +143,11 @@ pub fn narrate(before: &Scene, step: &Step) -> Sentence {
 
     if actor != CONTROLLER {
         let mut reactions = broker::reactions(&change, actor, event.record).into_iter();
-        if let Some(link) = &event.link {
-            clauses[0].extend(reactions.next().map(|first| format!("{link}{first}")));
+        if let Some(link) = &event.link
+            && let Some(first) = reactions.next()
+        {
+            clauses[0].push_str(link);
+            clauses[0].push_str(&first);
         }
         clauses.extend(reactions);
     }
@@ -234,6 +244,7 @@ impl Change<'_> {
             && broker::reactions(self, broker, None).is_empty()
     }
 
+    /// The weightiest turning point of this step, if it has any.
     fn turn(&self, actor: Node) -> Option<Turn> {
         let truncates = actor != CONTROLLER
             && broker::truncated(self, actor).iter().any(|value| self.is_committed(*value));

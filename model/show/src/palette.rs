@@ -30,7 +30,8 @@ const COLOURS: [(&str, &str, &str); 16] = [
 /// Returns the colours as CSS custom properties (`--klog-ink`, ...), following
 /// `prefers-color-scheme`.
 pub fn css() -> String {
-    let (mut light, mut dark) = (String::new(), String::new());
+    let mut light = String::new();
+    let mut dark = String::new();
     for (name, on_light, on_dark) in COLOURS {
         let _ = write!(light, "--klog-{name}:{on_light};");
         let _ = write!(dark, "--klog-{name}:{on_dark};");
@@ -130,9 +131,10 @@ mod tests {
     fn themes() -> [impl Fn(&str) -> &'static str; 2] {
         [false, true].map(|dark| {
             move |name: &str| {
-                let row = COLOURS.iter().find(|row| row.0 == name);
-                let row = row.unwrap_or_else(|| panic!("no colour is called {name}"));
-                if dark { row.2 } else { row.1 }
+                let row = COLOURS.into_iter().find(|(known, ..)| *known == name);
+                let (_, on_light, on_dark) =
+                    row.unwrap_or_else(|| panic!("no colour is called {name}"));
+                if dark { on_dark } else { on_light }
             }
         })
     }

@@ -11,6 +11,9 @@
 //! Evaluation cannot fail. Whatever a state lacks (the epoch of a broker that is down, a record
 //! past the log end) is `none`, which equals only `none`. Any `<`, `<=`,
 //! `>` or `>=` with it is false, and nothing is `in` it.
+//!
+//! A *path* names a field of a state, such as `b1.hw`. A [`World`] is a state of the brokers and
+//! the controller. This file has the syntax tree and its evaluation, and `parse` builds the tree.
 
 pub mod formula;
 mod lookup;
@@ -171,29 +174,29 @@ pub enum Operator {
 }
 
 impl Expr {
-    /// Evaluates the expression. `this` is the broker bound by the innermost quantifier.
-    fn holds<W: World>(&self, world: &W, this: Option<Node>) -> bool {
+    /// Evaluates the expression. `bound_broker` is the broker bound by the innermost quantifier.
+    fn holds<W: World>(&self, world: &W, bound_broker: Option<Node>) -> bool {
         let mut brokers = world.nodes();
         match self {
-            Self::Or(exprs) => exprs.iter().any(|expr| expr.holds(world, this)),
-            Self::And(exprs) => exprs.iter().all(|expr| expr.holds(world, this)),
-            Self::Not(expr) => !expr.holds(world, this),
+            Self::Or(exprs) => exprs.iter().any(|expr| expr.holds(world, bound_broker)),
+            Self::And(exprs) => exprs.iter().all(|expr| expr.holds(world, bound_broker)),
+            Self::Not(expr) => !expr.holds(world, bound_broker),
             Self::Exists(expr) => brokers.any(|id| expr.holds(world, Some(id))),
             Self::ForAll(expr) => brokers.all(|id| expr.holds(world, Some(id))),
             Self::Holds(property) => property.check(world).is_none(),
-            Self::True(operand) => *operand.value(world, this) == Value::Bool(true),
+            Self::True(operand) => *operand.value(world, bound_broker) == Value::Bool(true),
             Self::Compare(left, operator, right) => {
-                operator.holds(&left.value(world, this), &right.value(world, this))
+                operator.holds(&left.value(world, bound_broker), &right.value(world, bound_broker))
             }
         }
     }
 }
 
 impl Operand {
-    fn value<W: World>(&self, world: &W, this: Option<Node>) -> Cow<'_, Value> {
+    fn value<W: World>(&self, world: &W, bound_broker: Option<Node>) -> Cow<'_, Value> {
         match self {
             Self::Value(value) => Cow::Borrowed(value),
-            Self::Path(path) => Cow::Owned(path.value(world, this)),
+            Self::Path(path) => Cow::Owned(path.value(world, bound_broker)),
         }
     }
 }

@@ -1,4 +1,9 @@
-//! What the producer knows of its records.
+//! What the producer knows of its records, for the producer's row in a drawing.
+//!
+//! The model has no state for the producer, so this is reconstructed from the steps of a run. A
+//! record is known by its value, and written `v1`. `Produce` writes a new record. `Send` is the
+//! write of an idempotent producer, which may repeat a value. A step's `answers` are its responses
+//! to the producer.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +23,21 @@ enum Status {
     Sent,
 }
 
-const WORDS: [(Status, &str); 5] = [
-    (Status::Acknowledged, "acknowledged"),
-    (Status::Waiting, "waiting"),
-    (Status::Failed, "failed"),
-    (Status::Dropped, "got no response"),
-    (Status::Sent, "sent"),
-];
+impl Status {
+    /// Every status, in the order in which they are listed.
+    const ALL: [Self; 5] =
+        [Self::Acknowledged, Self::Waiting, Self::Failed, Self::Dropped, Self::Sent];
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Acknowledged => "acknowledged",
+            Self::Waiting => "waiting",
+            Self::Failed => "failed",
+            Self::Dropped => "got no response",
+            Self::Sent => "sent",
+        }
+    }
+}
 
 #[derive(Clone, Debug, Default)]
 pub struct Producer {
@@ -47,20 +60,24 @@ impl Producer {
         let broker = node_of(step.action);
         let sent = match step.action {
             Action::Produce { acks, .. } => {
-                appended.or(step.answers.first().map(|response| response.value)).zip(Some(acks))
+                // If the leader has appended nothing, only its response names the value.
+                let value = appended.or(step.answers.first().map(|response| response.value));
+                value.map(|value| (value, acks))
             }
             Action::Send { value, .. } => Some((value, Acks::All)),
             _ => None,
         };
+
         self.last.clear();
         if let Some((value, acks)) = sent {
             self.set(value, if acks == Acks::None { Status::Sent } else { Status::Waiting });
             self.last.push(Exchange { broker, is_request: true, label: format!("write v{value}") });
         }
+
         for response in &step.answers {
             let status = if response.error == 0 { Status::Acknowledged } else { Status::Failed };
             self.set(response.value, status);
-            let label = format!("v{} {}", response.value, WORDS[status as usize].1);
+            let label = format!("v{} {}", response.value, status.word());
             self.last.push(Exchange { broker, is_request: false, label });
         }
     }
@@ -88,12 +105,12 @@ impl Producer {
 
     /// Lists the values by their status, as in `v1, v2 acknowledged; v3 waiting`.
     pub fn status(&self) -> String {
-        let part = |(wanted, word): &(Status, &str)| {
+        let part = |wanted: &Status| {
             let values = self.values.iter().filter(|(_, status)| *status == wanted);
             let values: Vec<u8> = values.map(|(value, _)| *value).collect();
-            (!values.is_empty()).then(|| format!("{} {word}", ranges(&values)))
+            (!values.is_empty()).then(|| format!("{} {}", ranges(&values), wanted.word()))
         };
-        let parts: Vec<String> = WORDS.iter().filter_map(part).collect();
+        let parts: Vec<String> = Status::ALL.iter().filter_map(part).collect();
         if parts.is_empty() { "none sent".to_owned() } else { parts.join("; ") }
     }
 }

@@ -1,4 +1,9 @@
 //! One state of a path, with the messages and history that its drawing shows.
+//!
+//! A *path* is a run of the model, and a trace is its recording. Each step of a trace lists only
+//! what it changes, so [`Scene::along`] rebuilds the states one by one. The *ghost* state is
+//! bookkeeping that no node can read, such as the committed records. The [`History`] says when each
+//! record was written, copied and lost. In the text, `b1` is a broker and `v1` a record.
 
 use std::fmt::Write as _;
 
@@ -49,6 +54,7 @@ impl Scene {
             in_flight: messages(&network),
             history: History::default(),
         };
+
         let mut steps = trace.steps.iter();
         std::iter::successors(Some(start), move |before| {
             let step = steps.next()?;
@@ -88,14 +94,17 @@ impl Scene {
     pub fn text(&self) -> String {
         let mut text = text_after(&self.view, self.incident());
         for Underway { from, to, label, is_broken, .. } in self.underway() {
-            let (from, to) = (text::node(from), text::node(to));
+            let from = text::node(from);
+            let to = text::node(to);
             let broken = if is_broken { " (its connection broke)" } else { "" };
             let _ = writeln!(text, "in flight {from}→{to}: {label}{broken}");
         }
+
         let _ = writeln!(text, "producer: {}", self.history.producer.status());
         for Exchange { broker, label, .. } in &self.history.producer.last {
             let _ = writeln!(text, "in this step, between the producer and b{broker}: {label}");
         }
+
         for record in self.history.records() {
             for copy in &record.copies {
                 let Some(step) = copy.cut() else { continue };

@@ -4,6 +4,10 @@
 //! Each row is an SVG of its own, in percent of its size. So a page can put it beside a sentence of
 //! any height, at any width. A row has one label above its middle and one below, and so no label
 //! can cover another.
+//!
+//! A *path* is a run of the model. Its [`Narration`] has a sentence for each step, and the
+//! [`Scene`] after it: the state of the nodes, the messages in flight, and a history that includes
+//! what the producer sent and received.
 
 use std::fmt::Write as _;
 
@@ -150,20 +154,25 @@ impl Canvas {
         let now = middle(row);
 
         let arrived = delivered(before, step.action);
-        if let Some(at) = flights.iter().position(|flight| Some(flight.envelope) == arrived) {
-            let Flight { envelope, since } = flights.remove(at);
+        if let Some(index) = flights.iter().position(|flight| Some(flight.envelope) == arrived) {
+            let Flight { envelope, since } = flights.remove(index);
             let from = Point { x: self.x_of(envelope.from), y: since };
             self.arrow("flight", from, Point { x: self.x_of(envelope.to), y: now });
         }
 
         flights.extend(step.sent.iter().map(|envelope| Flight { envelope, since: now }));
         let mut remaining: Vec<&Envelope> = scene.in_flight.iter().map(|(_, sent)| sent).collect();
-        let (kept, gone): (Vec<_>, Vec<_>) =
-            std::mem::take(flights).into_iter().partition(|flight| {
-                let at = remaining.iter().position(|envelope| *envelope == flight.envelope);
-                at.map(|at| remaining.remove(at)).is_some()
-            });
-        *flights = kept;
+        let mut gone = Vec::new();
+        // Each message that is still in flight accounts for one flight, even if several are equal.
+        for flight in std::mem::take(flights) {
+            match remaining.iter().position(|envelope| *envelope == flight.envelope) {
+                Some(index) => {
+                    remaining.remove(index);
+                    flights.push(flight);
+                }
+                None => gone.push(flight),
+            }
+        }
 
         // In any other step, the model drops only messages that their receiver would ignore.
         let breaks_connections = matches!(
@@ -182,8 +191,14 @@ impl Canvas {
             let end = Point { x: f64::midpoint(from.x, self.x_of(envelope.to)), y: now + 0.25 };
             self.line("dropped", from, end, "");
             self.cross(row, Point { y: 75.0, ..end }, 3);
+            // A row has room for one label below its middle, and the producer's takes precedence.
             if number == 0 && scene.history.producer.last.is_empty() {
-                self.label(row, Label { x: end.x, side: -1, is_below: true }, "", "dropped");
+                self.label(
+                    row,
+                    Label { x: end.x, side: Side::Left, is_below: true },
+                    "",
+                    "dropped",
+                );
             }
         }
     }
@@ -204,7 +219,8 @@ impl Canvas {
         // The label stands on the side from which no arrow comes, if there is room.
         let message = delivered(before, action);
         let sender = message.map_or(CONTROLLER, |envelope| envelope.from);
-        let side = if node == CONTROLLER || self.x_of(sender) > x { -1 } else { 1 };
+        let side =
+            if node == CONTROLLER || self.x_of(sender) > x { Side::Left } else { Side::Right };
         let text = match message {
             Some(envelope) => name_of(&envelope.message),
             None => event_name(before, narrated),
@@ -224,7 +240,12 @@ impl Canvas {
             self.arrow("flight", from, to);
         }
         if let Some(last) = exchanged.last() {
-            self.label(row, Label { x: producer.x, side: 1, is_below: true }, "", &last.label);
+            self.label(
+                row,
+                Label { x: producer.x, side: Side::Right, is_below: true },
+                "",
+                &last.label,
+            );
         }
     }
 
@@ -271,8 +292,10 @@ impl Canvas {
             return;
         }
         let Label { x, side, is_below } = place;
-        let anchor = ["end", "middle", "start"][(side + 1) as usize];
-        let dx = 7 * side;
+        let (anchor, dx) = match side {
+            Side::Left => ("end", -7),
+            Side::Right => ("start", 7),
+        };
         let dy = if is_below { 14 } else { -5 };
         let _ = write!(
             self.rows[row],
@@ -286,9 +309,15 @@ impl Canvas {
 #[derive(Clone, Copy)]
 struct Label {
     x: f64,
-    /// -1 puts the label to the left of `x`, 1 to the right, and 0 centres it.
-    side: i8,
+    side: Side,
     is_below: bool,
+}
+
+/// On which side of its `x` a label stands.
+#[derive(Clone, Copy)]
+enum Side {
+    Left,
+    Right,
 }
 
 /// A word or two for a message. The sentence beside it has the rest.
@@ -331,7 +360,7 @@ fn event_name(before: &Scene, narrated: &NarratedStep) -> String {
 pub fn sequence(trace: &Trace) -> String {
     const TEXT_WIDTH: usize = 400;
     const LANE_WIDTH: usize = 80;
-    const LINE: usize = 16;
+    const LINE_HEIGHT: usize = 16;
 
     let narration = Narration::of(trace);
     let Diagram { lanes, rows } = Diagram::of(&narration);
@@ -339,18 +368,18 @@ pub fn sequence(trace: &Trace) -> String {
     let width = TEXT_WIDTH + lanes_width + 16;
 
     let mut body = String::new();
-    let mut say = |attributes: &str, x: usize, y: usize, words: &str| {
+    let mut add_text = |attributes: &str, x: usize, y: usize, words: &str| {
         let _ = writeln!(body, "<text {attributes} x=\"{x}\" y=\"{y}\">{}</text>", escape(words));
     };
 
     let mut top = 8;
     for line in wrap(&title(trace), width - 40, 14) {
-        top += LINE;
-        say("font-weight=\"700\"", 12, top, &line);
+        top += LINE_HEIGHT;
+        add_text("font-weight=\"700\"", 12, top, &line);
     }
     top += 36;
     for (index, name) in lanes.iter().enumerate() {
-        say(
+        add_text(
             "text-anchor=\"middle\"",
             TEXT_WIDTH + LANE_WIDTH * index + LANE_WIDTH / 2,
             top - 8,
@@ -361,12 +390,12 @@ pub fn sequence(trace: &Trace) -> String {
     let mut drawings = String::new();
     for (narrated, row) in narration.steps.iter().zip(rows) {
         let lines = wrap(&narrated.sentence.to_string(), TEXT_WIDTH - 56, 13);
-        let height = (LINE * lines.len() + 8).max(38);
-        let first = top + (height - LINE * lines.len()) / 2 + 12;
+        let height = (LINE_HEIGHT * lines.len() + 8).max(38);
+        let first_baseline = top + (height - LINE_HEIGHT * lines.len()) / 2 + 12;
 
-        say("text-anchor=\"end\"", 36, first, &narrated.step.step.to_string());
+        add_text("text-anchor=\"end\"", 36, first_baseline, &narrated.step.step.to_string());
         for (index, line) in lines.iter().enumerate() {
-            say("", 46, first + LINE * index, line);
+            add_text("", 46, first_baseline + LINE_HEIGHT * index, line);
         }
         let _ = writeln!(
             drawings,

@@ -1,4 +1,8 @@
 //! A path as a table: the sentence of each step, and beside it the replicas and the ISR after it.
+//!
+//! A *path* is a run of the model. Its [`Narration`] has a sentence for each step, and the *scene*
+//! after it, whose `view` is the state of all nodes. A state's line consists of *groups* of cells:
+//! one group for each broker that is shown, and one for the ISR.
 
 use klog_terms::action::Node;
 use klog_terms::{ClusterView, Role, World as _};
@@ -31,7 +35,8 @@ pub fn table(narration: &Narration, width: usize) -> String {
     let layouts = [Layout::Words, Layout::Letters, Layout::Changes];
     let tables = layouts.into_iter().filter_map(|layout| layout.table(narration, width));
 
-    // `min_by_key` takes the first of equal ones.
+    // All tables of up to `max_lines` count as equally short, and `min_by_key` takes the first of
+    // those. If none is that short, it takes the shortest.
     let best = tables.min_by_key(|table| table.lines().count().max(max_lines));
     best.expect("the last layout serves at any width")
 }
@@ -42,11 +47,11 @@ impl Layout {
         let (header, states) = states.split_first().expect("there is a header");
         let state_width = states.iter().chain([header]).map(String::len).max().unwrap_or(0);
 
-        let room = width.saturating_sub(NUMBER_WIDTH + 2 + state_width);
-        if room < MIN_SENTENCE_WIDTH && self != Self::Changes {
+        let sentence_room = width.saturating_sub(NUMBER_WIDTH + 2 + state_width);
+        if sentence_room < MIN_SENTENCE_WIDTH && self != Self::Changes {
             return None;
         }
-        let options = Options::new(room.max(MIN_SENTENCE_WIDTH));
+        let options = Options::new(sentence_room.max(MIN_SENTENCE_WIDTH));
         let options = options.word_splitter(WordSplitter::NoHyphenation);
         let wrap = |narrated: &NarratedStep| -> Vec<String> {
             let sentence = narrated.sentence.stressed();
@@ -54,9 +59,9 @@ impl Layout {
         };
         let sentences: Vec<Vec<String>> = narration.steps.iter().map(wrap).collect();
 
-        let column = sentences.iter().flatten().map(String::len).max().unwrap_or(0);
+        let sentence_width = sentences.iter().flatten().map(String::len).max().unwrap_or(0);
         let line = |number: &str, words: &str, state: &str| {
-            format!("{number:>4}  {words:column$}  {state}").trim_end().to_owned() + "\n"
+            format!("{number:>4}  {words:sentence_width$}  {state}").trim_end().to_owned() + "\n"
         };
         let mut text = line("step", "", header);
         for ((narrated, lines), state) in narration.steps.iter().zip(&sentences).zip(states) {
@@ -89,10 +94,10 @@ impl Layout {
 
     /// Returns a group of cells for each broker that is shown.
     fn replicas(self, before: &ClusterView, view: &ClusterView) -> Vec<Vec<String>> {
-        let each = view.nodes().map(|id| Replica::of(view, id));
+        let replicas = view.nodes().map(|id| Replica::of(view, id));
         match self {
-            Self::Words => each.map(Replica::cells).collect(),
-            Self::Letters => each.map(|replica| vec![replica.in_short()]).collect(),
+            Self::Words => replicas.map(Replica::cells).collect(),
+            Self::Letters => replicas.map(|replica| vec![replica.in_short()]).collect(),
             Self::Changes => {
                 let has_changed = |id: &Node| Replica::of(before, *id) != Replica::of(view, *id);
                 let cells = |id| [vec![node(id)], Replica::of(view, id).cells()].concat();
@@ -115,6 +120,7 @@ impl Layout {
                     let mut views = narration.steps.iter().map(|narrated| &narrated.scene.view);
                     views.any(|view| view.nodes().any(|id| Replica::of(view, id).role == *role))
                 };
+                // The capital of each word explains the letter that stands for it.
                 let roles = ["leader", "zombie", "follower", "elected", "starting", "down"];
                 let roles: Vec<String> =
                     roles.into_iter().filter(has_role).map(capitalized).collect();

@@ -1,4 +1,9 @@
 //! The words for nodes, records and messages, and a path in the model's own terms.
+//!
+//! A *path* is a run of the model, and a trace is its recording. `b1` is a broker, `e0` a leader
+//! epoch, and `v1` the record with value 1. A *view* is the state of one node, or of all. The
+//! [`Narration`] adds a sentence and the resulting state to each step. A message whose name ends in
+//! `Answer` is a response, and `EpochEnd` is Kafka's OffsetsForLeaderEpoch request.
 
 use std::fmt::Write as _;
 
@@ -15,7 +20,7 @@ use crate::narrator::{NarratedStep, Narration};
 /// Formats a log as one word per record: `e0:1 e1:2` is value 1 of epoch 0, then value 2 of epoch
 /// 1. A deleted record is shown as `-`.
 pub fn log(records: &[Record]) -> String {
-    let word = |r: &Record| match *r {
+    let word = |record: &Record| match *record {
         Record::DELETED => "-".into(),
         Record { epoch, value } => format!("e{epoch}:{value}"),
     };
@@ -35,26 +40,30 @@ pub(crate) fn shown(view: &BrokerView) -> Vec<Record> {
 
 /// Formats the header, each step with its changes, and the expected result of a replay.
 pub fn trace(trace: &Trace) -> String {
-    let h = &trace.header;
-    let faults = if h.faults.is_empty() { "none".into() } else { h.faults.join(", ") };
+    let header = &trace.header;
+    let faults = if header.faults.is_empty() { "none".into() } else { header.faults.join(", ") };
     let mut text = format!(
         "{} under {} (faults: {faults})\n{}: {}, {} steps\n\n",
-        h.scenario,
-        h.protocol_name(),
-        h.property,
-        h.verdict,
-        h.steps
+        header.scenario,
+        header.protocol_name(),
+        header.property,
+        header.verdict,
+        header.steps
     );
     text += &steps(&Narration::of(trace));
-    match &h.expect {
+    match &header.expect {
         klog_terms::Expect::Conform => text += "\nthe real code must agree in every step\n",
-        klog_terms::Expect::Diverge(d) => {
-            let who = if d.node == 0 { "the controller".into() } else { format!("b{}", d.node) };
+        klog_terms::Expect::Diverge(divergence) => {
+            let who = if divergence.node == 0 {
+                "the controller".into()
+            } else {
+                format!("b{}", divergence.node)
+            };
             let _ = writeln!(
                 text,
                 "\nthe real code diverges at step {}: {who}'s {} is {} in the trace and {} in the \
                  code",
-                d.step, d.field, d.faulty, d.correct
+                divergence.step, divergence.field, divergence.faulty, divergence.correct
             );
         }
     }
@@ -82,8 +91,8 @@ pub fn steps(narration: &Narration) -> String {
 /// Lists a step's field changes, client responses and commits, one per line.
 pub fn changes(before: &ClusterView, step: &Step) -> Vec<String> {
     let mut lines = Vec::new();
-    for (n, view) in &step.brokers {
-        broker_changes(*n, before.broker(*n), view, &mut lines);
+    for (id, view) in &step.brokers {
+        broker_changes(*id, before.broker(*id), view, &mut lines);
     }
     if let Some(new) = &step.controller {
         controller_changes(&before.controller, new, &mut lines);
@@ -100,8 +109,8 @@ pub fn changes(before: &ClusterView, step: &Step) -> Vec<String> {
 /// Returns one line for each field in which two states differ.
 pub fn differences(one: &ClusterView, other: &ClusterView) -> Vec<String> {
     let mut lines = Vec::new();
-    for (n, (one, other)) in (1..).zip(one.brokers.iter().zip(&other.brokers)) {
-        broker_changes(n, one, other, &mut lines);
+    for (id, (one, other)) in (1..).zip(one.brokers.iter().zip(&other.brokers)) {
+        broker_changes(id, one, other, &mut lines);
     }
     controller_changes(&one.controller, &other.controller, &mut lines);
     lines
@@ -189,7 +198,7 @@ pub fn message(message: &Message) -> String {
             format!("fetch from offset {offset} in e{epoch}{last}")
         }
         Message::FetchAnswer { error, hw, records, diverging, .. } => match (error, diverging) {
-            (0, Some(d)) => format!("diverging: e{} ends at {}", d.epoch, d.offset),
+            (0, Some(end)) => format!("diverging: e{} ends at {}", end.epoch, end.offset),
             (0, None) if records.is_empty() => format!("no records, HW {hw}"),
             (0, None) => {
                 let values: Vec<u8> = records.iter().map(|record| record.value).collect();
@@ -203,7 +212,7 @@ pub fn message(message: &Message) -> String {
         }
         Message::EpochEndAnswer { error: 0, end: None, .. } => "unknown epoch".into(),
         Message::AlterPartition { isr, .. } => {
-            format!("propose ISR {:?}", isr.iter().map(|m| m.0).collect::<Vec<_>>())
+            format!("propose ISR {:?}", isr.iter().map(|&(broker, _)| broker).collect::<Vec<_>>())
         }
         Message::AlterPartitionAnswer { error: 0, isr, .. } => format!("ISR is {isr:?}"),
         Message::EpochEndAnswer { error, .. } | Message::AlterPartitionAnswer { error, .. } => {

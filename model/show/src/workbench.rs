@@ -2,6 +2,12 @@
 //! their sequence diagram, the rule, the ending and the player.
 //!
 //! Both pages move to a step when a button named `go` is pressed.
+//!
+//! Both show a *path*, a run of the model, one step at a time. Step 0 is the start. The
+//! [`Narration`] has a sentence for each step, and a [`Turn`] marks one in which a record is
+//! acknowledged or comes to harm. The [`History`] knows the key steps of the path. A *story* is a
+//! path with a written commentary. The markup is in maud's syntax, where `p.note { ... }` is a `<p
+//! class="note">`.
 
 use klog_terms::ClusterView;
 use maud::{Markup, PreEscaped, html};
@@ -48,8 +54,8 @@ fn class_of(turn: Turn) -> &'static str {
     if turn == Turn::Acknowledged { "good" } else { "harm" }
 }
 
-/// Lists the steps, each beside its row of the sequence diagram. `at` is the current step.
-pub fn steps(narration: &Narration, at: usize) -> Markup {
+/// Lists the steps, each beside its row of the sequence diagram. `current` is the current step.
+pub fn steps(narration: &Narration, current: usize) -> Markup {
     let Diagram { lanes, rows } = Diagram::of(narration);
     html! {
         section.steps aria-label="steps" style={ "--lanes:" (lanes.len()) } {
@@ -60,18 +66,18 @@ pub fn steps(narration: &Narration, at: usize) -> Markup {
             @if rows.is_empty() { p.quiet { "No step is taken yet." } }
             ol {
                 @for (narrated, row) in narration.steps.iter().zip(&rows) {
-                    (step(narrated.step.step, &narrated.sentence, row, at))
+                    (step(narrated.step.step, &narrated.sentence, row, current))
                 }
             }
         }
     }
 }
 
-fn step(number: usize, sentence: &Sentence, row: &str, at: usize) -> Markup {
+fn step(number: usize, sentence: &Sentence, row: &str, current: usize) -> Markup {
     html! {
         li {
             button name="go" value=(number) class=[sentence.turn.map(class_of)]
-                aria-current=[(number == at).then_some("step")] {
+                aria-current=[(number == current).then_some("step")] {
                 b { (number) }
                 span { (sentence) }
                 svg.sequence aria-hidden="true" { (PreEscaped(row)) }
@@ -181,7 +187,7 @@ impl Player<'_> {
                 }
                 div.timeline {
                     div aria-hidden="true" {
-                        @for (percent, word) in self.labels() {
+                        @for TimelineLabel { percent, word } in self.labels() {
                             span class=(word) style={ "--at:" (percent) "%" } { (word) }
                         }
                     }
@@ -193,12 +199,12 @@ impl Player<'_> {
         }
     }
 
-    /// The key steps that fit on the timeline, each with its place in percent.
-    fn labels(&self) -> Vec<(usize, &'static str)> {
-        let mut labels: Vec<(usize, &str)> = Vec::new();
+    /// The key steps that fit on the timeline.
+    fn labels(&self) -> Vec<TimelineLabel> {
+        let mut labels: Vec<TimelineLabel> = Vec::new();
         let most = if self.is_endless { 0 } else { 3 };
         for (step, word) in self.history.milestones().into_iter().take(most) {
-            let label = (100 * step / self.steps.max(1), word);
+            let label = TimelineLabel { percent: 100 * step / self.steps.max(1), word };
             if labels.iter().all(|other| are_apart(*other, label)) {
                 labels.push(label);
             }
@@ -207,10 +213,22 @@ impl Player<'_> {
     }
 }
 
-/// Whether two labels at these percentages of the timeline fit on a phone, where a letter takes two
-/// percent. A label is centred, except that at the end only two letters stand out.
-fn are_apart(one: (usize, &str), other: (usize, &str)) -> bool {
-    let reach =
-        |(at, word): (usize, &str)| if at == 100 { 2 * (word.len() - 2) } else { word.len() };
-    one.0.abs_diff(other.0) > reach(one) + reach(other)
+/// The word for a key step, and its place along the timeline.
+#[derive(Clone, Copy)]
+struct TimelineLabel {
+    percent: usize,
+    word: &'static str,
+}
+
+impl TimelineLabel {
+    /// How far the label extends towards its neighbour, in percent. On a phone, a letter takes two
+    /// percent. A label is centred, except that at the end only two letters stand out.
+    fn reach(self) -> usize {
+        if self.percent == 100 { 2 * (self.word.len() - 2) } else { self.word.len() }
+    }
+}
+
+/// Whether two labels fit side by side.
+fn are_apart(one: TimelineLabel, other: TimelineLabel) -> bool {
+    one.percent.abs_diff(other.percent) > one.reach() + other.reach()
 }

@@ -1,4 +1,9 @@
 //! A trace in text-based diagram languages: Mermaid, PlantUML and Graphviz.
+//!
+//! A trace is a recorded run of the model. Node 0 is the controller, and the others are brokers.
+//! The [`Narration`] gives each step a sentence. [`InFlight`] follows the network along the trace,
+//! and says which message or metadata a step receives and in which step that was sent. Step 0
+//! stands for the start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -12,8 +17,8 @@ use crate::sequence::title;
 use crate::text::node as name;
 
 pub fn mermaid(trace: &Trace) -> String {
-    let text = |text: &str| escape(text, "#");
-    let mut diagram = format!("sequenceDiagram\n    title: {}\n", text(&title(trace)));
+    let escaped = |text: &str| escape(text, "#");
+    let mut diagram = format!("sequenceDiagram\n    title: {}\n", escaped(&title(trace)));
     for node in 0..=trace.header.bounds.brokers {
         let _ = writeln!(diagram, "    participant {}", name(node));
     }
@@ -21,8 +26,8 @@ pub fn mermaid(trace: &Trace) -> String {
     let outline = outline(trace);
     let last = outline.lines.len();
     for (number, line) in (1..).zip(&outline.lines) {
-        let at = name(line.at);
-        let what = text(&line.text);
+        let node_name = name(line.node);
+        let sentence = escaped(&line.text);
 
         // The step that violates the property is drawn in a red box, with a note.
         let violation = outline.violation.as_ref().filter(|_| number == last);
@@ -30,34 +35,34 @@ pub fn mermaid(trace: &Trace) -> String {
             diagram += "    rect rgb(255, 220, 220)\n";
         }
         let _ = match line.from {
-            Some(from) => writeln!(diagram, "    {}->>{at}: {what}", name(from)),
-            None => writeln!(diagram, "    Note over {at}: {what}"),
+            Some(from) => writeln!(diagram, "    {}->>{node_name}: {sentence}", name(from)),
+            None => writeln!(diagram, "    Note over {node_name}: {sentence}"),
         };
         if let Some(violation) = violation {
-            let _ = writeln!(diagram, "    Note over {at}: {}\n    end", text(violation));
+            let _ = writeln!(diagram, "    Note over {node_name}: {}\n    end", escaped(violation));
         }
     }
     diagram
 }
 
 pub fn plantuml(trace: &Trace) -> String {
-    let text = |text: &str| escape(text, "&#");
-    let mut diagram = format!("@startuml\ntitle {}\n", text(&title(trace)));
+    let escaped = |text: &str| escape(text, "&#");
+    let mut diagram = format!("@startuml\ntitle {}\n", escaped(&title(trace)));
     for node in 0..=trace.header.bounds.brokers {
         let _ = writeln!(diagram, "participant {}", name(node));
     }
 
     let outline = outline(trace);
     for line in &outline.lines {
-        let at = name(line.at);
-        let what = text(&line.text);
+        let node_name = name(line.node);
+        let sentence = escaped(&line.text);
         let _ = match line.from {
-            Some(from) => writeln!(diagram, "{} -> {at} : {what}", name(from)),
-            None => writeln!(diagram, "note over {at} : {what}"),
+            Some(from) => writeln!(diagram, "{} -> {node_name} : {sentence}", name(from)),
+            None => writeln!(diagram, "note over {node_name} : {sentence}"),
         };
     }
     if let (Some(violation), Some(last)) = (&outline.violation, outline.lines.last()) {
-        let _ = writeln!(diagram, "note over {} #FFDCDC : {}", name(last.at), text(violation));
+        let _ = writeln!(diagram, "note over {} #FFDCDC : {}", name(last.node), escaped(violation));
     }
     diagram + "@enduml\n"
 }
@@ -66,7 +71,8 @@ pub fn plantuml(trace: &Trace) -> String {
 struct Line {
     /// The sender, if the step receives something.
     from: Option<Node>,
-    at: Node,
+    /// The node at which the step happens.
+    node: Node,
     text: String,
 }
 
@@ -94,7 +100,7 @@ fn outline(trace: &Trace) -> Outline {
                 (Some(CONTROLLER), format!("{number}. {sentence} ({})", when(published)))
             }
         };
-        Line { from, at: node_of(step.action), text }
+        Line { from, node: node_of(step.action), text }
     });
 
     let header = &trace.header;
@@ -137,7 +143,7 @@ pub fn dot(trace: &Trace) -> String {
 
     let violated = trace.header.verdict == "violated";
     let mut in_flight = InFlight::at_start(trace);
-    let mut last_at = BTreeMap::new();
+    let mut last_step_of = BTreeMap::new();
     for NarratedStep { step, sentence, .. } in &Narration::of(trace).steps {
         let number = step.step;
         let label = quoted(&format!("{number}. {sentence}"));
@@ -145,8 +151,9 @@ pub fn dot(trace: &Trace) -> String {
         let _ = writeln!(graph, "    s{number} [label={label}{color}];");
 
         for node in nodes_of(step) {
-            let before = last_at.insert(node, number).unwrap_or(0);
-            let _ = writeln!(graph, "    s{before} -> s{number} [label=\"{}\"];", name(node));
+            let previous_step = last_step_of.insert(node, number).unwrap_or(0);
+            let _ =
+                writeln!(graph, "    s{previous_step} -> s{number} [label=\"{}\"];", name(node));
         }
 
         let (sent, what) = match in_flight.advance(step) {

@@ -1,4 +1,10 @@
 //! A trace as one HTML file with the Explorer's player, captions and diagram. It needs no server.
+//!
+//! A trace is a recorded run of the model, and the Explorer is the web page that shows such runs. A
+//! [`Scene`] is a state with its messages in flight, and the [`Narration`] has a scene and a
+//! sentence for each step. The page holds one *frame* per step, and its script shows one at a time.
+//! An [`Account`] explains a lost record or diverged logs. A *story* is a trace with a written
+//! commentary.
 
 use klog_terms::Trace;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -112,8 +118,8 @@ fn anchor(number: usize) -> String {
 }
 
 /// Renders the trace with this number on its page, counted from 1.
-fn article(number: usize, part: &AnnotatedTrace<'_>) -> Markup {
-    let narration = Narration::of(part.trace);
+fn article(number: usize, annotated: &AnnotatedTrace<'_>) -> Markup {
+    let narration = Narration::of(annotated.trace);
     let steps = narration.steps.len();
     let player = Player { at: 0, steps, history: &narration.end().history, is_endless: false };
     let play = html! { button.primary type="button" data-key="start" { "▶ Play from the start" } };
@@ -122,49 +128,51 @@ fn article(number: usize, part: &AnnotatedTrace<'_>) -> Markup {
         article data-anchor=(anchor(number)) {
             header {
                 b.brand { "kaen-log" }
-                h1 { (part.title) }
-                @for Link { file, text } in &part.links { a href=(file) { (text) } }
+                h1 { (annotated.title) }
+                @for Link { file, text } in &annotated.links { a href=(file) { (text) } }
             }
             div.bench {
-                @for at in 0..=steps { (frame(part, &narration, at)) }
+                @for step in 0..=steps { (frame(annotated, &narration, step)) }
                 (workbench::steps(&narration, 0))
                 (player.html(&play))
             }
-            (appendix(part, &narration, number == 1))
+            (appendix(annotated, &narration, number == 1))
         }
     }
 }
 
 /// Renders what changes from step to step.
-fn frame(part: &AnnotatedTrace<'_>, narration: &Narration, at: usize) -> Markup {
-    let scenes: Vec<&Scene> = narration.scenes().skip(at.saturating_sub(1)).take(2).collect();
-    let narrated = at.checked_sub(1).map(|index| &narration.steps[index]);
-    let scene = narrated.map_or(&narration.start, |narrated| &narrated.scene);
-    let before = narrated.map(|_| &scenes[0].view);
+fn frame(annotated: &AnnotatedTrace<'_>, narration: &Narration, step: usize) -> Markup {
+    // Step 0 is the start, which has no sentence and no scene before it.
+    let previous = step.checked_sub(1);
+    let narrated = previous.map(|index| &narration.steps[index]);
+    let before = previous.and_then(|index| narration.scenes().nth(index)).map(|scene| &scene.view);
+    let (scene, sentence) = match narrated {
+        Some(narrated) => (&narrated.scene, narrated.sentence.complete()),
+        None => (&narration.start, workbench::opening(&narration.start.view)),
+    };
 
-    let sentence = narrated.map(|narrated| narrated.sentence.complete());
-    let sentence = sentence.unwrap_or_else(|| workbench::opening(&scene.view));
-    let turn = narrated.and_then(|narrated| narrated.sentence.turn);
-    let note = part.notes.get(at).and_then(Option::as_deref);
-    let drawing = Drawing::of(scene, Options::of_step(before, &part.trace.header.bounds));
+    let turning_point = narrated.and_then(|narrated| narrated.sentence.turn);
+    let note = annotated.notes.get(step).and_then(Option::as_deref);
+    let drawing = Drawing::of(scene, Options::of_step(before, &annotated.trace.header.bounds));
 
     let steps = narration.steps.len();
     html! {
-        div.frame hidden[at > 0] {
+        div.frame hidden[step > 0] {
             div.told {
-                p.under { @if at == 0 { "Start" } @else { "Step " (at) " of " (steps) } }
-                (workbench::caption(&sentence, turn, note))
+                p.under { @if step == 0 { "Start" } @else { "Step " (step) " of " (steps) } }
+                (workbench::caption(&sentence, turning_point, note))
             }
             div.cluster {
                 div.picture style={ "--shape:" (drawing.shape) } { (PreEscaped(drawing.svg)) }
                 a.link href="#legend" { "What do the labels mean?" }
             }
             div.panel tabindex="0" {
-                @if at == steps { (ending(part, scene)) }
-                @else if let Some(account) = part.account.as_ref().filter(|_| at == 0) {
+                @if step == steps { (ending(annotated, scene)) }
+                @else if let Some(account) = annotated.account.as_ref().filter(|_| step == 0) {
                     p.violated { "In these steps: " (with_code(&account.summary)) }
                 }
-                @if let Some(rule) = part.rules.get(at) {
+                @if let Some(rule) = annotated.rules.get(step) {
                     div.rule { (rule.heading()) pre { (rule.line) } (rule.values()) }
                 }
             }
@@ -172,25 +180,29 @@ fn frame(part: &AnnotatedTrace<'_>, narration: &Narration, at: usize) -> Markup 
     }
 }
 
-fn ending(part: &AnnotatedTrace<'_>, end: &Scene) -> Markup {
-    match (&part.account, without_copy(&end.view)) {
+/// Says how the trace ends: with a loss or divergence, with a committed record of which no copy is
+/// left, with another violation, or well.
+fn ending(annotated: &AnnotatedTrace<'_>, end: &Scene) -> Markup {
+    match (&annotated.account, without_copy(&end.view)) {
         (Some(account), _) => account.html(&html! {}),
         (None, Some(alarm)) => html! { p.violated { "✗ " (capitalized(&alarm)) "." } },
-        (None, None) if part.trace.header.verdict == "violated" => {
-            html! { p.violated { "✗ These steps violate " (part.trace.header.property) "." } }
+        (None, None) if annotated.trace.header.verdict == "violated" => {
+            html! { p.violated { "✗ These steps violate " (annotated.trace.header.property) "." } }
         }
-        (None, None) => workbench::good_ending(&end.history, part.moral.as_deref()),
+        (None, None) => workbench::good_ending(&end.history, annotated.moral.as_deref()),
     }
 }
 
-fn appendix(part: &AnnotatedTrace<'_>, narration: &Narration, is_first: bool) -> Markup {
+fn appendix(annotated: &AnnotatedTrace<'_>, narration: &Narration, is_first: bool) -> Markup {
     let scenes: Vec<Scene> = narration.scenes().cloned().collect();
     html! {
         div.appendix {
-            @if !part.source.is_empty() {
+            @if !annotated.source.is_empty() {
                 h2 { "Source" }
                 dl.source {
-                    @for (label, text) in &part.source { dt { (label) } dd { (with_code(text)) } }
+                    @for (label, text) in &annotated.source {
+                        dt { (label) } dd { (with_code(text)) }
+                    }
                 }
             }
             h2 id=[is_first.then_some("legend")] { "Legend: what the labels mean" }

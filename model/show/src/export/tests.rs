@@ -1,4 +1,7 @@
 //! Tests every format on every committed trace, and on names that contain markup.
+//!
+//! A trace is a recorded run of the model, and `committed()` returns those that are checked in.
+//! Each `assert_` function checks that an export is well formed and has every step.
 
 use std::fs;
 use std::path::Path;
@@ -43,7 +46,7 @@ fn is_escaped(line: &str) -> bool {
         })
 }
 
-fn is_mermaid(name: &str, trace: &Trace, text: &str) {
+fn assert_mermaid(name: &str, trace: &Trace, text: &str) {
     let mut lines = text.lines();
     assert_eq!(lines.next(), Some("sequenceDiagram"), "{name}");
     let mut steps = 0;
@@ -52,19 +55,21 @@ fn is_mermaid(name: &str, trace: &Trace, text: &str) {
         let known = matches!(words[0], "title:" | "participant" | "Note" | "rect" | "end");
         assert!(known || words[0].contains("->>"), "{name}: {line}");
         assert!(is_escaped(line), "{name}: {line}");
-        steps += usize::from(line.contains(&format!(": {}. ", steps + 1)));
+        if line.contains(&format!(": {}. ", steps + 1)) {
+            steps += 1;
+        }
     }
     assert_eq!(steps, trace.steps.len(), "{name}");
 }
 
 #[test]
 fn mermaid_has_a_line_for_each_step() {
-    for_each_trace("mermaid", is_mermaid);
+    for_each_trace("mermaid", assert_mermaid);
     let trace = hostile();
-    is_mermaid("hostile", &trace, &exported(&trace, "mermaid"));
+    assert_mermaid("hostile", &trace, &exported(&trace, "mermaid"));
 }
 
-fn is_plantuml(name: &str, trace: &Trace, text: &str) {
+fn assert_plantuml(name: &str, trace: &Trace, text: &str) {
     let body = text.strip_prefix("@startuml\n").and_then(|t| t.strip_suffix("@enduml\n"));
     let mut steps = 0;
     for line in body.unwrap_or_else(|| panic!("{name}: no frame")).lines() {
@@ -72,16 +77,18 @@ fn is_plantuml(name: &str, trace: &Trace, text: &str) {
         let known = matches!(words[0], "title" | "participant" | "note");
         assert!(known || words[1] == "->", "{name}: {line}");
         assert!(is_escaped(&line.replace("#FFDCDC", "").replace('&', "")), "{name}: {line}");
-        steps += usize::from(line.contains(&format!(" : {}. ", steps + 1)));
+        if line.contains(&format!(" : {}. ", steps + 1)) {
+            steps += 1;
+        }
     }
     assert_eq!(steps, trace.steps.len(), "{name}");
 }
 
 #[test]
 fn plantuml_has_a_line_for_each_step() {
-    for_each_trace("plantuml", is_plantuml);
+    for_each_trace("plantuml", assert_plantuml);
     let trace = hostile();
-    is_plantuml("hostile", &trace, &exported(&trace, "plantuml"));
+    assert_plantuml("hostile", &trace, &exported(&trace, "plantuml"));
 }
 
 /// The line without its quoted strings; `None` if one is unterminated.
@@ -91,15 +98,18 @@ fn unquoted(line: &str) -> Option<String> {
     (pieces.len() % 2 == 1).then(|| pieces.into_iter().step_by(2).collect())
 }
 
-fn is_dot(name: &str, trace: &Trace, text: &str) {
+fn assert_dot(name: &str, trace: &Trace, text: &str) {
     let body = text.strip_prefix("digraph trace {\n").and_then(|t| t.strip_suffix("}\n"));
-    let (mut nodes, mut reached) = (0, vec![0]);
+    // The number of nodes declared so far, and the target of each edge.
+    let mut nodes = 0;
+    let mut reached = vec![0];
     for line in body.unwrap_or_else(|| panic!("{name}: no frame")).lines() {
         let bare = unquoted(line).unwrap_or_else(|| panic!("{name}: {line}"));
         let number = |node: &str| node.trim().trim_start_matches('s').parse::<usize>().ok();
         let statement = bare.split('[').next().unwrap_or_default();
         if let Some((from, to)) = statement.split_once("->") {
-            let (from, to) = (number(from).expect("a step"), number(to).expect("a step"));
+            let from = number(from).expect("a step");
+            let to = number(to).expect("a step");
             assert!(from < to && to < nodes, "{name}: {line}");
             reached.push(to);
         } else if let Some(step) = number(statement) {
@@ -114,9 +124,9 @@ fn is_dot(name: &str, trace: &Trace, text: &str) {
 
 #[test]
 fn dot_has_a_forward_edge_to_each_step() {
-    for_each_trace("dot", is_dot);
+    for_each_trace("dot", assert_dot);
     let trace = hostile();
-    is_dot("hostile", &trace, &exported(&trace, "dot"));
+    assert_dot("hostile", &trace, &exported(&trace, "dot"));
 }
 
 /// Whether two values have the same TLA+ type. Null matches nothing, and records must have the same

@@ -1,4 +1,8 @@
 //! Explains the labels of a drawing.
+//!
+//! A drawing shows one [`Scene`]: the logs of the brokers, the controller, and the messages in
+//! flight. A message whose name ends in `Answer` is a response, and its `error` is Kafka's code, or
+//! 0 for none. `EpochEnd` is Kafka's OffsetsForLeaderEpoch request.
 
 use klog_terms::{Envelope, Message};
 use maud::{Markup, html};
@@ -67,7 +71,8 @@ pub const TERMS: [(&str, &str); 20] = [
 
 /// Explains the label that [`text::message`] gives a message.
 pub fn explain(Envelope { from, to, message, .. }: &Envelope) -> String {
-    let (from, to) = (node(*from), node(*to));
+    let from = node(*from);
+    let to = node(*to);
     match &**message {
         Message::Fetch { epoch, offset, last_epoch, .. } => {
             let last = last_epoch.map(|last| format!(" Its last record has epoch {last}."));

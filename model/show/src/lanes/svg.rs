@@ -2,6 +2,13 @@
 //!
 //! The Explorer's script animates each element that has a `data-key` from one scene to the next. A
 //! message moves from the row in its `data-from` to the row in its `data-to`.
+//!
+//! A [`Scene`] is one state of the model (its `view`), with the messages in flight and the
+//! `history` of each record. The view's `ghost` has the committed value at each offset. From top to
+//! bottom, the picture has the controller, the brokers, the committed records and the producer.
+//! Each offset is a column, and a record is a *cell* in it. A *wire* is the arrow of a message, and
+//! a *chip* is a small badge such as "ISR". Coordinates are in pixels from the top left, and a
+//! short string as the first argument of a drawing method lists CSS classes of [`STYLE`].
 
 use std::cmp::Reverse;
 use std::fmt::Write as _;
@@ -57,9 +64,9 @@ pub const STYLE: &str = "\
     .lanes .broken,.lanes .broken rect{stroke-dasharray:3 2}";
 
 /// The x coordinate of the first offset column.
-const COLUMNS: usize = 128;
+const FIRST_COLUMN_X: usize = 128;
 /// The horizontal distance between offset columns.
-const PITCH: usize = 48;
+const COLUMN_WIDTH: usize = 48;
 const CELL_WIDTH: usize = 40;
 const CELL_HEIGHT: usize = 33;
 /// The size of the rectangle for one record.
@@ -163,6 +170,8 @@ impl Picture {
     /// Draws a scene. The picture is wider than `width` only if the logs do not fit.
     pub fn of(scene: &Scene, width: usize, options: Options<'_>) -> Self {
         let view = &scene.view;
+
+        // The columns reach one past every log, high watermark, lost record and committed record.
         let ends = view.brokers.iter().map(|broker| broker.log.len().max(broker.hw.into()));
         let lost = scene.history.losses().map(|(loss, _)| usize::from(loss.offset));
         let highest = ends.chain(lost).chain([view.ghost.committed.len()]).max().unwrap_or(0);
@@ -173,7 +182,7 @@ impl Picture {
             scene,
             before: options.before,
             offsets: first..end,
-            width: width.max(COLUMNS + (end - first) * PITCH + 32),
+            width: width.max(FIRST_COLUMN_X + (end - first) * COLUMN_WIDTH + 32),
             body: String::with_capacity(6000),
             rows: Vec::new(),
         };
@@ -189,7 +198,7 @@ impl Picture {
 }
 
 /// Estimates the width of a text in the widest of the usual fonts.
-fn measure(text: &str, size: usize) -> usize {
+fn text_width(text: &str, size: usize) -> usize {
     // The width of a character, in percent of the font size.
     let percent = |c: char| match c {
         ' ' | ',' | '.' | ':' | ';' | '\'' | 'i' | 'l' | 'j' | 'I' => 33,
@@ -206,13 +215,13 @@ pub(crate) fn wrap(text: &str, width: usize, size: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_inclusive([' ', '+']) {
         let line = lines.last().expect("there is one");
-        if !line.is_empty() && measure(&format!("{line}{}", word.trim_end()), size) > width {
+        if !line.is_empty() && text_width(&format!("{line}{}", word.trim_end()), size) > width {
             lines.push(String::new());
         }
         for c in word.chars() {
             let line = lines.last_mut().expect("there is one");
             line.push(c);
-            if c != ' ' && measure(line, size) > width {
+            if c != ' ' && text_width(line, size) > width {
                 line.pop();
                 lines.push(c.into());
             }
@@ -253,6 +262,7 @@ impl Canvas<'_> {
         underway.sort_by_key(|message| Reverse(message.from.abs_diff(message.to)));
         let mut messages = Vec::new();
         for node in view.nodes() {
+            // A message's label goes above the lower of its two rows.
             let above = underway.iter().filter(|message| message.from.max(message.to) == node);
             y = self.place(above, y, &mut messages);
             self.rows.push(Row { top: y, bottom: y + ROW_HEIGHT });
@@ -298,7 +308,7 @@ impl Canvas<'_> {
 
     /// The left edge of an offset's column. An earlier offset than the first has the same edge.
     fn column(&self, offset: usize) -> usize {
-        COLUMNS + offset.saturating_sub(self.offsets.start) * PITCH
+        FIRST_COLUMN_X + offset.saturating_sub(self.offsets.start) * COLUMN_WIDTH
     }
 
     /// Highlights an area if the step has changed what it shows.
@@ -332,7 +342,7 @@ impl Canvas<'_> {
         self.rows.push(Row { top: 2, bottom: 12 + 15 * lines.len() });
         self.row(CONTROLLER);
         let leadership = |view: &ClusterView| view.controller.image.leader_epoch;
-        self.highlight_if_changed(leadership, (77, 6), (measure(&lines[0], 11) + 10, 18));
+        self.highlight_if_changed(leadership, (77, 6), (text_width(&lines[0], 11) + 10, 18));
 
         self.text("fact strong", 11, 19, "controller");
         for (number, line) in lines.iter().enumerate() {
@@ -352,7 +362,8 @@ impl Canvas<'_> {
     fn producer_messages(&self) -> Vec<Underway> {
         let producer = self.producer_node();
         let message = |Exchange { broker, is_request, label }: &Exchange| {
-            let (from, to) = if *is_request { (producer, *broker) } else { (*broker, producer) };
+            let from = if *is_request { producer } else { *broker };
+            let to = if *is_request { *broker } else { producer };
             let what = if *is_request { "produce request to" } else { "response from" };
             let meaning = format!("The producer's {what} b{broker}, which arrived in this step.");
             Underway { from, to, label: label.clone(), meaning, is_broken: false }
@@ -388,7 +399,7 @@ impl Canvas<'_> {
         let mut y = top + 9;
         let mut lines = 1;
         for message in messages {
-            let width = (measure(&message.label, 10) + 24).min(edge - 4);
+            let width = (text_width(&message.label, 10) + 24).min(edge - 4);
             let needs_new_line = right < width + 4;
             if needs_new_line {
                 right = (edge - 7 * lines).max(width + 4);
@@ -461,7 +472,7 @@ impl Canvas<'_> {
         let committed = &self.scene.view.ghost.committed;
         let end = self.column(committed.len());
         let bottom = y + 30;
-        self.rect("band", (COLUMNS, top), (end - COLUMNS, bottom - top), 0);
+        self.rect("band", (FIRST_COLUMN_X, top), (end - FIRST_COLUMN_X, bottom - top), 0);
         let line = format!("M{end} {top}V{bottom}");
         let _ = write!(self.body, "<path class=\"line\" data-key=\"line\" d=\"{line}\"/>");
 
@@ -470,18 +481,23 @@ impl Canvas<'_> {
             let Some(value) = value else { continue };
             self.open("promise", &format!("c{offset}"));
             self.rect("", (self.column(offset) + 4, y + 1), (CELL_WIDTH, 25), 5);
-            self.text("value mid", self.column(offset) + PITCH / 2, y + 19, &format!("v{value}"));
+            self.text(
+                "value mid",
+                self.column(offset) + COLUMN_WIDTH / 2,
+                y + 19,
+                &format!("v{value}"),
+            );
             self.close();
         }
         if committed.is_empty() {
-            self.text("soft", COLUMNS + 8, y + 18, "none");
+            self.text("soft", FIRST_COLUMN_X + 8, y + 18, "none");
         }
 
         self.text("soft", 11, bottom + 11, "offset");
         for offset in self.offsets.clone() {
             self.text(
                 "soft mid",
-                self.column(offset) + PITCH / 2,
+                self.column(offset) + COLUMN_WIDTH / 2,
                 bottom + 11,
                 &offset.to_string(),
             );
@@ -495,7 +511,7 @@ impl Canvas<'_> {
         let y = self.rows[usize::from(node)].top;
 
         let standing = |cluster: &ClusterView| (role(cluster.broker(node)), cluster.is_up(node));
-        self.highlight_if_changed(standing, (33, y + 3), (COLUMNS - 35, 22));
+        self.highlight_if_changed(standing, (33, y + 3), (FIRST_COLUMN_X - 35, 22));
         self.highlight_if_changed(
             |cluster| chips(cluster, node).collect::<Vec<_>>(),
             (7, y + 24),
@@ -505,7 +521,7 @@ impl Canvas<'_> {
         self.text("name", 11, y + 19, &format!("b{node}"));
         if cluster.leads_now(node) {
             self.open("leader", &format!("leads{node}"));
-            self.rect("", (37, y + 6), (measure(&role(view), 11) + 20, 16), 8);
+            self.rect("", (37, y + 6), (text_width(&role(view), 11) + 20, 16), 8);
             self.text("fact", 44, y + 18, &role(view));
             self.close();
         } else if view.life == ProcessState::Up {
@@ -516,7 +532,7 @@ impl Canvas<'_> {
 
         let mut x = 11;
         for chip in chips(cluster, node) {
-            let width = measure(chip, 9) + 8;
+            let width = text_width(chip, 9) + 8;
             self.rect("chip", (x, y + 26), (width, 13), 4);
             self.text("tiny mid", x + width / 2, y + 36, chip);
             x += width + 3;
@@ -534,11 +550,11 @@ impl Canvas<'_> {
         let hw = hw(view);
 
         for offset in self.offsets.clone() {
-            let record = |cluster: &ClusterView| cluster.log(node).get(offset).copied();
+            let record_at = |cluster: &ClusterView| cluster.log(node).get(offset).copied();
             self.highlight_if_changed(
-                record,
+                record_at,
                 (self.column(offset), y + 2),
-                (PITCH, CELL_HEIGHT + 10),
+                (COLUMN_WIDTH, CELL_HEIGHT + 10),
             );
         }
         if let Some(hw) = hw {
@@ -556,6 +572,7 @@ impl Canvas<'_> {
 
         let mut marks = marks(self.scene, node);
         marks.retain(|mark| self.offsets.contains(&mark.offset));
+        // An empty cell shows where the next record goes, unless a mark takes its place.
         if self.offsets.contains(&leo) && marks.iter().all(|mark| mark.offset != leo) {
             self.open("empty", "");
             self.rect("", (self.column(leo) + 4, y + 7), CELL, 5);
@@ -565,7 +582,7 @@ impl Canvas<'_> {
         // If both labels are in one column, the LEO's makes room for the high watermark's.
         let indent = match hw {
             Some(hw) if self.column(hw) == self.column(leo) => {
-                measure(&format!("HW {hw}  "), 10) + 2
+                text_width(&format!("HW {hw}  "), 10) + 2
             }
             _ => 0,
         };
@@ -578,7 +595,8 @@ impl Canvas<'_> {
         }
 
         for mark in marks {
-            self.mark(node, &mark, y + 7, mark.offset < leo);
+            let is_occupied = mark.offset < leo;
+            self.mark(node, &mark, y + 7, is_occupied);
         }
     }
 

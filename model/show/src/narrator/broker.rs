@@ -1,4 +1,11 @@
 //! What a broker does in a step, as predicates such as `commits v1`, in the order of their causes.
+//!
+//! The narrator builds one sentence per step of the model, and these predicates follow the broker's
+//! name in it. A [`Change`] is the step with the states before and after it. A record is known by
+//! its value, and written `v1`. Each method of [`Reaction`] compares the broker's `old` and `new`
+//! state, and returns `None` if it has nothing to say. The model includes faulty protocols, so some
+//! predicates describe what a correct broker never does. `leads()` gives the epoch in which a
+//! broker believes that it leads, and a *proposal* is its pending AlterPartition request.
 
 use klog_terms::action::Node;
 use klog_terms::checks::Grounds;
@@ -13,11 +20,11 @@ use crate::text::{brokers, error_meaning, values};
 /// Kafka's error for the waiting writes of a leader epoch that has ended.
 const NOT_LEADER: i16 = 6;
 
-/// Lists the broker's reactions. `known` is a record that the sentence has named already.
-pub fn reactions(change: &Change<'_>, broker: Node, known: Option<u8>) -> Vec<String> {
+/// Lists the broker's reactions. `already_named` is a record that the sentence has named already.
+pub fn reactions(change: &Change<'_>, broker: Node, already_named: Option<u8>) -> Vec<String> {
     let old = change.before.broker(broker);
     let new = change.after.broker(broker);
-    let reaction = Reaction { change, broker, old, new, known };
+    let reaction = Reaction { change, broker, old, new, already_named };
 
     let all = [
         reaction.rejection(),
@@ -27,7 +34,7 @@ pub fn reactions(change: &Change<'_>, broker: Node, known: Option<u8>) -> Vec<St
         reaction.append(),
         reaction.follower_hw(),
         reaction.false_progress(),
-        reaction.inheritance(),
+        reaction.stale_leader_state(),
         reaction.dropped_proposal(),
         reaction.leader_hw(),
         reaction.proposal(),
@@ -43,10 +50,11 @@ pub fn truncated(change: &Change<'_>, broker: Node) -> Vec<u8> {
     );
     let new = change.after.broker(broker);
 
-    let kept = change.before.broker(broker).records().skip_while(|(offset, record)| {
+    // The truncation begins at the first record that was neither deleted nor kept.
+    let cut = change.before.broker(broker).records().skip_while(|(offset, record)| {
         *offset < new.log_start.into() || new.log.get(*offset) == Some(record)
     });
-    kept.filter(|_| is_by_choice).map(|(_, record)| record.value).collect()
+    cut.filter(|_| is_by_choice).map(|(_, record)| record.value).collect()
 }
 
 /// The records that a leader takes a follower to have after this step, and did not before.
@@ -64,7 +72,8 @@ pub fn confirmed(change: &Change<'_>, leader: Node, follower: Node) -> Confirmed
     let records = || new.records().filter(|(offset, _)| (from..to).contains(offset));
     Confirmed {
         values: records().map(|(_, record)| record.value).collect(),
-        is_true: records().all(|(at, record)| change.after.log(follower).get(at) == Some(record)),
+        is_true: records()
+            .all(|(offset, record)| change.after.log(follower).get(offset) == Some(record)),
     }
 }
 
@@ -91,12 +100,13 @@ struct Reaction<'a> {
     broker: Node,
     old: &'a BrokerView,
     new: &'a BrokerView,
-    known: Option<u8>,
+    already_named: Option<u8>,
 }
 
 impl Reaction<'_> {
+    /// Names records, or says "it" for the one that the sentence has named already.
     fn name(&self, records: &[u8]) -> String {
-        if self.known.as_slice() == records { "it".to_owned() } else { values(records) }
+        if self.already_named.as_slice() == records { "it".to_owned() } else { values(records) }
     }
 
     /// A leader's response to a fetch, unless that just has the next records.
@@ -112,6 +122,7 @@ impl Reaction<'_> {
         })
     }
 
+    /// A broker begins to refuse what its leader or the controller asks, to protect its records.
     fn objection(&self) -> Option<String> {
         let grounds = self.new.objection.filter(|_| self.old.objection.is_none())?;
         let text = match grounds {
@@ -130,8 +141,8 @@ impl Reaction<'_> {
 
         let is_by_metadata = matches!(self.change.step.action, Action::ApplyMetadata { .. });
         let is_replica = self.change.after.controller.image.is_replica(self.broker);
-        let why = if is_by_metadata && is_replica && self.new.log.len() == usize::from(self.old.hw)
-        {
+        let ends_at_old_hw = self.new.log.len() == usize::from(self.old.hw);
+        let why = if is_by_metadata && is_replica && ends_at_old_hw {
             format!(" because its high watermark is {}", self.old.hw)
         } else {
             String::new()
@@ -200,15 +211,16 @@ impl Reaction<'_> {
             return Some(format!("lowers its high watermark to {hw}"));
         }
         let passed = self.passed_by_hw();
-        let is_true = passed.iter().all(|value| self.change.is_committed(*value));
+        let are_committed = passed.iter().all(|value| self.change.is_committed(*value));
         let verb = if passed.len() == 1 { "is" } else { "are" };
-        match (passed.is_empty(), is_true) {
+        match (passed.is_empty(), are_committed) {
             (true, _) => None,
             (false, true) => Some(format!("learns that {} {verb} committed", values(&passed))),
             (false, false) => Some(format!("takes {} for committed", values(&passed))),
         }
     }
 
+    /// The records that the high watermark moves past in this step.
     fn passed_by_hw(&self) -> Vec<u8> {
         let passed = usize::from(self.old.hw)..usize::from(self.new.hw);
         let records = self.new.records().filter(|(offset, _)| passed.contains(offset));
@@ -238,7 +250,7 @@ impl Reaction<'_> {
     }
 
     /// A broker carries into a new leader epoch what belongs to the old one.
-    fn inheritance(&self) -> Option<String> {
+    fn stale_leader_state(&self) -> Option<String> {
         if self.old.leads().is_none() || self.old.leads() == self.new.leads() {
             return None;
         }
@@ -304,15 +316,16 @@ impl Reaction<'_> {
         };
 
         let committed: Vec<u8> = records.iter().map(|record| record.value).collect();
-        Some(format!("commits {}{}", self.name(&committed), self.weakness(last)))
+        Some(format!("commits {}{}", self.name(&committed), self.commit_caveat(last)))
     }
 
     /// Says what is wrong or risky about a commit, if anything.
-    fn weakness(&self, record: &RecordHistory) -> String {
+    fn commit_caveat(&self, record: &RecordHistory) -> String {
         let after = self.change.after;
         let image = &after.controller.image;
         let has = |broker: &Node| record.copy_on(*broker).is_some_and(|copy| copy.gone.is_none());
 
+        // Every broker that could be elected should have a committed record.
         let lacking = after.nodes().filter(|broker| image.is_candidate(*broker) && !has(broker));
         let lacking: Vec<Node> = lacking.collect();
         let is_believed = |broker: &&Node| believed_end(self.new, **broker) > record.offset.into();
@@ -336,24 +349,28 @@ impl Reaction<'_> {
 
     fn responses(&self) -> Vec<String> {
         let responses = &self.change.step.answers;
-        let with = |error: i16| -> Vec<u8> {
+        let values_with_error = |error: i16| -> Vec<u8> {
             let responses = responses.iter().filter(|response| response.error == error);
             responses.map(|response| response.value).collect()
         };
 
         let mut errors: Vec<i16> = responses.iter().map(|response| response.error).collect();
         errors.dedup();
-        let each = errors.into_iter().map(|error| match (error, with(error)) {
-            (0, records) => format!("acknowledges {}{}", self.name(&records), self.haste(&records)),
+        let predicates = errors.into_iter().map(|error| match (error, values_with_error(error)) {
+            (0, records) => format!(
+                "acknowledges {}{}",
+                self.name(&records),
+                self.acknowledgement_caveat(&records)
+            ),
             (NOT_LEADER, records) => format!("fails the write of {}", values(&records)),
             (_, records) => format!("rejects {}: {}", self.name(&records), error_meaning(error)),
         });
-        each.collect()
+        predicates.collect()
     }
 
     /// Says what is wrong or risky about an acknowledgement, if anything.
-    fn haste(&self, records: &[u8]) -> &'static str {
-        let offset_of = |value: &u8| self.new.log.iter().rposition(|own| own.value == *value);
+    fn acknowledgement_caveat(&self, records: &[u8]) -> &'static str {
+        let offset_of = |value: &u8| self.new.log.iter().rposition(|record| record.value == *value);
         match records.last().map(offset_of) {
             Some(None) if self.new.log_start == 0 => " although its own log lacks it",
             Some(Some(offset)) if offset >= self.new.hw.into() => " before it is replicated",

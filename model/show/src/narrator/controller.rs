@@ -1,4 +1,10 @@
 //! What the controller decides in a step, as clauses such as `b2 is elected`.
+//!
+//! The narrator builds one sentence per step of the model. It begins with an [`Event`], such as "b1
+//! is fenced", whose *subject* is the broker that it names first. These clauses follow. A
+//! [`Change`] is the step with the states before and after it, and the controller's `image` is its
+//! metadata of the partition. A broker's *standing* is its place in the ISR, in the ELR (KIP-966)
+//! or in neither.
 
 use klog_terms::action::Node;
 use klog_terms::view::Session;
@@ -31,21 +37,28 @@ pub fn decisions(change: &Change<'_>, event: &Event) -> Vec<String> {
     let mut standings: Vec<(Node, String)> =
         others.filter_map(|broker| Some((broker, standing(change, broker)?))).collect();
 
-    if let Some(at) = standings.iter().position(|(broker, _)| event.subject == Some(*broker)) {
-        clauses.insert(0, standings.remove(at).1);
+    // The subject's own standing comes first and without its name, as in "b1 is fenced, and leaves
+    // the ISR".
+    if let Some(index) = standings.iter().position(|(broker, _)| event.subject == Some(*broker)) {
+        let (_, predicate) = standings.remove(index);
+        clauses.insert(0, predicate);
     }
-    if standings.len() > 1 && new.elr.is_empty() && new.isr.len() >= old.isr.len() {
+    let is_elr_cleared =
+        standings.len() > 1 && new.elr.is_empty() && new.isr.len() >= old.isr.len();
+    if is_elr_cleared {
         clauses.push("the ELR is cleared".to_owned());
     } else {
         clauses.extend(standings.iter().map(|(broker, how)| format!("b{broker} {how}")));
     }
 
     // The event's subject need not be named again.
-    let subject = event.subject.filter(|_| clauses.is_empty()).map(|broker| format!("b{broker} "));
-    clauses.extend(election.map(|clause| {
-        let predicate = subject.and_then(|subject| clause.strip_prefix(&subject));
-        predicate.unwrap_or(&clause).to_owned()
-    }));
+    if let Some(election) = election {
+        let without_subject = match event.subject {
+            Some(broker) if clauses.is_empty() => election.strip_prefix(&format!("b{broker} ")),
+            _ => None,
+        };
+        clauses.push(without_subject.unwrap_or(&election).to_owned());
+    }
     clauses
 }
 
@@ -77,6 +90,8 @@ fn standing(change: &Change<'_>, broker: Node) -> Option<String> {
     })
 }
 
+/// Says who leads after the step, if the leader or its epoch changes. Where the new leader comes
+/// from is left out in the ordinary case: a member of the ISR that has every committed record.
 fn election(change: &Change<'_>) -> Option<String> {
     let old = &change.before.controller.image;
     let new = &change.after.controller.image;

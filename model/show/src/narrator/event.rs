@@ -1,4 +1,10 @@
 //! The beginning of a sentence: what happens in a step, before anybody reacts.
+//!
+//! The narrator builds one sentence per step of the model, such as "b3's fetch confirms v1, so b1
+//! commits it". `b3` is a broker, and `v1` a record, named by its value. A [`Change`] is the step
+//! with the states before and after it, and [`Known`] is its action. A *proposal* is a leader's
+//! AlterPartition request. A message whose name ends in `Answer` is a response, and `EpochEnd` is
+//! Kafka's OffsetsForLeaderEpoch request. An `error` of 0 means success.
 
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::known::Known;
@@ -35,6 +41,7 @@ impl Event {
         Self { link: Some(link.into()), ..self }
     }
 
+    /// Notes which record the event names, if it names exactly one.
     fn about(self, records: &[u8]) -> Self {
         let record = if let [record] = records { Some(*record) } else { None };
         Self { record, ..self }
@@ -46,6 +53,8 @@ pub fn of(change: &Change<'_>) -> Event {
         // Producers and replication.
         Known::Produce { broker, acks } => write(change, broker, acks),
         Known::Send { broker, value } => send(change, broker, value),
+        // The leader responds to a waiting write. Its reaction says how, so the event only names
+        // it.
         Known::Verdict { broker } => Event::new(change.named(broker)).linked(" "),
         Known::TimeOut { broker } => Event::of(broker, "stops waiting for its followers"),
         Known::DeliverFetch { from, to, connection } => fetch(change, from, to, connection),
@@ -198,6 +207,7 @@ fn fetch_response(change: &Change<'_>, leader: Node, follower: Node) -> Event {
     if broker::reactions(change, follower, None).is_empty() {
         return Event::of(follower, "receives nothing new");
     }
+    // The follower's reactions say it all, so the event is only its name.
     Event::new(format!("b{follower}")).linked(" ")
 }
 
@@ -312,6 +322,7 @@ fn metadata(change: &Change<'_>, broker: Node) -> String {
     }
 }
 
+/// Says what a leader learns from metadata that leaves its epoch as it is.
 fn news_for_leader(change: &Change<'_>, leader: Node) -> String {
     let roles = [change.before, change.after].map(|view| &view.broker(leader).role);
     let [
@@ -334,11 +345,13 @@ fn news_for_leader(change: &Change<'_>, leader: Node) -> String {
         return "learns of the reassignment".to_owned();
     }
 
+    // `known` has the registration of each broker, from b1 on, as the leader knows it.
     let mut registrations = (1..).zip(old_known.iter().zip(known));
     let Some((broker, (old, new))) = registrations.find(|(_, (old, new))| old != new) else {
         let is_known = new.partition_epoch == old.partition_epoch;
-        return if is_known { "gets metadata that it knows already" } else { "gets new metadata" }
-            .to_owned();
+        let news =
+            if is_known { "gets metadata that it knows already" } else { "gets new metadata" };
+        return news.to_owned();
     };
     let broker: Node = broker;
     let news = match new.state {

@@ -3,10 +3,17 @@
 //! `if P then A else B`.
 //!
 //! Names and types are checked at parse time. Arithmetic with `none` gives `none`.
+//!
+//! A *rule* is one decision of the protocol that a user can write as a formula, such as how the
+//! high watermark is computed. A *fact* is a named input of the rule. The tokens come from the
+//! `Parser` of the predicate language, whose `peek` returns the next token with its byte offset,
+//! and whose `take` consumes the next token if it is the given one. A *word* is the name of an enum
+//! variant.
 
 use klog_terms::usage::spelled;
 
 use super::parse::{Parser, Token, check_types};
+use super::path::PathError;
 use super::{Operator, ParseError, Type, Value, suggestions};
 
 /// Keeps the recursion of the parser within a small stack.
@@ -94,7 +101,7 @@ impl Term {
     fn value(&self, fact: &dyn Fn(usize) -> Value) -> Value {
         match self {
             Self::Value(value) => value.clone(),
-            Self::Fact(at) => fact(*at),
+            Self::Fact(index) => fact(*index),
             Self::If(terms) => match terms[0].value(fact) {
                 Value::Bool(true) => terms[1].value(fact),
                 _ => terms[2].value(fact),
@@ -116,19 +123,19 @@ impl Term {
 
 impl Scope<'_> {
     fn names(&self) -> Vec<&str> {
-        let types = self.facts.iter().map(|fact| &fact.1).chain([&self.result]);
+        let types = self.facts.iter().map(|(_, ty)| ty).chain([&self.result]);
         let mut names = vec!["true", "false", "none"];
-        names.extend(self.facts.iter().map(|fact| fact.0));
-        names.extend(self.constants.iter().map(|constant| constant.0));
+        names.extend(self.facts.iter().map(|(name, _)| *name));
+        names.extend(self.constants.iter().map(|(name, _)| *name));
         names.extend(types.flat_map(Type::words).map(String::as_str));
         names
     }
 
     fn resolve(&self, word: &str) -> Option<(Term, Type)> {
         let name = spelled(word, self.names())?;
-        if let Some(at) = self.facts.iter().position(|(fact, _)| *fact == name) {
-            let (_, ty) = &self.facts[at];
-            return Some((Term::Fact(at), ty.clone()));
+        if let Some(index) = self.facts.iter().position(|(fact, _)| *fact == name) {
+            let (_, ty) = &self.facts[index];
+            return Some((Term::Fact(index), ty.clone()));
         }
         if let Some(&(_, number)) = self.constants.iter().find(|(constant, _)| *constant == name) {
             return Some((Term::Value(Value::Number(number.into())), Type::Number));
@@ -165,6 +172,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Returns the term if it has the expected type, and a type error otherwise.
     fn of_type(&self, found: Typed, expected: &Type) -> Result<Term, ParseError> {
         if found.ty.is_comparable_to(expected) {
             return Ok(found.term);
@@ -173,7 +181,7 @@ impl Reader<'_> {
         Err(self.tokens.error(found.at, message))
     }
 
-    fn both(&self, left: Typed, right: Typed, ty: &Type) -> Result<[Term; 2], ParseError> {
+    fn both_of_type(&self, left: Typed, right: Typed, ty: &Type) -> Result<[Term; 2], ParseError> {
         Ok([self.of_type(left, ty)?, self.of_type(right, ty)?])
     }
 
@@ -181,14 +189,14 @@ impl Reader<'_> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
             let message = format!("it is nested more than {MAX_DEPTH} deep");
-            return Err(self.tokens.error(self.tokens.peek().0, message));
+            return Err(self.tokens.error(self.tokens.next_offset(), message));
         }
 
         let mut left = self.and()?;
         while self.tokens.take(Token::Word("or")) {
             let at = left.at;
             let right = self.and()?;
-            let [one, other] = self.both(left, right, &Type::Bool)?;
+            let [one, other] = self.both_of_type(left, right, &Type::Bool)?;
             left = Typed { at, term: Term::If([one, TRUE, other].into()), ty: Type::Bool };
         }
         self.depth -= 1;
@@ -200,14 +208,14 @@ impl Reader<'_> {
         while self.tokens.take(Token::Word("and")) {
             let at = left.at;
             let right = self.not()?;
-            let [one, other] = self.both(left, right, &Type::Bool)?;
+            let [one, other] = self.both_of_type(left, right, &Type::Bool)?;
             left = Typed { at, term: Term::If([one, other, FALSE].into()), ty: Type::Bool };
         }
         Ok(left)
     }
 
     fn not(&mut self) -> Parsed {
-        let at = self.tokens.peek().0;
+        let at = self.tokens.next_offset();
         if !self.tokens.take(Token::Word("not")) {
             return self.comparison();
         }
@@ -218,7 +226,7 @@ impl Reader<'_> {
 
     fn comparison(&mut self) -> Parsed {
         let left = self.sum()?;
-        let token = self.tokens.peek().1;
+        let token = self.tokens.next_token();
         let Some(operator) = token.operator() else { return Ok(left) };
         self.tokens.take(token);
         let right = self.sum()?;
@@ -230,7 +238,7 @@ impl Reader<'_> {
 
     fn sum(&mut self) -> Parsed {
         let mut left = self.atom()?;
-        while let token @ Token::Symbol(sign @ ("+" | "-")) = self.tokens.peek().1 {
+        while let token @ Token::Symbol(sign @ ("+" | "-")) = self.tokens.next_token() {
             self.tokens.take(token);
             let function = if sign == "+" { Arithmetic::Add } else { Arithmetic::Subtract };
             let right = self.atom()?;
@@ -241,7 +249,7 @@ impl Reader<'_> {
 
     fn compute(&self, function: Arithmetic, left: Typed, right: Typed) -> Parsed {
         let at = left.at;
-        let term = Term::Compute(function, self.both(left, right, &Type::Number)?.into());
+        let term = Term::Compute(function, self.both_of_type(left, right, &Type::Number)?.into());
         Ok(Typed { at, term, ty: Type::Number })
     }
 
@@ -251,7 +259,7 @@ impl Reader<'_> {
         let number = |number| (Term::Value(Value::Number(number)), Type::Number);
         let (term, ty) = match token {
             Token::Number(value) => number(value.into()),
-            Token::Symbol("-") => match self.tokens.peek().1 {
+            Token::Symbol("-") => match self.tokens.next_token() {
                 next @ Token::Number(value) if self.tokens.take(next) => number(-i64::from(value)),
                 _ => return Err(self.tokens.error(at, "expected a number after `-`")),
             },
@@ -268,14 +276,15 @@ impl Reader<'_> {
 
     fn unknown(&self, at: usize, word: &str) -> ParseError {
         let names: Vec<String> = self.scope.names().into_iter().map(str::to_owned).collect();
-        self.tokens.path_error((at, format!("unknown name `{word}`"), suggestions(word, &names)))
+        let message = format!("unknown name `{word}`");
+        self.tokens.path_error(PathError { at, message, suggestions: suggestions(word, &names) })
     }
 
     fn parenthesis(&mut self) -> Result<(Term, Type), ParseError> {
         let first = self.or()?;
         let inner = if self.tokens.take(Token::Symbol(",")) {
             let second = self.or()?;
-            let pair = Term::Pair(self.both(first, second, &Type::Number)?.into());
+            let pair = Term::Pair(self.both_of_type(first, second, &Type::Number)?.into());
             (pair, Type::List(Type::Number.into()))
         } else {
             (first.term, first.ty)
@@ -308,7 +317,7 @@ impl Reader<'_> {
         self.tokens.expect(Token::Word("else"), "expected `else`")?;
         let no = self.or()?;
         let ty = if yes.ty == Type::None { &no.ty } else { &yes.ty }.clone();
-        let [yes, no] = self.both(yes, no, &ty)?;
+        let [yes, no] = self.both_of_type(yes, no, &ty)?;
         Ok((Term::If([condition, yes, no].into()), ty))
     }
 

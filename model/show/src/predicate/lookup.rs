@@ -2,6 +2,10 @@
 //!
 //! [`Lookup`] is a serde serializer that skips everything off the path. That costs little more than
 //! comparing field names, and needs no list of fields that could go stale.
+//!
+//! A *view* is the state of a broker, the controller or the model's bookkeeping. A path such as
+//! `log[0].value` is a list of [`Step`]s. Each nested call of the serializer gets the steps that
+//! remain. Once none remains, the whole value at that place is built.
 
 use std::fmt::Error;
 
@@ -212,7 +216,7 @@ impl SerializeSeq for Elements<'_> {
     fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
         match self.lookup.steps.split_first() {
             None => self.all.push(value.serialize(self.lookup)?),
-            Some((Step::Index(at), steps)) if *at == self.count => {
+            Some((Step::Index(index), steps)) if *index == self.count => {
                 self.found = value.serialize(Lookup { steps, ..self.lookup })?;
             }
             _ => {}

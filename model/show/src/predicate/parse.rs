@@ -1,4 +1,10 @@
 //! The tokenizer, parser and type checker of predicates, and their errors.
+//!
+//! A predicate looks like `some broker: hw < leo and life = up`. An operand is a literal or a
+//! *path* to a field of the state, such as `b1.log[0].value`, which [`Path`] resolves and gives a
+//! [`Type`]. A type's `words` are its enum variants. `spelled` finds a name in a list regardless of
+//! case, dashes and underscores. Throughout, `at` is a byte offset in the text, for the caret of an
+//! error.
 
 use std::fmt;
 
@@ -150,14 +156,14 @@ impl<'t> Parser<'t> {
     pub fn path(mut self) -> Result<Path, ParseError> {
         let segments = self.segments()?;
         self.end("expected `.`, `[` or the end")?;
-        Path::of(&segments, false).map_err(|path_error| self.path_error(path_error))
+        Path::of(&segments, self.quantified).map_err(|path_error| self.path_error(path_error))
     }
 
     pub fn error(&self, at: usize, message: impl Into<String>) -> ParseError {
         ParseError { text: self.text.into(), at, message: message.into(), suggestions: Vec::new() }
     }
 
-    pub fn path_error(&self, (at, message, suggestions): PathError) -> ParseError {
+    pub fn path_error(&self, PathError { at, message, suggestions }: PathError) -> ParseError {
         ParseError { suggestions, ..self.error(at, message) }
     }
 
@@ -165,14 +171,27 @@ impl<'t> Parser<'t> {
         self.tokens[self.next]
     }
 
+    pub fn next_offset(&self) -> usize {
+        let (at, _) = self.peek();
+        at
+    }
+
+    pub fn next_token(&self) -> Token<'t> {
+        let (_, token) = self.peek();
+        token
+    }
+
+    /// Consumes the next token if it is `token`, and returns whether it was.
     pub fn take(&mut self, token: Token<'_>) -> bool {
-        let matches = self.peek().1 == token;
-        self.next += usize::from(matches);
+        let matches = self.next_token() == token;
+        if matches {
+            self.next += 1;
+        }
         matches
     }
 
     pub fn expect(&mut self, token: Token<'_>, message: &str) -> Result<(), ParseError> {
-        if self.take(token) { Ok(()) } else { Err(self.error(self.peek().0, message)) }
+        if self.take(token) { Ok(()) } else { Err(self.error(self.next_offset(), message)) }
     }
 
     pub fn end(&self, message: &str) -> Result<(), ParseError> {
@@ -217,7 +236,7 @@ impl<'t> Parser<'t> {
     /// Parses a property or a comparison. This is a separate function so that its large stack frame
     /// is not repeated at each level of the recursion.
     fn atom(&mut self) -> Result<Expr, ParseError> {
-        if let Token::Word(word) = self.peek().1
+        if let Token::Word(word) = self.next_token()
             && let Some(property) =
                 spelled(word, Property::invariants().map(Property::id)).and_then(Property::by_id)
         {
@@ -238,7 +257,7 @@ impl<'t> Parser<'t> {
     }
 
     fn comparison(&mut self) -> Result<Expr, ParseError> {
-        let (left_at, left) = self.side()?;
+        let (left_at, left) = self.raw_operand()?;
         let (at, token) = self.peek();
         let Some(operator) = token.operator() else {
             return match self.resolve(left_at, &left, &[])? {
@@ -247,16 +266,23 @@ impl<'t> Parser<'t> {
             };
         };
         self.next += 1;
-        let (right_at, right) = self.side()?;
+        let (right_at, right) = self.raw_operand()?;
+
         // In `life = up`, only the type of `life` shows that `up` is an enum variant. So resolving
         // an operand needs the enum variants of the other operand's type.
-        let first = self.resolve(left_at, &left, &[]);
-        let words = first.as_ref().map_or(&[][..], |(_, ty)| ty.words());
-        let right = self.resolve(right_at, &right, words);
-        let (left, left_type) = match (first, &right) {
-            (Err(_), Ok((_, ty))) => self.resolve(left_at, &left, ty.words())?,
-            (first, _) => first?,
+        let left_alone = self.resolve(left_at, &left, &[]);
+        let left_variants = match &left_alone {
+            Ok((_, ty)) => ty.words(),
+            Err(_) => &[],
         };
+        let right = self.resolve(right_at, &right, left_variants);
+        let (left, left_type) = match (left_alone, &right) {
+            // The variant may be on the left, as in `up = life`.
+            (Err(_), Ok((_, ty))) => self.resolve(left_at, &left, ty.words())?,
+            (left_alone, _) => left_alone?,
+        };
+
+        // A struct can be compared only with a struct or `none`. Otherwise a field is missing.
         if let Type::Fields(names) = &left_type
             && !matches!(right, Ok((_, Type::Fields(_) | Type::None)))
         {
@@ -269,9 +295,9 @@ impl<'t> Parser<'t> {
         Ok(Expr::Compare(left.into(), operator, right.into()))
     }
 
-    fn side(&mut self) -> Result<(usize, RawOperand<'t>), ParseError> {
+    fn raw_operand(&mut self) -> Result<(usize, RawOperand<'t>), ParseError> {
         let (at, token) = self.peek();
-        let side = match token {
+        let raw_operand = match token {
             Token::Number(number) => {
                 self.next += 1;
                 RawOperand::Number(number)
@@ -283,13 +309,13 @@ impl<'t> Parser<'t> {
                     if !all.is_empty() {
                         self.expect(Token::Symbol(","), "expected `,` or `}`")?;
                     }
-                    all.push(self.side()?);
+                    all.push(self.raw_operand()?);
                 }
                 RawOperand::Set(all)
             }
             _ => RawOperand::Path(self.segments()?),
         };
-        Ok((at, side))
+        Ok((at, raw_operand))
     }
 
     fn segments(&mut self) -> Result<Vec<Segment<'t>>, ParseError> {
@@ -324,11 +350,11 @@ impl<'t> Parser<'t> {
     fn resolve(
         &self,
         at: usize,
-        side: &RawOperand<'_>,
+        raw_operand: &RawOperand<'_>,
         words: &[String],
     ) -> Result<(Operand, Type), ParseError> {
         let value = |value, ty| Ok((Operand::Value(value), ty));
-        let segments = match side {
+        let segments = match raw_operand {
             RawOperand::Number(number) => {
                 return value(Value::Number((*number).into()), Type::Number);
             }
@@ -347,22 +373,23 @@ impl<'t> Parser<'t> {
                 _ if root_names(self.quantified).iter().any(|name| name == word) => {}
                 _ if !words.is_empty() => {
                     let message = format!("expected {}", any_of(words));
-                    return Err(self.path_error((at, message, suggestions(word, words))));
+                    let suggestions = suggestions(word, words);
+                    return Err(self.path_error(PathError { at, message, suggestions }));
                 }
                 _ => {}
             }
         }
 
-        let path = Path::of(segments, self.quantified).map_err(|(at, message, mut similar)| {
+        let path = Path::of(segments, self.quantified).map_err(|mut error| {
             // A single word that resembles no field may be the misspelled id of an invariant.
             if let [Segment { name: Name::Word(word), .. }] = &segments[..]
-                && similar.is_empty()
+                && error.suggestions.is_empty()
             {
                 let ids: Vec<String> =
                     Property::invariants().map(|property| property.id().to_owned()).collect();
-                similar = suggestions(word, &ids);
+                error.suggestions = suggestions(word, &ids);
             }
-            self.path_error((at, message, similar))
+            self.path_error(error)
         })?;
         let ty = path.ty.clone();
         Ok((Operand::Path(path), ty))
@@ -375,8 +402,8 @@ impl<'t> Parser<'t> {
     ) -> Result<(Operand, Type), ParseError> {
         let mut values = Vec::new();
         let mut element = Type::None;
-        for (at, side) in all {
-            let (operand, ty) = self.resolve(*at, side, words)?;
+        for (at, raw_operand) in all {
+            let (operand, ty) = self.resolve(*at, raw_operand, words)?;
             let Operand::Value(value) = operand else {
                 return Err(self.error(*at, "expected a value: a set cannot contain paths"));
             };

@@ -1,4 +1,11 @@
 //! Paths to the fields of a state, resolved against the JSON schema of its types at parse time.
+//!
+//! A path such as `b1.log[0].value` is an operand of the predicate language. It begins with a
+//! *root*: a broker, the controller, or the *ghost* state, which is the model's bookkeeping and has
+//! no prefix. Resolving turns the written *segments* into [`Step`]s, which [`lookup`] later follows
+//! through the serialized form of a state. Serde leaves out a field that has its default value, so
+//! a path also remembers that default, as `unset`. `spelled` finds a name in a list regardless of
+//! case, dashes and underscores.
 
 use std::sync::LazyLock;
 
@@ -26,8 +33,21 @@ pub enum Name<'t> {
     Index(usize),
 }
 
-/// Byte offset, message and suggestions.
-pub type PathError = (usize, String, Vec<String>);
+/// Why a path cannot be resolved.
+#[derive(Debug)]
+pub struct PathError {
+    /// The byte offset of the segment that is wrong.
+    pub at: usize,
+    pub message: String,
+    /// Similar known names.
+    pub suggestions: Vec<String>,
+}
+
+impl Segment<'_> {
+    fn error(&self, message: String, suggestions: Vec<String>) -> PathError {
+        PathError { at: self.at, message, suggestions }
+    }
+}
 
 #[derive(Clone, Copy, Debug)]
 pub enum Root {
@@ -83,39 +103,41 @@ impl Path {
     pub fn of(segments: &[Segment<'_>], quantified: bool) -> Result<Self, PathError> {
         let (first, rest) = segments.split_first().expect("a path has a part");
         let Name::Word(word) = first.name else {
-            return Err((first.at, "a path begins with a name".into(), Vec::new()));
+            return Err(first.error("a path begins with a name".into(), Vec::new()));
         };
         if let Some(id) = broker(word) {
-            return Self::from(Root::Broker(Some(id)), rest);
+            return Self::below(Root::Broker(Some(id)), rest);
         }
 
         let word = &respelled(word, &root_names(quantified))[..];
         if word == "controller" {
-            return Self::from(Root::Controller, rest);
+            return Self::below(Root::Controller, rest);
         }
         if quantified && field_names(Root::Broker(None)).iter().any(|name| name == word) {
-            return Self::from(Root::Broker(None), segments);
+            return Self::below(Root::Broker(None), segments);
         }
         if Schema::ghost().field(word).is_some() {
-            return Self::from(Root::Ghost, segments);
+            return Self::below(Root::Ghost, segments);
         }
 
         let qualified = qualified(word);
         if !qualified.is_empty() {
-            return Err((first.at, format!("`{word}` must be qualified"), qualified));
+            return Err(first.error(format!("`{word}` must be qualified"), qualified));
         }
         let names = root_names(quantified);
-        Err((first.at, format!("unknown name `{word}`"), suggestions(word, &names)))
+        Err(first.error(format!("unknown name `{word}`"), suggestions(word, &names)))
     }
 
-    fn from(root: Root, segments: &[Segment<'_>]) -> Result<Self, PathError> {
+    /// Resolves the segments that follow a root.
+    fn below(root: Root, segments: &[Segment<'_>]) -> Result<Self, PathError> {
+        // A broker's shorthand fields are not in the schema.
         if let Some((first, rest)) = segments.split_first()
             && let (Root::Broker(_), Name::Word(word)) = (root, first.name)
             && let Some((_, ty, getter)) =
                 COMPUTED.iter().find(|(name, ..)| spelled(abbreviated(word), [*name]).is_some())
         {
             return match rest.first() {
-                Some(segment) => Err((segment.at, format!("`{word}` has no fields"), Vec::new())),
+                Some(segment) => Err(segment.error(format!("`{word}` has no fields"), Vec::new())),
                 None => Ok(Self { root, accessor: Accessor::Computed(*getter), ty: ty.clone() }),
             };
         }
@@ -129,12 +151,16 @@ impl Path {
                     root.enter(&mut resolver, &respelled(word, &field_names(root)))
                 }
                 Name::Word(word) => resolver.field(word),
-                Name::Index(at) => resolver.index(at),
+                Name::Index(index) => resolver.index(index),
             };
-            outcome.map_err(|(message, suggestions)| (segment.at, message, suggestions))?;
+            outcome.map_err(|(message, suggestions)| segment.error(message, suggestions))?;
         }
 
-        let ty = resolver.schema.map_or(Type::Number, |schema| schema.ty());
+        let ty = match resolver.schema {
+            Some(schema) => schema.ty(),
+            // The path ends in `.len`.
+            None => Type::Number,
+        };
         Ok(Self {
             root,
             accessor: Accessor::Field { steps: resolver.steps, unset: resolver.unset },
@@ -142,8 +168,9 @@ impl Path {
         })
     }
 
-    /// Returns the path's value in a state. `this` is the broker bound by the innermost quantifier.
-    pub fn value<W: World>(&self, world: &W, this: Option<Node>) -> Value {
+    /// Returns the path's value in a state. `bound_broker` is the broker bound by the innermost
+    /// quantifier.
+    pub fn value<W: World>(&self, world: &W, bound_broker: Option<Node>) -> Value {
         let Root::Broker(named) = self.root else {
             let Accessor::Field { steps, unset } = &self.accessor else { return Value::None };
             return match self.root {
@@ -152,7 +179,7 @@ impl Path {
             };
         };
 
-        let existing = named.or(this).filter(|id| *id <= world.brokers());
+        let existing = named.or(bound_broker).filter(|id| *id <= world.brokers());
         let Some(id) = existing else { return Value::None };
         match &self.accessor {
             Accessor::Field { steps, unset } => lookup(world.broker(id), steps, unset),
@@ -274,8 +301,8 @@ impl Resolver {
     fn field(&mut self, word: &str) -> Result<(), (String, Vec<String>)> {
         let Some(schema) = &self.schema else { return Err(unknown(word, &[])) };
         let word = &respelled(word, &schema.fields())[..];
-        if let Some(at) = schema.pair_field(word) {
-            return self.index(at);
+        if let Some(index) = schema.pair_field(word) {
+            return self.index(index);
         }
 
         if let Some(next) = schema.field(word) {
@@ -305,10 +332,11 @@ impl Resolver {
         Err(unknown(word, &names))
     }
 
-    fn index(&mut self, at: usize) -> Result<(), (String, Vec<String>)> {
-        let next = self.schema.as_ref().and_then(|schema| schema.element(at));
-        let next = next.ok_or_else(|| (format!("there is no element {at} here"), Vec::new()))?;
-        self.steps.push(Step::Index(at));
+    fn index(&mut self, position: usize) -> Result<(), (String, Vec<String>)> {
+        let next = self.schema.as_ref().and_then(|schema| schema.element(position));
+        let next =
+            next.ok_or_else(|| (format!("there is no element {position} here"), Vec::new()))?;
+        self.steps.push(Step::Index(position));
         self.unset = Value::None;
         self.schema = Some(next);
         Ok(())
@@ -385,7 +413,7 @@ const PAIRS: [(&str, [&str; 2]); 2] =
 struct Schema {
     root: &'static Json,
     /// Each alternative, with the names of its two fields if it is one of [`PAIRS`].
-    any: Vec<(&'static Json, &'static [&'static str])>,
+    alternatives: Vec<(&'static Json, &'static [&'static str])>,
 }
 
 static BROKER: LazyLock<Json> = LazyLock::new(|| schema_for!(BrokerView).to_value());
@@ -394,19 +422,20 @@ static GHOST: LazyLock<Json> = LazyLock::new(|| schema_for!(Ghost).to_value());
 
 impl Schema {
     fn broker() -> Self {
-        Self::at(&BROKER, [&*BROKER])
+        Self::union_of(&BROKER, [&*BROKER])
     }
 
     fn controller() -> Self {
-        Self::at(&CONTROLLER, [&*CONTROLLER])
+        Self::union_of(&CONTROLLER, [&*CONTROLLER])
     }
 
     fn ghost() -> Self {
-        Self::at(&GHOST, [&*GHOST])
+        Self::union_of(&GHOST, [&*GHOST])
     }
 
-    fn at(root: &'static Json, schemas: impl IntoIterator<Item = &'static Json>) -> Self {
-        let mut union = Self { root, any: Vec::new() };
+    /// `root` is the whole schema, in which references are looked up.
+    fn union_of(root: &'static Json, schemas: impl IntoIterator<Item = &'static Json>) -> Self {
+        let mut union = Self { root, alternatives: Vec::new() };
         for schema in schemas {
             union.add(schema, &[]);
         }
@@ -427,47 +456,53 @@ impl Schema {
         let alternatives = ["anyOf", "oneOf"].iter().filter_map(|key| schema[key].as_array());
         let mut alternatives = alternatives.flatten().peekable();
         if alternatives.peek().is_none() {
-            self.any.push((schema, pair));
+            self.alternatives.push((schema, pair));
         }
         alternatives.for_each(|schema| self.add(schema, pair));
     }
 
     fn fields(&self) -> Vec<String> {
-        let objects = self.any.iter().filter_map(|(schema, _)| schema["properties"].as_object());
+        let objects =
+            self.alternatives.iter().filter_map(|(schema, _)| schema["properties"].as_object());
         let mut names: Vec<String> = objects.flat_map(|all| all.keys().cloned()).collect();
-        names.extend(self.any.iter().flat_map(|(_, pair)| pair.iter().map(ToString::to_string)));
+        names.extend(
+            self.alternatives.iter().flat_map(|(_, pair)| pair.iter().map(ToString::to_string)),
+        );
         names.sort();
         names.dedup();
         names
     }
 
     fn field(&self, name: &str) -> Option<Self> {
-        let schemas = self.any.iter().filter_map(|(schema, _)| schema["properties"].get(name));
-        Some(Self::at(self.root, schemas)).filter(|schema| !schema.any.is_empty())
+        let schemas =
+            self.alternatives.iter().filter_map(|(schema, _)| schema["properties"].get(name));
+        Some(Self::union_of(self.root, schemas)).filter(|schema| !schema.alternatives.is_empty())
     }
 
     /// The index of a named field of one of [`PAIRS`].
     fn pair_field(&self, name: &str) -> Option<usize> {
-        self.any.iter().find_map(|(_, pair)| pair.iter().position(|pair_field| *pair_field == name))
+        self.alternatives
+            .iter()
+            .find_map(|(_, pair)| pair.iter().position(|pair_field| *pair_field == name))
     }
 
-    /// The schema of element `at`, if this is a list or a long enough tuple.
-    fn element(&self, at: usize) -> Option<Self> {
-        let of = |schema: &'static Json| match schema["prefixItems"].as_array() {
-            Some(items) => items.get(at),
+    /// The schema of element `position`, if this is a list or a long enough tuple.
+    fn element(&self, position: usize) -> Option<Self> {
+        let element_of = |schema: &'static Json| match schema["prefixItems"].as_array() {
+            Some(items) => items.get(position),
             None => schema.get("items"),
         };
-        let schemas = self.any.iter().filter_map(|(schema, _)| of(schema));
-        Some(Self::at(self.root, schemas)).filter(|schema| !schema.any.is_empty())
+        let schemas = self.alternatives.iter().filter_map(|(schema, _)| element_of(schema));
+        Some(Self::union_of(self.root, schemas)).filter(|schema| !schema.alternatives.is_empty())
     }
 
     /// Whether the value may be null.
     fn is_optional(&self) -> bool {
-        self.any.iter().any(|(schema, _)| allows(schema, "null"))
+        self.alternatives.iter().any(|(schema, _)| allows(schema, "null"))
     }
 
     fn ty(&self) -> Type {
-        let any = |kind| self.any.iter().any(|(schema, _)| allows(schema, kind));
+        let any = |kind| self.alternatives.iter().any(|(schema, _)| allows(schema, kind));
         if any("object") {
             Type::Fields(self.fields())
         } else if any("array") {
@@ -477,7 +512,7 @@ impl Schema {
         } else if any("boolean") {
             Type::Bool
         } else if any("string") {
-            let words = self.any.iter().flat_map(|(schema, _)| {
+            let words = self.alternatives.iter().flat_map(|(schema, _)| {
                 let several = schema["enum"].as_array().into_iter().flatten();
                 several.chain(schema.get("const")).filter_map(Json::as_str).map(str::to_owned)
             });

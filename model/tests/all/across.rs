@@ -1,4 +1,9 @@
 //! A search on several machines finds what a local one finds.
+//!
+//! Two threads stand in for two machines, and connect over loopback. A `System` is a protocol
+//! within the `Bounds` of a scenario. With a `Goal`, a search looks for the violation of that one
+//! property. Without one, it checks all. `figures` are a search's counts, and `unled` lists the
+//! goals whose path was lost with a worker.
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -40,41 +45,42 @@ fn search_distributed(
     goal: Option<Goal>,
 ) -> Vec<SearchResult> {
     let ports = [reserve_port(), reserve_port()];
-    let [one, other] = [ports[0].0, ports[1].0];
+    let [(one, _), (other, _)] = &ports;
     let hosts = Hosts::read(&format!("{one}\n{other}\n")).expect("good addresses");
-    let process = |process| {
-        let (wait, patience) = (Duration::from_secs(20), Duration::from_secs(10));
+
+    let search_in = |process| {
+        let wait = Duration::from_secs(20);
+        let patience = Duration::from_secs(10);
         let question = "the same";
-        let meeting =
-            ClusterConfig { hosts: &hosts, process, workers: 1, question, wait, patience };
-        let met = Peers::with(Cluster::connect(&meeting).expect("the processes connect"));
+        let config = ClusterConfig { hosts: &hosts, process, workers: 1, question, wait, patience };
+        let met = Peers::with(Cluster::connect(&config).expect("the processes connect"));
         let system = Arc::new(System::new(protocol.clone(), bounds.clone()));
         search(&system, goal, &Limits { met, engine: Engine::Timely, ..Limits::default() })
     };
     thread::scope(|scope| {
-        let other = scope.spawn(|| process(1));
-        vec![process(0), other.join().expect("no panic")]
+        let other = scope.spawn(|| search_in(1));
+        vec![search_in(0), other.join().expect("no panic")]
     })
 }
 
 #[test]
 fn a_distributed_search_matches_a_local_one() {
-    let of = |scenario: &str, version: &str| {
+    let setup = |scenario: &str, version: &str| {
         let bounds = scenario::by_name(scenario).expect("a scenario").bounds;
         (Protocol::by_name(version).expect("a protocol version"), bounds)
     };
     let loss = Goal::of("committed-survives");
     let cases = [
-        (of("fast-failover", "kafka-0.11"), None),
-        (of("fast-failover", "klog"), None),
-        (of("one-crash", "kafka-0.10"), loss),
+        (setup("fast-failover", "kafka-0.11"), None),
+        (setup("fast-failover", "klog"), None),
+        (setup("one-crash", "kafka-0.10"), loss),
     ];
     for ((protocol, bounds), goal) in cases {
         let system = Arc::new(System::new(protocol.clone(), bounds.clone()));
-        let alone = search(&system, goal, &Limits::default());
-        assert!(alone.figures.unique > 1000);
+        let local = search(&system, goal, &Limits::default());
+        assert!(local.figures.unique > 1000);
         for found in search_distributed(&protocol, &bounds, goal) {
-            assert_eq!(summary(&found), summary(&alone), "{}", protocol.name);
+            assert_eq!(summary(&found), summary(&local), "{}", protocol.name);
         }
     }
 }

@@ -1,4 +1,11 @@
 //! One search for any N failures covers exactly what the searches of its combinations cover.
+//!
+//! `Bounds` describe a cluster, with a *budget* for each kind of failure, such as crashes. A
+//! `Scope` is what one search explores: bounds, and optionally a total that all kinds share.
+//! `Scope::any` returns the scopes that together cover any N failures, one for each model of the
+//! clock and each kind of producer. A *fault* is a deliberate bug in the protocol, and a *reduced*
+//! search identifies states that differ only in the names of brokers. `split_enabled` runs a
+//! script, and returns the actions that were taken and those that were skipped as not enabled.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;
@@ -24,14 +31,20 @@ fn any(failures: u8, cluster: &Bounds) -> Vec<Scope> {
     Scope::any(failures, &Scope::each_kind(cluster, failures), &Scope::CLOCKS)
 }
 
-/// The hashes of the reachable states without their budgets, and the actions that are taken.
-fn reachable(scope: impl Into<Scope>) -> (BTreeSet<u64>, BTreeSet<Action>) {
+struct Reachable {
+    /// The hashes of the states without their budgets.
+    states: BTreeSet<u64>,
+    taken: BTreeSet<Action>,
+}
+
+/// Explores every state of klog within a scope.
+fn reachable(scope: impl Into<Scope>) -> Reachable {
     let system = System::new(Protocol::klog(), scope);
     let mut states = BTreeSet::new();
     let mut taken = BTreeSet::new();
 
     let start = system.initial().row();
-    Bfs::default().explore::<_, ()>((start.clone(), start), |row, at| {
+    Bfs::default().explore::<_, ()>((start.clone(), start), |row, explorer| {
         let state = system.state(&row);
         let nodes: Vec<_> = (0..state.actors()).map(|node| state.local(node)).collect();
         let queued: Vec<_> = state.in_flight().iter().map(|flight| flight.message()).collect();
@@ -42,13 +55,13 @@ fn reachable(scope: impl Into<Scope>) -> (BTreeSet<u64>, BTreeSet<Action>) {
         for action in actions {
             taken.insert(action);
             let next = system.step(&state, action).row.row();
-            if let Some(number) = at.discover(action, next.clone()) {
-                at.enqueue(number, next);
+            if let Some(number) = explorer.discover(action, next.clone()) {
+                explorer.enqueue(number, next);
             }
         }
         Continue(())
     });
-    (states, taken)
+    Reachable { states, taken }
 }
 
 #[test]
@@ -57,14 +70,14 @@ fn any_two_failures_reach_the_states_of_all_pairs_and_no_others() {
     for clock in Scope::CLOCKS {
         let most = Bounds { clock, sends: 0, ..Scope::each_kind(&cluster(1), 2) };
         let shared =
-            Scope::any(2, &most, &[clock]).into_iter().flat_map(|scope| reachable(scope).0);
+            Scope::any(2, &most, &[clock]).into_iter().flat_map(|scope| reachable(scope).states);
 
         let kinds: Vec<_> = Budget::ALL.into_iter().filter(|kind| most.budget(*kind) > 0).collect();
         let mut union = BTreeSet::new();
-        for (at, one) in kinds.iter().enumerate() {
-            for other in &kinds[at..] {
+        for (index, one) in kinds.iter().enumerate() {
+            for other in &kinds[index..] {
                 let count = |kind| u8::from(kind == *one) + u8::from(kind == *other);
-                union.extend(reachable(most.with_budgets(count)).0);
+                union.extend(reachable(most.with_budgets(count)).states);
             }
         }
         assert!(shared.collect::<BTreeSet<_>>() == union, "{clock:?}");
@@ -73,7 +86,7 @@ fn any_two_failures_reach_the_states_of_all_pairs_and_no_others() {
 
 #[test]
 fn any_one_failure_has_every_kind_that_one_failure_can_show() {
-    let taken = any(1, &cluster(1)).into_iter().flat_map(|scope| reachable(scope).1);
+    let taken = any(1, &cluster(1)).into_iter().flat_map(|scope| reachable(scope).taken);
     let spent: Vec<Budget> = taken.filter_map(Budget::spent_by).collect();
     for kind in Budget::ALL {
         assert!(spent.contains(&kind), "{kind:?}");
@@ -126,6 +139,7 @@ fn the_retry_of_a_deleted_record_is_honest_after_a_replica_was_added() {
 /// Draws a protocol and a search with a few kinds of failure.
 fn drawn(seed: u64, most: u64) -> (Protocol, Scope) {
     let mut state = seed;
+    // Draws a number below `count`.
     let mut below = |count: u64| {
         state = mix(state.wrapping_add(0x9e37_79b9_7f4a_7c15));
         (state % count) as u8
@@ -163,7 +177,7 @@ fn compare(seeds: std::ops::Range<u64>, most_failures: u64) {
         report.properties.iter().map(|row| (row.id, row.steps)).collect()
     };
     let limits = Limits { states: Some(1_000_000), ..Limits::default() };
-    let all = seeds.clone().count();
+    let seed_count = seeds.clone().count();
     let mut smaller = 0;
     let mut bounded = 0;
 
@@ -176,6 +190,7 @@ fn compare(seeds: std::ops::Range<u64>, most_failures: u64) {
             continue;
         }
 
+        // The second run has another seed and no memoization, and `audit` says whether they agree.
         let reduced = run_twice(&job.symmetry(true), &limits, &Files::default()).unwrap();
         assert_eq!(lengths(&reduced), lengths(&plain), "seed {seed}");
         assert_eq!(format!("{:?}", reduced.audit), "Some(Same)", "seed {seed}");
@@ -188,7 +203,12 @@ fn compare(seeds: std::ops::Range<u64>, most_failures: u64) {
             smaller += 1;
         }
     }
-    assert!(smaller > all / 4 && bounded <= all / 10, "{smaller} and {bounded} of {all}");
+
+    // The comparison means little unless the reduction often applies, and most searches finish.
+    assert!(
+        smaller > seed_count / 4 && bounded <= seed_count / 10,
+        "{smaller} and {bounded} of {seed_count}"
+    );
 }
 
 #[test]

@@ -1,4 +1,11 @@
 //! The list of mutants is complete, and the search kills them.
+//!
+//! A *rule* is one decision of the protocol, such as when a follower joins the ISR. A *mutant*
+//! changes one input or the result of one rule, and is named `rule/part/change`. It is *equivalent*
+//! if it returns the same as the rule on every small input. It is *killed* (`Noticed`) if a
+//! scenario then violates a property (`Broken`), no longer reaches a state that it must (`Unseen`),
+//! or panics. `Goal::Violate` is about safety, and `Goal::Lose` about progress. A mutant that
+//! nothing kills is a *survivor*, and must be listed in `SURVIVORS` with a reason.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +31,8 @@ fn every_rule_has_mutants_and_every_mutant_a_name_of_its_own() {
     let names: BTreeSet<&str> = mutants.iter().map(|mutant| &mutant.name[..]).collect();
     assert_eq!(names.len(), mutants.len());
     for rule in Rules::table() {
-        let others = mutants.iter().filter(|m| m.rule == rule.alias && !m.is_equivalent());
+        let others =
+            mutants.iter().filter(|mutant| mutant.rule == rule.alias && !mutant.is_equivalent());
         assert!(others.count() >= 1, "{}", rule.name);
     }
     for name in ["joins/join.follower.leo/none", "readable/result/leo", "refused/result/void"] {
@@ -46,7 +54,7 @@ fn equivalent_mutants_are_recognized() {
 fn every_listed_survivor_exists_and_is_listed_once() {
     let mutants = Mutant::all();
     let mut names = BTreeSet::new();
-    for name in SURVIVORS.iter().flat_map(|row| row.0) {
+    for name in SURVIVORS.iter().flat_map(|&(names, ..)| names) {
         assert!(mutants.iter().any(|mutant| mutant.name == *name), "{name}");
         assert!(names.insert(name), "{name} is listed twice");
     }
@@ -54,10 +62,12 @@ fn every_listed_survivor_exists_and_is_listed_once() {
 
 #[test]
 fn a_survivor_without_a_reason_and_a_reason_without_a_survivor_are_unexpected() {
-    let verdict = |name: &str, fate| Verdict::new("rule", name, fate);
+    let verdict = |name: &str, outcome| Verdict::new("rule", name, outcome);
     let survives = || Outcome::Survives { differs: ("lag", 3), cut: Vec::new() };
     let killed = || Outcome::Noticed("lag", Kill::Panicked("no".into(), 1));
-    let listed = SURVIVORS[0].0[0];
+    let (listed_names, ..) = SURVIVORS[0];
+    let listed = listed_names[0];
+
     assert!(verdict("rule/result/not", survives()).is_unexpected());
     assert!(verdict(listed, killed()).is_unexpected());
     let good = [verdict(listed, survives()), verdict("rule/result/not", killed())];
@@ -72,7 +82,8 @@ fn a_survivor_without_a_reason_and_a_reason_without_a_survivor_are_unexpected() 
 #[test]
 #[ignore = "slow"]
 fn the_quick_scenarios_kill_hundreds_of_mutants_and_no_listed_survivor() {
-    let verdicts: Vec<_> = Mutant::all().iter().map(|m| evaluate(m, QUICK, &limits())).collect();
+    let verdicts: Vec<_> =
+        Mutant::all().iter().map(|mutant| evaluate(mutant, QUICK, &limits())).collect();
     let page = page::markdown(&verdicts);
     let mut kills = Vec::new();
     for verdict in &verdicts {
@@ -86,13 +97,14 @@ fn the_quick_scenarios_kill_hundreds_of_mutants_and_no_listed_survivor() {
         }
         assert!(!verdict.is_unexpected(), "listed as a survivor: {verdict:?}");
     }
+
     assert!(kills.len() >= 335, "only {} kills", kills.len());
-    let count = |by: fn(&Kill) -> bool| kills.iter().filter(|kill| by(kill.1)).count();
+    let count = |by: fn(&Kill) -> bool| kills.iter().filter(|(_, kill)| by(kill)).count();
     assert!(count(|kill| matches!(kill, Kill::Broken(Goal::Violate(_), _))) >= 120);
     assert!(count(|kill| matches!(kill, Kill::Broken(Goal::Lose(_), _))) >= 10);
     assert!(count(|kill| matches!(kill, Kill::Unseen(_))) >= 40);
     for name in ["admits/isr/one-more", "fence/result/none", "takes/result/one-more"] {
-        assert!(kills.iter().any(|kill| kill.0 == name), "{name} survives");
+        assert!(kills.iter().any(|(killed, _)| *killed == name), "{name} survives");
     }
 }
 
@@ -110,7 +122,7 @@ fn known_mutants_violate_the_property_that_guards_their_rule() {
         ("hw_at_start/hw/one-more", "fast-failover", "hw-in-log"),
         ("begins_epoch/was/one-more", "fast-failover", "one-leader-per-epoch"),
     ] {
-        let rules = mutants.iter().find(|m| m.name == name).expect("a mutant").rules();
+        let rules = mutants.iter().find(|mutant| mutant.name == name).expect("a mutant").rules();
         let protocol = Protocol::klog().with_own("mutant", move |own| *own = rules.clone());
         let system = System::new(protocol, by_name(scenario).expect("a scenario").bounds);
         let goal = Goal::of(property).expect("a property");

@@ -1,4 +1,10 @@
 //! A user's own rules are searched and recorded like the built-in ones.
+//!
+//! A *rule* is one decision of the protocol, which `with_own` replaces under a name. A *fault* is a
+//! built-in, deliberately wrong rule. A `Job` is a search of one protocol in one scenario, with the
+//! result that the test suite expects, if it has one. In its report, `told` is a counterexample as
+//! one sentence per step. `record` turns a path into a trace, whose header says whether the real
+//! code is expected to conform or to diverge.
 
 use std::sync::Arc;
 
@@ -59,9 +65,10 @@ fn custom_rules_are_applied_and_listed_after_the_faults() {
     let names = version.fault_names();
     assert_eq!(names.last().map(String::as_str), Some("own:join-anywhere"));
     assert_eq!(names.len(), version.faults.len() + 1);
-    let report = job(version);
+
+    let job = job(version);
     let limits = Limits { states: Some(10), ..Limits::default() };
-    let report = run(&report, &limits, &Files::default()).expect("it starts");
+    let report = run(&job, &limits, &Files::default()).expect("it starts");
     assert_eq!(text::protocol(&report), "kafka-4.x+own:join-anywhere");
 
     let min_isr = Protocol::klog_with(&[Fault::HwUnderMinIsr]);

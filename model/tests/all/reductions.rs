@@ -1,4 +1,11 @@
 //! A reduced search reports what the unreduced search reports.
+//!
+//! The reduction is by symmetry: states that differ only in the names of brokers count as one. A
+//! `Job` is a search of one protocol within `Bounds`, which give the cluster and a budget for each
+//! kind of failure. Its report has a row for each property, with a shortest path and its number of
+//! `steps`. `split_enabled` returns first those actions of a path that the unreduced model can
+//! take. `run_twice` repeats a search with another seed, and its `audit` says whether the results
+//! agree.
 
 use klog_protocol::Protocol;
 use klog_search::record::split_enabled;
@@ -41,9 +48,9 @@ fn a_reduced_search_reports_shortest_paths_of_the_protocol() {
         );
 
         let system = System::new(job.protocol.clone(), job.bounds.clone());
-        for (at, row) in on_one_thread.properties.iter().enumerate() {
-            assert_eq!(row.steps, plain.properties[at].steps, "{}", row.id);
-            assert_eq!(row.path, on_two_threads.properties[at].path);
+        for (index, row) in on_one_thread.properties.iter().enumerate() {
+            assert_eq!(row.steps, plain.properties[index].steps, "{}", row.id);
+            assert_eq!(row.path, on_two_threads.properties[index].path);
             assert!(row.path.iter().all(|path| split_enabled(&system, path).0 == *path));
         }
     }

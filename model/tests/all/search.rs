@@ -1,5 +1,11 @@
 //! Compares the search engines with each other and with a naive search. Also compares merged steps
 //! with full interleaving, in which each message is delivered in a separate step.
+//!
+//! A `System` is a protocol within `Bounds`, which give the cluster and a budget for each kind of
+//! failure. A *fault* is a deliberate bug in the protocol. A state is stored as a *row* of interned
+//! numbers, and its `ghost` is bookkeeping that no node can read. A `Goal` is something to find a
+//! shortest path to: the violation of an invariant (`Violate`), a step that shows some behaviour
+//! (`Witness`), or the loss of progress (`Lose`). `goal.row().0` is its name.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -116,6 +122,8 @@ fn naive(system: &System) -> Summary {
         if row.ghost().outside_claim() {
             outside_claim += 1;
         }
+
+        // Invariants are checked on states. The initial state has depth 1, and a path of 0 steps.
         for (n, goal) in goals().enumerate() {
             if let Goal::Violate(property) = goal
                 && system.checks(property)
@@ -125,6 +133,8 @@ fn naive(system: &System) -> Summary {
             }
         }
 
+        // Other goals are hit by steps. `judge_step` returns them as a bit mask, in which
+        // `partition.number` is a goal's bit.
         let mut actions = Vec::new();
         system.enabled(row, &mut actions);
         for action in actions {
@@ -138,6 +148,8 @@ fn naive(system: &System) -> Summary {
                 lengths[n].get_or_insert(depth);
             }
         }
+
+        // Go on with the search.
         true
     };
 
@@ -146,6 +158,7 @@ fn naive(system: &System) -> Summary {
         let mut actions = Vec::new();
         system.enabled(&row, &mut actions);
         let next = actions.into_iter().map(|action| system.step(&row, action).row.row());
+        // The engines do not count a step that changes nothing.
         next.filter(|next| next != before).for_each(each);
     };
     let keys = RefCell::new(Keys::default());
@@ -324,19 +337,19 @@ fn every_protocol() -> Vec<Protocol> {
 #[test]
 fn a_limit_makes_a_search_bounded_and_says_which() {
     let bounds = scenario::by_name("one-crash").expect("a scenario").bounds;
-    let by = |limits: &Limits| explore(&Protocol::plain(), &bounds, limits).figures;
+    let figures_under = |limits: &Limits| explore(&Protocol::plain(), &bounds, limits).figures;
     for engine in [Engine::Levelwise, Engine::Stateright] {
-        let found = by(&Limits { engine, states: Some(100), ..Limits::default() });
+        let found = figures_under(&Limits { engine, states: Some(100), ..Limits::default() });
         assert_eq!(found.bound, Some(Bound::States), "{engine:?}");
         assert!(found.left != Some(0) && found.unique < 200, "{engine:?}: {}", found.unique);
         let limits = Limits { engine, ..Limits::default() };
         limits.interrupted.store(true, std::sync::atomic::Ordering::Relaxed);
-        assert_eq!(by(&limits).bound, Some(Bound::Interruption), "{engine:?}");
+        assert_eq!(figures_under(&limits).bound, Some(Bound::Interruption), "{engine:?}");
     }
 
-    let depth = by(&Limits { depth: Some(5), ..Limits::default() });
+    let depth = figures_under(&Limits { depth: Some(5), ..Limits::default() });
     assert_eq!((depth.bound, depth.depth), (Some(Bound::Depth), 5));
-    let memory = by(&Limits { memory: Some(1 << 18), ..Limits::default() });
+    let memory = figures_under(&Limits { memory: Some(1 << 18), ..Limits::default() });
     assert_eq!(memory.bound, Some(Bound::Memory));
 }
 
@@ -379,8 +392,9 @@ fn a_livelock_is_reported_as_a_lasso() {
         }
 
         let last = rows.pop().expect("the last state");
-        let [(of, before)] = found.rounds[..] else { panic!("{fault:?} has no cycle") };
-        assert_eq!((of, &rows[before]), (goal, &last), "{fault:?}: the cycle is not closed");
+        // `rounds` has the number of steps before the cycle of each lasso.
+        let [(lasso_goal, stem)] = found.rounds[..] else { panic!("{fault:?} has no cycle") };
+        assert_eq!((lasso_goal, &rows[stem]), (goal, &last), "{fault:?}: the cycle is not closed");
     }
 }
 

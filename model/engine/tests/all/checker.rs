@@ -1,4 +1,9 @@
 //! `check` behaves like stateright's own `Checker`.
+//!
+//! Most tests run a small stateright model through both checkers: `theirs` is stateright's result,
+//! and `ours` is that of levelwise. levelwise searches a *space*, which wraps the model and either
+//! interns its states (`InternedSpace`), packs them into words (`PackedSpace`), or splits them by
+//! actor (`Actors`).
 
 use std::borrow::Cow;
 
@@ -101,14 +106,17 @@ fn counts_and_shortest_paths_match_stateright() {
     let path = |property| sum(vec![property]).checker().spawn_bfs().join().discoveries();
     let mut paths = path(solvable());
     paths.extend(path(small()));
-    let (kept, plain) = (InternedSpace::new(model.clone(), 0), PackedSpace::new(model));
+
+    let interned = InternedSpace::new(model.clone(), 0);
+    let packed = PackedSpace::new(model);
     for threads in [1, 2, 4] {
         let options = Options { threads, ..Options::default() };
-        let (kept, plain) = (check(&kept, &options), check(&plain, &options));
-        let ours = (kept.state_count(), kept.unique_state_count(), kept.max_depth());
-        assert_eq!((ours, kept.discoveries()), (theirs, paths.clone()));
-        let ours = (plain.state_count(), plain.unique_state_count(), plain.max_depth());
-        assert_eq!((ours, plain.discoveries()), (theirs, paths.clone()));
+        let interned = check(&interned, &options);
+        let packed = check(&packed, &options);
+        let ours = (interned.state_count(), interned.unique_state_count(), interned.max_depth());
+        assert_eq!((ours, interned.discoveries()), (theirs, paths.clone()));
+        let ours = (packed.state_count(), packed.unique_state_count(), packed.max_depth());
+        assert_eq!((ours, packed.discoveries()), (theirs, paths.clone()));
     }
 }
 
@@ -147,10 +155,12 @@ fn a_bounded_search_passes_no_assertion() {
         assert!(String::from_utf8(text).expect("text").starts_with("Checking. states="));
         assert!(checked.outcome().bound().is_some());
     }
+
     // The assertions also fail for a property that the search did not check.
     let checked = check(&space, &Options { goals: 0, ..Options::default() });
     assert!(checked.outcome().exhausted() && !checked.is_done());
     assert!(panics(|| checked.assert_properties()));
+
     // A bounded search is not done even if the model has no property.
     let space = PackedSpace::new(sum(Vec::new()));
     let limits = Limits { states: Some(50), ..Limits::default() };
@@ -211,7 +221,8 @@ impl Model for Paths {
     }
 }
 
-fn odd(paths: &[&[u8]]) -> Option<Vec<u8>> {
+/// Returns the states of levelwise's counterexample to "eventually odd" in this graph, if any.
+fn odd_counterexample(paths: &[&[u8]]) -> Option<Vec<u8>> {
     let space = InternedSpace::new(Paths(paths.iter().map(|path| path.to_vec()).collect()), 0);
     let checked = check(&space, &Options::default());
     assert!(checked.is_done());
@@ -230,15 +241,15 @@ fn odd(paths: &[&[u8]]) -> Option<Vec<u8>> {
 
 #[test]
 fn eventually_holds_where_stateright_says_so() {
-    assert_eq!(odd(&[&[1], &[2, 3], &[2, 6, 7], &[4, 9, 10]]), None);
-    assert_eq!(odd(&[&[4, 9, 10]]), None);
+    assert_eq!(odd_counterexample(&[&[1], &[2, 3], &[2, 6, 7], &[4, 9, 10]]), None);
+    assert_eq!(odd_counterexample(&[&[4, 9, 10]]), None);
 }
 
 #[test]
 fn eventually_is_violated_where_stateright_says_so() {
-    assert_eq!(odd(&[&[0, 1], &[0, 2]]), Some(vec![0, 2]));
-    assert_eq!(odd(&[&[0, 1], &[2, 4]]), Some(vec![2, 4]));
-    assert_eq!(odd(&[&[0, 1, 4, 6], &[2, 4, 8]]), Some(vec![2, 4, 6]));
+    assert_eq!(odd_counterexample(&[&[0, 1], &[0, 2]]), Some(vec![0, 2]));
+    assert_eq!(odd_counterexample(&[&[0, 1], &[2, 4]]), Some(vec![2, 4]));
+    assert_eq!(odd_counterexample(&[&[0, 1, 4, 6], &[2, 4, 8]]), Some(vec![2, 4, 6]));
 }
 
 #[test]
@@ -248,16 +259,16 @@ fn eventually_is_violated_also_where_stateright_misses_it() {
         model.checker().spawn_bfs().join().discovery("odd").map(stateright::Path::into_states)
     };
     let cycle: &[&[u8]] = &[&[0, 2, 4, 2]];
-    assert_eq!((theirs(cycle), odd(cycle)), (None, Some(vec![0, 2, 4, 2])));
+    assert_eq!((theirs(cycle), odd_counterexample(cycle)), (None, Some(vec![0, 2, 4, 2])));
     let joined: &[&[u8]] = &[&[0, 2, 4], &[1, 4, 6]];
-    assert_eq!((theirs(joined), odd(joined)), (None, Some(vec![0, 2, 4, 6])));
+    assert_eq!((theirs(joined), odd_counterexample(joined)), (None, Some(vec![0, 2, 4, 6])));
 }
 
 #[test]
 fn an_action_that_is_ignored_is_no_step() {
     // The no-op in state 0 does not count as a cycle, and state 2 is terminal despite its no-op.
-    assert_eq!(odd(&[&[0, 0, 1]]), None);
-    assert_eq!(odd(&[&[0, 1], &[0, 2, 2]]), Some(vec![0, 2]));
+    assert_eq!(odd_counterexample(&[&[0, 0, 1]]), None);
+    assert_eq!(odd_counterexample(&[&[0, 1], &[0, 2, 2]]), Some(vec![0, 2]));
 }
 
 #[test]
@@ -277,7 +288,7 @@ fn a_search_alone_does_not_check_eventually() {
 #[derive(Clone)]
 struct Pinger {
     to: Option<Id>,
-    again: bool,
+    resends: bool,
 }
 
 impl Actor for Pinger {
@@ -290,7 +301,7 @@ impl Actor for Pinger {
     fn on_start(&self, _: Id, _: &Option<()>, out: &mut Out<Self>) -> u8 {
         if let Some(to) = self.to {
             out.send(to, 0);
-            if self.again {
+            if self.resends {
                 out.set_timer((), model_timeout());
             }
         }
@@ -300,7 +311,9 @@ impl Actor for Pinger {
     fn on_msg(&self, _: Id, state: &mut Cow<'_, u8>, from: Id, msg: u8, out: &mut Out<Self>) {
         if msg == **state && msg < 4 {
             *state.to_mut() += 1;
-            out.send(from, msg + u8::from(self.to.is_some()));
+            // The first actor sends the next number, and the second echoes what it gets.
+            let reply = if self.to.is_some() { msg + 1 } else { msg };
+            out.send(from, reply);
         }
     }
 
@@ -315,11 +328,11 @@ impl Actor for Pinger {
 /// An actor model whose `usize` configuration limits the number of messages in flight.
 type Pingers = ActorModel<Pinger, usize, ()>;
 
-fn pingers(network: Network<u8>, lossy: LossyNetwork, again: bool) -> Pingers {
+fn pingers(network: Network<u8>, lossy: LossyNetwork, resends: bool) -> Pingers {
     let most = if matches!(network, Network::UnorderedDuplicating(..)) { 10 } else { 5 };
     ActorModel::new(most, ())
-        .actor(Pinger { to: Some(Id::from(1)), again })
-        .actor(Pinger { to: None, again: false })
+        .actor(Pinger { to: Some(Id::from(1)), resends })
+        .actor(Pinger { to: None, resends: false })
         .init_network(network)
         .lossy_network(lossy)
         .property(Expectation::Always, "close", |_, state| {
@@ -338,14 +351,16 @@ fn actor_models_are_checked_as_stateright_does() {
         Network::new_unordered_duplicating([]),
     ];
     for network in networks {
-        for (lossy, again) in
+        for (lossy, resends) in
             [(LossyNetwork::No, false), (LossyNetwork::Yes, false), (LossyNetwork::Yes, true)]
         {
-            let model = pingers(network.clone(), lossy, again);
+            let model = pingers(network.clone(), lossy, resends);
             let theirs = model.clone().checker().spawn_bfs().join();
-            let mut alone = model.clone();
-            alone.properties.retain(|property| property.name == "done");
-            let alone = alone.checker().spawn_bfs().join();
+            // stateright keeps its first, shortest discovery only if it has no other property.
+            let mut only_done = model.clone();
+            only_done.properties.retain(|property| property.name == "done");
+            let only_done = only_done.checker().spawn_bfs().join();
+
             let space = Actors::new(Stateright::new(model), 0);
             for threads in [1, 2, 4] {
                 let ours = check(&space, &Options { threads, ..Options::default() });
@@ -353,8 +368,9 @@ fn actor_models_are_checked_as_stateright_does() {
                 let of_theirs =
                     (theirs.state_count(), theirs.unique_state_count(), theirs.max_depth());
                 assert_eq!(figures, of_theirs);
+
                 let found = ours.discovery("done").expect("it can be done");
-                let of_theirs = alone.discovery("done").expect("it can be done");
+                let of_theirs = only_done.discovery("done").expect("it can be done");
                 assert_eq!(found.clone().into_actions().len(), of_theirs.into_actions().len());
                 assert_eq!(*found.last_state().actor_states[0], 4);
                 ours.assert_discovery("done", found.into_actions());
@@ -373,8 +389,8 @@ fn actor_models_have_eventually_too() {
         };
         model.property(Expectation::Eventually, "will be done", done)
     };
-    let checked = |network, lossy, again| {
-        let space = Actors::new(Stateright::new(property(pingers(network, lossy, again))), 0);
+    let checked = |network, lossy, resends| {
+        let space = Actors::new(Stateright::new(property(pingers(network, lossy, resends))), 0);
         let checked = check(&space, &Options::default());
         assert!(checked.is_done());
         checked.discovery("will be done").map(stateright::Path::into_actions)

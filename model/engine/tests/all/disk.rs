@@ -1,4 +1,10 @@
 //! Spaces and helpers for comparing spilled and resumed searches with searches in memory.
+//!
+//! A *space* is a model as the search sees it. Its `visit` gets a state as a *row* of words, and
+//! reports to a `Sink` which *goals* (properties) the state *hits*, by their index. It then reports
+//! each action: a `step` to a successor, one that `stays` (a no-op), or one that `leaves` the
+//! bounds. The first argument of those is the index of the action's kind. To *spill* is to move
+//! data to disk.
 
 mod failures;
 mod resume;
@@ -50,6 +56,7 @@ fn in_memory<S: Space>(space: &S, options: &Options) -> Summary<S::Action> {
     summary(space, &levelwise::search(space, &options))
 }
 
+/// Returns the n-th set of thresholds. All are so low that a small space spills many times.
 fn tight(n: usize) -> SpillThresholds {
     let all = [
         SpillThresholds { table: 500, kept: 100, uncertain: 200, step: 64, runs: 2, quota: None },
@@ -116,6 +123,7 @@ impl RandomGraph {
         Self { seed, states, starts: 3, degree, ..Self::default() }
     }
 
+    /// Returns a state's fingerprint and row. Rows vary in length.
     fn row(&self, state: u64) -> (u64, Vec<u32>) {
         let mut row = vec![state as u32];
         row.extend((0..state % 7).map(|n| (state + n) as u32));
@@ -179,6 +187,8 @@ impl Space for RandomGraph {
         {
             flag.store(true, Relaxed);
         }
+
+        // Hit the counted goal "thirds", and rarely one of the five invariants "not n".
         if state % 3 == 0 {
             sink.hit(0);
         }
@@ -190,6 +200,8 @@ impl Space for RandomGraph {
         if !sink.expands() {
             return;
         }
+
+        // The divisors are arbitrary, and only make each sort of action occur now and then.
         for n in 0..self.degree {
             assert!(n != 2 || self.panics_at != Some(state), "state {state} is too much");
             if (state + n) % 11 == 0 {
@@ -272,6 +284,8 @@ impl Space for Grid {
                 sink.step(0, of_words(next, self.seed), next, || axis);
             }
         }
+
+        // The action "turn" rotates the counters.
         next.clear();
         next.extend(row[1..].iter().chain(&row[..1]));
         sink.step(1, of_words(next, self.seed), next, || self.axes);

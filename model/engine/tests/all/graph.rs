@@ -1,4 +1,15 @@
 //! The search and the checks of the graph agree with brute force on hundreds of random spaces.
+//!
+//! An `ExplicitSpace` lists its states and actions. Each state has a bit mask of the *goals* that
+//! it *hits*: `BAD` violates an invariant, `WITNESS` is a state to reach, and `RED` and `BLUE` are
+//! *tallies*, the predicates of the liveness formulas. An action leads to a state, is a no-op
+//! (`Same`), or leaves the bounds (`Outside`). The engine's graph numbers the states in
+//! breadth-first order, so `states` maps its numbers to those of the space.
+//!
+//! A *lasso* is a counterexample to liveness: a *stem* and then a cycle, or a terminal state. A
+//! `Query` describes the violating runs for the brute-force oracle, and its `Scope` says whether
+//! no-ops and actions that leave the bounds are ignored. The `seen` counters ensure that each kind
+//! of answer occurs often enough to be tested.
 
 mod large;
 pub mod oracle;
@@ -8,7 +19,7 @@ use levelwise::{Bound, Hit, Limits, Options, Outcome, Until, Verdict, explore_gr
 
 use oracle::{
     BAD, BAD_STEP, BLUE, ExplicitSpace, Query, RED, Scope, Target, WITNESS, breadth_first, closure,
-    exists, target,
+    is_in_scope, target,
 };
 
 const SPACES: u64 = 400;
@@ -50,6 +61,7 @@ fn counts_levels_and_coverage_are_those_of_a_plain_search() {
         for (level, len) in outcome.levels().enumerate() {
             assert_eq!(len, found.iter().filter(|(_, depth)| *depth == level).count());
         }
+
         let actions: Vec<_> = found.iter().flat_map(|(n, _)| &space.states[*n].actions).collect();
         let count =
             |matches: &dyn Fn(Target) -> bool| actions.iter().filter(|a| matches(a.to)).count();
@@ -86,6 +98,7 @@ fn first_hits_are_shortest_and_their_paths_lead_there() {
                 );
             }
         }
+
         let bad_step = found.iter().enumerate().find_map(|(n, (state, _))| {
             let ordinal = space.states[*state].actions.iter().position(|action| action.is_bad)?;
             let hit = graph.position(n as u32).expect("a state");
@@ -116,6 +129,7 @@ fn the_graph_has_every_state_action_and_mark() {
                 assert_eq!((to, edge.stays), (target(*state, action), action.to == Target::Same));
             }
             assert_eq!(graph.marks(n), space.states[*state].hits & (1 << RED | 1 << BLUE));
+
             let walk = graph.path_to(n);
             assert_eq!((walk.last(), walk.steps.len()), (n, *depth));
             let path = walk.replay(&space).expect("a path");
@@ -188,7 +202,7 @@ fn deadlocks_are_the_states_without_actions() {
         for (scope, graph) in scoped(explore(&space).1) {
             let ended = |n: &u32| {
                 let actions = &space.states[states[*n as usize]].actions;
-                !actions.iter().any(|action| exists(action, scope))
+                !actions.iter().any(|action| is_in_scope(action, scope))
             };
             let all: Vec<u32> = (0..states.len() as u32).filter(ended).collect();
             assert_eq!(graph.deadlocks().collect::<Vec<_>>(), all);
@@ -219,15 +233,16 @@ fn can_reach_is_what_the_closure_says() {
                     let mut all = space.states[n].actions.iter();
                     !scope.closed && all.any(|a| a.to == Target::Outside && allowed(a.kind))
                 };
-                let some = |n: usize, matches: &dyn Fn(usize) -> bool| {
+                let reaches_any = |n: usize, matches: &dyn Fn(usize) -> bool| {
                     (0..space.states.len()).any(|to| reaches[n][to] && matches(to))
                 };
-                let unable = |n: &usize| !some(states[*n], &red);
-                let stuck = |n: &usize| unable(n) && !some(states[*n], &leaves);
-                let (unable, stuck): (Vec<usize>, Vec<usize>) = (
-                    (0..states.len()).filter(unable).collect(),
-                    (0..states.len()).filter(stuck).collect(),
-                );
+
+                // A state that cannot reach RED is stuck only if it cannot leave the bounds either.
+                let unable = |n: &usize| !reaches_any(states[*n], &red);
+                let stuck = |n: &usize| unable(n) && !reaches_any(states[*n], &leaves);
+                let stuck: Vec<usize> = (0..states.len()).filter(stuck).collect();
+                let unable: Vec<usize> = (0..states.len()).filter(unable).collect();
+
                 let kinds = by.as_ref().map(|by| by.iter().copied().collect::<Kinds>());
                 match graph.can_reach(RED, kinds.as_ref()) {
                     Answer::Holds => {
@@ -263,6 +278,8 @@ fn assert_is_violation(space: &ExplicitSpace, graph: &Graph, query: &Query<'_>, 
         assert_eq!(row[0] as usize, by_number[to as usize]);
         assert!(graph.edges(from).any(|e| (e.kind, e.target) == (kind, Some(to))));
     }
+
+    // The run has a suffix that violates the formula, and the cycle lies within that suffix.
     let all: Vec<usize> = lasso.walk.states().map(|n| by_number[n as usize]).collect();
     assert!(space.initial.contains(&all[0]));
     let is_red = |n: &usize| Query::is_red(space, *n);
@@ -271,14 +288,17 @@ fn assert_is_violation(space: &ExplicitSpace, graph: &Graph, query: &Query<'_>, 
     let begins = (0..=lasso.stem).rev();
     let mut begins = begins.take_while(|n| !query.avoids_red || !is_red(&all[*n]));
     assert!(begins.any(|n| (query.begins)(all[n])), "the suffix must start where the formula says");
+
     cycle.sort_unstable();
     cycle.dedup();
     if lasso.cycle().is_empty() {
+        // The run ends in a terminal state.
         let actions = &space.states[cycle[0]].actions;
-        assert!(!actions.iter().any(|action| exists(action, query.scope)));
+        assert!(!actions.iter().any(|action| is_in_scope(action, query.scope)));
         assert!(!query.lacks_red || !is_red(&cycle[0]));
         return;
     }
+
     // Check fairness on the steps that the cycle takes, because the cycle may omit some of the
     // edges between its states.
     let taken: Vec<_> = lasso.cycle().iter().collect();
@@ -287,45 +307,62 @@ fn assert_is_violation(space: &ExplicitSpace, graph: &Graph, query: &Query<'_>, 
     let action = |step: &&Step| {
         space.states[by_number[step.from as usize]].actions[usize::from(step.ordinal)]
     };
-    assert!(taken.iter().all(|step| exists(&action(step), query.scope)));
-    let counts = |from: Option<u32>, to: Option<u32>| !(query.changing && from == to);
+    assert!(taken.iter().all(|step| is_in_scope(&action(step), query.scope)));
+    let counts_for_fairness = |from: Option<u32>, to: Option<u32>| !(query.changing && from == to);
     for kind in query.fair {
-        let is_taken = taken.iter().any(|s| s.kind == *kind && counts(Some(s.from), Some(s.to)));
-        let without = |step: &&Step| {
+        let is_taken =
+            taken.iter().any(|s| s.kind == *kind && counts_for_fairness(Some(s.from), Some(s.to)));
+        let is_disabled_after = |step: &&Step| {
             let mut all = graph.edges(step.to).filter(|edge| edge.kind == *kind);
             !all.any(|edge| {
-                let gone = query.scope.skip_no_ops && edge.stays
+                let is_ignored = query.scope.skip_no_ops && edge.stays
                     || query.scope.closed && edge.target.is_none();
-                !gone && counts(Some(step.to), edge.target)
+                !is_ignored && counts_for_fairness(Some(step.to), edge.target)
             })
         };
-        assert!(is_taken || taken.iter().any(without), "not fair to {kind}");
+        assert!(is_taken || taken.iter().any(is_disabled_after), "not fair to {kind}");
     }
+
     assert!(!query.lacks_red || !cycle.iter().all(is_red));
     assert!(query.is_violation(space, &cycle));
 }
 
-/// A liveness formula: its name, the engine's check, and two fields for the oracle. The predicate
-/// says in which states a violation may begin. The flag is true if a violation never satisfies RED
-/// from then on, and false if RED only has to be false infinitely often.
-type Formula =
-    (&'static str, fn(&Graph, &Fairness) -> Answer<Lasso>, fn(&ExplicitSpace, usize) -> bool, bool);
+/// A liveness formula, as the engine checks it and as the oracle describes its violations.
+struct Formula {
+    name: &'static str,
+    check: fn(&Graph, &Fairness) -> Answer<Lasso>,
+    /// Whether a violation may begin in this state.
+    begins: fn(&ExplicitSpace, usize) -> bool,
+    /// Whether a violation never satisfies RED from then on. Otherwise RED only has to be false
+    /// infinitely often.
+    avoids_red: bool,
+}
 
 const FORMULAS: [Formula; 4] = [
-    ("eventually", |g, fair| g.eventually(RED, fair), |s, n| s.initial.contains(&n), true),
-    ("always eventually", |g, fair| g.always_eventually(RED, fair), |_, _| true, true),
-    (
-        "eventually always",
-        |g, fair| g.eventually_always(RED, fair),
-        |s, n| s.initial.contains(&n),
-        false,
-    ),
-    (
-        "leads to",
-        |g, fair| g.leads_to(BLUE, RED, fair),
-        |s, n| s.states[n].hits & 1 << BLUE != 0,
-        true,
-    ),
+    Formula {
+        name: "eventually",
+        check: |graph, fair| graph.eventually(RED, fair),
+        begins: |space, state| space.initial.contains(&state),
+        avoids_red: true,
+    },
+    Formula {
+        name: "always eventually",
+        check: |graph, fair| graph.always_eventually(RED, fair),
+        begins: |_, _| true,
+        avoids_red: true,
+    },
+    Formula {
+        name: "eventually always",
+        check: |graph, fair| graph.eventually_always(RED, fair),
+        begins: |space, state| space.initial.contains(&state),
+        avoids_red: false,
+    },
+    Formula {
+        name: "leads to",
+        check: |graph, fair| graph.leads_to(BLUE, RED, fair),
+        begins: |space, state| space.states[state].hits & 1 << BLUE != 0,
+        avoids_red: true,
+    },
 ];
 
 #[test]
@@ -334,7 +371,8 @@ fn liveness_checks_agree_with_brute_force() {
     for space in spaces().step_by(2) {
         let states = states(&space);
         for (scope, graph) in scoped(explore(&space).1) {
-            for (form, (name, check, begins, avoids_red)) in FORMULAS.into_iter().enumerate() {
+            for (formula_index, formula) in FORMULAS.into_iter().enumerate() {
+                let Formula { name, check, begins, avoids_red } = formula;
                 for (fair, changing) in
                     [(vec![], false), (vec![0], false), (vec![0, 1, 2], false), (vec![0, 1], true)]
                 {
@@ -348,32 +386,36 @@ fn liveness_checks_agree_with_brute_force() {
                         lacks_red: !avoids_red,
                     };
                     let kinds: Kinds = fair.iter().copied().collect();
-                    let wanted =
+                    let fairness =
                         if changing { Fairness::changing(kinds) } else { Fairness::of(kinds) };
+
                     let nearest = query.nearest_violation(&space);
                     let distances = query.distances(&space);
+                    // Once a run has satisfied "eventually", it may leave the bounds without making
+                    // the answer inconclusive.
                     let concerned = |n: &&usize| name != "eventually" || distances[**n].is_some();
                     let leaves = |n: &&usize| {
                         let mut all = space.states[**n].actions.iter();
                         all.any(|action| action.to == Target::Outside)
                     };
                     let leaving = states.iter().filter(concerned).filter(leaves).count() as u64;
-                    match check(&graph, &wanted) {
+
+                    match check(&graph, &fairness) {
                         Answer::Violated(lasso) => {
                             assert_eq!(Some(lasso.stem), nearest, "{name}: {space:?}");
                             assert_is_violation(&space, &graph, &query, &lasso);
-                            seen[form][0] += 1;
+                            seen[formula_index][0] += 1;
                         }
                         Answer::Holds => {
                             assert_eq!(nearest, None, "{name}: {space:?}");
                             assert!(scope.closed || leaving == 0);
-                            seen[form][1] += 1;
+                            seen[formula_index][1] += 1;
                         }
                         Answer::Open(open) => {
                             assert_eq!(nearest, None, "{name}: {space:?}");
                             assert_eq!(open, Unexplored { unexpanded: 0, leaving });
                             assert!(!scope.closed && leaving > 0);
-                            seen[form][2] += 1;
+                            seen[formula_index][2] += 1;
                         }
                     }
                 }
@@ -397,25 +439,29 @@ fn stateright_s_eventually_is_without_fairness_bounds_and_idle_actions() {
 
 #[test]
 fn violations_in_a_partial_graph_are_real() {
-    let (mut violated, mut open) = (0, 0);
+    let mut violated = 0;
+    let mut open = 0;
     for space in spaces() {
-        for (scoped_whole, limits) in [
+        for (has_closed_bounds, limits) in [
             (false, Limits { depth: Some(2), ..Limits::default() }),
             (true, Limits { depth: Some(4), ..Limits::default() }),
             (true, Limits { states: Some(6), ..Limits::default() }),
         ] {
             let (outcome, part) = explore_graph(&space, &Options { limits, ..Options::default() });
             let (_, whole) = explore(&space);
-            let (part, whole) = if scoped_whole {
+            let (part, whole) = if has_closed_bounds {
                 (part.with_closed_bounds(), whole.with_closed_bounds())
             } else {
                 (part, whole)
             };
             assert_eq!(part.is_complete(), outcome.exhausted());
             assert_eq!(part.len() as u64, outcome.unique);
-            let same = (0..part.len() as u32).take(part.expanded());
-            assert!(same.clone().all(|n| part.edges(n).eq(whole.edges(n))));
-            assert!(same.clone().all(|n| part.marks(n) == whole.marks(n)));
+            let expanded = (0..part.len() as u32).take(part.expanded());
+            assert!(expanded.clone().all(|n| part.edges(n).eq(whole.edges(n))));
+            assert!(expanded.clone().all(|n| part.marks(n) == whole.marks(n)));
+
+            // Each pair says whether the partial graph reports a violation, and whether the whole
+            // graph bears that out.
             let mut answers = vec![
                 (
                     part.can_reach(RED, None).violation().is_some(),
@@ -424,7 +470,7 @@ fn violations_in_a_partial_graph_are_real() {
                 (part.deadlock_free().violation().is_some(), !whole.deadlock_free().holds()),
             ];
             let fair = Fairness::of((0..space.kinds).collect());
-            for (_, check, ..) in FORMULAS {
+            for Formula { check, .. } in FORMULAS {
                 let answer = check(&part, &fair);
                 assert!(outcome.exhausted() || !answer.holds());
                 if let Some(lasso) = answer.violation() {
@@ -438,8 +484,13 @@ fn violations_in_a_partial_graph_are_real() {
             assert!(outcome.exhausted() || !part.can_reach(RED, None).holds());
             for (reported, actual) in answers {
                 assert!(!reported || actual);
-                *(if reported { &mut violated } else { &mut open }) += 1;
+                if reported {
+                    violated += 1;
+                } else {
+                    open += 1;
+                }
             }
+
             let mut rows = 0;
             part.for_each_state(&space, |n, _| {
                 assert_eq!(n, rows);

@@ -1,4 +1,7 @@
 //! The interner gives each value one number and one fingerprint, in any order of arrival.
+//!
+//! An entry's *number* identifies the value within one interner. Its `mark` is its fingerprint,
+//! which depends only on the value and the seed unless two values have the same hash.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -119,6 +122,7 @@ where
         let threads: Vec<_> = lists.iter().map(|list| intern(list.as_slice())).collect();
         threads.into_iter().map(|thread| thread.join().expect("a thread")).collect()
     });
+
     let mut merged = BTreeMap::new();
     for (value, number) in known.into_iter().flatten() {
         let before = merged.insert(value, number);

@@ -63,20 +63,22 @@ where
         counts.generated += 1;
         seen.insert(state);
     }
+
+    // `seen.states` is also the queue: the states from `counts.unique` on form the next level.
     let mut firsts = BTreeMap::new();
     let mut actions = Vec::new();
     while counts.unique < seen.states.len() {
         let level = counts.unique..seen.states.len();
         counts.depth += 1;
         counts.unique = level.end;
-        for at in level {
-            check(model, &seen.states[at], counts.depth, &mut firsts);
+        for index in level {
+            check(model, &seen.states[index], counts.depth, &mut firsts);
             if max_depth == Some(counts.depth) {
                 continue;
             }
-            model.actions(&seen.states[at], &mut actions);
+            model.actions(&seen.states[index], &mut actions);
             for action in actions.drain(..) {
-                let next = model.next_state(&seen.states[at], action);
+                let next = model.next_state(&seen.states[index], action);
                 if let Some(next) = next.filter(inside) {
                     counts.generated += 1;
                     seen.insert(next);

@@ -1,4 +1,10 @@
 //! Violations and panics that are deliberately put into a model are reported at the right state.
+//!
+//! An `ExplicitSpace` is a random graph whose states are listed by index, and can be told to panic
+//! in one state after some of its actions. `BAD` is its invariant, and `RED` the predicate of its
+//! liveness checks. The graph of a search that a panic has ended is partial, and is compared with
+//! the `whole` one. A path for `replay` is the index of an initial state, followed by the index of
+//! each action.
 
 use std::sync::Once;
 
@@ -31,14 +37,14 @@ impl Model for Bits {
         vec![(0, 0)]
     }
 
-    fn actions(&self, state: &(u32, u32), actions: &mut Vec<bool>) {
-        if state.0 < self.longest {
+    fn actions(&self, &(length, _): &(u32, u32), actions: &mut Vec<bool>) {
+        if length < self.longest {
             actions.extend([false, true]);
         }
     }
 
-    fn next_state(&self, state: &(u32, u32), bit: bool) -> Option<(u32, u32)> {
-        Some((state.0 + 1, state.1 << 1 | u32::from(bit)))
+    fn next_state(&self, &(length, bits): &(u32, u32), bit: bool) -> Option<(u32, u32)> {
+        Some((length + 1, bits << 1 | u32::from(bit)))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -56,16 +62,18 @@ impl Codec for Bits {
     }
 }
 
+/// Asserts that the search finds the string `bad`, unless a limit on depth stops it short.
 fn assert_found<S: Space<Action = bool>>(space: &S, bad: (u32, u32), longest: u32) {
+    let (bad_length, bad_bits) = bad;
     for threads in [1, 2, 4] {
         let outcome = search(space, &Options { threads, ..Options::default() });
         assert_eq!(outcome.unique, (2 << longest) - 1);
         let hit = outcome.hit("not that one").expect("it was planted");
-        assert_eq!(hit.steps() as u32, bad.0);
+        assert_eq!(hit.steps() as u32, bad_length);
         let path = outcome.path(space, hit).expect("a path").into_actions();
         let bits = path.into_iter().fold(0, |bits, bit| bits << 1 | u32::from(bit));
-        assert_eq!(bits, bad.1);
-        for (limit, is_seen) in [(bad.0, false), (bad.0 + 1, true)] {
+        assert_eq!(bits, bad_bits);
+        for (limit, is_seen) in [(bad_length, false), (bad_length + 1, true)] {
             let limits = Limits { depth: Some(limit), ..Limits::default() };
             let options = Options { threads, limits, ..Options::default() };
             let seen = search(space, &options).hit("not that one").is_some();
@@ -105,10 +113,13 @@ fn a_panic_is_reported_with_its_path_and_no_property_holds() {
         let mut space = ExplicitSpace::random(seed, 30);
         let whole = explore_graph(&space, &Options::default()).1;
         let found = breadth_first(&space);
+
+        // Choose a reachable state, and how many of its actions come before the panic.
         let number = (seed as usize * 7) % found.len();
         let (state, depth) = found[number];
         let after = seed as usize % (space.states[state].actions.len() + 1);
         space.panics = Some((state, after));
+
         for threads in [1, 2, 4] {
             let options = Options { threads, ..Options::default() };
             let (outcome, graph) = explore_graph(&space, &options);
@@ -134,9 +145,13 @@ fn a_panic_is_reported_with_its_path_and_no_property_holds() {
             ] {
                 assert!(!part.holds());
                 assert!(part.violation().is_none() || of_whole.violation().is_some());
-                violations += usize::from(part.violation().is_some());
+                if part.violation().is_some() {
+                    violations += 1;
+                }
             }
-            let (part, of_whole) = (graph.can_reach(RED, None), whole.can_reach(RED, None));
+
+            let part = graph.can_reach(RED, None);
+            let of_whole = whole.can_reach(RED, None);
             assert!(!part.holds() && !graph.deadlock_free().holds());
             assert!(part.violation().is_none() || of_whole.violation().is_some());
             if outcome.goals[BAD].1.is_some() {

@@ -1,5 +1,10 @@
 //! The expected counts of every sample model, checked against the naive search, stateright and the
 //! engine.
+//!
+//! Each row of the tables below has a model's parameters, and then two arrays. The first holds the
+//! distinct states, the generated states and the depth. The second holds, for each of the model's
+//! three properties, the number of states on a shortest path to its violation or witness, or 0 if
+//! there is none. The naive search compares whole states, so it is the reference.
 
 use std::fmt::Debug;
 use std::hash::Hash;

@@ -1,4 +1,10 @@
 //! A full disk or an unusable folder stops the search early, with a one-line error.
+//!
+//! A search writes to disk when it *spills* for lack of memory, and when it keeps a checkpoint. The
+//! `tight` thresholds make a small search spill many times, and a `quota` simulates a disk that is
+//! full after so many bytes. `in_memory` gives the results of a search without any files, as a
+//! `summary`. A *hit* is the position of a violation or witness, and a *level* is the states at one
+//! depth.
 
 use std::path::{Path, PathBuf};
 
@@ -46,16 +52,17 @@ where
 #[test]
 fn a_disk_that_is_full_at_any_time() {
     let folder = tempfile::tempdir().expect("a folder");
-    let free = levelwise::search(&space(), &spilling(folder.path(), tight(0), &Options::default()));
-    let step = (free.spilled / 40) as usize;
+    let unlimited =
+        levelwise::search(&space(), &spilling(folder.path(), tight(0), &Options::default()));
+    let step = (unlimited.spilled / 40) as usize;
 
-    for (n, quota) in (0..free.spilled).step_by(step).enumerate() {
+    for (n, quota) in (0..unlimited.spilled).step_by(step).enumerate() {
         let tight = SpillThresholds { quota: Some(quota), ..tight(0) };
         let options = Options { threads: THREADS[n % 3], ..Options::default() };
         let options = spilling(folder.path(), tight, &options);
         let outcome = levelwise::search(&space(), &options);
         // The last parent links may stay in memory, so a slightly smaller quota can be enough.
-        if quota + 100_000 > free.spilled && outcome.exhausted() {
+        if quota + 100_000 > unlimited.spilled && outcome.exhausted() {
             continue;
         }
 
@@ -72,8 +79,8 @@ fn a_checkpoint_on_a_full_disk_ends_the_search_and_an_older_one_stays() {
     let folder = tempfile::tempdir().expect("a folder");
     let expected = in_memory(&space(), &Options::default());
     for (n, quota) in (0..60_000).step_by(2500).enumerate() {
-        let kept = folder.path().join(n.to_string());
-        let checkpoint = Checkpoint { quota: Some(quota), ..every_level(&kept) };
+        let checkpoint_folder = folder.path().join(n.to_string());
+        let checkpoint = Checkpoint { quota: Some(quota), ..every_level(&checkpoint_folder) };
         let options = Options { checkpoint: Some(checkpoint), ..Options::default() };
         let outcome = levelwise::search(&space(), &options);
         if outcome.exhausted() {
@@ -99,12 +106,12 @@ fn a_checkpoint_on_a_full_disk_ends_the_search_and_an_older_one_stays() {
 #[test]
 fn a_search_that_fails_to_spill_keeps_its_checkpoint() {
     let folder = tempfile::tempdir().expect("a folder");
-    let kept = folder.path().join("kept");
+    let checkpoint_folder = folder.path().join("kept");
     let expected = in_memory(&space(), &Options::default());
-    let checkpoint = Some(checkpoint(&kept));
+    let checkpoint = Some(checkpoint(&checkpoint_folder));
     let options = Options { checkpoint, ..Options::default() };
-    let narrow = SpillThresholds { quota: Some(60_000), ..tight(0) };
-    let outcome = levelwise::search(&space(), &spilling(folder.path(), narrow, &options));
+    let thresholds = SpillThresholds { quota: Some(60_000), ..tight(0) };
+    let outcome = levelwise::search(&space(), &spilling(folder.path(), thresholds, &options));
     assert_helpful(&outcome);
     let outcome = levelwise::resume(&space(), &spilling(folder.path(), tight(0), &options));
     assert_eq!(summary(&space(), &outcome.expect("an intact checkpoint")), expected);

@@ -1,5 +1,11 @@
 //! A resumed search has the same outcome as an uninterrupted one, and a corrupt or foreign
 //! checkpoint is rejected with a helpful error.
+//!
+//! A checkpoint is *foreign* if another search wrote it. It holds the complete *levels* (depths) of
+//! a search, so a limit on depth stops a search at a chosen checkpoint. `in_memory` gives the
+//! results of an uninterrupted search, as a `summary`. `spilling` with `tight` thresholds makes a
+//! small search move its data to disk many times. `checkpoint` writes only at the end, and
+//! `every_level` after each level.
 
 use std::fs;
 use std::path::Path;
@@ -36,43 +42,51 @@ where
     let expected = in_memory(space, options);
     let folder = tempfile::tempdir().expect("a folder");
     for depth in 1..=expected.depth as u32 {
-        let kept = folder.path().join(depth.to_string());
+        let original = folder.path().join(depth.to_string());
         let first = Options {
             threads: THREADS[depth as usize % 3],
             limits: at_depth(depth),
-            checkpoint: Some(if depth % 3 == 0 { every_level(&kept) } else { checkpoint(&kept) }),
+            checkpoint: Some(if depth % 3 == 0 {
+                every_level(&original)
+            } else {
+                checkpoint(&original)
+            }),
             ..options.clone()
         };
-        let narrow = tight(depth as usize);
-        let first = if depth % 2 == 0 { spilling(folder.path(), narrow, &first) } else { first };
+        let thresholds = tight(depth as usize);
+        let first =
+            if depth % 2 == 0 { spilling(folder.path(), thresholds, &first) } else { first };
         let outcome = levelwise::search(space, &first);
         assert_eq!((outcome.bound(), outcome.disk.clone()), (Some(Bound::Depth), None));
 
+        // Resume a copy with each number of threads: first in memory, and then with spilling.
         for (n, threads) in THREADS.into_iter().chain(THREADS).enumerate() {
-            let again = folder.path().join("again");
-            copy(&kept, &again);
+            let copied = folder.path().join("again");
+            copy(&original, &copied);
             let options =
-                Options { threads, checkpoint: Some(checkpoint(&again)), ..options.clone() };
-            let narrow = tight(n + depth as usize);
-            let options = if n < 3 { options } else { spilling(folder.path(), narrow, &options) };
+                Options { threads, checkpoint: Some(checkpoint(&copied)), ..options.clone() };
+            let thresholds = tight(n + depth as usize);
+            let options =
+                if n < 3 { options } else { spilling(folder.path(), thresholds, &options) };
 
-            let mut from = depth;
+            // Every second search is stopped once more, two levels further on.
+            let mut resumed_depth = depth;
             if n % 2 == 1 && depth + 2 < expected.depth as u32 {
-                from += 2;
-                let limits = at_depth(from);
-                let part = Options { limits, ..options.clone() };
-                let outcome = levelwise::resume(space, &part).expect("an intact checkpoint");
+                resumed_depth += 2;
+                let limits = at_depth(resumed_depth);
+                let partial = Options { limits, ..options.clone() };
+                let outcome = levelwise::resume(space, &partial).expect("an intact checkpoint");
                 assert_eq!(outcome.bound(), Some(Bound::Depth));
             }
 
             let outcome = levelwise::resume(space, &options).expect("an intact checkpoint");
-            assert_eq!((outcome.disk.clone(), outcome.resumed), (None, from.into()));
+            assert_eq!((outcome.disk.clone(), outcome.resumed), (None, resumed_depth.into()));
             assert_eq!(summary(space, &outcome), expected, "depth {depth}, {threads} threads, {n}");
 
             // The checkpoint of the finished search can be resumed too.
             let outcome = levelwise::resume(space, &options).expect("an intact checkpoint");
             assert_eq!(summary(space, &outcome), expected);
-            fs::remove_dir_all(&again).expect("it was there");
+            fs::remove_dir_all(&copied).expect("it was there");
         }
     }
 }
@@ -294,10 +308,10 @@ fn any_corruption_of_the_manifest_is_detected() {
     let options = checkpointed(folder.path());
     let path = folder.path().join("manifest");
     let intact = fs::read(&path).expect("it is there");
-    for at in 0..intact.len() {
+    for offset in 0..intact.len() {
         for flip in [1, 0x20] {
             let mut bytes = intact.clone();
-            bytes[at] ^= flip;
+            bytes[offset] ^= flip;
             fs::write(&path, &bytes).expect("disk space");
             let error = error(&options);
             let named = matches!(
@@ -305,11 +319,11 @@ fn any_corruption_of_the_manifest_is_detected() {
                 ResumeError::Damaged { file, .. } | ResumeError::Version { file, .. }
                     if *file == path
             );
-            assert!(named, "byte {at}: {error:?}");
+            assert!(named, "byte {offset}: {error:?}");
             assert_helpful(&error);
         }
-        fs::write(&path, &intact[..at]).expect("disk space");
-        assert!(matches!(error(&options), ResumeError::Damaged { .. }), "{at} bytes");
+        fs::write(&path, &intact[..offset]).expect("disk space");
+        assert!(matches!(error(&options), ResumeError::Damaged { .. }), "{offset} bytes");
     }
 
     fs::write(&path, [&intact[..], b"\n"].concat()).expect("disk space");
@@ -326,16 +340,16 @@ fn corruption_of_the_data_files_is_detected() {
     for name in &FILES[1..] {
         let path = folder.path().join(name);
         let intact = fs::read(&path).expect("it is there");
-        for at in (0..intact.len()).step_by(37) {
+        for offset in (0..intact.len()).step_by(37) {
             for flip in [1, 0x80] {
                 let mut bytes = intact.clone();
-                bytes[at] ^= flip;
+                bytes[offset] ^= flip;
                 fs::write(&path, &bytes).expect("disk space");
                 for options in [&options, &spilling(folder.path(), tight(1), &options)] {
                     let error = error(options);
                     let named =
                         matches!(&error, ResumeError::Damaged { file, .. } if *file == path);
-                    assert!(named, "byte {at} of {name}: {error:?}");
+                    assert!(named, "byte {offset} of {name}: {error:?}");
                     assert_helpful(&error);
                 }
             }

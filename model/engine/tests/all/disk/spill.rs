@@ -1,4 +1,9 @@
 //! Spilling does not change the outcome of a search.
+//!
+//! To *spill* is to move data to disk when memory runs short. `tight(n)` is one of several sets of
+//! thresholds that make a small search spill many times. `in_memory` gives the expected results as
+//! a `summary`: verdict, counts, levels and paths. `Options::goals` is a bit mask of the properties
+//! to check.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -20,6 +25,7 @@ where
             let options = Options { threads, ..spilling(folder.path(), tight(n), options) };
             let outcome = levelwise::search(space, &options);
             assert_eq!(outcome.disk, None);
+            // A tiny space may stay below the thresholds, and so may any under the roomy set 2.
             assert!(outcome.spilled > 0 || expected.unique <= 200 || n == 2, "nothing was spilled");
             assert_eq!(summary(space, &outcome), expected, "{threads} threads, tight {n}");
             drop(outcome);
@@ -74,7 +80,7 @@ fn ends_at_goals_are_the_same() {
 fn levels_of_several_rounds_are_the_same() {
     let space = RandomGraph { starts: 42_000, ..RandomGraph::new(13, 150_000, 3) };
     let folder = tempfile::tempdir().expect("a folder");
-    let narrow =
+    let thresholds =
         SpillThresholds { table: 30_000, kept: 5000, uncertain: 9000, step: 3000, ..tight(0) };
     let states = |states| Limits { states: Some(states), ..Limits::default() };
     let all_hit = Options { goals: 0b1111 << 1, until: Until::AllHit, ..Options::default() };
@@ -83,10 +89,11 @@ fn levels_of_several_rounds_are_the_same() {
         [60_000, 90_000, 130_000]
             .map(|limit| Options { limits: states(limit), ..Options::default() }),
     );
+
     for case in cases {
         let expected = in_memory(&space, &case);
         for threads in THREADS {
-            let options = Options { threads, ..spilling(folder.path(), narrow, &case) };
+            let options = Options { threads, ..spilling(folder.path(), thresholds, &case) };
             let outcome = levelwise::search(&space, &options);
             assert!(outcome.spilled > 0);
             assert_eq!(summary(&space, &outcome), expected);
@@ -133,7 +140,7 @@ fn an_interrupted_search_reports_only_confirmed_states() {
 fn memory_stays_within_its_limit() {
     // 2.2 million states, in levels that each fit in memory.
     let space = Grid { axes: 3, top: 130, seed: 3 };
-    let free = levelwise::search(&space, &Options::default());
+    let unlimited = levelwise::search(&space, &Options::default());
     let folder = tempfile::tempdir().expect("a folder");
     for (threads, memory) in [(1, 16 << 20), (4, 20 << 20)] {
         let limits = Limits { memory: Some(memory), ..Limits::default() };
@@ -141,17 +148,17 @@ fn memory_stays_within_its_limit() {
         let options = Options { threads, limits, spill, ..Options::default() };
         options.check().expect("sensible options");
         let outcome = levelwise::search(&space, &options);
-        assert_eq!(summary(&space, &outcome), summary(&space, &free));
+        assert_eq!(summary(&space, &outcome), summary(&space, &unlimited));
         assert!(outcome.bytes <= memory, "{} of {memory}", outcome.bytes);
         assert!(outcome.spilled > 8 * outcome.unique / 2, "{}", outcome.spilled);
-        assert!(free.bytes > memory, "{} would have fit", free.bytes);
+        assert!(unlimited.bytes > memory, "{} would have fit", unlimited.bytes);
     }
 }
 
 #[test]
 fn memory_stays_within_its_limit_when_resuming() {
     let space = Grid { axes: 3, top: 120, seed: 3 };
-    let free = levelwise::search(&space, &Options::default());
+    let unlimited = levelwise::search(&space, &Options::default());
     let folder = tempfile::tempdir().expect("a folder");
     let memory = 16 << 20;
     let limits = Limits { memory: Some(memory), depth: Some(230), ..Limits::default() };
@@ -166,12 +173,13 @@ fn memory_stays_within_its_limit_when_resuming() {
     let limits = Limits { depth: None, ..first.limits.clone() };
     let options = Options { limits, ..first };
     let outcome = levelwise::resume(&space, &options).expect("an intact checkpoint");
-    assert_eq!(summary(&space, &outcome), summary(&space, &free));
+    assert_eq!(summary(&space, &outcome), summary(&space, &unlimited));
     assert!(outcome.bytes <= memory && outcome.spilled > 0, "{} of {memory}", outcome.bytes);
 }
 
 #[test]
 fn memory_that_cannot_be_spilled_bounds_the_search() {
+    /// A grid that claims to use more memory itself than the limit below allows.
     struct Fat(Grid);
     impl Space for Fat {
         type Action = usize;
@@ -203,6 +211,7 @@ fn memory_that_cannot_be_spilled_bounds_the_search() {
             17 << 20
         }
     }
+
     let folder = tempfile::tempdir().expect("a folder");
     let limits = Limits { memory: Some(16 << 20), ..Limits::default() };
     let spill = Some(Spill::to(folder.path()));

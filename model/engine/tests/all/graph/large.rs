@@ -1,4 +1,9 @@
 //! Graphs that span many blocks and rounds, very deep graphs, and graphs with many action kinds.
+//!
+//! An `ExplicitSpace` lists its states by index, each with its actions and a bit mask of the
+//! predicates that it satisfies (`hits`). The engine's graph numbers the same states in
+//! breadth-first order, and a state's *row* begins with its index in the space. An action's *kind*
+//! is the unit of fairness.
 
 use std::collections::VecDeque;
 
@@ -37,7 +42,8 @@ fn targets(space: &ExplicitSpace, state: usize) -> impl Iterator<Item = usize> {
 
 /// Returns the breadth-first number of each state, and the states in that order.
 fn numbers(space: &ExplicitSpace) -> (Vec<Option<u32>>, Vec<usize>) {
-    let (mut numbers, mut order) = (vec![None; space.states.len()], Vec::new());
+    let mut numbers = vec![None; space.states.len()];
+    let mut order = Vec::new();
     let mut queue = VecDeque::new();
     let mut add = |queue: &mut VecDeque<usize>, order: &mut Vec<usize>, state: usize| {
         if numbers[state].is_none() {
@@ -104,18 +110,19 @@ fn states_after_a_panic_stay_out_of_the_graph() {
 /// Returns whether the non-red states contain a cycle. It decides this by repeatedly removing the
 /// states that have no successor.
 fn has_cycle(space: &ExplicitSpace, order: &[usize]) -> bool {
-    let mut left = vec![false; space.states.len()];
+    let mut remains = vec![false; space.states.len()];
     for &state in order {
-        left[state] = space.states[state].hits & 1 << RED == 0;
+        remains[state] = space.states[state].hits & 1 << RED == 0;
     }
     loop {
-        let ended = |n: &&usize| left[**n] && !targets(space, **n).any(|to| left[to]);
-        let gone: Vec<usize> = order.iter().filter(ended).copied().collect();
+        let has_no_successor =
+            |n: &&usize| remains[**n] && !targets(space, **n).any(|to| remains[to]);
+        let gone: Vec<usize> = order.iter().filter(has_no_successor).copied().collect();
         if gone.is_empty() {
-            return left.contains(&true);
+            return remains.contains(&true);
         }
         for n in gone {
-            left[n] = false;
+            remains[n] = false;
         }
     }
 }
@@ -208,15 +215,15 @@ fn a_run_can_be_fair_to_127_kinds_that_occur() {
 fn relabeling_changes_only_the_kinds() {
     for seed in 0..50 {
         let space = ExplicitSpace::random(seed, 30);
-        let of = |&(at, n): &(usize, usize)| (at + n) % 7;
+        let new_kind = |&(state, n): &(usize, usize)| (state + n) % 7;
         let names = (0..7).map(|n| format!("own {n}")).collect();
-        let own = RelabeledActions::new(&space, names, of);
-        let (outcome, graph) = explore_graph(&own, &Options::default());
+        let relabeled = RelabeledActions::new(&space, names, new_kind);
+        let (outcome, graph) = explore_graph(&relabeled, &Options::default());
         let plain = explore(&space, 1);
         let mut counts = vec![0; 7];
         let rows = plain.for_each_state(&space, |state, row| {
             for (mine, theirs) in graph.edges(state).zip(plain.edges(state)) {
-                let kind = of(&(row[0] as usize, theirs.ordinal.into()));
+                let kind = new_kind(&(row[0] as usize, theirs.ordinal.into()));
                 assert_eq!(mine, Edge { kind, ..theirs });
                 counts[kind] += 1;
             }

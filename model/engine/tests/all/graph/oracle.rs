@@ -1,4 +1,9 @@
 //! Explicitly listed spaces, and brute-force oracles for them that share no code with the engine.
+//!
+//! A *space* is a model as the engine sees it. This one lists its states, each with its actions and
+//! the *goals* (properties) that it *hits*. An action leads to a state, is a no-op (`Same`), or
+//! leaves the model's bounds (`Outside`). The liveness formulas are about the state predicates
+//! `RED` and `BLUE`, and each action has a *kind*, to which weak fairness may apply.
 
 use levelwise::fingerprint::mix;
 use levelwise::{Goal, Sink, Space};
@@ -40,6 +45,8 @@ pub struct ExplicitSpace {
     pub panics: Option<(usize, usize)>,
 }
 
+// The index of each goal: an invariant of states, a state to reach, an invariant of steps, and two
+// predicates that the graph records.
 pub const BAD: usize = 0;
 pub const WITNESS: usize = 1;
 pub const BAD_STEP: usize = 2;
@@ -144,8 +151,8 @@ impl Space for ExplicitSpace {
     }
 
     fn visit(&self, (): &mut (), row: &[u32], sink: &mut impl Sink<Self::Action>) {
-        let at = row[0] as usize;
-        let state = &self.states[at];
+        let source = row[0] as usize;
+        let state = &self.states[source];
         for goal in [BAD, WITNESS, RED, BLUE] {
             if sink.open() & state.hits & 1 << goal != 0 {
                 sink.hit(goal);
@@ -157,13 +164,15 @@ impl Space for ExplicitSpace {
         }
 
         for (n, action) in state.actions.iter().enumerate() {
-            assert_ne!(self.panics, Some((at, n)), "planted");
+            assert_ne!(self.panics, Some((source, n)), "planted");
             match action.to {
                 Target::State(to) => {
-                    sink.step(action.kind, self.fingerprint(to), &Self::row(to, at), || (at, n));
+                    sink.step(action.kind, self.fingerprint(to), &Self::row(to, source), || {
+                        (source, n)
+                    });
                 }
-                Target::Same => sink.stays(action.kind, || (at, n)),
-                Target::Outside => sink.leaves(action.kind, || (at, n)),
+                Target::Same => sink.stays(action.kind, || (source, n)),
+                Target::Outside => sink.leaves(action.kind, || (source, n)),
             }
             if action.is_bad && sink.open() & 1 << BAD_STEP != 0 {
                 sink.hit_step(BAD_STEP);
@@ -172,7 +181,7 @@ impl Space for ExplicitSpace {
                 sink.refused(0);
             }
         }
-        assert_ne!(self.panics, Some((at, state.actions.len())), "planted");
+        assert_ne!(self.panics, Some((source, state.actions.len())), "planted");
     }
 }
 
@@ -221,10 +230,10 @@ pub fn closure(space: &ExplicitSpace, allowed: impl Fn(&Action) -> bool) -> Vec<
         }
     }
 
-    for by in 0..len {
+    for via in 0..len {
         for from in 0..len {
             for to in 0..len {
-                reaches[from][to] |= reaches[from][by] && reaches[by][to];
+                reaches[from][to] |= reaches[from][via] && reaches[via][to];
             }
         }
     }
@@ -232,7 +241,7 @@ pub fn closure(space: &ExplicitSpace, allowed: impl Fn(&Action) -> bool) -> Vec<
 }
 
 /// Whether the oracle counts this action, given what `scope` ignores.
-pub fn exists(action: &Action, scope: Scope) -> bool {
+pub fn is_in_scope(action: &Action, scope: Scope) -> bool {
     match action.to {
         Target::State(_) => true,
         Target::Same => !scope.skip_no_ops,
@@ -258,6 +267,7 @@ pub struct Query<'a> {
     pub changing: bool,
     /// Whether the part of a run that violates the property may start in this state.
     pub begins: &'a dyn Fn(usize) -> bool,
+    /// Whether no state of that part may satisfy `RED`.
     pub avoids_red: bool,
     /// Whether a violating run must infinitely often visit a state that does not satisfy `RED`.
     pub lacks_red: bool,
@@ -302,19 +312,20 @@ impl Query<'_> {
     /// Whether the property is violated by a run that stays in `states` forever, and keeps taking
     /// every action between them.
     pub fn is_violation(&self, space: &ExplicitSpace, states: &[usize]) -> bool {
-        let inside = |n: usize| {
-            let all = space.states[n].actions.iter().filter(|action| exists(action, self.scope));
+        let edges_within = |n: usize| {
+            let all =
+                space.states[n].actions.iter().filter(|action| is_in_scope(action, self.scope));
             all.filter_map(move |action| target(n, action).map(|to| (action, to)))
                 .filter(|(_, to)| states.contains(to))
         };
-        let has_edge = states.iter().any(|n| inside(*n).next().is_some());
+        let has_edge = states.iter().any(|n| edges_within(*n).next().is_some());
 
         // Strongly connected: the first state reaches all, and all reach the first.
         let mut reached = vec![states[0]];
         let mut reaching = vec![states[0]];
         for _ in states {
             for &n in states {
-                for (_, to) in inside(n) {
+                for (_, to) in edges_within(n) {
                     if reached.contains(&n) && !reached.contains(&to) {
                         reached.push(to);
                     }
@@ -326,19 +337,22 @@ impl Query<'_> {
         }
         let connected = reached.len() == states.len() && reaching.len() == states.len();
 
-        let counts = |n: usize, action: &Action| {
-            exists(action, self.scope) && !(self.changing && target(n, action) == Some(n))
+        // Weak fairness: each fair kind is taken in the cycle, or disabled in one of its states.
+        let counts_for_fairness = |n: usize, action: &Action| {
+            is_in_scope(action, self.scope) && !(self.changing && target(n, action) == Some(n))
         };
         let fair = self.fair.iter().all(|kind| {
-            let is_of_kind = |n: usize, action: &Action| action.kind == *kind && counts(n, action);
-            let is_taken_in = |&n: &usize| inside(n).any(|(action, _)| is_of_kind(n, action));
+            let is_of_kind =
+                |n: usize, action: &Action| action.kind == *kind && counts_for_fairness(n, action);
+            let is_taken_in = |&n: &usize| edges_within(n).any(|(action, _)| is_of_kind(n, action));
             let is_disabled_in =
                 |&n: &usize| !space.states[n].actions.iter().any(|action| is_of_kind(n, action));
             states.iter().any(is_taken_in) || states.iter().any(is_disabled_in)
         });
 
-        let lacks = !self.lacks_red || states.iter().any(|n| !Self::is_red(space, *n));
-        has_edge && connected && fair && lacks
+        let leaves_red_if_required =
+            !self.lacks_red || states.iter().any(|n| !Self::is_red(space, *n));
+        has_edge && connected && fair && leaves_red_if_required
     }
 
     /// Returns the fewest steps in which a violating run reaches its cycle or terminal state. Tries
@@ -350,7 +364,7 @@ impl Query<'_> {
 
         let ends = reachable.iter().filter(|&&n| {
             let is_terminal =
-                !space.states[n].actions.iter().any(|action| exists(action, self.scope));
+                !space.states[n].actions.iter().any(|action| is_in_scope(action, self.scope));
             is_terminal && (!self.lacks_red || !Self::is_red(space, n))
         });
         let mut nearest = ends.filter_map(|n| distances[*n]).min();

@@ -1,4 +1,7 @@
 //! Detects the format of each input file and passes the file to the matching reader.
+//!
+//! The readers add what they find to one `Sources`. Its `understood` counts the settings, brokers
+//! and topics that were recognized, so a count that does not grow shows that a file had none.
 
 mod command;
 mod compose;
@@ -71,7 +74,7 @@ pub fn read(files: &[File]) -> Result<Sources, String> {
         kubernetes::Resources::new(inputs.iter().flat_map(|input| &input.documents));
 
     let mut sources = Sources::default();
-    let mut module = Vec::new();
+    let mut terraform_files = Vec::new();
     for Input { file, syntax, documents } in &inputs {
         let File { name, text } = file;
         let understood_before = sources.understood;
@@ -82,7 +85,7 @@ pub fn read(files: &[File]) -> Result<Sources, String> {
                 return Err(format!("{name}: the file is {MAX_HCL_MIB} MiB or more; split it"));
             }
             Syntax::Hcl => {
-                module.push(*file);
+                terraform_files.push(*file);
                 continue;
             }
             Syntax::Other(kind) => return Err(refusal(name, kind)),
@@ -98,7 +101,7 @@ pub fn read(files: &[File]) -> Result<Sources, String> {
     }
 
     describe::check_counts(&mut sources);
-    terraform::read(&mut sources, &module)?;
+    terraform::read(&mut sources, &terraform_files)?;
     resources.finish(&mut sources)?;
     Ok(sources)
 }
@@ -115,7 +118,8 @@ fn syntax(file: &File) -> Syntax {
     let (_, extension) = file.name.rsplit_once('.').unwrap_or_default();
 
     let any_line = |test: fn(&str) -> bool| lines.iter().any(|line| test(line));
-    let is_yaml = || (0..lines.len()).any(|at| is_nested(lines[at], lines.get(at + 1).copied()));
+    let is_yaml =
+        || (0..lines.len()).any(|index| is_nested(lines[index], lines.get(index + 1).copied()));
 
     // The first arm that matches wins, so the surest signs come first.
     match extension.to_lowercase().as_str() {

@@ -1,4 +1,9 @@
 //! Reads the `--override` arguments in a container's command. Nothing is run or expanded.
+//!
+//! `Sources` collects the settings and warnings of all input files. A `Stated` is a value, or the
+//! reason why it cannot be read, with its *place*: the file and line to show. A `Node` is a parsed
+//! YAML value with its place. What is skipped goes to `unread`, which warns if it mentions a
+//! setting that matters.
 
 use super::tree::{Node, Value};
 use super::unread;
@@ -35,24 +40,26 @@ pub fn overrides(
     resolve: Resolve<'_>,
 ) -> Vec<(String, Stated)> {
     let mentions = |words: &[Word<'_>], part| words.iter().any(|word| word.text.contains(part));
-    let (mut starts, mut others): (Vec<_>, Vec<_>) = commands(fields)
+    let (mut broker_commands, mut other_commands): (Vec<_>, Vec<_>) = commands(fields)
         .into_iter()
         .partition(|words| mentions(words, START) || mentions(words, OVERRIDE));
-    if starts.len() > 1 {
+    if broker_commands.len() > 1 {
         // Which of them runs is up to the script.
-        others.append(&mut starts);
+        other_commands.append(&mut broker_commands);
     }
 
+    // Warn if a word cannot be read, or if another command may change the settings.
     let unknown = fields.iter().flat_map(|field| field.items()).find(|item| item.is_unknown());
-    let setting = others.iter().flatten().find(|word| may_set(word)).map(|word| word.node);
+    let setting = other_commands.iter().flatten().find(|word| may_set(word)).map(|word| word.node);
     if let Some(node) = unknown.or(setting) {
         warn_of_unread(sources, node);
     } else if let Some(first) = fields.first() {
-        let texts: Vec<&str> = others.iter().flatten().map(|word| word.text.as_str()).collect();
+        let texts: Vec<&str> =
+            other_commands.iter().flatten().map(|word| word.text.as_str()).collect();
         unread::text(sources, &first.place.to_string(), &texts.join(" "));
     }
 
-    starts.first().map(|words| arguments(sources, words, resolve)).unwrap_or_default()
+    broker_commands.first().map(|words| arguments(sources, words, resolve)).unwrap_or_default()
 }
 
 /// Whether a word suggests that its command changes the broker's settings.
@@ -71,12 +78,12 @@ fn arguments(
     resolve: Resolve<'_>,
 ) -> Vec<(String, Stated)> {
     let mut settings = Vec::new();
-    let mut rest = words.iter();
-    while let Some(word) = rest.next() {
+    let mut remaining = words.iter();
+    while let Some(word) = remaining.next() {
         let (text, node) = match word.text.strip_prefix("--override=") {
             Some(text) => (text, word.node),
             None if word.text == OVERRIDE => {
-                rest.next().map_or(("", word.node), |next| (next.text.as_str(), next.node))
+                remaining.next().map_or(("", word.node), |next| (next.text.as_str(), next.node))
             }
             None if word.text.contains(START) || word.text.ends_with(".properties") => continue,
             None => {
@@ -144,14 +151,14 @@ fn commands<'a>(fields: &[&'a Node]) -> Vec<Vec<Word<'a>>> {
         return vec![words];
     };
 
-    let mut after = words.split_off(flag + 1).into_iter();
-    let mut all = vec![words];
-    if let Some(Word { text, node }) = after.next() {
-        all.extend(split(&text).into_iter().map(|texts| located(texts, node).collect()));
+    let mut after_flag = words.split_off(flag + 1).into_iter();
+    let mut commands = vec![words];
+    if let Some(Word { text, node }) = after_flag.next() {
+        commands.extend(split(&text).into_iter().map(|texts| located(texts, node).collect()));
     }
     // The words after a script are only its parameters.
-    all.push(after.collect());
-    all
+    commands.push(after_flag.collect());
+    commands
 }
 
 /// Splits a script into commands and words, as a shell does. `$(…)` stays within one word.

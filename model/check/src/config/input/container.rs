@@ -1,4 +1,10 @@
 //! Reads a container of Compose or Kubernetes: whether it runs a broker, and with which settings.
+//!
+//! `Sources` collects the settings and warnings of all input files. A `Stated` is a value, or the
+//! reason why it cannot be read, with its *place*: the file and line to show. A later source of
+//! settings overrides an earlier one: a mounted file, then the environment variables, then
+//! `--override` in the command. What is skipped goes to `unread`, which warns if it mentions a
+//! setting that matters.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +39,7 @@ const SETTINGS_FOLDERS: [&str; 6] = [
     "config/kraft",
 ];
 
+/// Settings by their dotted names.
 pub type Named = BTreeMap<String, Stated>;
 
 pub struct Container<'a> {
@@ -41,6 +48,7 @@ pub struct Container<'a> {
     pub image: Option<Stated>,
     /// The fields that replace the image's program and its arguments, in that order.
     pub commands: Vec<&'a Node>,
+    /// Replaces the variables in an argument of the command.
     pub resolve: Resolve<'a>,
     pub variables: Vec<(String, Stated)>,
     /// The settings in a mounted file. Variables override them.
@@ -61,7 +69,7 @@ struct Image {
 impl Container<'_> {
     /// Adds what the container sets. Returns its settings if it runs a broker or a controller.
     pub fn read(&self, sources: &mut Sources) -> Result<Option<Named>, String> {
-        let image = self.image.as_ref().and_then(|named| image(named.value.as_ref().ok()?));
+        let image = self.image.as_ref().and_then(|reference| image(reference.value.as_ref().ok()?));
         let mut settings = self.settings(sources, image.as_ref());
 
         let mentions = |part| self.commands.iter().any(|command| command.mentions(part));
@@ -101,9 +109,10 @@ impl Container<'_> {
             let key = Key::of(&variable).map(|(key, _)| key);
             let prefix =
                 ["KAFKA_CFG_", "KAFKA_"].into_iter().find(|start| variable.starts_with(start));
-            let rest = &variable[prefix.map_or(0, str::len)..];
+            let unprefixed = &variable[prefix.map_or(0, str::len)..];
             // An image ignores a variable that lacks its own prefix.
-            let missing_prefix = image.map(|image| image.prefix).filter(|own| Some(*own) != prefix);
+            let missing_prefix =
+                image.map(|image| image.prefix).filter(|expected| Some(*expected) != prefix);
 
             if key == Some(Key::Acks) {
                 sources.add_named(&Scope::Producer(self.name.to_owned()), &variable, stated);
@@ -112,13 +121,13 @@ impl Container<'_> {
             } else if key.is_some()
                 && let Some(expected) = missing_prefix
             {
-                sources.ignore(&stated.place, Some(&format!("{expected}{}", shown(rest))));
+                sources.ignore(&stated.place, Some(&format!("{expected}{}", shown(unprefixed))));
             } else if prefix.is_none() {
                 unread::pair(sources, &variable, &stated);
             } else if stated.value.as_deref() != Ok("ignored") {
                 // By convention, `ignored` is the broker id of a service that uses a broker's image
                 // only to run a tool.
-                settings.insert(rest.to_lowercase().replace('_', "."), stated);
+                settings.insert(unprefixed.to_lowercase().replace('_', "."), stated);
             }
         }
         settings
@@ -191,15 +200,16 @@ fn image(reference: &str) -> Option<Image> {
     let last = path.next()?;
     let owner = path.next()?;
     let (name, tag) = last.split_once(':').unwrap_or((last, ""));
-    let after = |part| tag.split_once(part).and_then(|(_, version)| release::of_apache(version));
+    let release_after =
+        |part| tag.split_once(part).and_then(|(_, version)| release::of_apache(version));
 
     let release = match (owner, name) {
         ("apache", "kafka" | "kafka-native") | ("bitnami" | "bitnamilegacy", "kafka") => {
             release::of_apache(tag)
         }
         // The tag starts with the Scala version.
-        ("wurstmeister", "kafka") => after("-"),
-        ("strimzi", "kafka") => after("-kafka-"),
+        ("wurstmeister", "kafka") => release_after("-"),
+        ("strimzi", "kafka") => release_after("-kafka-"),
         ("confluentinc", "cp-kafka" | "cp-server" | "cp-enterprise-kafka" | "confluent-local") => {
             release::of_confluent(tag)
         }

@@ -1,5 +1,10 @@
 //! Reads topics and partitions from the output of `kafka-topics --describe`, or of
 //! `klog topic describe`.
+//!
+//! That output has a heading for each topic, and then a line for each partition, as in
+//! `Topic: orders Partition: 0 Leader: 1 Replicas: 1,2,3 Isr: 1,2 Elr: 3`. A *label* is a word with
+//! its colon. A *place* is the file and line to show in a message. The results go into `Sources`,
+//! which collects what all input files say.
 
 use std::collections::BTreeSet;
 
@@ -66,8 +71,8 @@ pub fn as_kafka_prints(lines: &mut Vec<(usize, String)>) {
 /// Returns the words between a label and the next one.
 pub fn field<'a>(line: &'a str, label: &str) -> Option<Vec<&'a str>> {
     // `Elr:` is also the end of `LastKnownElr:`.
-    let is_own = |at: &usize| label != "Elr:" || !line[..*at].ends_with("Known");
-    let start = line.match_indices(label).map(|(at, _)| at).find(is_own)?;
+    let is_whole_label = |start: &usize| label != "Elr:" || !line[..*start].ends_with("Known");
+    let start = line.match_indices(label).map(|(start, _)| start).find(is_whole_label)?;
 
     // The labels `Adding Replicas:` and `Removing Replicas:` have two words.
     let begins_label = |word: &str| word.contains(':') || ["Adding", "Removing"].contains(&word);
@@ -191,6 +196,7 @@ fn partition(line: &str, place: &str) -> Result<Partition, String> {
 
     let elr = if is_leaderless { None } else { number_set(line, "Elr:").ok().flatten() };
     let in_sync = isr.as_ref().map(BTreeSet::len);
+    // The candidates for leadership are the members of the ISR and of the ELR.
     let candidates = isr.zip(elr).map(|(isr, elr)| isr.len() + elr.len());
     Ok(Partition {
         number: first_number(line, "Partition:")?,

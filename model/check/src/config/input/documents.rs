@@ -1,5 +1,10 @@
 //! Classifies each document of a YAML or JSON file, and reads those that are plain lists of
 //! settings.
+//!
+//! A document is a Kubernetes resource, a Compose file, a flat list of settings or a Spring
+//! configuration. Anything else is refused. A `Node` is a parsed value with its file and line, and
+//! `Node::at` follows a path of keys. The settings go into `Sources`, which collects what all input
+//! files say.
 
 use super::kubernetes::{Resources, resources};
 use super::tree::{Node, Value};
@@ -8,20 +13,24 @@ use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources};
 use crate::names::shown;
 
-pub fn read(sources: &mut Sources, kubernetes: &mut Resources, all: &[Node]) -> Result<(), String> {
+pub fn read(
+    sources: &mut Sources,
+    kubernetes: &mut Resources,
+    documents: &[Node],
+) -> Result<(), String> {
     let is_spring = |document: &Node| {
         let mut keys = document.map().into_iter().flatten();
         keys.any(|(key, _)| key.split('.').next() == Some("spring"))
     };
-    let has_spring = all.iter().any(is_spring);
+    let has_spring = documents.iter().any(is_spring);
 
     let mut of_kubernetes = Vec::new();
-    for document in all {
+    for document in documents {
         if document.at(&["kind"]).is_some() {
             of_kubernetes.extend(resources(document));
         } else if document.at(&["services"]).is_some() && !has_spring {
             compose::read(sources, document)?;
-        } else if all.len() == 1
+        } else if documents.len() == 1
             && let Some(list) = plain_list(document)
         {
             properties::add(sources, &document.place.file, compose::environment(list)?)?;
@@ -59,7 +68,7 @@ fn plain_list(document: &Node) -> Option<&Node> {
 }
 
 /// Records each `acks` under `spring.kafka`, in any Spring profile, as the setting of a separate
-/// producer.
+/// producer. `path` has the keys that lead to `node`, each followed by a dot.
 fn spring(sources: &mut Sources, path: &str, node: &Node) {
     if path.starts_with("spring.kafka.") && path.ends_with(".acks.") {
         let scope = Scope::Producer(node.place.to_string());

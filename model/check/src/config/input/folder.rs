@@ -1,5 +1,7 @@
 //! Decides which files of a folder concern Kafka. A file that the user names must have settings,
 //! but a folder also holds files for other programs.
+//!
+//! [`role`] judges a file by its name. For a candidate, [`relevance`] then judges its text.
 
 use super::terraform::files::{is_loaded, remedy_if_omitted};
 use super::{File, read, unread};

@@ -1,4 +1,9 @@
 //! Passes each Kubernetes resource to its reader, and warns of those that are skipped.
+//!
+//! A `Node` is a parsed value with its file and line, and `Node::at` follows a path of keys. The
+//! readers add to `Sources`, whose `understood` counts the settings, brokers and topics that were
+//! recognized. Comparing that count before and after a resource shows whether it had any. What is
+//! skipped goes to `unread`, which warns if it mentions a setting that matters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +37,7 @@ pub fn resources(document: &Node) -> Vec<&Node> {
     }
 }
 
-fn is(kind: &str, node: &Node) -> bool {
+fn has_kind(kind: &str, node: &Node) -> bool {
     node.text_at(&["kind"]) == Some(kind)
 }
 
@@ -42,38 +47,44 @@ fn name(node: &Node) -> &str {
 
 impl Resources {
     pub fn new<'a>(documents: impl Iterator<Item = &'a Node>) -> Self {
-        let mut all = Self::default();
+        let mut found = Self::default();
         for node in documents.flat_map(resources) {
-            if is("ConfigMap", node) {
-                all.config_maps.insert(name(node).to_owned(), node.clone());
-            } else if is("StatefulSet", node) {
-                all.used.extend(stateful_set::config_maps_of(node).into_iter().map(str::to_owned));
+            if has_kind("ConfigMap", node) {
+                found.config_maps.insert(name(node).to_owned(), node.clone());
+            } else if has_kind("StatefulSet", node) {
+                found
+                    .used
+                    .extend(stateful_set::config_maps_of(node).into_iter().map(str::to_owned));
                 for KeyRef { config_map, key } in stateful_set::keys_of(node) {
-                    all.used_keys.entry(config_map.to_owned()).or_default().insert(key.to_owned());
+                    found
+                        .used_keys
+                        .entry(config_map.to_owned())
+                        .or_default()
+                        .insert(key.to_owned());
                 }
             }
         }
-        all
+        found
     }
 
     /// Reads the resources of one file.
     pub fn read(&mut self, sources: &mut Sources, nodes: &[&Node]) -> Result<(), String> {
         let understood_before = sources.understood;
-        let mut others = Vec::new();
+        let mut skipped = Vec::new();
         for &node in nodes {
             if !self.resource(sources, node)? {
-                others.push(node);
+                skipped.push(node);
             }
         }
 
         // Beside Kafka's own resources, a ConfigMap probably belongs to another program.
         let reads_config_maps = sources.understood == understood_before;
-        for other in others {
+        for other in skipped {
             let place = &other.place;
             let understood_so_far = sources.understood;
 
             if reads_config_maps
-                && is("ConfigMap", other)
+                && has_kind("ConfigMap", other)
                 && let Some(data) = other.at(&["data"])
             {
                 config_map(sources, data)?;
@@ -98,8 +109,9 @@ impl Resources {
 
         // If no file has a setting, the error names the resource that is likeliest to run a broker.
         if self.why_empty.is_none() {
-            let workload =
-                nodes.iter().find(|node| is("StatefulSet", node) || is("Deployment", node));
+            let workload = nodes
+                .iter()
+                .find(|node| has_kind("StatefulSet", node) || has_kind("Deployment", node));
             self.why_empty = workload.or(nodes.first()).map(|node| refused(node));
         }
         Ok(())
@@ -181,7 +193,8 @@ fn resembles_ours(kind: &str) -> bool {
 fn refused(node: &Node) -> String {
     let kind = shown(node.text_at(&["kind"]).unwrap_or("?"));
     let api = shown(node.text_at(&["apiVersion"]).unwrap_or("Kubernetes"));
-    let what = if is("StatefulSet", node) { ", in which no broker was recognised," } else { "" };
+    let what =
+        if has_kind("StatefulSet", node) { ", in which no broker was recognised," } else { "" };
     refusal(&node.place.to_string(), &format!("this `{kind}` of {api}{what}"))
 }
 

@@ -1,4 +1,8 @@
 //! Reads the resources of Strimzi, and the `KafkaTopic` of Confluent for Kubernetes.
+//!
+//! A `Node` is a parsed value with its file and line, and `Node::at` follows a path of keys. The
+//! settings go into `Sources`, each with a `Scope`, which is the cluster, a topic or a producer. Of
+//! two values in one scope, the higher `Rank` wins.
 
 use std::collections::BTreeMap;
 
@@ -57,6 +61,7 @@ pub struct Cluster {
     /// The names in the `strimzi.io/cluster` labels, and the kind and place of the first resource
     /// with each.
     labels: BTreeMap<String, (&'static str, Place)>,
+    /// Whether a resource has given the storage of brokers.
     knows_storage: bool,
     /// Whether node pools replace the `replicas` of the Kafka.
     has_pools: bool,
@@ -217,14 +222,15 @@ impl Cluster {
                 Some(format!("{}: no file has the brokers' KafkaNodePool", kafka.place));
         }
 
-        let Some(own) = kafka.text_at(&["metadata", "name"]) else { return Ok(()) };
-        let Some((other, (kind, place))) = self.labels.iter().find(|(name, _)| *name != own) else {
+        let Some(kafka_name) = kafka.text_at(&["metadata", "name"]) else { return Ok(()) };
+        let Some((other, (kind, place))) = self.labels.iter().find(|(name, _)| *name != kafka_name)
+        else {
             return Ok(());
         };
         Err(format!(
             "{place}: the {kind} belongs to {}, but the Kafka is {}; {ONE_CLUSTER}",
             shown(other),
-            shown(own)
+            shown(kafka_name)
         ))
     }
 }

@@ -1,4 +1,11 @@
 //! Reads properties files, environment files, and the lists of settings that Kafka's tools print.
+//!
+//! A text is split into *sections* at the headings that the tools print. A section is added as a
+//! whole, because its `node.id` or `process.roles` decides its `Scope`: the broker, controller or
+//! topic to which its settings apply. Of two values in one scope, the higher `Rank` wins. A *node*
+//! is a broker or a controller. `Sources` collects the settings and warnings of all input files. A
+//! `Stated` is a value, or the reason why it cannot be read, with its *place*: the file and line to
+//! show.
 
 use std::mem::replace;
 
@@ -32,6 +39,7 @@ pub fn read(sources: &mut Sources, file: &str, first: usize, text: &str) -> Resu
         let word_after = |label| describe::field(line, label)?.first().copied();
         let feature = || word_after("Feature:").zip(word_after("FinalizedVersionLevel:"));
 
+        // A line that begins a new section finishes the previous one.
         let pairs = if line.starts_with("Topic:") {
             let next = Section::new(describe::topic(sources, line, &place)?);
             replace(&mut section, next).finish(sources, file)?;
@@ -155,13 +163,15 @@ impl Section {
 
         let mut id = self.id.as_deref();
         for stated in values_of(&["nodeid", "brokerid"]) {
-            let Some(own) = stated.value.as_deref().ok().filter(|id| *id != "-1") else { continue };
+            let Some(stated_id) = stated.value.as_deref().ok().filter(|id| *id != "-1") else {
+                continue;
+            };
             // With two ids, it would be unclear which broker has the rack.
-            if rack.is_some() && id.is_some_and(|earlier| earlier != own) {
+            if rack.is_some() && id.is_some_and(|earlier| earlier != stated_id) {
                 let place = &stated.place;
                 return Err(format!("{place}: a second broker id; name one file for each broker"));
             }
-            id = Some(own);
+            id = Some(stated_id);
         }
 
         let scope = self.scope_of_node(id, roles, file).unwrap_or_else(|| self.scope.clone());
@@ -174,6 +184,7 @@ impl Section {
         if is_node {
             sources.add_broker_default(file);
         }
+        // A controller holds no replicas, so its rack does not matter.
         if is_controller(roles) {
             sources.add_controller_defaults(&scope, file);
         } else if let Some(rack) = rack {
@@ -210,6 +221,9 @@ impl Section {
     }
 
     /// Adds one setting. `is_node` says whether the section configures a broker or a controller.
+    ///
+    /// `add_exact` accepts only the spelling that Kafka accepts, and warns of others. `add_named`
+    /// accepts any name of a setting, and also its environment variable.
     fn add_pair(
         &self,
         sources: &mut Sources,
@@ -218,6 +232,7 @@ impl Section {
         is_node: bool,
         (name, stated): (&str, Stated),
     ) {
+        // A name without dots may be meant as a Terraform variable, which is checked later.
         if !name.contains('.') && self.container.is_none() {
             sources.plain_names.insert(name.to_owned(), stated.place.clone());
         }

@@ -1,4 +1,10 @@
 //! Reads the brokers of a Kubernetes `StatefulSet`, with the `ConfigMap`s that they use.
+//!
+//! A `Node` is a parsed value with its file and line, and `Node::at` follows a path of keys.
+//! `Container::read` decides whether a container runs a broker, and returns its settings by name.
+//! `Sources` collects the settings and warnings of all input files. A `Stated` is a value, or the
+//! reason why it cannot be read, with its *place*: the file and line to show. What is skipped goes
+//! to `unread`, which warns if it mentions a setting that matters.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,8 +32,10 @@ struct StatefulSet<'a> {
 pub fn config_maps_of(node: &Node) -> Vec<&str> {
     let Some(pod) = node.at(&POD) else { return Vec::new() };
     let mounted = pod.list("volumes").filter_map(|volume| volume.text_at(&["configMap", "name"]));
-    let all = pod.list("containers").flat_map(|container| container.list("envFrom"));
-    mounted.chain(all.filter_map(|from| from.text_at(&["configMapRef", "name"]))).collect()
+    let variable_sources = pod.list("containers").flat_map(|container| container.list("envFrom"));
+    mounted
+        .chain(variable_sources.filter_map(|from| from.text_at(&["configMapRef", "name"])))
+        .collect()
 }
 
 /// A key of a `ConfigMap` from which a variable takes its value.
@@ -77,6 +85,7 @@ pub fn read(sources: &mut Sources, node: &Node, config_maps: &ConfigMaps) -> Res
         let mounted = if is_sidecar(container) { Named::new() } else { set.mounted_settings()? };
         let has_file = !mounted.is_empty();
         let variables = set.variables(container)?;
+        // A variable that only supplies a value to an argument or another variable is no setting.
         let is_setting = |(name, _): &(String, Stated)| {
             name.starts_with("KAFKA_") || !is_expanded(container, name)
         };

@@ -1,4 +1,9 @@
 //! Reads topic resources and MSK cluster configurations from a Terraform module.
+//!
+//! A `Context` evaluates Terraform's expressions to `Node`s, which are values with their file and
+//! line. A value that the files do not determine is *unknown*, and is an error only if it is
+//! needed. The settings and warnings go into `Sources`. There a `Scope` is the topic to which a
+//! value applies, and `Rank::Implied` marks a default that any stated value overrides.
 
 pub mod files;
 mod msk;
@@ -186,6 +191,8 @@ fn warning_of_calls(calls: &[Place]) -> Option<String> {
     Some(format!("{first}: topics in this module{others} are not read; {DESCRIBE}"))
 }
 
+/// Reads a topic at once, and keeps an MSK resource in `seen` until all are known. Warns of other
+/// resources that may concern Kafka, or refuses them.
 fn read_resource<'a>(
     sources: &mut Sources,
     context: &Context<'a>,

@@ -1,4 +1,8 @@
 //! Tests how files are resolved into groups of settings. No search runs here.
+//!
+//! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
+//! equal settings. `rows` shows each group as its topics, and then its replication factor, min ISR,
+//! `acks`, unclean elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
 
 mod gate;
 mod msk;
@@ -21,7 +25,7 @@ fn planned(texts: &[&str], flags: &Flags<'_>) -> Result<Plan, String> {
     plan(&read(&texts.iter().map(|text| file("file", text)).collect::<Vec<_>>())?, flags)
 }
 
-fn of(text: &str) -> Plan {
+fn plan_of(text: &str) -> Plan {
     planned(&[text], &Flags::default()).unwrap()
 }
 
@@ -40,6 +44,7 @@ fn rows(plan: &Plan) -> Vec<String> {
     rows.collect()
 }
 
+/// Asserts that the file is refused in one line that has its name, this part and a remedy.
 #[track_caller]
 fn assert_refused(text: &str, part: &str) {
     let error = settings(text, None, &[]).expect_err(part);
@@ -95,22 +100,22 @@ fn what_a_file_implies_is_not_assumed_to_be_safer() {
                 Default configs for brokers in the cluster are:\nmin.insync.replicas=2";
     assert_eq!(read(both).min_isr, 1);
     assert_eq!(
-        of("replicas=3\nacks=1\nacks=0\nunclean.leader.election.enabled=true").warnings.len(),
+        plan_of("replicas=3\nacks=1\nacks=0\nunclean.leader.election.enabled=true").warnings.len(),
         2
     );
 }
 
 #[test]
 fn strimzi_topics_stay_apart_and_get_the_defaults_and_release_of_their_cluster() {
-    let plan = of(STRIMZI);
+    let plan = plan_of(STRIMZI);
     assert_eq!(rows(&plan), ["orders 2 1 all false 0 none", "audit 3 2 all false 0 1"]);
     assert_eq!(plan.protocol.name, "kafka-3.9");
     assert_eq!(plan.groups[1].places["min.insync.replicas"], "file: line 30");
     let flags = Flags { protocol: Some("klog"), ..Flags::default() };
     assert_eq!(planned(&[STRIMZI], &flags).unwrap().protocol.name, "plain-isr");
-    let with = |old, new| of(&STRIMZI.replace(old, new)).groups[0].settings;
-    assert!(!with("3.9.0", "4.0.0").elr && with("3.9.0", "4.1.0").elr);
-    assert_eq!(with("default.replication", "replication").replicas, 1);
+    let settings_with = |old, new| plan_of(&STRIMZI.replace(old, new)).groups[0].settings;
+    assert!(!settings_with("3.9.0", "4.0.0").elr && settings_with("3.9.0", "4.1.0").elr);
+    assert_eq!(settings_with("default.replication", "replication").replicas, 1);
     for (old, new, error) in [
         ("3.9.0", "latest", "line 7: no rules are known"),
         ("3.9.0", "{{ .Values.version }}", "line 7: a template"),
@@ -129,19 +134,19 @@ fn strimzi_topics_stay_apart_and_get_the_defaults_and_release_of_their_cluster()
 
 #[test]
 fn the_least_safe_and_the_oldest_broker_of_a_compose_file_count() {
-    let plan = of(COMPOSE);
+    let plan = plan_of(COMPOSE);
     assert_eq!(rows(&plan), ["2 2 1 false 0 none racks=a,b"]);
     assert_eq!((&*plan.protocol.name, plan.warnings.len()), ("kafka-3.8", 0));
     assert_eq!(plan.groups[0].places["min.insync.replicas"], "file: line 3, a variable's default");
     for (old, new) in [("OTHER-2", "OTHER-1"), ("KAFKA_CFG_MIN", "KAFKA_MIN")] {
-        let plan = of(&COMPOSE.replace(old, new));
+        let plan = plan_of(&COMPOSE.replace(old, new));
         assert_eq!(plan.groups[0].settings.min_isr, 1);
         assert!(
             plan.warnings.iter().any(|warning| warning.contains("less safe min.insync.replicas"))
         );
     }
-    assert_eq!(of(&COMPOSE.replace("7.8.1", "latest")).protocol.name, "kafka-4.x");
-    let third = of(&COMPOSE.replace("command:", "hostname:"));
+    assert_eq!(plan_of(&COMPOSE.replace("7.8.1", "latest")).protocol.name, "kafka-4.x");
+    let third = plan_of(&COMPOSE.replace("command:", "hostname:"));
     assert_eq!(third.groups[0].settings.racks, [0; 5]);
     assert_refused(&COMPOSE.replace("environment:\n", "environment: !override\n"), "!override");
     assert_refused(&COMPOSE.replace("two:", "two: !override"), "!override");
@@ -166,7 +171,7 @@ fn plain_settings_are_found_in_their_usual_wrappers() {
         ("resource \"aws_msk_configuration\" \"a\" {\nserver_properties = <<E\nacks=1\nE\n}", 3),
         ("[main] INFO ProducerConfig values:\n\tacks = 1\n\tbootstrap.servers = [a:1]", 2),
     ] {
-        let group = &of(text).groups[0];
+        let group = &plan_of(text).groups[0];
         assert_eq!(group.settings.value(Key::Acks), "1", "{text}");
         assert_eq!(group.places["acks"], format!("file: line {line}"), "{text}");
     }
@@ -215,9 +220,9 @@ fn a_syntax_error_gets_a_remedy_and_none_of_the_parsers_words() {
 fn the_release_keeps_the_name_that_the_user_or_the_file_gave_it() {
     let named = Flags { protocol: Some("3.6"), ..Flags::default() };
     assert_eq!(planned(&[], &named).unwrap().groups[0].release, "3.6");
-    assert_eq!(of(STRIMZI).groups[0].release, "3.9.0");
-    assert_eq!(of("zookeeper.connect=z").groups[0].release, "3.9");
-    assert_eq!(of("replicas=3").groups[0].release, "4.4");
+    assert_eq!(plan_of(STRIMZI).groups[0].release, "3.9.0");
+    assert_eq!(plan_of("zookeeper.connect=z").groups[0].release, "3.9");
+    assert_eq!(plan_of("replicas=3").groups[0].release, "4.4");
 }
 
 #[test]
@@ -287,7 +292,7 @@ fn the_min_isr_is_capped_since_3_7() {
     };
     assert_eq!(under("kafka-3.7").unwrap().groups[0].settings.min_isr, 1);
     assert!(under("kafka-3.6").unwrap_err().contains("reject every acks=all produce"));
-    let old = of(&STRIMZI.replace("3.9.0", "3.6.0").replace("replicas: 3", "replicas: 1"));
+    let old = plan_of(&STRIMZI.replace("3.9.0", "3.6.0").replace("replicas: 3", "replicas: 1"));
     assert_eq!(old.groups[0].condition, Condition::RejectsProduces);
 }
 
@@ -325,16 +330,16 @@ fn the_value_that_takes_effect_counts_in_either_order_of_the_files() {
 fn a_hint_at_a_less_safe_cluster_is_heeded() {
     let described = |elr| {
         let heading = "Topic: a PartitionCount: 2 Configs: min.insync.replicas=2";
-        of(&format!("{heading}\nTopic: a Replicas: 1,2,3 Isr: 1 Elr: {elr} LastKnownElr: 3"))
+        plan_of(&format!("{heading}\nTopic: a Replicas: 1,2,3 Isr: 1 Elr: {elr} LastKnownElr: 3"))
     };
     assert_eq!(
         ["2", "", "N/A"].map(|elr| described(elr).groups[0].settings.elr),
         [true, false, false]
     );
     assert!(described("2").warnings.first().unwrap().contains("only 1 of 2 partitions"));
-    assert!(!of("node.id=1\nflush.messages=1").groups[0].settings.flushes);
-    assert_eq!(of("zookeeper.connect=z").protocol.name, "kafka-3.9");
+    assert!(!plan_of("node.id=1\nflush.messages=1").groups[0].settings.flushes);
+    assert_eq!(plan_of("zookeeper.connect=z").protocol.name, "kafka-3.9");
     let msk =
-        of("resource \"aws_msk_configuration\" \"a\" { kafka_versions = [\"2.8.2.tiered\"] }");
+        plan_of("resource \"aws_msk_configuration\" \"a\" { kafka_versions = [\"2.8.2.tiered\"] }");
     assert_eq!((&*msk.protocol.name, msk.groups[0].settings.unclean), ("kafka-2.8.1", true));
 }

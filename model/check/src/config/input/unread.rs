@@ -1,4 +1,7 @@
 //! Warns of input that is skipped, if it mentions a setting that could change the answer.
+//!
+//! [`text`], [`pair`] and [`node`] do the same for a piece of text, for a name with its value, and
+//! for a tree of YAML values.
 
 use std::fmt::Write as _;
 

@@ -2,6 +2,10 @@
 //!
 //! The attributes of a resource are known only once Terraform has created it. The number of its
 //! instances is in the files, so a reference to them gives that many unknown values.
+//!
+//! A `Node` is an evaluated value with its file and line. The *operators* of a reference are its
+//! steps after the first name: `.name`, `[index]` and the splats. The module's `has_failed` tells
+//! an enclosing `try` that an element was missing.
 
 use std::collections::BTreeSet;
 
@@ -49,26 +53,27 @@ impl<'a> Context<'a> {
 
         // The address of a data source has two names after its root, and any other has one.
         let name_count = if root == "data" { 2 } else { 1 };
-        let (names, rest) = operators.split_at(name_count.min(operators.len()));
+        let (names, remaining) = operators.split_at(name_count.min(operators.len()));
         let names: Vec<String> =
             names.iter().map(|name| self.key_of(name, place)).collect::<Result<_, _>>()?;
         let address = format!("{root}.{}", names.join("."));
 
+        // Unless the address is that of a block, it names a variable or a local.
         let Some(&(file, block)) = self.module.blocks.get(&address) else {
             let name = format!("{root}.{}", names.first().map_or("", String::as_str));
-            return self.follow(self.named(&name, place)?, rest, place);
+            return self.follow(self.named(&name, place)?, remaining, place);
         };
 
         // An error in a definition is not one that `try` can catch.
         let had_failed = self.module.has_failed.get();
         let known = match root {
-            "module" => self.within(file).output(block, rest),
-            _ => self.within(file).instances(block).map(|instances| (instances, rest)),
+            "module" => self.within(file).output(block, remaining),
+            _ => self.within(file).instances(block).map(|instances| (instances, remaining)),
         };
         self.module.has_failed.set(had_failed);
 
-        let (node, rest) = known.ok_or_else(|| unknown(place, &shown(&address)))?;
-        self.follow(node, rest, place)
+        let (node, remaining) = known.ok_or_else(|| unknown(place, &shown(&address)))?;
+        self.follow(node, remaining, place)
     }
 
     /// Names the variables on which an expression depends, each with its value if that is simple.
@@ -149,18 +154,18 @@ impl<'a> Context<'a> {
                 |next: &&&TraversalOperator| matches!(next, TraversalOperator::GetAttr(_));
             // A splat applies the operators after it to each item: `.*` takes only the attribute
             // accesses, and `[*]` takes all.
-            let splatted = match operator {
+            let splat_length = match operator {
                 TraversalOperator::AttrSplat(_) => {
                     Some(rest.iter().take_while(is_attribute).count())
                 }
                 TraversalOperator::FullSplat(_) => Some(rest.len()),
                 _ => None,
             };
-            let (of_each, rest) = rest.split_at(splatted.unwrap_or(0));
+            let (for_each_item, rest) = rest.split_at(splat_length.unwrap_or(0));
 
-            node = match (node.value(), splatted) {
+            node = match (node.value(), splat_length) {
                 (Value::Unknown(why), _) => return Err(why.clone()),
-                (Value::List(items), Some(_)) => self.splat(items, of_each, place)?,
+                (Value::List(items), Some(_)) => self.splat(items, for_each_item, place)?,
                 (_, Some(_)) => return Err(unknown(place, "a splat of what is not a list")),
                 (_, None) => self.element(&node, operator, place)?,
             };

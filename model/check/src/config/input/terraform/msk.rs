@@ -1,6 +1,11 @@
 //! Reads an Amazon MSK cluster: its release, its defaults, and the configuration that it uses.
 //!
 //! The defaults are those of AWS's developer guide, which docs/configurations.md cites.
+//!
+//! A `Context` evaluates Terraform's expressions to `Node`s, which are values with their file and
+//! line. The settings and warnings go into `Sources`. A default is added with `Rank::Implied`, so
+//! that any stated value overrides it. A *place* is the text that tells the user where a value
+//! comes from.
 
 use hcl_edit::expr::Expression;
 use hcl_edit::structure::Block;
@@ -39,7 +44,8 @@ pub fn read(
     if clusters.is_empty() {
         add_default(sources, Key::Unclean, "true", &format!("{place}, MSK's default"));
         sources.warn(format!("{place}: no cluster in these files uses this configuration; add it"));
-        return configuration(sources, first, true);
+        add_releases(sources, first);
+        return read_configuration(sources, first);
     }
 
     let brokers = block.body.get_attribute("number_of_broker_nodes");
@@ -64,7 +70,7 @@ pub fn read(
     }
 
     match used_configuration(sources, first, configurations) {
-        Some(used) => configuration(sources, used, false),
+        Some(used) => read_configuration(sources, used),
         None => Ok(()),
     }
 }
@@ -188,16 +194,18 @@ fn used_configuration<'a>(
     Some(used)
 }
 
-/// Reads a configuration's settings. If `names_release` is set, its versions count as the release.
-fn configuration(
-    sources: &mut Sources,
-    (context, block): &Instance<'_>,
-    names_release: bool,
-) -> Result<(), String> {
-    if names_release && let Some(versions) = block.body.get_attribute("kafka_versions") {
+/// Takes a configuration's `kafka_versions` as the release, for lack of a cluster that names one.
+fn add_releases(sources: &mut Sources, (context, block): &Instance<'_>) {
+    if let Some(versions) = block.body.get_attribute("kafka_versions") {
         sources.releases.extend(context.eval(&versions.value).items().iter().map(release));
     }
+}
 
+/// Reads a configuration's `server_properties`.
+fn read_configuration(
+    sources: &mut Sources,
+    (context, block): &Instance<'_>,
+) -> Result<(), String> {
     let Some(attribute) = block.body.get_attribute("server_properties") else { return Ok(()) };
     let text = context.eval(&attribute.value);
     // The text of a heredoc begins on the line after its `<<`.

@@ -1,6 +1,11 @@
 //! Tests that whatever could change the answer is read, refused, or named in a warning.
+//!
+//! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
+//! equal settings. `rows` shows each group as its topics, and then its replication factor, min ISR,
+//! `acks`, unclean elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
+//! `assert_warns` expects exactly one warning for each given text.
 
-use super::{assert_refused, of, planned, rows};
+use super::{assert_refused, plan_of, planned, rows};
 use crate::config::groups::{Condition, Flags, Plan};
 
 const CONTROLLER: &str = "process.roles=controller\nnode.id=9\n";
@@ -45,11 +50,12 @@ fn a_dedicated_controller_decides_the_defaults() {
     let cluster = |controller: &str, broker: &str, protocol| {
         let files = [CONTROLLER.to_owned() + controller, BROKER.to_owned() + broker];
         let flags = Flags { protocol, ..Flags::default() };
-        let (one, other) =
-            (planned(&[&files[0], &files[1]], &flags), planned(&[&files[1], &files[0]], &flags));
-        assert_eq!(rows(one.as_ref().unwrap()), rows(&other.unwrap()));
-        one.unwrap()
+        let plan = planned(&[&files[0], &files[1]], &flags).unwrap();
+        let reversed = planned(&[&files[1], &files[0]], &flags).unwrap();
+        assert_eq!(rows(&plan), rows(&reversed));
+        plan
     };
+
     let overruled = cluster("", SAFE, None);
     assert_eq!(rows(&overruled), ["1 1 all false 1 none"]);
     assert_warns(
@@ -63,12 +69,13 @@ fn a_dedicated_controller_decides_the_defaults() {
     let unclean = "unclean.leader.election.enable=true";
     assert!(cluster(unclean, "", None).groups[0].settings.unclean);
     assert!(!cluster("", unclean, None).groups[0].settings.unclean);
-    assert_warns(&of(&(BROKER.to_owned() + SAFE)), &["a controller's defaults override"]);
+    assert_warns(&plan_of(&(BROKER.to_owned() + SAFE)), &["a controller's defaults override"]);
 }
 
 #[test]
 fn ephemeral_storage_is_found_wherever_strimzi_has_it() {
-    let (claim, ephemeral) = ("{type: persistent-claim}", "{type: ephemeral}");
+    let claim = "{type: persistent-claim}";
+    let ephemeral = "{type: ephemeral}";
     let jbod = format!("{{type: jbod, volumes: [{claim}, {ephemeral}]}}");
     for (pools, is_ephemeral, warnings) in [
         (pool("broker, controller", ephemeral), true, &["loss of the metadata"][..]),
@@ -77,12 +84,12 @@ fn ephemeral_storage_is_found_wherever_strimzi_has_it() {
         (pool("broker", claim) + &pool("controller", ephemeral), false, &["loss of the metadata"]),
         (String::new(), false, &["no file has the brokers' KafkaNodePool"]),
     ] {
-        let plan = of(&(KAFKA.to_owned() + &pools));
+        let plan = plan_of(&(KAFKA.to_owned() + &pools));
         assert_eq!(plan.groups[0].settings.ephemeral, is_ephemeral, "{pools}");
         assert_warns(&plan, warnings);
     }
     assert!(
-        of(&KAFKA.replace("{config", "{storage: {type: ephemeral}, config")).groups[0]
+        plan_of(&KAFKA.replace("{config", "{storage: {type: ephemeral}, config")).groups[0]
             .settings
             .ephemeral
     );
@@ -91,7 +98,7 @@ fn ephemeral_storage_is_found_wherever_strimzi_has_it() {
 
 #[test]
 fn an_internal_topic_counts_if_it_is_less_safe() {
-    let with = |more: &str| of(&format!("node.id=1\n{SAFE}{more}"));
+    let with = |more: &str| plan_of(&format!("node.id=1\n{SAFE}{more}"));
     let expected = ["__consumer_offsets 1 1 all false 1 none", "3 2 all false 1 none"];
     assert_eq!(rows(&with("offsets.topic.replication.factor=1")), expected);
     assert_eq!(rows(&with("offsets.topic.replication.factor=3\nacks=1")), ["3 2 1 false 1 none"]);
@@ -125,9 +132,9 @@ fn no_flag_is_offered_for_the_replicas_of_an_internal_topic() {
 fn some_images_give_the_offsets_topic_one_replica() {
     let compose = "services: {a: {image: bitnami/kafka, scale: 3, environment: \
      [KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=3]}}";
-    assert_eq!(rows(&of(compose))[0], "__consumer_offsets 1 1 all false 1 none");
+    assert_eq!(rows(&plan_of(compose))[0], "__consumer_offsets 1 1 all false 1 none");
     let raised = compose.replace(']', ", KAFKA_CFG_OFFSETS_TOPIC_REPLICATION_FACTOR=3]");
-    assert_eq!(rows(&of(&raised)), ["3 1 all false 1 none"]);
+    assert_eq!(rows(&plan_of(&raised)), ["3 1 all false 1 none"]);
 }
 
 #[test]
@@ -139,12 +146,12 @@ fn a_resource_that_does_not_concern_kafka_is_refused_only_if_it_is_alone() {
 
 #[test]
 fn a_stateful_set_is_read_with_its_storage_and_its_config_maps() {
-    let plan = of(STATEFUL_SET);
+    let plan = plan_of(STATEFUL_SET);
     assert_eq!(rows(&plan), ["3 2 all false 1 none"]);
     assert_warns(&plan, &[]);
     for folder in ["/data/tmp/logs", "/database", "/data/a,/b"] {
         let text = STATEFUL_SET.replace("/data/logs", &format!("'{folder}'"));
-        assert!(of(&text).groups[0].settings.ephemeral, "{folder}");
+        assert!(plan_of(&text).groups[0].settings.ephemeral, "{folder}");
     }
     let without = STATEFUL_SET.replace("KAFKA_MIN_INSYNC_REPLICAS", "OTHER");
     let mounted = without.replace("volumes: [", "volumes: [{name: c, configMap: {name: more}}, ");
@@ -154,7 +161,7 @@ fn a_stateful_set_is_read_with_its_storage_and_its_config_maps() {
         (mounted, "server.properties: 'min.insync.replicas=3'"),
         (imported, "KAFKA_MIN_INSYNC_REPLICAS: '3'"),
     ] {
-        assert_warns(&of(&set), &["are not in these files"]);
+        assert_warns(&plan_of(&set), &["are not in these files"]);
         let map = format!("kind: ConfigMap\nmetadata: {{name: more}}\ndata: {{{data}}}");
         let plan = planned(&[&map, &set], &Flags::default()).unwrap();
         assert_eq!(rows(&plan), ["3 3 all false 1 none"]);
@@ -176,7 +183,7 @@ fn a_key_of_a_config_map_that_a_variable_reads_gets_no_warning() {
     let indirect = unused.replace("value: '2'", "value: $(MIN_INSYNC_REPLICAS)");
 
     for set in [&direct, &indirect] {
-        let in_one_file = of(&format!("{config_map}---\n{set}"));
+        let in_one_file = plan_of(&format!("{config_map}---\n{set}"));
         for plan in [in_one_file, planned(&[config_map, set], &Flags::default()).unwrap()] {
             assert_eq!(rows(&plan), ["3 3 all false 1 none"]);
             assert_warns(&plan, &[]);
@@ -184,8 +191,8 @@ fn a_key_of_a_config_map_that_a_variable_reads_gets_no_warning() {
     }
 
     let with_more = config_map.replace("'3'", "'3', acks: '1'");
-    assert_warns(&of(&format!("{with_more}---\n{direct}")), &["mentions acks"]);
-    let plan = of(&format!("{config_map}---\n{unused}"));
+    assert_warns(&plan_of(&format!("{with_more}---\n{direct}")), &["mentions acks"]);
+    let plan = plan_of(&format!("{config_map}---\n{unused}"));
     assert!(plan.warnings.iter().any(|warning| warning.contains("mentions min.insync.replicas")));
 }
 
@@ -198,8 +205,8 @@ fn a_volume_counts_only_if_the_logs_are_known_to_be_on_it() {
         ("wurstmeister/kafka:2.13-2.8.1", "/kafka"),
     ] {
         let elsewhere = unset.replace("apache/kafka:4.1.0", image);
-        assert!(of(&elsewhere).groups[0].settings.ephemeral, "{image}");
-        let plan = of(&elsewhere.replace("/data}", &format!("{folder}}}")));
+        assert!(plan_of(&elsewhere).groups[0].settings.ephemeral, "{image}");
+        let plan = plan_of(&elsewhere.replace("/data}", &format!("{folder}}}")));
         assert!(!plan.groups[0].settings.ephemeral, "{image}");
         assert_warns(&plan, &[]);
     }
@@ -208,16 +215,16 @@ fn a_volume_counts_only_if_the_logs_are_known_to_be_on_it() {
         unset.replace("  env:", "  command: [start]\n          env:"),
         STATEFUL_SET.replace("/data/logs", "$(DATA)/logs"),
     ] {
-        assert_warns(&of(&unknown), &["whether log.dirs is on the volume"]);
+        assert_warns(&plan_of(&unknown), &["whether log.dirs is on the volume"]);
     }
-    assert_warns(&of(&STATEFUL_SET.replace("/data/logs", "/data/$(POD)")), &[]);
+    assert_warns(&plan_of(&STATEFUL_SET.replace("/data/logs", "/data/$(POD)")), &[]);
 }
 
 #[test]
 fn the_topic_of_confluents_operator_is_read() {
     let topic = "apiVersion: platform.confluent.io/v1beta1\nkind: KafkaTopic\nmetadata: {name: a}\n\
                  spec: {name: b, replicas: 4, configs: {min.insync.replicas: '2'}}";
-    assert_eq!(rows(&of(topic)), ["b 4 2 all false 1 none"]);
+    assert_eq!(rows(&plan_of(topic)), ["b 4 2 all false 1 none"]);
     assert_refused(&topic.replace("configs", "config"), "has no `config` at this level");
 }
 
@@ -231,7 +238,7 @@ fn a_merge_that_kubectl_reads_differently_is_refused() {
         "<<: [{replicas: 3}, {replicas: 1}]",
         "replicas: 3, <<: {partitions: 1}",
     ] {
-        assert_eq!(rows(&of(&topic(spec))), ["a 3 1 all false 1 none"], "{spec}");
+        assert_eq!(rows(&plan_of(&topic(spec))), ["a 3 1 all false 1 none"], "{spec}");
     }
 }
 
@@ -245,7 +252,9 @@ fn what_is_skipped_and_could_change_the_answer_gets_a_warning() {
     let terraform = |inner: &str, more: &str| {
         format!("resource \"kafka_topic\" \"a\" {{\nreplication_factor = 3\n{inner}\n}}\n{more}")
     };
-    let (weak, min_isr) = ("min.insync.replicas=1", "mentions min.insync.replicas");
+    let weak = "min.insync.replicas=1";
+    let min_isr = "mentions min.insync.replicas";
+
     for (text, warning) in [
         (topic("  annotations: {strimzi.io/managed: 'false'}"), "does not apply"),
         (topic("status: {conditions: [{type: Ready, status: 'False'}]}"), "does not apply"),
@@ -269,8 +278,9 @@ fn what_is_skipped_and_could_change_the_answer_gets_a_warning() {
         (terraform("", &format!("resource \"helm_release\" \"a\" {{ a = \"{weak}\" }}")), min_isr),
         (terraform("", &"module \"a\" {}\n".repeat(3)), "this module and 2 more"),
     ] {
-        assert_warns(&of(&text), &[warning]);
+        assert_warns(&plan_of(&text), &[warning]);
     }
+
     for harmless in [
         strimzi("kind: Deployment\nspec: {racks: 1, env: [{name: APP_ACKS, value: '-1'}]}"),
         compose(
@@ -278,16 +288,16 @@ fn what_is_skipped_and_could_change_the_answer_gets_a_warning() {
              './b:/log4j.properties']",
         ),
     ] {
-        assert_warns(&of(&harmless), &[]);
+        assert_warns(&plan_of(&harmless), &[]);
     }
     let bridge = strimzi("kind: KafkaBridge\nspec: {producer: {config: {acks: 1}}}");
-    assert_eq!(rows(&of(&bridge)), ["3 2 1 false 1 none"]);
+    assert_eq!(rows(&plan_of(&bridge)), ["3 2 1 false 1 none"]);
 }
 
 #[test]
 fn an_msk_cluster_has_the_defaults_of_its_zones_and_only_the_configuration_that_it_names() {
     let module = |subnets: &str, arn: &str| {
-        of(&format!(
+        plan_of(&format!(
             "resource \"aws_msk_configuration\" \"c\" {{ server_properties = \
              \"min.insync.replicas=1\" }}\n\
              resource \"aws_msk_cluster\" \"k\" {{\nbroker_node_group_info {{ client_subnets = \
@@ -295,7 +305,9 @@ fn an_msk_cluster_has_the_defaults_of_its_zones_and_only_the_configuration_that_
              configuration_info {{\narn = {arn}.arn\nrevision = {arn}.latest_revision\n}}\n}}"
         ))
     };
-    let (three, own) = ("[a.id, b.id, c.id]", "aws_msk_configuration.c");
+    let three = "[a.id, b.id, c.id]";
+    let own = "aws_msk_configuration.c";
+
     assert_eq!(rows(&module(three, own)), ["3 1 all true 1 none"]);
     assert_warns(&module(three, own), &[]);
     let unused = module(three, "aws_msk_configuration.c2");
@@ -311,20 +323,22 @@ fn a_release_is_read_from_a_brokers_log_and_is_otherwise_assumed() {
             "[1] INFO {config} values:\n\tmin.insync.replicas = 2\n[2] INFO Kafka version: \
              {version} (a)"
         );
-        of(&text).protocol.name
+        plan_of(&text).protocol.name
     };
     assert_eq!(
         [log("KafkaConfig", "3.8.0"), log("KafkaConfig", "7.4.0-ccs")],
         ["kafka-3.8", "kafka-3.4"]
     );
     assert_eq!(log("ProducerConfig", "3.8.0"), "kafka-4.x");
-    assert!(of("zookeeper.connect=z").groups[0].places["protocol"].starts_with("ASSUMED"));
+    assert!(plan_of("zookeeper.connect=z").groups[0].places["protocol"].starts_with("ASSUMED"));
 }
 
 #[test]
 fn a_built_image_is_a_broker_with_the_topics_that_it_creates() {
-    let plan = of("services: {a: {build: ., scale: 2, environment: \
-                   {KAFKA_ZOOKEEPER_CONNECT: z, KAFKA_CREATE_TOPICS: 'a:8:1,b:1:2:compact'}}}");
+    let plan = plan_of(
+        "services: {a: {build: ., scale: 2, environment: \
+                   {KAFKA_ZOOKEEPER_CONNECT: z, KAFKA_CREATE_TOPICS: 'a:8:1,b:1:2:compact'}}}",
+    );
     assert_eq!(rows(&plan), ["a 1 1 all false 0 none", "b 2 1 all false 0 none"]);
 }
 
@@ -337,17 +351,17 @@ fn klogs_description_of_a_topic_reads_like_kafkas() {
     let kafka = "Topic: a Configs: min.insync.replicas=2\n\
                  Topic: a Partition: 0 Leader: 2 Replicas: 1,2,3 Isr: 2,3 Elr:\n\
                  Topic: a Partition: 1 Leader: none Replicas: 1,2,3 Isr: Elr: 1,2";
-    assert_eq!(rows(&of(klog)), rows(&of(kafka)));
-    assert_eq!(of(klog).groups[0].condition, Condition::Leaderless);
+    assert_eq!(rows(&plan_of(klog)), rows(&plan_of(kafka)));
+    assert_eq!(plan_of(klog).groups[0].condition, Condition::Leaderless);
     assert_refused(&klog.replace("1,2  -\n", ""), "line 4");
 }
 
 #[test]
 fn the_output_of_a_tool_that_failed_gets_a_warning() {
     let topic = "Topic: a Partition: 0 Leader: 1 Replicas: 1,2,3 Isr: 1,2,3 Elr:\n";
-    assert_warns(&of(topic), &[]);
+    assert_warns(&plan_of(topic), &[]);
     let failed = format!("{topic}Error while executing topic command : timeout");
-    assert_warns(&of(&failed), &["line 2: the tool failed"]);
+    assert_warns(&plan_of(&failed), &["line 2: the tool failed"]);
 }
 
 #[test]
@@ -364,7 +378,7 @@ fn an_image_that_names_no_release_gets_a_warning_in_every_format() {
     let strimzi = KAFKA.replace("{config", "{image: apache/kafka:4.1.0, config")
         + &pool("broker", "{type: persistent-claim}");
     for text in [compose, STATEFUL_SET, &strimzi] {
-        assert_warns(&of(text), &[]);
+        assert_warns(&plan_of(text), &[]);
         for (image, warning) in [
             ("confluentinc/cp-kafka:${TAG}", "unresolved"),
             ("apache/kafka:4.$MINOR", "unresolved"),
@@ -375,13 +389,13 @@ fn an_image_that_names_no_release_gets_a_warning_in_every_format() {
             ("own/broker", "not known"),
         ] {
             let text = text.replace("apache/kafka:4.1.0", &format!("'{image}'"));
-            assert_warns(&of(&text), &[warning]);
+            assert_warns(&plan_of(&text), &[warning]);
             let named = Flags { protocol: Some("4.1"), ..Flags::default() };
             assert_warns(&planned(&[&text], &named).unwrap(), &[]);
         }
     }
     assert_eq!(
-        of("services: {a: {image: '${HUB}/apache/kafka:3.9.0'}}").protocol.name,
+        plan_of("services: {a: {image: '${HUB}/apache/kafka:3.9.0'}}").protocol.name,
         "kafka-3.9"
     );
 }
@@ -391,7 +405,7 @@ const START: &str = "kafka-server-start.sh a.properties --override default.repli
     --override min.insync.replicas=1";
 
 fn three_services(fields: &str) -> Plan {
-    of(&format!("services: {{a: &a {{image: apache/kafka:4.1.0, {fields}}}, b: *a, c: *a}}"))
+    plan_of(&format!("services: {{a: &a {{image: apache/kafka:4.1.0, {fields}}}, b: *a, c: *a}}"))
 }
 
 #[test]
@@ -403,7 +417,7 @@ fn the_last_override_counts_in_every_form_of_a_command() {
          # --override min.insync.replicas=2"
     );
     let kubernetes = |fields: String| {
-        of(&STATEFUL_SET.replace("  env:", &format!("  {fields}\n          env:")))
+        plan_of(&STATEFUL_SET.replace("  env:", &format!("  {fields}\n          env:")))
     };
     for plan in [
         three_services(&format!("command: {START} --override {last}")),
@@ -473,12 +487,12 @@ fn fewer_brokers_than_replicas_are_noticed_in_every_format_that_counts_them() {
             (enough.to_string(), false),
             ("var.n".to_owned(), false),
         ] {
-            let plan = of(&text.replace("SIZE", &size));
+            let plan = plan_of(&text.replace("SIZE", &size));
             let warns = plan.warnings.iter().any(|line| line.contains("2 brokers cannot hold 3"));
             assert_eq!(warns, is_too_few, "{size} in {text}");
             assert_eq!(plan.groups[0].condition == Condition::TooFewBrokers, is_too_few);
         }
     }
     let one_host = broker.replace('[', "['KAFKA_CONTROLLER_QUORUM_VOTERS=1@a,2@b,3@c', ");
-    assert_warns(&of(&format!("services: {{a: {{{one_host}}}}}")), &[]);
+    assert_warns(&plan_of(&format!("services: {{a: {{{one_host}}}}}")), &[]);
 }

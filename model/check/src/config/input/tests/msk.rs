@@ -1,7 +1,12 @@
 //! Tests the defaults of Amazon MSK, and the ways in which Terraform gives a cluster its zones.
+//!
+//! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
+//! equal settings. `rows` shows each group as its topics, and then its replication factor, min ISR,
+//! `acks`, unclean elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
+//! `assert_warns` expects exactly one warning for each given text.
 
 use super::gate::assert_warns;
-use super::{assert_refused, of, planned, rows};
+use super::{assert_refused, plan_of, planned, rows};
 use crate::config::groups::Flags;
 use crate::config::settings::Key;
 
@@ -25,13 +30,13 @@ fn only_standard_brokers_without_tiered_storage_elect_uncleanly() {
         (STANDARD, "storage_mode = \"TIERED\"", "3 2 all false 0 none"),
         (EXPRESS, "", "3 2 all false 0 none"),
     ] {
-        let plan = of(&cluster(instance_type, "[a.id, b.id, c.id]", more));
+        let plan = plan_of(&cluster(instance_type, "[a.id, b.id, c.id]", more));
         assert_eq!(rows(&plan), [expected], "{instance_type} {more}");
         assert!(!plan.groups[0].assumed.contains(&Key::Unclean));
         assert_warns(&plan, &[]);
     }
 
-    let unknown = of(&cluster("var.size", "[a.id, b.id, c.id]", ""));
+    let unknown = plan_of(&cluster("var.size", "[a.id, b.id, c.id]", ""));
     assert!(
         unknown.groups[0].settings.unclean && unknown.groups[0].assumed.contains(&Key::Unclean)
     );
@@ -42,11 +47,11 @@ fn express_brokers_have_three_zones_and_ignore_a_topics_own_values() {
     let topic = "resource \"kafka_topic\" \"t\" {\nname = \"t\"\nreplication_factor = 2\n\
                  config = { \"min.insync.replicas\" = 2 }\n}";
 
-    let express = of(&(cluster(EXPRESS, "var.subnets", "") + topic));
+    let express = plan_of(&(cluster(EXPRESS, "var.subnets", "") + topic));
     assert_eq!(rows(&express), ["t 3 2 all false 0 none"]);
     assert_warns(&express, &["line 12 is ignored; replication.factor follows"]);
 
-    let standard = of(&(cluster(STANDARD, "[a.id, b.id, c.id]", "") + topic));
+    let standard = plan_of(&(cluster(STANDARD, "[a.id, b.id, c.id]", "") + topic));
     assert_eq!(rows(&standard), ["t 2 2 all true 0 none"]);
 }
 
@@ -73,7 +78,7 @@ fn the_subnets_are_counted_although_their_ids_are_not_known() {
         ("slice(data.aws_subnets.all.ids, 0, length(var.names))", ""),
     ] {
         for (names, expected) in [("\"a\", \"b\", \"c\"", "3 2"), ("\"a\", \"b\"", "2 1")] {
-            let plan = of(&format!(
+            let plan = plan_of(&format!(
                 "variable \"names\" {{ default = [{names}] }}\n\
                  locals {{ some = slice(data.zones.all.names, 0, length(var.names)) }}\n\
                  {definition}\n{}",
@@ -95,7 +100,7 @@ fn zones_that_cannot_be_read_are_assumed() {
         ("module.net.private_subnets", own_module),
     ] {
         let text = cluster(STANDARD, subnets, "") + definition;
-        let plan = of(&text);
+        let plan = plan_of(&text);
         let group = &plan.groups[0];
         assert!(group.assumes_zones() && group.assumed.contains(&Key::MinIsr), "{subnets}");
         assert!(
@@ -105,7 +110,7 @@ fn zones_that_cannot_be_read_are_assumed() {
         let values = [(Key::Replicas, "3"), (Key::MinIsr, "2")].into();
         let given = planned(&[&text], &Flags { values, ..Flags::default() }).unwrap();
         assert!(!given.groups[0].assumes_zones());
-        assert!(!of(&text.replace("= 6", "= 9")).groups[0].assumes_zones());
+        assert!(!plan_of(&text.replace("= 6", "= 9")).groups[0].assumes_zones());
     }
 }
 
@@ -119,11 +124,11 @@ fn a_cluster_that_is_switched_off_names_its_switch() {
     ] {
         let text = variable.to_owned() + &cluster(EXPRESS, "[]", switch);
         assert_refused(&text, &format!("line 4: this aws_msk_cluster is switched off: {why}"));
-        assert_eq!(rows(&of(&text.replace("false", "true"))), ["3 2 all false 0 none"]);
+        assert_eq!(rows(&plan_of(&text.replace("false", "true"))), ["3 2 all false 0 none"]);
 
         let topic = "resource \"kafka_topic\" \"t\" { replication_factor = 3 }";
-        assert_warns(&of(&(text.clone() + topic)), &["is switched off"]);
-        assert_warns(&of(&(text + &cluster(EXPRESS, "[]", ""))), &[]);
+        assert_warns(&plan_of(&(text.clone() + topic)), &["is switched off"]);
+        assert_warns(&plan_of(&(text + &cluster(EXPRESS, "[]", ""))), &[]);
     }
     assert_refused(&cluster(EXPRESS, "[]", "count = 0"), "its count is 0; change that");
 }

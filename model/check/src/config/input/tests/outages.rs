@@ -1,7 +1,10 @@
 //! Tests which outages a description shows, and what ends them.
+//!
+//! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
+//! equal settings.
 
 use super::gate::assert_warns;
-use super::{of, planned};
+use super::{plan_of, planned};
 use crate::config::groups::{Flags, Plan};
 use crate::config::outage::{remedies, sentences};
 use crate::config::settings::Key;
@@ -33,7 +36,7 @@ fn a_partition_without_a_leader_waits_for_the_broker_with_the_best_claim() {
         ("Leader: -1 Isr: 3 Offline: 1,2,3", "Start broker 3: it was in the last ISR"),
         ("Leader: -1 Isr:", "Start brokers 1, 2 and 3: none is known to have every record"),
     ] {
-        let lines = outage_lines(&of(&described(&[&format!("Replicas: 1,2,3 {state}")])));
+        let lines = outage_lines(&plan_of(&described(&[&format!("Replicas: 1,2,3 {state}")])));
         assert_eq!(lines[0], "a (partition 0) has NO LEADER, so it serves no reads or writes.");
         assert!(lines[1].starts_with(remedy) && lines.len() == 2, "{lines:?}");
     }
@@ -48,7 +51,7 @@ fn writes_are_rejected_only_below_the_min_isr() {
         ("Leader: 5 Replicas: 4,5,6 Isr: 5 Elr: 4 LastKnownElr:", "brokers 4 and 6"),
         ("Leader: 1 Replicas: 1,2,3,4,5,6 Isr: 1", "brokers 2, 3, 4, 5 and 6"),
     ] {
-        let plan = of(&(described(&[state]) + "\nTopic: b ReplicationFactor: 3"));
+        let plan = plan_of(&(described(&[state]) + "\nTopic: b ReplicationFactor: 3"));
         let lines = outage_lines(&plan);
         assert_eq!(lines[0], rejected);
         assert!(lines[1].starts_with(&format!("Bring {brokers} back in sync")), "{lines:?}");
@@ -59,13 +62,13 @@ fn writes_are_rejected_only_below_the_min_isr() {
         "Leader: 1 Replicas: 1 Isr: 1",
         "Leader: 1 Replicas: 1,2,3,4 Isr: 1,4 Adding Replicas: 4",
     ] {
-        assert!(outage_lines(&of(&described(&[state]))).is_empty(), "{state}");
+        assert!(outage_lines(&plan_of(&described(&[state]))).is_empty(), "{state}");
     }
 }
 
 #[test]
 fn outages_of_one_kind_share_a_sentence() {
-    let lines = outage_lines(&of(&described(&[
+    let lines = outage_lines(&plan_of(&described(&[
         "Leader: 1 Replicas: 1,2,3 Isr: 1 Elr: 2",
         "Leader: none Replicas: 1,2,3 Isr: Elr: 2",
         "Leader: none Replicas: 1,2,3 Isr: Elr: 3",
@@ -97,6 +100,6 @@ fn a_broker_in_the_elr_shows_that_the_elr_is_on() {
     }
     assert_warns(&under(&with("2"), "3.9"), &["the release 3.9 has no ELR"]);
 
-    let healthy = of(&described(&["Leader: 1 Replicas: 1,2,3 Isr: 1,2,3 Elr: LastKnownElr:"]));
+    let healthy = plan_of(&described(&["Leader: 1 Replicas: 1,2,3 Isr: 1,2,3 Elr: LastKnownElr:"]));
     assert!(healthy.groups[0].assumed.contains(&Key::Elr));
 }

@@ -1,4 +1,9 @@
 //! Tests how Terraform modules are read.
+//!
+//! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
+//! equal settings. `rows` shows each group as its topics, and then its replication factor, min ISR,
+//! `acks`, unclean elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
+//! `assert_refused` expects an error that contains the given text.
 
 use super::*;
 
@@ -6,15 +11,18 @@ const TERRAFORM: &str = include_str!("../../../../tests/config/topics.tf");
 
 #[test]
 fn terraform_resources_are_expanded_with_their_variables() {
-    let (logs, groups) = ("logs 2 1 all true 1 none", rows(&of(TERRAFORM)));
+    let logs = "logs 2 1 all true 1 none";
+    let groups = rows(&plan_of(TERRAFORM));
     assert_eq!(groups, ["shop.orders 2 1 all false 1 1", logs, "shop.audit 3 2 all false 1 1"]);
+
     let files = [file("a.tfvars", "topics = { b = { replicas = 4 } }"), file("a.tf", TERRAFORM)];
     let plan = plan(&read(&files).unwrap(), &Flags::default()).unwrap();
     assert_eq!(rows(&plan), [logs, "shop.b 4 3 all false 1 1"]);
     assert_eq!(plan.groups[1].places["replication.factor"], "a.tfvars: line 1");
+
     let counted = "resource \"confluent_kafka_topic\" \"a\" {\ncount = 2\n\
                    topic_name = \"t${count.index}\"\n}";
-    assert_eq!(rows(&of(counted)), ["t0 t1 3 2 all false 1 none"]);
+    assert_eq!(rows(&plan_of(counted)), ["t0 t1 3 2 all false 1 none"]);
     assert_refused(&counted.replace('2', "9999999999"), "it expands");
 }
 
@@ -41,6 +49,7 @@ fn a_terraform_expression_is_evaluated_or_refused() {
     ] {
         assert_eq!(settings(&with(four), Some("logs"), &[]).unwrap().replicas, 4, "{four}");
     }
+
     assert_refused(&with("var.other"), "line 19: var.other has no value");
     assert_refused(&with("try(data.a.b, 3)"), "line 19: data.a cannot be evaluated");
     assert_refused(&with("\"1\" == 1 ? 3 : 1"), "line 19: a comparison of different types");
@@ -85,7 +94,7 @@ fn a_misspelled_terraform_variable_gets_a_warning() {
 #[test]
 fn two_resources_with_one_topic_name_are_both_checked_with_a_warning() {
     let resource = |label| format!("resource \"kafka_topic\" \"{label}\" {{ name = \"x\" }}\n");
-    let plan = of(&(resource("a") + &resource("b")));
+    let plan = plan_of(&(resource("a") + &resource("b")));
     assert_eq!(plan.groups[0].topics.keys().collect::<Vec<_>>(), ["kafka_topic.b", "x"]);
     let expected = "file: line 2: a second topic is named x";
     assert!(
@@ -179,12 +188,12 @@ fn msk_resources_are_expanded_like_topics() {
     };
     let unused = msk("count = 0", "\"min.insync.replicas=3\"");
     let used = msk("for_each = { a = 2 }", "\"min.insync.replicas=${each.value}\"");
-    assert_eq!(rows(&of(&(used + &unused))), ["3 2 all true 1 none"]);
+    assert_eq!(rows(&plan_of(&(used + &unused))), ["3 2 all true 1 none"]);
     assert_refused(&msk("count = 2", "\"\""), "a second cluster");
-    let warnings = of(&msk("count = data.a.b", "\"\"")).warnings;
+    let warnings = plan_of(&msk("count = data.a.b", "\"\"")).warnings;
     assert!(warnings.iter().any(|warning| warning.ends_with("one is assumed")));
     let cluster = "resource \"aws_msk_cluster\" \"a\" {\nconfiguration_info {}\n}\n";
-    let plan = of(&format!("{cluster}{}", MAIN.1));
+    let plan = plan_of(&format!("{cluster}{}", MAIN.1));
     assert!(plan.groups[0].settings.unclean);
     assert!(
         plan.warnings

@@ -1,7 +1,11 @@
 //! Tests the settings whose effect depends on the release.
+//!
+//! A `Plan` has a group for the partitions with equal settings. A group's *faults* are the fixes of
+//! its release that its settings withhold. `assert_warns` expects exactly one warning for each
+//! given text.
 
 use super::gate::assert_warns;
-use super::{of, planned};
+use super::{plan_of, planned};
 use crate::config::groups::{Flags, Plan};
 
 const ZOOKEEPER: &str = "broker.id=1\nzookeeper.connect=z\nprocess.roles = []";
@@ -39,9 +43,9 @@ fn an_old_message_format_has_no_epochs_where_kafka_honours_it() {
             assert_warns(&plan, &[]);
         }
     }
-    assert_eq!(faults(&of(OLD_TOPIC)), ["truncate-to-hw"]);
+    assert_eq!(faults(&plan_of(OLD_TOPIC)), ["truncate-to-hw"]);
     assert_warns(&under("3.9", &[OLD_TOPIC]), &["applies if inter.broker.protocol.version"]);
-    assert_warns(&of(&OLD_TOPIC.replace("0.10.2", "${FORMAT}")), &["is not read"]);
+    assert_warns(&plan_of(&OLD_TOPIC.replace("0.10.2", "${FORMAT}")), &["is not read"]);
 }
 
 #[test]

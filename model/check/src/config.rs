@@ -4,6 +4,11 @@
 //! combines a set with a protocol and a topic's settings. An *orderly run* is a cheap test of a
 //! trial in which the cluster becomes idle after each failure, so that races hardly occur.
 //!
+//! A [`Row`] is the result for one set, and a line of the table that `check config` prints. A *gap*
+//! is one of the known races in Kafka's protocol (docs/findings.md), and an *ordinary* loss needs
+//! none. A *fault* is any rule in which a protocol falls short of klog's. The *gate* is the check
+//! that `--fail-on` asks for.
+//!
 //! [`analyse`] does no I/O, and gives the same result for any number of threads.
 
 pub mod advice;
@@ -196,6 +201,7 @@ pub fn sets_to_try(settings: Settings, failures: usize) -> Vec<Failures> {
 /// Analyses a configuration.
 pub fn analyse(question: &Question, watch: &Watch<'_>) -> Analysis {
     let &Question { settings, failures, depth, .. } = question;
+    // One model with budgets to spare serves the orderly runs of every set.
     let unlimited = Trial::new(&question.protocol, settings, &Failures::plenty());
     let mut orderly = Orderly::new(&unlimited);
 
@@ -259,10 +265,10 @@ impl Question {
     /// Returns a row for each set of failures that no smaller set makes pointless.
     fn all_rows(&self, orderly: &mut Orderly<'_>, watch: &Watch<'_>) -> Vec<Row> {
         let mut rows = Vec::<Row>::new();
-        let all = sets_to_try(self.settings, self.failures);
-        for of_size in all.chunk_by(|one, other| one.size() == other.size()) {
+        let candidates = sets_to_try(self.settings, self.failures);
+        for same_size in candidates.chunk_by(|one, other| one.size() == other.size()) {
             let mut sets = Vec::new();
-            for set in of_size {
+            for set in same_size {
                 // The advice needs every ordinary loss of a small set, whatever the limit is.
                 let is_wanted = set.size() <= self.failures
                     || set.only_destroys(self.settings)
@@ -271,6 +277,7 @@ impl Question {
                 if is_wanted && !rows.iter().any(is_implied) {
                     sets.push(set.clone());
                 } else {
+                    // Dropping the callback reports that the set is dealt with.
                     drop(watch(set));
                 }
             }
@@ -314,9 +321,9 @@ impl Question {
     fn orderly_losses(&self, size: usize, orderly: &mut Orderly<'_>) -> Vec<Row> {
         let mut rows = Vec::new();
         for set in Failures::all(size, self.settings) {
-            let seen = orderly.explore(&set);
-            if seen.loss.is_some() {
-                rows.extend(self.row(&set, &seen, &[], Effort::None, Observer::default()));
+            let in_order = orderly.explore(&set);
+            if in_order.loss.is_some() {
+                rows.extend(self.row(&set, &in_order, &[], Effort::None, Observer::default()));
             }
         }
         rows
@@ -335,11 +342,11 @@ impl Question {
         let (harshest, milder): (Vec<_>, Vec<_>) =
             sets.into_iter().partition(|set| *set == set.harsher(self.settings));
         for sets in [harshest, milder] {
-            let seen: Vec<Seen> = sets.iter().map(|set| orderly.explore(set)).collect();
+            let in_order: Vec<Seen> = sets.iter().map(|set| orderly.explore(set)).collect();
             // Start with the last sets, which have the most states.
             let order: Vec<usize> = (0..sets.len()).rev().collect();
             let more = parallel_map(self.limits.threads.max(1), "config", &order, |index| {
-                self.row(&sets[index], &seen[index], rows, effort, watch(&sets[index]))
+                self.row(&sets[index], &in_order[index], rows, effort, watch(&sets[index]))
             });
             rows.extend(more);
         }
@@ -348,7 +355,7 @@ impl Question {
     /// Returns the state limit for a set of failures, given the results of its subsets. Each extra
     /// failure multiplies the states by tens or hundreds, so a search that is unlikely to finish
     /// gets a low limit, or 0.
-    fn states_for(&self, set: &Failures, seen: &Seen, subsets: &[&Row]) -> u64 {
+    fn states_for(&self, set: &Failures, in_order: &Seen, subsets: &[&Row]) -> u64 {
         if subsets.iter().any(|row| !row.lost.is_safe()) {
             return 0;
         }
@@ -359,13 +366,13 @@ impl Question {
         let scale = if has_many_replicas { 5 } else { 1 };
         match set.size() {
             // A loss is already known, so the search could only find a shorter path.
-            ..=2 if seen.loss.is_some() => max / 100,
+            ..=2 if in_order.loss.is_some() => max / 100,
             2 if subset_states > max / 400 || (set.has_zone() && has_many_replicas) => max / 20,
             ..=2 => max / 4,
             // The subsets had few states only because a reduction skipped their last failure.
             // Expect this search to be much larger.
             _ if skips_last_failure(self.settings, set) => max / 400,
-            _ if subset_states <= max / 2000 * scale && seen.loss.is_none() => max / 50 * scale,
+            _ if subset_states <= max / 2000 * scale && in_order.loss.is_none() => max / 50 * scale,
             _ => 0,
         }
     }
@@ -399,20 +406,24 @@ impl Question {
             && let Some(set) = fail_on.open_set(analysis)
             && last.as_ref() != Some(&set)
         {
-            let seen = orderly.explore(&set);
-            let row = self.row(&set, &seen, &analysis.rows, Effort::Whole, watch(&set));
+            let in_order = orderly.explore(&set);
+            let row = self.row(&set, &in_order, &analysis.rows, Effort::Whole, watch(&set));
             analysis.rows.retain(|earlier| earlier.failures != set);
             analysis.rows.extend(row);
             last = Some(set);
         }
     }
 
-    /// Analyses one set of failures. `seen` is the result of its orderly runs, and `earlier` has
-    /// the rows so far. Returns `None` if the row would add nothing to the losses of its subsets.
+    /// Analyses one set of failures. `in_order` is the result of its orderly runs, and `earlier`
+    /// has the rows so far. Returns `None` if the row would add nothing to the losses of its
+    /// subsets.
+    ///
+    /// First looks for any loss. If there is one, finds out whether consumers could have read the
+    /// record, whether klog's rules lose it too, and which faults or gaps the loss needs.
     fn row(
         &self,
         set: &Failures,
-        seen: &Seen,
+        in_order: &Seen,
         earlier: &[Row],
         effort: Effort,
         watch: Observer,
@@ -420,79 +431,84 @@ impl Question {
         let subsets: Vec<&Row> =
             earlier.iter().filter(|row| row.failures.is_proper_subset(set)).collect();
         let losing_subsets = || subsets.iter().filter(|row| row.lost.path.is_some());
-        if effort != Effort::Whole && seen.loss.is_none() && losing_subsets().next().is_some() {
+        if effort != Effort::Whole && in_order.loss.is_none() && losing_subsets().next().is_some() {
             return None;
         }
 
         let trial = Trial::new(&self.protocol, self.settings, set);
         let klog_trial = Trial::new(&Protocol::plain(), self.settings, set);
-        let klog_orderly = LazyCell::new(|| orderly_loss(&klog_trial));
+        let klog_orderly_path = LazyCell::new(|| orderly_loss(&klog_trial));
         // If a subset loses a readable record without a race, only a loss under klog is news.
         if losing_subsets().any(|row| !row.needs_race() && row.vanishes.path.is_some())
-            && klog_orderly.is_none()
+            && klog_orderly_path.is_none()
         {
             return None;
         }
 
-        let orderly =
-            seen.loss.as_ref().map(|steps| Path::shortened(&trial, steps).expect("it is a run"));
+        let orderly_path = in_order
+            .loss
+            .as_ref()
+            .map(|steps| Path::shortened(&trial, steps).expect("it is a run"));
         let states = match effort {
             Effort::None => 0,
             Effort::Little => {
-                self.states_for(set, seen, &subsets).min(self.max_states().max(MAX_STATES) / 20)
+                self.states_for(set, in_order, &subsets).min(self.max_states().max(MAX_STATES) / 20)
             }
-            Effort::Share => self.states_for(set, seen, &subsets),
+            Effort::Share => self.states_for(set, in_order, &subsets),
             Effort::Whole => self.max_states(),
         };
         let limits = Limits { watch, ..self.limits.clone() };
         let search = |trial: &Trial, goal| search(trial, goal, states, &limits);
 
+        // Look for a loss, with the cheapest method that applies.
         let mut lost = if let Some(harsher) = self.safe_harsher_row(set, earlier) {
             harsher.lost.clone()
-        } else if orderly.is_none()
+        } else if orderly_path.is_none()
             && let Some(path) = self.deep_loss(&trial)
         {
             Finding::default().or(Some(path))
         } else {
             search(&trial, Property::DataLoss)
         };
-        // If the loss found needs one of Kafka's race conditions, prefer the loss in `orderly`,
-        // where the cluster becomes idle after each failure.
-        if orderly.is_some() && lost.path.as_ref().is_some_and(|path| needs_race(path, &trial)) {
+        // If the loss found needs one of Kafka's race conditions, prefer that of an orderly run.
+        if orderly_path.is_some() && lost.path.as_ref().is_some_and(|path| needs_race(path, &trial))
+        {
             lost.path = None;
             lost.complete = false;
         }
-        let lost = lost.or(orderly.clone());
+        let lost = lost.or(orderly_path.clone());
 
         let mut row = Row {
             failures: set.clone(),
             vanishes: lost.clone(),
             lost,
-            producers: seen.producers,
+            producers: in_order.producers,
             klog: None,
             causes: Vec::new(),
             without_gaps: None,
-            loses_in_order: seen.loss.is_some(),
+            loses_in_order: in_order.loss.is_some(),
         };
         let Some(path) = row.lost.path.clone() else { return Some(row) };
 
         // A record is lost. Find out whether one that consumers could read is lost too.
         if !path.loss.readable {
-            row.vanishes = search(&trial, Property::ReadDataLoss).or(orderly.clone());
+            row.vanishes = search(&trial, Property::ReadDataLoss).or(orderly_path.clone());
         }
 
         // If the same steps lose nothing under klog's rules, the loss needs a fault.
         let under_klog = Path::of(&klog_trial, path.script());
         let needs_fault = under_klog.is_none();
         row.klog = Some(if needs_fault {
-            let replayed = orderly.as_ref().and_then(|path| Path::of(&klog_trial, path.script()));
-            search(&klog_trial, Property::DataLoss).or(replayed.or_else(|| klog_orderly.clone()))
+            let replayed =
+                orderly_path.as_ref().and_then(|path| Path::of(&klog_trial, path.script()));
+            search(&klog_trial, Property::DataLoss)
+                .or(replayed.or_else(|| klog_orderly_path.clone()))
         } else {
             Finding::default().or(under_klog)
         });
 
         if !path.is_relied_on() || (needs_fault && needs_race(&path, &trial)) {
-            row.prefer_plain_loss(&trial, orderly);
+            row.prefer_plain_loss(&trial, orderly_path);
         }
         if needs_fault {
             row.causes = row.lost.path.as_ref().unwrap_or(&path).causes(&trial.system);
@@ -533,7 +549,7 @@ impl Question {
         let raised_min_isr =
             |replicas| if now.min_isr < replicas { now.min_isr + 1 } else { now.min_isr };
 
-        let mut all = vec![
+        let mut stricter = vec![
             Settings { out_of_sync: 0, ..now },
             Settings { ephemeral: false, ..now },
             now.spread(),
@@ -556,9 +572,9 @@ impl Question {
         ];
 
         // A min ISR above the current ISR size would block producers immediately.
-        all.retain(|other| *other != now && other.min_isr <= other.in_sync().max(now.min_isr));
-        all.dedup();
-        all
+        stricter.retain(|other| *other != now && other.min_isr <= other.in_sync().max(now.min_isr));
+        stricter.dedup();
+        stricter
     }
 
     /// Retries each set of failures that loses a record, with the `other` settings. First replays

@@ -1,4 +1,7 @@
 //! Tests `check config` with several topics, the size of its output, and `--fail-on`.
+//!
+//! The *gate* is the check that `--fail-on` asks for. It exits with 14 if it fails, and with 3 if
+//! it is undecided.
 
 #[path = "config/answers.rs"]
 mod answers;
@@ -11,10 +14,12 @@ use std::process::Command;
 use klog_check::screen::{LINES, WIDTH};
 use serde_json::{Value, json};
 
+/// Like [`config_with`], with small limits.
 fn config(text: &str, flags: &str) -> (i32, String) {
     config_with(text, &format!("--failures 1 --max-states 2000 {flags}"))
 }
 
+/// Runs `check config` on a file with this text. Returns the exit code and the standard output.
 fn config_with(text: &str, flags: &str) -> (i32, String) {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("file"), text).unwrap();
@@ -140,12 +145,14 @@ fn no_gate_passes_a_planted_loss_or_what_it_has_not_checked() {
         (two_brokers.to_owned(), [3, 3], "could not be checked"),
         (GOOD.to_owned(), [3, 3], "cut short; raise --max-states"),
     ] {
-        let [loss, advice] = ["loss", "advice"].map(|gate| {
-            config_with(&text, &format!("--failures 1 --max-states 5 --fail-on {gate}"))
-        });
-        assert_eq!([loss.0, advice.0], codes, "{text}");
-        assert!(unwrapped(&loss.1).contains(reason), "{}", loss.1);
-        assert!(!advice.1.contains("No change is needed"), "{}", advice.1);
+        let run =
+            |gate| config_with(&text, &format!("--failures 1 --max-states 5 --fail-on {gate}"));
+        let (loss_code, loss_out) = run("loss");
+        let (advice_code, advice_out) = run("advice");
+
+        assert_eq!([loss_code, advice_code], codes, "{text}");
+        assert!(unwrapped(&loss_out).contains(reason), "{loss_out}");
+        assert!(!advice_out.contains("No change is needed"), "{advice_out}");
     }
 }
 

@@ -3,6 +3,11 @@
 //!
 //! A change is tried in orderly runs, and in a bounded search of each set that loses a record now.
 //! `check config` with the new settings searches every interleaving.
+//!
+//! A *gap* is one of the known races in Kafka's protocol (docs/findings.md). An *orderly run* lets
+//! the cluster become idle after each failure, so it is cheap and has hardly any races. A *trial*
+//! is the model for one protocol, one topic's settings and one set of failures, and a *row* is the
+//! result for one set. A *blackout* is a set that can take the power or the disk of every replica.
 
 use klog_protocol::{KAFKA, Protocol};
 use klog_search::Limits;
@@ -120,26 +125,29 @@ impl Adviser<'_> {
     /// ELR, in every combination.
     fn candidates(&self) -> Vec<Candidate> {
         let start = prudent(self.now);
-        let mut all = Vec::new();
+        let mut variants = Vec::new();
         for replicas in start.replicas..=MAX_REPLICAS {
             let grown = Settings { replicas, racks: start.racks_for(replicas), ..start };
             // A min ISR of all replicas blocks producers in every restart, so it is not advised.
             for min_isr in start.min_isr..replicas.max(start.min_isr + 1) {
-                all.extend([grown, grown.spread()].map(|placed| Settings { min_isr, ..placed }));
+                variants
+                    .extend([grown, grown.spread()].map(|placed| Settings { min_isr, ..placed }));
             }
         }
-        all.dedup();
+        variants.dedup();
         if !start.flushes {
-            all.extend(all.clone().into_iter().map(|other| Settings { flushes: true, ..other }));
+            variants.extend(
+                variants.clone().into_iter().map(|other| Settings { flushes: true, ..other }),
+            );
         }
 
         let mut candidates: Vec<_> =
-            all.iter().map(|&settings| Candidate { settings, upgrades: false }).collect();
+            variants.iter().map(|&settings| Candidate { settings, upgrades: false }).collect();
 
         let upgrades = !has_elr(self.protocol);
         let can_get_elr = !start.elr && (!upgrades || self.protocol.name.starts_with("kafka"));
         if can_get_elr {
-            for other in all {
+            for other in variants {
                 candidates.push(Candidate { settings: Settings { elr: true, ..other }, upgrades });
             }
         }
@@ -151,6 +159,7 @@ impl Adviser<'_> {
     fn effort(&self, Candidate { settings, upgrades }: Candidate) -> u8 {
         let now = self.now;
         let is_moved = settings.racks != now.racks_for(settings.replicas);
+        // Each kind of change has a weight, and a count of how often the candidate makes it.
         let parts = [
             (1, u8::from(settings.elr != now.elr)),
             (2, settings.min_isr - now.min_isr),
@@ -181,8 +190,8 @@ impl Adviser<'_> {
         };
 
         // Replay the known losses.
-        let known = || self.losses.iter().filter(|row| is_in_goal(&row.failures));
-        for row in known() {
+        let known_losses = || self.losses.iter().filter(|row| is_in_goal(&row.failures));
+        for row in known_losses() {
             if row.loss().is_some_and(|path| loses_ordinarily(&row.failures, path.script())) {
                 return false;
             }
@@ -202,13 +211,14 @@ impl Adviser<'_> {
         // Search the small sets that lose a record with the present settings.
         let gapless = without_gaps(protocol);
         let states = self.limits.states.unwrap_or(0);
-        known().filter(|row| row.failures.size() <= ENOUGH).all(|row| {
+        known_losses().filter(|row| row.failures.size() <= ENOUGH).all(|row| {
             let trial = Trial::new(&gapless, settings, &row.failures);
             search(&trial, Property::DataLoss, states, &self.limits).path.is_none()
         })
     }
 }
 
+/// Returns the protocol with Kafka's gaps closed, and its other faults kept.
 pub(super) fn without_gaps(protocol: &Protocol) -> Protocol {
     protocol.keeping(|fault| gap(*fault).is_none())
 }

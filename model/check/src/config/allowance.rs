@@ -2,6 +2,11 @@
 //!
 //! The model's budgets only count failures. They cannot express that the brokers of a zone fail
 //! together, that a lost disk keeps no records, or that a replica stays out of sync.
+//!
+//! So each state of a search carries an [`Allowance`], which counts the failures that are left. A
+//! zone fails in several steps, one for each broker. Meanwhile the brokers that have yet to fail
+//! are *due*, and nearly every other step is forbidden. In a bit mask of brokers, `1 << n` stands
+//! for broker `n`.
 
 use klog_terms::action::Node;
 use klog_terms::bounds::Budget;
@@ -65,19 +70,19 @@ impl Allowance {
         Some((0..KINDS.len()).map(|index| self.left(index)).sum())
     }
 
-    /// Calls `each` with the allowance that remains after `action`, or not at all if `action` is
+    /// Calls `visit` with the allowance that remains after `action`, or not at all if `action` is
     /// forbidden. An action can count as several kinds of failure, such as the power loss of a
-    /// broker or of its zone. `each` is then called once per kind.
+    /// broker or of its zone. `visit` is then called once per kind.
     pub fn after(
         self,
         action: Action,
         settings: Settings,
         processes: &Processes<'_>,
-        mut each: impl FnMut(Self),
+        mut visit: impl FnMut(Self),
     ) {
         if self.is_zone_failing() {
             if let Some(left) = self.after_step_of_failing_zone(action, settings) {
-                each(left);
+                visit(left);
             }
             return;
         }
@@ -86,7 +91,7 @@ impl Allowance {
             Action::FenceRunning { .. } | Action::Crash { .. } | Action::PowerLoss { .. } => {}
             // A replica stays out of sync because its fetches never arrive.
             Action::DeliverFetch { from, .. } if settings.out_of_sync & (1 << from) != 0 => return,
-            _ => return each(self),
+            _ => return visit(self),
         }
 
         for (index, kind) in KINDS.into_iter().enumerate() {
@@ -100,8 +105,9 @@ impl Allowance {
                 let others = settings.zone_of(broker).filter(|other| *other != broker);
                 due = bit_mask(others.filter(|other| can_fail(kind, processes(*other), settings)));
             }
+            // Use up one failure of this kind.
             let counts = self.counts - (1 << (COUNT_BITS * index));
-            each(Self::new(counts, due, index as u8));
+            visit(Self::new(counts, due, index as u8));
         }
     }
 
@@ -155,7 +161,8 @@ impl Allowance {
         ((self.counts >> (COUNT_BITS * index)) & mask) as u8
     }
 
-    /// Packs the allowance into a `u32`, which the search stores as part of each state.
+    /// Packs the allowance into a `u32`, which the search stores as part of each state. Bits 0 to 7
+    /// have `due`, bits 8 to 10 have `kind`, and `counts` begins at bit 12.
     pub fn word(self) -> u32 {
         (self.counts << 12) | (u32::from(self.kind) << 8) | u32::from(self.due)
     }

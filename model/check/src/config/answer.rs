@@ -1,5 +1,9 @@
 //! The answer in the order in which an operator needs it: what is down now, whether the topics are
 //! safe, and what to change. The terminal, the JSON and the Explorer all print this one value.
+//!
+//! A *group* is the partitions that have equal settings, and a `Judged` is a group with the result
+//! of its analysis. A topic *falls short* if at most two failures lose a record without one of
+//! Kafka's known races.
 
 use std::fmt;
 
@@ -76,18 +80,18 @@ impl Verdict {
 impl Answer {
     /// Answers for all groups of partitions, which are sorted worst first. `gate_passes` says
     /// whether `--fail-on` has passed, in which case its assumptions matter too.
-    pub fn of(all: &[Judged], gate_passes: bool) -> Self {
-        let worst = overview::least_safe(all);
+    pub fn of(groups: &[Judged], gate_passes: bool) -> Self {
+        let worst = overview::least_safe(groups);
         let verdict = Verdict::of(worst);
-        let outages: Vec<_> = all.iter().flat_map(|judged| &judged.group.outages).collect();
+        let outages: Vec<_> = groups.iter().flat_map(|judged| &judged.group.outages).collect();
 
         let mut changes = outage::remedies(&outages);
-        if all.iter().any(|judged| judged.group.condition == Condition::TooFewBrokers) {
+        if groups.iter().any(|judged| judged.group.condition == Condition::TooFewBrokers) {
             changes.push(Change::new("add brokers", "each replica needs a broker of its own"));
         }
         let advised = worst.summary.iter().flat_map(|summary| summary.changes.clone());
         match worst.group.topics.keys().next() {
-            Some(topic) if overview::topics(all) > 1 => {
+            Some(topic) if overview::topics(groups) > 1 => {
                 changes.extend(advised.map(|change| change.for_topic(&shown(topic))));
             }
             _ => changes.extend(advised),
@@ -109,11 +113,11 @@ impl Answer {
         Self {
             outages: outage::sentences(&outages),
             verdict,
-            sentence: sentence(all, verdict),
+            sentence: sentence(groups, verdict),
             changes,
             effect,
             limits,
-            assumptions: assumed::deciding(all, gate_passes),
+            assumptions: assumed::deciding(groups, gate_passes),
         }
     }
 
@@ -126,6 +130,7 @@ impl Answer {
         let numbered = (1..).zip(&self.changes);
         let numbered = numbered.map(|(number, change)| Line::new(&format!("  {number}. "), change));
         let mut changes = headed("What to do:", numbered.collect());
+        // The effect follows the changes, or the verdict if there are none.
         let last = if changes.is_empty() { &mut verdict } else { &mut changes };
         last.extend(self.effect.iter().map(|effect| Line::new("", effect)));
 
@@ -157,8 +162,8 @@ fn headed(heading: &str, mut lines: Vec<Line>) -> Vec<Line> {
 }
 
 /// Gives the reason for the verdict.
-fn sentence(all: &[Judged], verdict: Verdict) -> String {
-    let worst = overview::least_safe(all);
+fn sentence(groups: &[Judged], verdict: Verdict) -> String {
+    let worst = overview::least_safe(groups);
     let Judged { group, analysis, .. } = worst;
 
     let finding = match (analysis, group.condition) {
@@ -185,14 +190,14 @@ fn sentence(all: &[Judged], verdict: Verdict) -> String {
         _ => String::new(),
     };
 
-    let place = match (overview::topics(all), verdict) {
+    let which_topic = match (overview::topics(groups), verdict) {
         (..2, _) => String::new(),
         (_, Verdict::Safe) => format!("even in the least safe topic, {}, ", group.example()),
         (_, _) => format!("in the least safe topic, {}, ", group.example()),
     };
 
-    let sentence = capitalized(&format!("{place}{premise}{finding}."));
-    if all.iter().any(|judged| judged.group.assumes_zones()) {
+    let sentence = capitalized(&format!("{which_topic}{premise}{finding}."));
+    if groups.iter().any(|judged| judged.group.assumes_zones()) {
         return format!("The zones cannot be read, so two are ASSUMED. {sentence}");
     }
     sentence

@@ -1,4 +1,8 @@
 //! Says which assumed values decide the answer, so that they can stand beside the verdict.
+//!
+//! A value is *assumed* if no file or flag gives it. A *group* is the partitions that have equal
+//! settings, and a `Judged` is a group with the result of its analysis. The *gate* is the check
+//! that `--fail-on` asks for.
 
 use klog_protocol::KAFKA;
 
@@ -7,12 +11,12 @@ use super::overview::{Judged, least_safe};
 use super::settings::{Key, Settings};
 use crate::screen::listed;
 
-/// Returns `None` if no assumption decides. `passes` says whether a gate has passed.
-pub fn deciding(all: &[Judged], passes: bool) -> Option<String> {
-    let worst = least_safe(all);
-    let is_good = passes || worst.need()? != Need::Change;
-    let mut parts = if is_good { behind_good_news(all) } else { behind_advice(worst) };
-    if all.iter().any(|judged| judged.group.assumes_zookeeper) {
+/// Returns `None` if no assumption decides.
+pub fn deciding(groups: &[Judged], gate_passes: bool) -> Option<String> {
+    let worst = least_safe(groups);
+    let is_good_news = gate_passes || worst.need()? != Need::Change;
+    let mut parts = if is_good_news { behind_good_news(groups) } else { behind_advice(worst) };
+    if groups.iter().any(|judged| judged.group.assumes_zookeeper) {
         parts.push("ZooKeeper, as KRaft ignores unclean elections before 3.9".to_owned());
     }
     if parts.is_empty() {
@@ -20,9 +24,10 @@ pub fn deciding(all: &[Judged], passes: bool) -> Option<String> {
     }
 
     let sentence = format!("The answer depends on what is ASSUMED: {}.", listed(&parts));
-    let without_elr = all.iter().find_map(|judged| judged.group.without_elr_column.as_ref());
-    match without_elr {
-        Some(place) if is_good && worst.assumes_release() => Some(format!(
+    let place_without_elr =
+        groups.iter().find_map(|judged| judged.group.without_elr_column.as_ref());
+    match place_without_elr {
+        Some(place) if is_good_news && worst.assumes_release() => Some(format!(
             "{sentence} The release may be older: Kafka prints `Elr:` since 3.8, and {place} has \
              none."
         )),
@@ -31,10 +36,10 @@ pub fn deciding(all: &[Judged], passes: bool) -> Option<String> {
 }
 
 /// Returns the values that were assumed to be safe. With another value, each needs a change.
-fn behind_good_news(all: &[Judged]) -> Vec<String> {
-    let mut values = Vec::from_iter(assumed_release(&all[0]));
+fn behind_good_news(groups: &[Judged]) -> Vec<String> {
+    let mut values = Vec::from_iter(assumed_release(&groups[0]));
     for key in Key::all() {
-        let Some(judged) = all.iter().find(|judged| judged.group.assumed.contains(&key)) else {
+        let Some(judged) = groups.iter().find(|judged| judged.group.assumed.contains(&key)) else {
             continue;
         };
 

@@ -1,4 +1,8 @@
 //! Turns the advice into a list of changes, each with its reason, and says what they cost.
+//!
+//! A `Key` names one of the settings that the analysis varies, and the files may spell it in
+//! several ways. A `Pin` is a version setting, such as `inter.broker.protocol.version`, whose old
+//! value withholds a fix.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -92,6 +96,7 @@ pub fn advised(advice: &Advice, now: Settings, context: &Context<'_>) -> Vec<Cha
         changes.push(Change::of_topic(action, "a zone that fails should take few copies with it"));
     }
 
+    // An ISR below the min ISR is an outage, whose remedy already says to catch up.
     let is_urgent = |outage: &Outage| matches!(outage.kind, Kind::BelowMinIsr { .. });
     if new.out_of_sync != now.out_of_sync && !context.outages.iter().any(is_urgent) {
         let reason = "a replica that is out of sync lacks the newest records";
@@ -141,9 +146,9 @@ pub fn in_one_clause(changes: &[Change]) -> String {
 
 /// Says what a change costs this topic, and the other topic that a higher default costs most.
 pub fn cost(old: Settings, new: Settings, context: &Context<'_>) -> String {
-    let own = own_cost(old, new, context.is_alone);
+    let cost_to_topic = own_cost(old, new, context.is_alone);
     if new.min_isr <= old.min_isr {
-        return own;
+        return cost_to_topic;
     }
 
     // Collect the other topics in which fewer outages than before would block writes.
@@ -155,8 +160,8 @@ pub fn cost(old: Settings, new: Settings, context: &Context<'_>) -> String {
         }
     }
 
-    let Some((outages, topic)) = affected.into_iter().min() else { return own };
-    format!("{own}. With that min ISR as the default, {} to {topic}", blocking(outages))
+    let Some((outages, topic)) = affected.into_iter().min() else { return cost_to_topic };
+    format!("{cost_to_topic}. With that min ISR as the default, {} to {topic}", blocking(outages))
 }
 
 /// Says how many outages of brokers block writes.

@@ -1,4 +1,8 @@
 //! Tests the analysis against an independent prediction that only counts copies of the record.
+//!
+//! The analysis here consists of *orderly runs*, in which the cluster becomes idle after each
+//! failure. A *placement* such as `a,b,b` names the zone of each replica. `plain-isr` has klog's
+//! rules, without Kafka's faults.
 
 use klog_protocol::{KAFKA, Protocol};
 
@@ -10,7 +14,7 @@ use super::settings::Settings;
 use super::tests::placed;
 use super::trial::Trial;
 
-/// The effects of a set of failures. Each `u8` is a bit mask of replicas.
+/// The effects of a set of failures. Each `u8` is a bit mask, in which bit 0 is the first leader.
 #[derive(Clone, Copy, Default)]
 struct Effects {
     /// The replicas that fail before the produce, and so may miss the record.

@@ -1,4 +1,7 @@
 //! Sets of failures, and their translation into the model's bounds.
+//!
+//! These are failures as an operator names them, such as a lost disk or the power loss of a zone.
+//! The model has only *budgets*, which limit how often each of its own actions may happen in a run.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -221,8 +224,8 @@ impl Failures {
         Self(self.0.iter().map(harsher).collect())
     }
 
-    pub fn is_proper_subset(&self, of: &Self) -> bool {
-        self != of && self.0.iter().all(|kind| self.count(*kind) <= of.count(*kind))
+    pub fn is_proper_subset(&self, other: &Self) -> bool {
+        self != other && self.0.iter().all(|kind| self.count(*kind) <= other.count(*kind))
     }
 
     /// Returns bounds with one record, and with budgets for these failures and for removing the

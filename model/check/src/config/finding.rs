@@ -1,4 +1,9 @@
 //! The result of searching one set of failures for a loss, with the path to that loss.
+//!
+//! A `Trial` is the model for one protocol, one topic's settings and one set of failures. Its
+//! *starts* are alternative setup steps, which take the out-of-sync replicas out of the ISR. A
+//! *script* is the steps after those, and can be replayed in another trial. `Action::Verdict` is
+//! the step in which a leader answers a produce.
 
 use klog_search::record::{start_of, step_of};
 use klog_search::system::System;
@@ -100,6 +105,7 @@ impl Path {
             let loss = loss_in(&trial.system, &actions)?;
             Some(Self { actions, start: start.len(), loss, sentences: Vec::new() })
         });
+        // `false` sorts first, so a readable record is preferred, and then an acknowledged one.
         paths.min_by_key(|path| (!path.loss.readable, !path.loss.acknowledged))
     }
 
@@ -139,7 +145,8 @@ impl Path {
     }
 
     pub(super) fn blame(&self, system: &System) -> Blame {
-        let mut incidents = ending(system, &self.actions).1.incidents().into_iter();
+        let (_, history) = ending(system, &self.actions);
+        let mut incidents = history.incidents().into_iter();
         let (_, incident) = incidents
             .find(|(_, incident)| matches!(incident, Incident::Lost { .. }))
             .expect("the path loses a record");

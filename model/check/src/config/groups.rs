@@ -1,5 +1,11 @@
 //! Combines files and flags into groups of partitions with equal settings. Each group is searched
 //! once.
+//!
+//! [`plan`] is the entry. `Sources` has what the input files say, and a `Stated` is one value with
+//! its *place*, which is the file and line or the flag. A `Key` names one of the six settings that
+//! every partition has, such as the min ISR. A *release* of Kafka is modelled as a protocol with
+//! *faults*, which are the fixes that it lacks. A *pin* is an old version setting that adds such
+//! faults. A *row* is a group's line in the printed overview.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -173,8 +179,9 @@ struct Resolver<'a> {
     sources: &'a Sources,
     flags: Flags<'a>,
     release: Release,
+    /// The value of each setting for the topics that do not set it.
     of_cluster: BTreeMap<Key, ClusterValue<'a>>,
-    /// See [`Sources::cluster_size`].
+    /// The number of brokers and a place that counts some, if the files count them all.
     cluster_size: Option<(usize, &'a str)>,
     /// See [`zones`].
     zones: Option<Vec<Vec<&'a Stated>>>,
@@ -346,11 +353,11 @@ impl Resolver<'_> {
 
             let warnings_before = self.warnings.clone();
             let group = self.group(Some(topic), None)?;
-            let own = group.settings;
+            let internal_settings = group.settings;
             let is_safer = |other: &Settings| {
-                other.replicas > own.replicas
-                    || other.min_isr > own.min_isr
-                    || (own.unclean && !other.unclean)
+                other.replicas > internal_settings.replicas
+                    || other.min_isr > internal_settings.min_isr
+                    || (internal_settings.unclean && !other.unclean)
             };
             let has_fewer_faults = |other: &Group| other.faults.len() < group.faults.len();
             if others.iter().any(is_safer) || groups.values().any(has_fewer_faults) {
@@ -361,7 +368,9 @@ impl Resolver<'_> {
             // The topic gets no row, so its warnings are dropped too.
             self.warnings = warnings_before;
             for Group { settings, unlisted, .. } in groups.values_mut() {
-                if settings.replicas == own.replicas && settings.min_isr == own.min_isr {
+                if settings.replicas == internal_settings.replicas
+                    && settings.min_isr == internal_settings.min_isr
+                {
                     unlisted.push(topic);
                 }
             }
@@ -472,6 +481,7 @@ impl Resolver<'_> {
             self.place_replicas(&mut group, listed)?;
         }
 
+        // Find the size of the ISR, if a flag or the listing shows it.
         let mut in_sync = None;
         if self.flags.out_of_sync.is_some() {
             in_sync = Some(group.settings.in_sync().into());
@@ -510,6 +520,7 @@ impl Resolver<'_> {
             group.settings.out_of_sync = bit_mask(out_of_sync.map(|(replica, _)| replica));
             group.places.insert(OUT_OF_SYNC, partition.place.clone());
 
+            // `candidates` counts the ISR and the ELR together.
             let lacks_elr =
                 partition.candidates.is_some_and(|count| count < group.settings.min_isr.into());
             if lacks_elr && group.settings.elr && !self.flags.values.contains_key(&Key::Elr) {
@@ -717,6 +728,7 @@ impl Resolver<'_> {
         Ok(())
     }
 
+    /// Sets the zone of each replica from `--racks`, or else from the brokers' `broker.rack`.
     fn set_racks(
         &mut self,
         group: &mut Group,

@@ -1,4 +1,7 @@
 //! Encodes settings and a set of failures as a scenario name, for the Explorer's links.
+//!
+//! A name begins with the values of the replication factor, the min ISR, `acks`, unclean elections,
+//! the ELR and `flush.messages`, in that order.
 
 use super::DEFAULT_FAILURES;
 use super::failures::Failures;

@@ -6,6 +6,10 @@
 //!
 //! There are few orderly runs, so exploring them finds losses that are too deep for a search of all
 //! interleavings. They contain hardly any races, so they cannot show that a configuration is safe.
+//!
+//! A stage's *outline* omits broker ids and epochs, so stages with equal outlines are equivalent.
+//! An *event* is a produce, a failure or the return of a broker, and leads from one stage to the
+//! next.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,7 +24,8 @@ use super::trial::Trial;
 /// The orderly runs of one protocol and topic, for the rows and for the advice.
 pub(super) struct Orderly<'a> {
     plain: Graph<'a>,
-    /// The runs that begin with [`Stage::after_late_lag`], which counts as one lag failure.
+    /// The runs that begin with the leader alone in the ISR, although its followers have fetched
+    /// the record. That start counts as one lag failure.
     after_late_lag: Graph<'a>,
 }
 
@@ -47,6 +52,7 @@ type Remaining = [u8; FAILURES.len()];
 
 /// A stage that the search has yet to expand.
 struct Visit {
+    /// The stage's index in [`Graph::stages`].
     number: usize,
     remaining: Remaining,
     /// The events that have led to the stage.
@@ -120,6 +126,7 @@ impl<'a> Graph<'a> {
                 losing.push(LosingRun { is_acknowledged: stage.run.acknowledged, events });
                 continue;
             }
+            // The run has only one record. If the leader refused it, nothing can be lost.
             if stage.run.is_refused && !stage.has_appended() {
                 continue;
             }

@@ -1,4 +1,9 @@
 //! Summarizes the results for all groups of partitions, worst first.
+//!
+//! A *group* is the partitions that have equal settings. An analysis has one *row* for each set of
+//! failures that it tried. An *ordinary* loss needs none of Kafka's known races. A group *falls
+//! short* if at most two failures cause such a loss, unless they are a *blackout*, which hits every
+//! replica. A *place* says where a setting was read.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -25,6 +30,7 @@ pub const HEADER: [&str; 4] = ["loses a record with", "settings", "topics", "for
 pub const CAVEAT: &str = "Each row shows a smallest set of ordinary failures that was found to \
     lose a record. A bounded search can miss a loss.";
 
+/// A group of partitions with the result of its analysis.
 #[derive(Debug)]
 pub struct Judged {
     pub group: Group,
@@ -50,7 +56,7 @@ pub fn judge(
         .collect();
     let is_alone = groups.len() == 1;
 
-    let mut all = Vec::new();
+    let mut results = Vec::new();
     for group in groups {
         let protocol = release.clone().with_faults(&group.faults);
         let analysis = group.is_searched().then(|| analyse(group.settings, protocol.clone()));
@@ -61,10 +67,10 @@ pub fn judge(
             let context = Context { names: &names, pins, is_alone, inheriting, outages, lagging };
             Summary::of(analysis, &context)
         });
-        all.push(Judged { group, protocol, analysis, summary });
+        results.push(Judged { group, protocol, analysis, summary });
     }
 
-    all.sort_by_cached_key(|judged| {
+    results.sort_by_cached_key(|judged| {
         let likeliest_loss = match judged.ordinary_losses().first() {
             Some(row) => (row.failures.size(), row.failures.rarity()),
             None => (usize::MAX, 0),
@@ -78,7 +84,7 @@ pub fn judge(
             Reverse(judged.smallest_losses().count()),
         )
     });
-    all
+    results
 }
 
 /// Returns the number of topics that have a partition in any of these groups. A new topic with the
@@ -95,45 +101,46 @@ pub fn topics<'a>(groups: impl IntoIterator<Item = &'a Judged>) -> usize {
 }
 
 /// Lists the kinds of failure that were tried for any group.
-pub fn tried(all: &[Judged]) -> String {
-    let rows = all.iter().flat_map(|judged| &judged.analysis).flat_map(|analysis| &analysis.rows);
+pub fn tried(groups: &[Judged]) -> String {
+    let rows =
+        groups.iter().flat_map(|judged| &judged.analysis).flat_map(|analysis| &analysis.rows);
     kinds_in(rows.map(|row| &row.failures))
 }
 
 /// Returns the partitions that decide the verdict: the first that need a change, or else the worst.
-pub fn least_safe(all: &[Judged]) -> &Judged {
-    all.iter().find(|judged| judged.need() == Some(Need::Change)).unwrap_or(&all[0])
+pub fn least_safe(groups: &[Judged]) -> &Judged {
+    groups.iter().find(|judged| judged.need() == Some(Need::Change)).unwrap_or(&groups[0])
 }
 
 /// Summarizes the results of all topics. With only one topic, describes its worst partitions.
-pub fn answer(all: &[Judged]) -> String {
-    if topics(all) < 2 {
-        return all[0].answer();
+pub fn answer(groups: &[Judged]) -> String {
+    if topics(groups) < 2 {
+        return groups[0].answer();
     }
 
-    let mut sentences = vec![sentence_on_losses(all)];
+    let mut sentences = vec![sentence_on_losses(groups)];
     // Adds a sentence with the number of topics to which something applies, if there are any.
     let mut add = |beginning: &str, applies: &dyn Fn(&Judged) -> bool| {
-        let count = topics(all.iter().filter(|judged| applies(judged)));
+        let count = topics(groups.iter().filter(|judged| applies(judged)));
         if count > 0 {
             sentences.push(format!("{beginning} {}.", counted(count, "topic")));
         }
     };
-    let is = |condition| move |judged: &Judged| judged.group.condition == condition;
+    let has_condition = |condition| move |judged: &Judged| judged.group.condition == condition;
 
     add("A change is needed in", &|judged| judged.need() == Some(Need::Change));
     add("A search was cut short in", &|judged| judged.need() == Some(Need::Unknown));
-    add("A partition has NO LEADER in", &is(Condition::Leaderless));
+    add("A partition has NO LEADER in", &has_condition(Condition::Leaderless));
     add("Replicas are out of sync in", &|judged| judged.group.settings.out_of_sync != 0);
     add("Every acks=all produce is REJECTED in", &Judged::rejects_writes);
-    add("There are fewer brokers than replicas in", &is(Condition::TooFewBrokers));
-    add("There are too many replicas to search in", &is(Condition::TooManyReplicas));
+    add("There are fewer brokers than replicas in", &has_condition(Condition::TooFewBrokers));
+    add("There are too many replicas to search in", &has_condition(Condition::TooManyReplicas));
     sentences.join(" ")
 }
 
 /// Says how few ordinary failures lose a record in the weakest topics, or that no loss was found.
-fn sentence_on_losses(all: &[Judged]) -> String {
-    let weak = || all.iter().filter(|judged| judged.falls_short());
+fn sentence_on_losses(groups: &[Judged]) -> String {
+    let weak = || groups.iter().filter(|judged| judged.falls_short());
     let failures_to_lose =
         |judged: &Judged| judged.ordinary_losses().first().map(|row| row.failures.size());
 
@@ -143,30 +150,31 @@ fn sentence_on_losses(all: &[Judged]) -> String {
             "A record CAN BE LOST with {} in {} of {}.",
             counted(fewest, "failure"),
             thousands(weakest as u64),
-            counted(topics(all), "topic")
+            counted(topics(groups), "topic")
         );
     }
 
-    let searched = topics(all) - topics(all.iter().filter(|judged| judged.analysis.is_none()));
+    let searched =
+        topics(groups) - topics(groups.iter().filter(|judged| judged.analysis.is_none()));
     if searched == 0 {
         return "No topic was searched in full.".to_owned();
     }
     format!(
         "No two ordinary failures ({}) were found to lose a record in {}, short of a blackout.",
-        tried(all),
+        tried(groups),
         counted(searched, "topic")
     )
 }
 
 /// Lists in one sentence the values that were assumed for at least one group.
-pub fn assumptions(all: &[Judged]) -> Option<String> {
+pub fn assumptions(groups: &[Judged]) -> Option<String> {
     let mut values = Vec::new();
     for key in Key::all() {
-        if let Some(judged) = all.iter().find(|judged| judged.group.assumed.contains(&key)) {
+        if let Some(judged) = groups.iter().find(|judged| judged.group.assumed.contains(&key)) {
             values.push(judged.group.settings.show(key));
         }
     }
-    if all.first().is_some_and(Judged::assumes_release) {
+    if groups.first().is_some_and(Judged::assumes_release) {
         values.push("the release".to_owned());
     }
 
@@ -215,7 +223,8 @@ impl Judged {
 
     /// Returns the answer and its notes as one paragraph.
     pub fn answer(&self) -> String {
-        let answer = Answer::of(std::slice::from_ref(self), false);
+        let gate_passes = false;
+        let answer = Answer::of(std::slice::from_ref(self), gate_passes);
         let lines = answer.paragraphs().concat();
         let mut sentences: Vec<String> =
             lines.iter().map(|line| line.to_string().trim_start().to_owned()).collect();

@@ -3,6 +3,9 @@
 //! With five brokers, the races at that point are too deep for a search from the initial state. So
 //! the cluster is run until it is idle after the first failure, and only the later steps are
 //! interleaved. This search can find a loss, but cannot rule one out.
+//!
+//! A `Trial` is the model for one set of failures, with the steps that lead to its starting states.
+//! A `Stage` is a state in which the cluster is idle, with the run that led there.
 
 use klog_search::Limits;
 use klog_terms::property::Property;
@@ -19,17 +22,18 @@ const STARTS: usize = 2;
 /// Searches for a loss while followers rejoin. The trial must have no out-of-sync replicas.
 pub(super) fn loss(trial: &Trial, limits: &Limits) -> Option<Path> {
     let kinds = [Failure::Lag, Failure::ZoneCutOff, Failure::ZonePowerLoss];
-    let first = kinds.into_iter().find(|kind| trial.failures.count(*kind) > 0)?;
+    let first_failure = kinds.into_iter().find(|kind| trial.failures.count(*kind) > 0)?;
     let starts = Stage::starts(trial);
 
-    starts[0].before_rejoining(first).into_iter().take(STARTS).find_map(|stage| {
-        let rest = Trial {
+    starts[0].before_rejoining(first_failure).into_iter().take(STARTS).find_map(|stage| {
+        let after_first = Trial {
             system: trial.system.for_thread(),
             settings: trial.settings,
-            failures: trial.failures.without(first),
+            failures: trial.failures.without(first_failure),
             starts: vec![stage.run.path],
         };
-        let path = interleavings(&rest, Property::DataLoss, limits).path?;
+        let path = interleavings(&after_first, Property::DataLoss, limits).path?;
+        // The path includes the first failure, so it is a path of the whole trial.
         Path::shortened(trial, &path.actions)
     })
 }

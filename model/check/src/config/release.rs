@@ -1,4 +1,8 @@
 //! Decides which release of Kafka runs, and what follows from that.
+//!
+//! The model has one `Protocol` for each range of releases that replicate in the same way. Its
+//! *faults* are the fixes that it lacks. `Sources` has what the input files say, and a *place*
+//! tells the user where a value was read or why it is assumed.
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
@@ -25,7 +29,7 @@ pub struct Release {
 impl Release {
     /// Returns the release that `--protocol` names, or else the oldest in the files.
     pub fn of(sources: &Sources, flags: &Flags<'_>) -> Result<Self, String> {
-        let new = |protocol: Protocol, name: &str, version, place| {
+        let release_with = |protocol: Protocol, name: &str, version, place| {
             let mode = if has_elr(&protocol) { Mode::Kraft } else { sources.mode() };
             Self { protocol, name: shown(name), added: Vec::new(), version, place, mode }
         };
@@ -33,7 +37,7 @@ impl Release {
         if let Some(typed) = flags.protocol {
             let (protocol, added) = with_added_faults(typed)?;
             let place = Some(flags.place.to_owned());
-            return Ok(Self { added, ..new(protocol, typed, version(typed), place) });
+            return Ok(Self { added, ..release_with(protocol, typed, version(typed), place) });
         }
 
         // An unreadable release sorts first, so its error is reported.
@@ -42,14 +46,15 @@ impl Release {
             let place = sign_of_kafka_3(sources, flags)
                 .map(|sign| format!("{ASSUMED} to be 3.9, the last release with {sign}"));
             let name = if place.is_some() { "3.9" } else { "4.4" };
-            return Ok(new(names::protocol(name)?, name, None, place));
+            return Ok(release_with(names::protocol(name)?, name, None, place));
         };
 
         let name = shown(value.as_ref().map_err(|why| format!("{why}, or pass --protocol"))?);
+        // A rung is the name of the protocol that stands for a range of releases.
         let Some(protocol) = names::rung(&name).and_then(Protocol::by_name) else {
             return Err(format!("{place}: no rules are known for Kafka `{name}`; pass --protocol"));
         };
-        Ok(new(protocol, &name, version(&name), Some(format!("{place} (Kafka {name})"))))
+        Ok(release_with(protocol, &name, version(&name), Some(format!("{place} (Kafka {name})"))))
     }
 
     fn is_before(&self, first: Version) -> bool {

@@ -1,5 +1,8 @@
 //! A single run of the model. A run *settles* by taking *automatic* steps (metadata updates,
 //! message deliveries and lag checks) until nothing changes.
+//!
+//! The controller's `image` is its current metadata of the partition. In a bit mask of brokers,
+//! `1 << n` stands for broker `n`.
 
 use klog_search::system::System;
 use klog_search::system::state::{State, StateExt as _};
@@ -93,8 +96,9 @@ impl<'a> Run<'a> {
             }
         }
 
-        let changes_state = self.state != outcome.row;
-        self.state = outcome.row;
+        let next_state = outcome.row;
+        let changes_state = self.state != next_state;
+        self.state = next_state;
         if changes_state {
             self.path.push(action);
         }

@@ -1,4 +1,9 @@
 //! Searches all interleavings of one set of failures, under a given protocol and settings.
+//!
+//! A `Trial` holds those three, and the model for them. The model's own budgets cannot express
+//! every kind of failure, such as that of a zone. So the search is *confined*: with each state it
+//! keeps an `Allowance`, which counts the failures that are left, and it takes only the steps that
+//! this allows.
 
 use klog_search::system::System;
 use klog_search::{Confinement, Limits, search_confined};
@@ -25,6 +30,8 @@ pub(super) fn search(trial: &Trial, goal: Property, states: u64, limits: &Limits
     interleavings(trial, goal, &Limits { states: Some(states), threads: 1, ..limits.clone() })
 }
 
+/// Searches for a state that violates `goal`. Brokers are interchangeable unless a rule of the
+/// protocol tells them apart.
 pub(super) fn interleavings(trial: &Trial, goal: Property, limits: &Limits) -> Finding {
     let System { protocol, bounds, .. } = &trial.system;
     let system = if protocol.asymmetric_rule().is_none() {
@@ -50,6 +57,7 @@ impl Confinement for Trial {
         (&self.starts, Allowance::of(&self.failures).word())
     }
 
+    /// Whether it matters which broker is which, as it does for zones and out-of-sync replicas.
     fn reads_names(&self, word: u32, action: Action) -> bool {
         let may_be_of_zone = Budget::spent_by(action).is_some() && self.failures.has_zone();
         may_be_of_zone

@@ -1,4 +1,9 @@
 //! Collects the settings from all input files, and decides which value takes effect.
+//!
+//! The readers in `input` add values, and `groups` looks them up. Each value belongs to a
+//! [`Scope`], such as one broker or one topic, and has a [`Rank`] within it. A `Key` names one of
+//! the six settings that every partition has, such as the min ISR. A *place* is the file and line
+//! to show in a message. A *mere broker* is one that is not a controller too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -29,7 +34,9 @@ pub enum Scope {
 pub enum Rank {
     /// The default that applies if nothing is set.
     Implied,
+    /// A value under a setting's other name, such as `default.replication.factor`.
     OtherName,
+    /// A value under a setting's primary name, such as `replication.factor`.
     FirstName,
     /// A cluster-wide default set with `kafka-configs`.
     ClusterDefault,
@@ -413,6 +420,7 @@ impl Sources {
         features: Features,
     ) -> (Option<&Stated>, Vec<String>) {
         let mut warnings = Vec::new();
+        // Split the scopes that may have a value into those whose value counts, and the others.
         let (mut deciding, overruled): (Vec<&Scope>, Vec<&Scope>) = self
             .entries
             .keys()

@@ -1,5 +1,10 @@
 //! The stages of an orderly run (see [`super::orderly`]). A *stage* is a state in which the cluster
 //! is idle. An event, such as a failure or a restart, leads to the next stage.
+//!
+//! A `Run` is the model's state with the steps that led to it. It *settles* by delivering messages
+//! until nothing changes. A follower lags because its fetches are *held* back. An `Allowance`
+//! counts the failures that may still happen, and the controller's `image` is its current metadata.
+//! In a bit mask of replicas, `1 << n` stands for replica `n`.
 
 use std::collections::BTreeSet;
 
@@ -171,8 +176,8 @@ impl<'a> Stage<'a> {
 
     /// Returns the replicas that are equivalent to this one, and have a lower id.
     fn earlier_equivalents(&self, replica: Node) -> impl Iterator<Item = Node> {
-        let own = self.replica_outline(replica);
-        (1..replica).filter(move |other| self.replica_outline(*other) == own)
+        let outline = self.replica_outline(replica);
+        (1..replica).filter(move |other| self.replica_outline(*other) == outline)
     }
 
     /// Returns the idle states that `event` can lead to. Among equivalent brokers, the event is

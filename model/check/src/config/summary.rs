@@ -1,5 +1,10 @@
 //! Puts an analysis into sentences: what the topic survives, how it loses a record, what to change,
 //! and what Kafka's gaps add. Notes then say what the search has left open.
+//!
+//! The analysis has one *row* for each set of failures that it tried. A *gap* is one of the known
+//! races in Kafka's protocol (docs/findings.md). A row's `lost` is the result of its search, and
+//! `without_gaps` is the result if those races were fixed. A loss is *ordinary* if it needs no gap.
+//! A search is *exhausted* if it saw every interleaving, and *bounded* if not.
 
 use std::collections::BTreeMap;
 
@@ -94,7 +99,8 @@ pub fn survived(analysis: &Analysis) -> Option<String> {
         format!("any {} {noun}{zone}", number_word(count))
     };
 
-    match (with_races, without_races > with_races) {
+    let races_matter = without_races > with_races;
+    match (with_races, races_matter) {
         (0, false) => None,
         (0, true) => Some(format!("{} {BUT_FOR_RACES}", any(without_races))),
         (_, false) => Some(any(with_races)),
@@ -183,16 +189,16 @@ pub const NO_CHANGE_SUFFICES: &str =
     "A change is needed, but none that was tried is enough; --paths names the cause.";
 
 fn change(analysis: &Analysis, advised: &[Change], context: &Context<'_>) -> String {
-    let mut all = outage::remedies(&Vec::from_iter(context.outages));
-    all.extend_from_slice(advised);
-    let clause = capitalized(&in_one_clause(&all));
+    let mut actions = outage::remedies(&Vec::from_iter(context.outages));
+    actions.extend_from_slice(advised);
+    let clause = capitalized(&in_one_clause(&actions));
 
     match (analysis.need(), &analysis.advice) {
         (Need::Change, Some(advice)) => {
             format!("{clause}; {}.", cost(analysis.settings, advice.settings, context))
         }
         (Need::Change, None) => NO_CHANGE_SUFFICES.to_owned(),
-        _ if !all.is_empty() => format!("{clause}."),
+        _ if !actions.is_empty() => format!("{clause}."),
         (Need::Unknown, _) => "A bounded search found nothing to change.".to_owned(),
         (Need::Nothing, _) => "Change nothing.".to_owned(),
     }

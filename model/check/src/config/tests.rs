@@ -1,3 +1,10 @@
+//! Tests the analysis of a topic's settings, and the advice that follows from it.
+//!
+//! A `Trial` is the model for one protocol, one topic's settings and one set of failures. An
+//! `Allowance` counts the failures that may still happen in it. An analysis has a *row* for each
+//! set of failures, and a `Summary` puts it into sentences. In `out_of_sync`, `1 << n` stands for
+//! replica `n`, and replica 1 leads.
+
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -19,6 +26,7 @@ use super::summary::Summary;
 use super::trial::Trial;
 use super::{Analysis, Depth, Question, analyse, proof, rejoining, sets_to_try, text};
 
+/// Returns settings with one replica for each zone in a list such as `a,a,b`.
 pub fn placed(racks: &str, min_isr: u8) -> Settings {
     let replicas = racks.split(',').count() as u8;
     let mut settings = Settings { replicas, min_isr, ..Settings::DEFAULT };
@@ -32,8 +40,8 @@ fn under_kafka(settings: Settings, set: &str) -> Trial {
     Trial::new(&Protocol::by_name(KAFKA).unwrap(), settings, &set)
 }
 
-/// Returns the length of the shortest path to a loss, found without reductions.
-fn plainly(trial: &Trial) -> Option<usize> {
+/// Returns the length of the shortest path to a loss, found by a plain breadth-first search.
+fn shortest_loss_without_reductions(trial: &Trial) -> Option<usize> {
     let begin =
         |start: &Vec<_>| (Run::new(&trial.system, 0, start), Allowance::of(&trial.failures), 0);
     let mut queue: VecDeque<_> = trial.starts.iter().map(begin).collect();
@@ -67,9 +75,13 @@ fn the_reductions_keep_verdict_and_length_for_zones_and_replicas_out_of_sync() {
         (degraded("a,b,c", 2, 0b1100), "power loss", false),
     ] {
         let trial = under_kafka(settings, set);
-        let found = search_confined(&trial.system, &trial, DataLoss, &Limits::default()).1;
-        let found = (found.is_some(), found.map(|path| path.len()));
-        assert_eq!(found, (loses, plainly(&trial)), "{set} with {settings}");
+        let (_, path) = search_confined(&trial.system, &trial, DataLoss, &Limits::default());
+        let found = (path.is_some(), path.map(|path| path.len()));
+        assert_eq!(
+            found,
+            (loses, shortest_loss_without_reductions(&trial)),
+            "{set} with {settings}"
+        );
     }
 }
 
@@ -96,7 +108,8 @@ fn a_zone_that_comes_back_meets_the_race_of_two_followers_that_rejoin() {
 
 #[test]
 fn a_search_finds_no_loss_in_what_is_called_proved() {
-    let (mut proved, mut losing) = (0, 0);
+    let mut proved = 0;
+    let mut losing = 0;
     for (min_isr, unclean, out_of_sync) in
         [(1, true, 0), (1, false, 4), (2, false, 0), (2, true, 4)]
     {
@@ -105,8 +118,12 @@ fn a_search_finds_no_loss_in_what_is_called_proved() {
             let trial = Trial::new(&Protocol::plain(), settings, &set);
             let is_safe = interleavings(&trial, DataLoss, &Limits::default()).is_safe();
             assert!(is_safe || !proof::covers(&trial), "{set} with {settings}");
-            proved += usize::from(proof::covers(&trial));
-            losing += usize::from(!is_safe);
+            if proof::covers(&trial) {
+                proved += 1;
+            }
+            if !is_safe {
+                losing += 1;
+            }
         }
     }
     assert!(proved > 50 && losing > 10, "{proved} and {losing}");

@@ -1,4 +1,9 @@
 //! Formats the rows of an analysis: the table, and the steps to each loss.
+//!
+//! A row is the result for one set of failures. Its `lost` is the search for the loss of an
+//! acknowledged record, and `vanishes` that for a record which consumers could read. Its `klog` is
+//! the result under klog's rules. An *account* explains a loss in words. The table's own terms are
+//! defined in [`words`].
 
 use std::fmt::Write as _;
 
@@ -58,8 +63,8 @@ pub fn legend() -> String {
     align(&lines, &[])
 }
 
-pub fn table(analysis: &Analysis, all: bool) -> String {
-    let (shown, omitted) = shown(analysis, all);
+pub fn table(analysis: &Analysis, shows_all: bool) -> String {
+    let (shown, omitted) = shown(analysis, shows_all);
     let mut lines = vec![header(analysis).map(String::from)];
     lines.extend(shown.into_iter().map(cells));
 
@@ -70,9 +75,9 @@ pub fn table(analysis: &Analysis, all: bool) -> String {
     text
 }
 
-/// Selects the table's rows. Without `all`, omits the sets of failures that show nothing new, and
-/// returns a phrase that counts them.
-pub fn shown(analysis: &Analysis, all: bool) -> (Vec<&Row>, Option<String>) {
+/// Selects the table's rows. Unless `shows_all` is set, omits the sets of failures that show
+/// nothing new, and returns a phrase that counts them.
+pub fn shown(analysis: &Analysis, shows_all: bool) -> (Vec<&Row>, Option<String>) {
     // Whether producers fare worse under these failures than under every subset of them.
     let stalls_first = |row: &Row| {
         let subsets =
@@ -80,11 +85,11 @@ pub fn shown(analysis: &Analysis, all: bool) -> (Vec<&Row>, Option<String>) {
         subsets.map(|subset| subset.producers).max() < Some(row.producers)
     };
     let is_shown = |row: &&Row| {
-        all || row.loss().is_some() || row.failures.is_power_alone() || stalls_first(row)
+        shows_all || row.loss().is_some() || row.failures.is_power_alone() || stalls_first(row)
     };
 
     let (mut shown, omitted): (Vec<&Row>, Vec<&Row>) = analysis.rows.iter().partition(is_shown);
-    if !all {
+    if !shows_all {
         shown.sort_by_key(|row| (row.loss().is_none(), row.failures.size(), row.needs_race()));
     }
     (shown, count_omitted(&omitted))

@@ -1,4 +1,9 @@
 //! A trial combines a set of failures, a protocol and a topic's settings with the starting states.
+//!
+//! A `Run` steps through the model, and *settles* by delivering messages until nothing changes. It
+//! keeps a follower out of sync by *holding* back its fetches. An `Allowance` counts the failures
+//! that may still happen. In a bit mask of replicas, `1 << n` stands for replica `n`, and replica 1
+//! leads at first.
 
 use klog_protocol::Protocol;
 use klog_search::system::System;
@@ -22,6 +27,7 @@ pub(super) struct Trial {
 impl Trial {
     pub fn new(protocol: &Protocol, settings: Settings, failures: &Failures) -> Self {
         let system = System::new(protocol.clone(), failures.bounds(settings));
+        // In the first start, every out-of-sync replica leaves before the record is produced.
         let mut starts = vec![degrading_steps(&system, settings, 0, false)];
 
         // An ISR below the min ISR rejects acks=all produces. So also start from states in which

@@ -1,5 +1,8 @@
 //! The settings that make a release of Kafka replicate as an older one did: the message format, the
 //! inter-broker protocol and the metadata version.
+//!
+//! A file that sets such a version *pins* it. The model represents each fix that a pin withholds as
+//! a `Fault` of the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

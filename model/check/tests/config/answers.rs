@@ -1,4 +1,7 @@
 //! Tests what the answer of `check config` begins with, and in which order the rest follows.
+//!
+//! `config` runs the command on a file with the given text, and returns its exit code and output.
+//! `GOOD` describes a topic with three replicas and min ISR 2.
 
 use serde_json::{Value, json};
 

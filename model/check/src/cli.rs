@@ -75,6 +75,7 @@ pub fn main() -> ExitCode {
 
     let result = match refusal::guard(|| dispatch(args, &interrupted)) {
         Ok(result) => result,
+        // The command panicked because of a rule of the user's, or else because of a bug.
         Err(Some(sentence)) => Err(sentence.to_owned()),
         Err(None) => return ExitCode::from(exit::INTERNAL),
     };

@@ -3,6 +3,14 @@
 //!
 //! A verdict says one thing: that a record is lost, that the rules are not at fault for a loss, or
 //! what holds. A sentence that says that something holds names the failures that were tried.
+//!
+//! A *run* is the `Report` of one search. It has a *row* with the result of each property, and of
+//! each *witness*, which is a situation that the search tries to reach, such as a loss. A search is
+//! *exhausted* if it saw every state, *complete* if it is exhausted or found its only goal, and
+//! otherwise *bounded*. It is *vacuous* if no write succeeded, or a requested failure never
+//! happened. *Walks* are random paths, which prove nothing. The *guarantee* is that a committed
+//! record survives, unless min ISR copies are destroyed or an election is unclean. A loss outside
+//! it violates no property. An *account* explains a loss or a violation in words.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -89,6 +97,7 @@ pub fn answer_among(
 
 /// Warns that finding nothing does not clear a release of Kafka, or another faulty protocol.
 pub fn known_losses(run: &Report) -> Option<String> {
+    // A TLA+ module has no scope. `run.faults` also lists what the user has added.
     let has_known_faults = run.scope().is_some() && run.faults.len() > run.added.len();
     (has_known_faults && run.panic.is_none())
         .then(|| format!("{} has known losses beyond these bounds.", run.protocol))
@@ -209,20 +218,21 @@ pub fn causes<'a>(runs: impl IntoIterator<Item = &'a Report>) -> Option<String> 
         return None;
     }
 
-    let each = counts.iter().map(|(cause, runs)| format!("{} ({runs})", cause.name()));
-    Some(each.collect::<Vec<_>>().join(", "))
+    let phrases = counts.iter().map(|(cause, runs)| format!("{} ({runs})", cause.name()));
+    Some(phrases.collect::<Vec<_>>().join(", "))
 }
 
 /// Counts the states in which a property left out some record, by reason.
 pub fn exempt(runs: &[Report]) -> Option<String> {
-    let states = |reason: &Exemption| {
-        let each = runs.iter().filter_map(|run| run.exempt.get(reason.id()));
-        let states: u64 = each.sum();
+    let phrase = |reason: &Exemption| {
+        let states: u64 = runs.iter().filter_map(|run| run.exempt.get(reason.id())).sum();
         (states > 0).then(|| format!("{} after {}", counted(states, "states"), reason.cause()))
     };
-    let each: Vec<String> = Exemption::ALL.iter().filter_map(states).collect();
-    (!each.is_empty())
-        .then(|| format!("Some record was outside the guarantee in {}.", each.join("; in ")))
+    let phrases: Vec<String> = Exemption::ALL.iter().filter_map(phrase).collect();
+    if phrases.is_empty() {
+        return None;
+    }
+    Some(format!("Some record was outside the guarantee in {}.", phrases.join("; in ")))
 }
 
 /// The length of a row's trace as a suffix, if it is known.
@@ -238,6 +248,7 @@ pub fn violated(row: &Row) -> String {
     format!("VIOLATED {}{}", row.id, length(row))
 }
 
+/// Explains a violation: what happened, its cause and its fix.
 fn violation(run: &Report, row: &Row, detail: Detail) -> Vec<String> {
     let blame = blame(run, row);
     let account = account_of_violation(run, row, blame.as_ref());
@@ -258,6 +269,8 @@ fn violation(run: &Report, row: &Row, detail: Detail) -> Vec<String> {
         lines.retain(|line| !line.starts_with(account::FIX));
         lines.push(format!("{}: {WITHOUT_EPOCH_STARTS}", account::FIX));
     }
+
+    // `run.added` names the faults and rules that the user has added to the protocol.
     let culprits = blame.map(|blame| blame.needed()).unwrap_or_default();
     let is_by_change = run.added.iter().any(|name| culprits.contains(name));
     if !run.added.is_empty() && !culprits.is_empty() && !is_by_change {

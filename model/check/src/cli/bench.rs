@@ -1,4 +1,8 @@
 //! `check bench`: compares the search engine with others, each run in a separate process.
+//!
+//! A benchmark has two *sides*, ours and a reference. The reference is another engine, another
+//! checker (a *peer*), our own engine on another task, or a stored figure. To measure a side, the
+//! program starts itself with `--case`.
 
 mod peers;
 
@@ -47,9 +51,9 @@ struct Bench {
 
 /// Returns the benchmarks for which this machine has enough cores and the required programs.
 fn benches() -> Vec<Bench> {
-    let mut all = Vec::new();
+    let mut benches = Vec::new();
     let mut add = |name, ours, reference_name, reference| {
-        all.push(Bench { name, ours, reference_name, reference });
+        benches.push(Bench { name, ours, reference_name, reference });
     };
 
     for bench in BENCHES {
@@ -79,18 +83,18 @@ fn benches() -> Vec<Bench> {
     for peer in PEERS.iter().filter(|peer| peer.is_installed()) {
         add(format!("packed-log-{}", peer.program), packed, peer.label, Side::Peer(peer));
     }
-    all
+    benches
 }
 
-fn sample_name(at: usize) -> String {
-    let (line, _) = &samples()[at];
+fn sample_name(sample: usize) -> String {
+    let (line, _) = &samples()[sample];
     let rule = line.split(':').next().unwrap_or_default();
     format!("rule-{}", rule.replace('_', "-"))
 }
 
 /// Searches the first million states of a large scenario, on one thread.
-fn measure_rule(at: usize, as_line: bool) -> Result<Measurement, UsageError> {
-    let (line, fault) = &samples()[at];
+fn measure_rule(sample: usize, as_line: bool) -> Result<Measurement, UsageError> {
+    let (line, fault) = &samples()[sample];
     let protocol = if as_line {
         Line::parse(line)?.add_to(Protocol::plain())?
     } else {
@@ -163,9 +167,10 @@ struct ReferenceFigures {
 }
 
 pub fn bench(command: &args::Bench) -> CommandResult {
-    let all = benches();
+    let available = benches();
+    // With `--case`, this process is the child that measures one side.
     if let Some(name) = &command.case {
-        let sides = all.iter().flat_map(|bench| [bench.ours, bench.reference]);
+        let sides = available.iter().flat_map(|bench| [bench.ours, bench.reference]);
         let cases: BTreeMap<_, _> = sides.filter_map(|side| Some((side.name()?, side))).collect();
         let case = cases.get(name).ok_or_else(|| {
             let names: Vec<String> = cases.keys().cloned().collect();
@@ -175,14 +180,14 @@ pub fn bench(command: &args::Bench) -> CommandResult {
         return Ok((exit::OK, measured + "\n"));
     }
 
-    let selected = |bench: &&Bench| {
+    let is_selected = |bench: &&Bench| {
         let group = bench.name.starts_with("rule-").then_some("rules");
         let names = group.into_iter().chain([&bench.name[..]]);
         command.only.as_ref().is_none_or(|only| spelled(only, names).is_some())
     };
-    let benches: Vec<&Bench> = all.iter().filter(selected).collect();
+    let benches: Vec<&Bench> = available.iter().filter(is_selected).collect();
     if benches.is_empty() {
-        let names = all.iter().map(|bench| &bench.name[..]).collect::<Vec<_>>().join(", ");
+        let names = available.iter().map(|bench| &bench.name[..]).collect::<Vec<_>>().join(", ");
         return Err(format!("there is no such benchmark; choose one of {names}"));
     }
 

@@ -2,6 +2,11 @@
 //! records each loses.
 //!
 //! A *side* is the replay under one of the two protocols.
+//!
+//! A `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
+//! names a step. The *safeguards* are the rules that `klog` has beyond `plain-isr`, such as
+//! recording where each leader epoch starts. A protocol is typed as a base with additions, as in
+//! `klog+truncate-to-hw`, and `parts` splits that.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -66,9 +71,10 @@ pub fn compare(command: &Compare) -> CommandResult {
 
     let mut text = difference(&comparison.difference, &trace, names, command.verbose);
     text.push('\n');
-    for (at, name) in names.iter().enumerate() {
-        let mut sentences = vec![format!("Under {name}, {}.", outcome(&comparison, at).join("; "))];
-        sentences.extend(skipped(sides[at], &trace, &path));
+    for (side, name) in names.iter().enumerate() {
+        let mut sentences =
+            vec![format!("Under {name}, {}.", outcome(&comparison, side).join("; "))];
+        sentences.extend(skipped(sides[side], &trace, &path));
         text += &wrap("", &sentences.join(" "));
     }
     if let Some((fault, version)) = shared_fault(&comparison) {
@@ -88,10 +94,10 @@ fn difference(difference: &Difference, trace: &Trace, names: [&str; 2], verbose:
     let [one, other] = names;
     match difference {
         Difference::None => {
-            let all = trace.steps.len();
+            let count = trace.steps.len();
             wrap(
                 "",
-                &format!("{one} and {other} behave the same in all {all} steps of this trace."),
+                &format!("{one} and {other} behave the same in all {count} steps of this trace."),
             )
         }
         Difference::Internal { step, lines } => {

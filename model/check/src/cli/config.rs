@@ -1,4 +1,8 @@
 //! `check config`: its flags, the files that it reads and writes, and its exit code.
+//!
+//! The files and flags become a `Plan`, which has a *group* for the partitions with equal settings.
+//! Each group is analysed, and is then a `Judged`. An analysis has a *row* for each set of
+//! failures. The *gate* turns the results into the exit code of `--fail-on` and `--strict`.
 
 mod assignments;
 mod files;
@@ -244,13 +248,13 @@ fn read_plan(args: &Args) -> Result<Plan, UsageError> {
         topic: args.topic.as_deref(),
     };
 
-    let rest = assignments::take(&args.files, &mut flags)?;
-    let mut found = files::read(&rest.paths)?;
-    found.files.extend(rest.of_brokers);
+    let remaining = assignments::take(&args.files, &mut flags)?;
+    let mut found = files::read(&remaining.paths)?;
+    found.files.extend(remaining.of_brokers);
 
     let mut plan = plan(&input::read(&found.files)?, &flags)?;
     plan.warnings.extend(found.warnings);
-    plan.warnings.extend(rest.warnings);
+    plan.warnings.extend(remaining.warnings);
     Ok(plan)
 }
 
@@ -263,14 +267,16 @@ fn record_groups(
 ) -> Result<(), UsageError> {
     for (number, judged) in (1..).zip(groups) {
         let Some(analysis) = &judged.analysis else { continue };
-        let own = folder.join(format!("group-{number}"));
-        let folder = if number == 1 { folder } else { &own };
+        let subfolder = folder.join(format!("group-{number}"));
+        let folder = if number == 1 { folder } else { &subfolder };
         prepare(folder)?;
         record_losses(analysis, folder, files)?;
     }
     Ok(())
 }
 
+/// Saves the loss of each row as a trace, and adds its file to `files`. If the protocol has faults
+/// and klog's rules lose the record too, saves that trace as well.
 fn record_losses(
     analysis: &Analysis,
     folder: &Path,
@@ -280,9 +286,9 @@ fn record_losses(
     let property = Property::DataLoss.id();
     let purpose = Purpose { scenario: SCENARIO, property, verdict: "witnessed" };
     for row in &analysis.rows {
-        let of_klog = row.klog.as_ref().filter(|_| !protocol.is_correct());
-        let of_klog = of_klog.and_then(|finding| finding.path.as_ref());
-        for (protocol, path) in [(protocol.clone(), row.loss()), (Protocol::plain(), of_klog)] {
+        let under_klog = row.klog.as_ref().filter(|_| !protocol.is_correct());
+        let under_klog = under_klog.and_then(|finding| finding.path.as_ref());
+        for (protocol, path) in [(protocol.clone(), row.loss()), (Protocol::plain(), under_klog)] {
             let Some(path) = path else { continue };
             let name = row.failures.slug();
             let file = folder.join(format!("{name}-{}.jsonl", protocol.name));

@@ -1,5 +1,12 @@
 //! A counterexample as text: its table, its steps in the model's terms, and the commands that
 //! examine it further.
+//!
+//! A *run* is the `Report` of one search. It has a *row* with the result of each property, and of
+//! each *witness*, which is a situation that the search tries to reach, such as a loss. A row's
+//! `path` has the steps to its violation or witness, and `told` has them as sentences. A
+//! `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
+//! names a step. A `Scope` is the bounds of a search, with an optional limit on all failures
+//! together.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -93,15 +100,15 @@ impl Repetition {
 
         // Different bounds produce a different trace with the same file name, so use a subfolder.
         let is_named = scenario::by_name(scenario).is_some_and(|named| named.bounds == *bounds);
-        let out =
+        let folder =
             if is_named { "out".into() } else { format!("out/{:08x}", of_value(&flags, 0) >> 32) };
         // A search within the path's bounds could find another path than the walks did.
-        let again = match run.walks {
+        let rerun = match run.walks {
             Some(_) => arguments(),
             None => format!("run{flags} --property {}", row.id),
         };
-        let file = format!("{out}/{}", file_name(scenario, &rules, row.id));
-        Self { flags, record: Some(format!("{again} --record {out}")), file }
+        let file = format!("{folder}/{}", file_name(scenario, &rules, row.id));
+        Self { flags, record: Some(format!("{rerun} --record {folder}")), file }
     }
 }
 

@@ -1,4 +1,8 @@
 //! `check drill`: finds the steps with which an operator can force a loss.
+//!
+//! A *drill* is a list of steps, such as killing or pausing a broker, that loses a record in every
+//! order of messages. A *kit* is the set of steps that the operator may use. Each protocol is
+//! searched once with each kit.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -70,8 +74,11 @@ struct Searched {
     is_fault: bool,
     drills: Vec<String>,
     states: usize,
+    /// The losses that some order of messages or checkpoints avoids.
     racy: usize,
+    /// The dangers and losses that were not examined, because their cause was given up.
     unexamined: usize,
+    /// The steps that were not followed, because the brokers did not come to rest.
     restless: usize,
     failures_tried: BTreeSet<&'static str>,
 }
@@ -134,12 +141,12 @@ pub fn drill(args: &Args) -> CommandResult {
     let kits: &[Kit] = if args.links { &[Kit::Links] } else { &Kit::USUAL };
     let mut searched: Vec<Searched> = protocols.iter().map(Searched::new).collect();
     let mut drills = Vec::new();
-    for (kit, at, findings) in search_each(kits, &protocols, args) {
-        searched[at].count(&findings);
+    for (kit, index, findings) in search_each(kits, &protocols, args) {
+        searched[index].count(&findings);
         for found in findings.drills {
-            let mut names = catalogue::add(&mut drills, found, &protocols[at], kit);
-            names.retain(|name| !searched[at].drills.contains(name));
-            searched[at].drills.extend(names);
+            let mut names = catalogue::add(&mut drills, found, &protocols[index], kit);
+            names.retain(|name| !searched[index].drills.contains(name));
+            searched[index].drills.extend(names);
         }
     }
     drills.iter_mut().for_each(catalogue::complete_causes);
@@ -176,20 +183,21 @@ fn search_each(kits: &[Kit], protocols: &[Protocol], args: &Args) -> Vec<(Kit, u
     let order: Vec<usize> = (0..kits.len() * protocols.len()).collect();
     parallel_map(threads(args.threads), "drill", &order, |number| {
         let kit = kits[number / protocols.len()];
-        let at = number % protocols.len();
+        let index = number % protocols.len();
         // The last protocols have the fewest faults, and so the simplest drills.
-        let at = if kit == Kit::Moves { at } else { protocols.len() - 1 - at };
+        let index = if kit == Kit::Moves { index } else { protocols.len() - 1 - index };
 
-        let findings = find(&protocols[at], args.steps, kit);
+        let findings = find(&protocols[index], args.steps, kit);
         if args.all {
             counter.show(done.fetch_add(1, Ordering::Relaxed) + 1, order.len());
         }
-        Some((kit, at, findings))
+        Some((kit, index, findings))
     })
 }
 
 fn answer(verdict: &str, drills: &[Drill]) -> String {
     let mut text = wrap("", verdict);
+    // Drills with the same steps differ only in the order in which the brokers return.
     for orders in drills.chunk_by(|one, other| one.steps == other.steps) {
         let drill = orders.iter().find(|drill| !drill.causes.is_empty()).unwrap_or(&orders[0]);
         let lost = match drill.loses {
@@ -218,8 +226,8 @@ fn steps(drill: &Drill) -> String {
         before = step.then[0].clone();
     }
 
-    let row = |(at, step): (usize, String)| {
-        [format!("{:>4}", at + 1), step, changes.get(at).cloned().unwrap_or_default()]
+    let row = |(index, step): (usize, String)| {
+        [format!("{:>4}", index + 1), step, changes.get(index).cloned().unwrap_or_default()]
     };
     align(&drill.describe_steps().into_iter().enumerate().map(row).collect::<Vec<_>>(), &[])
 }
@@ -231,7 +239,7 @@ pub fn as_flag(drill: &Drill, pace: Duration) -> String {
 }
 
 fn overview(searched: &[Searched], drills: &[Drill]) -> String {
-    let (faults, protocols): (Vec<_>, Vec<_>) = searched.iter().partition(|one| one.is_fault);
+    let (faults, protocols): (Vec<_>, Vec<_>) = searched.iter().partition(|result| result.is_fault);
     let forced = faults.iter().filter(|fault| !fault.drills.is_empty()).count();
     let racy = faults.iter().filter(|fault| fault.drills.is_empty() && fault.racy > 0).count();
     let headline = format!(
@@ -265,14 +273,14 @@ fn bounds(args: &Args, searched: &[Searched]) -> String {
          steps, of which at most {MOST_DISRUPTIONS} kill, stop or move, and loses it within \
          {FINISHING_STEPS} more. It writes within its first {FIRST_WRITE} steps, at most \
          {MOST_WRITES} times, and harms at most one disk. {kits}",
-        counted(total(|one| one.states), "states"),
+        counted(total(|result| result.states), "states"),
         args.steps
     );
 
     let left_out = [
-        (total(|one| one.racy), "losses", "depend on the order of messages or checkpoints"),
-        (total(|one| one.unexamined), "dangers", "have the cause of hundreds of such losses"),
-        (total(|one| one.restless), "steps", "leave the brokers in a livelock"),
+        (total(|result| result.racy), "losses", "depend on the order of messages or checkpoints"),
+        (total(|result| result.unexamined), "dangers", "have the cause of hundreds of such losses"),
+        (total(|result| result.restless), "steps", "leave the brokers in a livelock"),
     ];
     for (count, noun, why) in left_out {
         if count > 0 {

@@ -89,12 +89,13 @@ pub fn of_kafka(bytes: &[u8]) -> Option<String> {
     }
     let kind = kind(bytes, &text)?;
     let sign = SIGNS.iter().find_map(|(words, meaning)| {
-        let at = text.lines().position(|line| line.contains(words))?;
-        Some(format!(" Line {} shows {meaning}.", at + 1))
+        let index = text.lines().position(|line| line.contains(words))?;
+        Some(format!(" Line {} shows {meaning}.", index + 1))
     });
     Some(format!("This is {kind}, not a trace; {ADVICE}.{}", sign.unwrap_or_default()))
 }
 
+/// Names the kind of Kafka's file that has these bytes, which are also given as `text`.
 fn kind(bytes: &[u8], text: &str) -> Option<&'static str> {
     let is_dump =
         text.lines().any(|line| line.starts_with("baseOffset:") || line.starts_with("| offset:"));
@@ -110,11 +111,17 @@ fn kind(bytes: &[u8], text: &str) -> Option<&'static str> {
     };
     // A batch begins with its offset and its length, and has the magic byte 2 after its epoch.
     let is_segment = bytes.starts_with(&[0, 0]) && bytes.get(16) == Some(&2);
-    match () {
-        () if is_segment => Some("a Kafka segment, which `klog dump-log` prints"),
-        () if has_metadata => Some("a Kafka metadata dump"),
-        () if is_dump => Some("a dump of a Kafka segment"),
-        () => text.lines().any(is_logged).then_some("a Kafka log"),
+
+    if is_segment {
+        Some("a Kafka segment, which `klog dump-log` prints")
+    } else if has_metadata {
+        Some("a Kafka metadata dump")
+    } else if is_dump {
+        Some("a dump of a Kafka segment")
+    } else if text.lines().any(is_logged) {
+        Some("a Kafka log")
+    } else {
+        None
     }
 }
 

@@ -1,4 +1,10 @@
 //! The commands that examine one path: `show`, `export`, `explain`, `find`, `explore`.
+//!
+//! A `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
+//! names a step. A `Narration` has a sentence for each step, and an *account* explains a loss in
+//! words. A `Scope` is the bounds of a search, with an optional limit on all failures together.
+//! `--failures` can need several scopes. A *wrong disk* is one that changes unnoticed while its
+//! broker is down.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -49,11 +55,11 @@ pub fn show(command: &Show) -> CommandResult {
     Ok((exit::OK, text))
 }
 
-/// Converts one trace to another tool's format, or any number to one HTML report.
 /// The most states that a page searches for the step after which the partition cannot recover. This
 /// many take a few seconds per trace.
 const RECOVERY_STATES: usize = 200_000;
 
+/// Converts one trace to another tool's format, or any number to one HTML report.
 pub fn export(command: &Export) -> CommandResult {
     let mut files = Vec::new();
     for path in &command.traces {
@@ -63,6 +69,7 @@ pub fn export(command: &Export) -> CommandResult {
     let mut traces = traces.collect::<Result<Vec<_>, String>>()?;
     // Counterexamples first.
     traces.sort_by_key(|(trace, _)| trace.header.verdict != "violated");
+
     let text = match (&traces[..], command.to) {
         ([], _) => return Err("the folder has no traces; `check record` writes some".to_owned()),
         (traces, Format { name: "html", .. }) => {
@@ -80,7 +87,8 @@ pub fn export(command: &Export) -> CommandResult {
     Ok((exit::OK, text))
 }
 
-/// Names the file of a trace. A page may be sent elsewhere, so it omits the folder.
+/// Returns the labelled notes of a trace's page: when recovery becomes impossible, and which file
+/// the trace is. A page may be sent elsewhere, so the notes omit the folder.
 fn origin(trace: &Trace, file: &Path) -> Vec<(&'static str, String)> {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let commands = format!(
@@ -153,7 +161,7 @@ pub fn find(command: &Find) -> CommandResult {
         let navigator = CachingNavigator::new(side);
         match navigator.find(&[], command.max_states, &|view| predicate.holds(view)) {
             SearchResult::Path(path) => found.push((navigator, path)),
-            SearchResult::Exhausted(all) => states += all,
+            SearchResult::Exhausted(reachable) => states += reachable,
             SearchResult::Bounded(explored) => {
                 states += explored;
                 is_bounded = true;

@@ -23,12 +23,14 @@ impl Invocation {
         if env::var_os("CARGO_PKG_NAME").is_some_and(|name| name == env!("CARGO_PKG_NAME")) {
             return Self::by_cargo();
         }
+
         let typed = PathBuf::from(env::args_os().next().unwrap_or_else(|| "check".into()));
         let check = quoted(&typed);
         let beside = typed.with_file_name("conform");
         if beside.components().count() > 1 && beside.is_file() {
             return Self { check, conform: quoted(&beside), install_conform: None };
         }
+
         let path = env::var_os("PATH").unwrap_or_default();
         let is_installed = env::split_paths(&path).any(|folder| folder.join("conform").is_file());
         let built_from = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -43,9 +45,11 @@ impl Invocation {
         let here = env::current_dir().and_then(|here| here.canonicalize()).ok();
         let root = env::var_os("CARGO_MANIFEST_DIR").and_then(|package| checkout(package.as_ref()));
         let elsewhere = root.filter(|root| root.canonicalize().ok() != here);
-        let manifest =
-            |root: PathBuf| format!(" --manifest-path {}", quoted(&root.join("Cargo.toml")));
-        let manifest = elsewhere.map(manifest).unwrap_or_default();
+        let manifest = match elsewhere {
+            Some(root) => format!(" --manifest-path {}", quoted(&root.join("Cargo.toml"))),
+            None => String::new(),
+        };
+
         let profile = if IS_RELEASE { " --release" } else { "" };
         let run = |program| format!("cargo run{profile}{manifest} --bin {program} --");
         Self { check: run("check"), conform: run("conform"), install_conform: None }
@@ -54,8 +58,8 @@ impl Invocation {
 
 /// The arguments of this process, as a shell must be given them.
 pub fn arguments() -> String {
-    let each: Vec<String> = env::args_os().skip(1).map(|word| quoted(Path::new(&word))).collect();
-    each.join(" ")
+    let words: Vec<String> = env::args_os().skip(1).map(|word| quoted(Path::new(&word))).collect();
+    words.join(" ")
 }
 
 /// Returns the workspace root if `package` lies in a checkout.

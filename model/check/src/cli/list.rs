@@ -1,4 +1,9 @@
 //! `check list`: the reference tables, generated from the definitions that the checker uses.
+//!
+//! A *topic* here is a kind of thing to list, such as faults or scenarios. Each thing becomes an
+//! `Entry`, which is printed as text or as Markdown. A *rule* is one decision function of the
+//! model, and its *facts* are the variables that it reads. A *fault* is a known bug that replaces
+//! rules.
 
 use std::fmt::Write as _;
 
@@ -176,8 +181,8 @@ impl Entry {
 /// Lists each protocol. A release has the faults in which it differs from the one before it.
 fn protocols() -> Vec<Entry> {
     let difference = |faults: &[Fault], others: &[Fault]| {
-        let own = faults.iter().filter(|fault| !others.contains(fault));
-        own.map(|fault| fault.info().name).collect::<Vec<_>>().join(", ")
+        let only_here = faults.iter().filter(|fault| !others.contains(fault));
+        only_here.map(|fault| fault.info().name).collect::<Vec<_>>().join(", ")
     };
 
     let mut entries = Vec::new();

@@ -1,4 +1,8 @@
 //! The flags that select what to check (scenario, protocol, faults, bounds), parsed and printed.
+//!
+//! A *scenario* is a named set of bounds, and a *budget* limits how often one kind of failure
+//! happens. A *fault* is a known bug, and a *line* is a rule of the user's, written in one line. A
+//! `Scope` is the bounds of a search, with an optional limit on all failures together.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -309,6 +313,8 @@ impl ModelArgs {
             protocol = line.add_to(protocol)?;
         }
 
+        // Bounds alone start from a scenario without failures. Changed rules with no failure named
+        // start from the default scenario, so that something can go wrong.
         let is_custom = self.has_bounds() && !self.leaves_failures_open(&protocol);
         let default = if is_custom { names::CUSTOM } else { DEFAULT_SCENARIO };
         let scenario = names::scenario(self.scenario.as_deref().unwrap_or(default))?;

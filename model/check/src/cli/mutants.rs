@@ -1,4 +1,7 @@
 //! `check mutants`: mutation testing of the model's rules.
+//!
+//! A *mutant* is the model with one rule changed. It is searched in some small scenarios, and
+//! *survives* if no check notices the change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,9 +40,9 @@ pub fn mutants(command: &Mutants, interrupted: &Arc<AtomicBool>) -> CommandResul
     let text = match command.format {
         MutantFormat::Human if code == exit::INTERRUPTED => {
             let checked = verdicts.len();
-            let all = mutants.len();
+            let total = mutants.len();
             page::human(&verdicts)
-                + &format!("\nInterrupted: {checked} of {all} mutants were checked.\n")
+                + &format!("\nInterrupted: {checked} of {total} mutants were checked.\n")
         }
         MutantFormat::Human => page::human(&verdicts),
         MutantFormat::Markdown => page::markdown(&verdicts),
@@ -64,9 +67,9 @@ fn silence_worker_panics() {
 
 fn check_all(mutants: &[Mutant], thread_count: Option<u16>, limits: &Limits) -> Vec<Verdict> {
     let order: Vec<usize> = (0..mutants.len()).collect();
-    parallel_map(threads(thread_count), WORKER, &order, |at| {
+    parallel_map(threads(thread_count), WORKER, &order, |index| {
         let interrupted = || limits.interrupted.load(Ordering::Relaxed);
-        let verdict = (!interrupted()).then(|| evaluate(&mutants[at], &SCENARIOS, limits));
+        let verdict = (!interrupted()).then(|| evaluate(&mutants[index], &SCENARIOS, limits));
         // The verdict of an interrupted search means nothing.
         verdict.filter(|_| !interrupted())
     })

@@ -1,6 +1,10 @@
 //! The overview that `check` prints without a subcommand. It shows whether acknowledged records
 //! survive with and without epoch-based truncation, and suggests further commands. `--suite ci`
 //! adds a summary of the standard suite.
+//!
+//! A `Job` describes one search, and a *run* is its `Report`, which has a *row* for each property.
+//! Each part of the overview returns its verdict and its text. The least of several verdicts is the
+//! worst.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
@@ -159,7 +163,8 @@ fn confirmation(answers: [Answer; 2]) -> (Verdict, &'static str) {
 /// Summarizes the suite in three lines, and suggests further commands. With `verbose`, also lists
 /// every search.
 pub fn rest(runs: &[Report], verdict: Verdict, verbose: bool) -> String {
-    let mut text = if verbose { suite::table(runs, true) + "\n" } else { String::new() };
+    let mut text =
+        if verbose { suite::table_with_expectations(runs) + "\n" } else { String::new() };
     let hint = if verbose { "" } else { " (--verbose lists them)" };
     let conclusion = suite::conclusion(runs, verdict);
     text += &wrap("", &format!("The suite has {} more searches{hint}. {conclusion}", runs.len()));

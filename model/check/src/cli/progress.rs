@@ -215,13 +215,14 @@ impl ProgressReporter {
             per_second,
             bytes: now.bytes,
         };
-        let count = self.parts.map(|parts| format!("{} of {} {parts}", now.ended, now.searches));
+        let parts_done =
+            self.parts.map(|parts| format!("{} of {} {parts}", now.ended, now.searches));
 
         if self.mode == ShowProgress::Line {
             state.next = elapsed + REDRAW;
             state.drawn = true;
             // Leave the cursor at the start, so that any other output overwrites the line.
-            let note = count.as_deref().or(state.note);
+            let note = parts_done.as_deref().or(state.note);
             let line = match self.searches {
                 1 => now.text(),
                 _ => now.bar(self.done.load(Relaxed) * 100 / self.total.max(1), note),
@@ -233,9 +234,11 @@ impl ProgressReporter {
             draw(&format!("\x1b[K{line}\r"));
         } else {
             state.next = next_due(elapsed);
-            print_error(&match (self.mode, count) {
+            print_error(&match (self.mode, parts_done) {
                 (ShowProgress::Json, _) => serde_json::to_string(&now).expect("plain figures"),
-                (_, Some(count)) => format!("check: so far: {:.0} s, {count}", now.seconds),
+                (_, Some(parts_done)) => {
+                    format!("check: so far: {:.0} s, {parts_done}", now.seconds)
+                }
                 (_, None) => format!("check: so far: {}", now.text()),
             });
         }
@@ -299,7 +302,7 @@ impl Status<'_> {
     fn bar(&self, percent: u64, note: Option<&str>) -> String {
         let Self { scenario, seconds, unique, .. } = self;
         let filled = percent * BAR / 100;
-        let bar: String = (0..BAR).map(|at| if at < filled { '#' } else { '.' }).collect();
+        let bar: String = (0..BAR).map(|cell| if cell < filled { '#' } else { '.' }).collect();
         // A scenario may be searched twice, so the percentage can reach 100 before the end.
         let percent = percent.min(99);
 

@@ -1,4 +1,7 @@
 //! `check record`: writes the catalogue of traces.
+//!
+//! The *catalogue* lists the traces that the repository stores. Each entry is recorded by running
+//! its search again.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -63,6 +66,6 @@ fn no_path(entry: &Entry) -> UsageError {
 }
 
 fn summary(trace: &Trace) -> String {
-    let h = &trace.header;
-    format!("{} {} in {} steps", h.property, h.verdict, h.steps)
+    let header = &trace.header;
+    format!("{} {} in {} steps", header.property, header.verdict, header.steps)
 }

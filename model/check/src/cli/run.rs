@@ -1,4 +1,10 @@
 //! `check run`, and the setup of a search that it shares with `check twin` and the suites.
+//!
+//! A `Job` describes one search, and a *run* is its `Report`. A `Scope` is the bounds of a search,
+//! with an optional limit on all failures together. `--failures` can need several scopes, and each
+//! becomes a job. A *sweep* checks changed rules in one scenario after another. Its searches are
+//! its *stages*. A search keeps single states, or *sets* of them if it is symbolic. A *wrong disk*
+//! is one that changes unnoticed while its broker is down.
 
 use std::fs;
 use std::sync::atomic::AtomicBool;
@@ -39,6 +45,8 @@ const STATES_AFTER_A_LOSS: u64 = 200_000;
 /// After another violation a search goes on to this many states, because a loss explains more.
 const STATES_AFTER_A_VIOLATION: u64 = 2_000_000;
 
+/// Runs `check run`. Validates the flags and builds the jobs. Then does one of four things: random
+/// walks, a sweep, the several searches of `--failures`, or a single search.
 pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandResult {
     let method = method(&command.options)?;
     let (scenario, protocol, bounds) = command.model.resolve()?;
@@ -46,6 +54,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         command.model.require_epoch_starts()?;
     }
     command.model.allow_wrong_disks(command.disks())?;
+    // A budget of wrong disks turns klog's safeguards on.
     let protocol = protocol.facing(command.disks());
 
     let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
@@ -60,8 +69,8 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         let scope = scope.with_elections(command.elections());
         subject::validate(&scope)?;
 
-        let is_plain = scope.failures.is_none() && command.disks().is_none();
-        let expected = if is_plain { expected.clone() } else { None };
+        let is_as_in_suite = scope.failures.is_none() && command.disks().is_none();
+        let expected = if is_as_in_suite { expected.clone() } else { None };
         let job = Job::new(scenario.name, protocol.clone(), scope);
         let job = job.only(only).asked(asked).expected(expected).method(method);
         let symmetry = uses_symmetry(command, &job)?;
@@ -96,13 +105,15 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let run = if command.options.audit { run_twice } else { run };
     let to_the_end = |job: &Job, limits: &Limits| run(job, limits, &files);
     let warned = Once::new();
+    // This search may end early: after a violation, or if the state space is infinite. For large
+    // bounds it tries random walks first.
     let search = |job: &Job, limits: &Limits| {
         let mut job = job.clone().method(method);
         job.limits_after = limits_after_a_violation(command);
-        let finite = |job: &Job, limits: &Limits| {
+        let unless_endless = |job: &Job, limits: &Limits| {
             refusal::cut_short(job, limits, &|limits| to_the_end(job, limits))
         };
-        large::search(&job, limits, &files, &finite, &|| {
+        large::search(&job, limits, &files, &unless_endless, &|| {
             // A program that has chosen a form of progress expects nothing else on standard error.
             let is_for_people = matches!(command.options.show_progress, args::ShowProgress::Auto);
             if let Some(warning) = large::warning(&job.scope()).filter(|_| is_for_people) {
@@ -114,7 +125,8 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         return run_changed(command, &sweep, job, &limits, &search, &to_the_end);
     }
 
-    let search = |job: &Job, limits: &Limits| {
+    // The review notes whether the search was vacuous, as it is if no write succeeded.
+    let search_and_review = |job: &Job, limits: &Limits| {
         let mut report = subject::review(job, search(job, limits)?, limits);
         if is_named_scenario(&report) && !report.added.is_empty() && report.walks.is_none() {
             expect_no_new_loss(job, &mut report, limits);
@@ -129,14 +141,15 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let mode = command.options.show_progress;
     if jobs.len() > 1 {
         // An explicit search uses all threads itself, and a limit on memory is for one search.
-        let is_narrow = jobs.iter().all(|job| job.may_use_sets(&limits, &files));
-        let width = if is_narrow && limits.memory.is_none() { limits.threads } else { 1 };
-        return run_each(&jobs, width, mode, &limits, &search).map(answer);
+        let is_single_threaded = jobs.iter().all(|job| job.may_use_sets(&limits, &files));
+        let width = if is_single_threaded && limits.memory.is_none() { limits.threads } else { 1 };
+        return run_each(&jobs, width, mode, &limits, &search_and_review).map(answer);
     }
 
     connect_hosts(&command.hosts, &command.options, &identity, &mut limits)?;
     limits.watch = ProgressReporter::new(mode).watch(&job.scenario);
-    let result = search(job, &limits);
+    let result = search_and_review(job, &limits);
+    // Dropping the progress callback clears the status line before anything is printed.
     drop(limits);
     finish(result, |report| answer(vec![report]))
 }
@@ -307,18 +320,18 @@ fn conclude(
 ) -> (u8, String) {
     // The walks of a sweep can refute a change, but are no part of its pass.
     let walked = match runs.iter().position(is_fruitless) {
-        Some(at) if criterion == Criterion::Sweep => Some(runs.remove(at)),
+        Some(index) if criterion == Criterion::Sweep => Some(runs.remove(index)),
         _ => None,
     };
 
-    let at = deciding_run(&runs, criterion, change);
+    let index = deciding_run(&runs, criterion, change);
     // A comparison may have closed gaps in that run.
-    let closed = change.and_then(|_| names::protocol(&text::protocol(&runs[at])).ok());
+    let closed = change.and_then(|_| names::protocol(&text::protocol(&runs[index])).ok());
     let protocol = closed.as_ref().unwrap_or(protocol);
 
     // A search may have taken hours, so print its result even if recording fails.
     let verdict = if let Some(folder) = &command.record
-        && let Err(error) = saving::record_paths(protocol, &mut runs[at], folder)
+        && let Err(error) = saving::record_paths(protocol, &mut runs[index], folder)
     {
         print_error(&format!("check: {error}"));
         Verdict::Error
@@ -343,7 +356,7 @@ fn conclude(
 
 /// Returns the index of the run that decides the verdict.
 fn deciding_run(runs: &[Report], criterion: Criterion, change: Option<&Change>) -> usize {
-    let at = if let Some(added) = change.and_then(Change::worst) {
+    let index = if let Some(added) = change.and_then(Change::worst) {
         Some(added.run)
     } else if criterion == Criterion::Sweep {
         decisive(runs).and_then(|shown| runs.iter().position(|run| std::ptr::eq(run, shown)))
@@ -352,7 +365,7 @@ fn deciding_run(runs: &[Report], criterion: Criterion, change: Option<&Change>) 
         answering(runs).or(runs.iter().all(Report::exhausted).then_some(0))
     };
     // A search for one goal ends at the last.
-    at.unwrap_or(runs.len() - 1)
+    index.unwrap_or(runs.len() - 1)
 }
 
 /// Looks up a property or witness: its id and kind.

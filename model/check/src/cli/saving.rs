@@ -1,4 +1,7 @@
 //! Writing trace files, and naming those that `--record` saves.
+//!
+//! A `Report` has a *row* for each property and *witness*, which is a situation that the search
+//! tries to reach. A row's path is its counterexample, or the steps to its witness.
 
 use std::fs::{self, File};
 use std::io;
@@ -107,16 +110,19 @@ pub fn write_new(file: &Path, text: &str) -> Result<(), UsageError> {
 pub fn write_atomically(file: &Path, text: &str, flag: &str) -> Result<(), UsageError> {
     let folder = file.parent().unwrap_or(Path::new("."));
     let temporary = file.with_extension("jsonl.tmp");
-    let error = |at: &Path, e: io::Error| {
-        let at = at.display();
-        if e.kind() == io::ErrorKind::AlreadyExists {
-            format!("{at} already exists; move it away, or choose another folder with {flag}")
+    let describe = |path: &Path, error: io::Error| {
+        let path = path.display();
+        if error.kind() == io::ErrorKind::AlreadyExists {
+            format!("{path} already exists; move it away, or choose another folder with {flag}")
         } else {
-            format!("{at}: {e}; choose a writable folder with {flag}")
+            format!("{path}: {error}; choose a writable folder with {flag}")
         }
     };
-    fs::create_dir_all(folder).map_err(|e| error(file, e))?;
-    let mut new = File::create_new(&temporary).map_err(|e| error(&temporary, e))?;
+
+    fs::create_dir_all(folder).map_err(|error| describe(file, error))?;
+    let mut new = File::create_new(&temporary).map_err(|error| describe(&temporary, error))?;
     let written = new.write_all(text.as_bytes()).and_then(|()| fs::rename(&temporary, file));
-    written.inspect_err(|_| drop(fs::remove_file(&temporary))).map_err(|e| error(file, e))
+    written
+        .inspect_err(|_| drop(fs::remove_file(&temporary)))
+        .map_err(|error| describe(file, error))
 }

@@ -1,6 +1,10 @@
 //! Suites of runs: the standard one, the deep one, and `check suite FILE` with its file format.
 //!
 //! docs/suite.schema.json is generated from [`SuiteFile`], doc comments included.
+//!
+//! A `Job` describes one search, and a `Report` is its result. A row of a suite file becomes one
+//! job, or several if it asks for any N failures. A *witness* is a situation that a search tries to
+//! reach, such as a loss.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -56,7 +60,7 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
 
     let jobs: Vec<_> = suite::standard().into_iter().map(|job| as_asked(job, &options)).collect();
     let sizes: Vec<u64> = jobs.iter().map(size).collect();
-    let mut reports = run_all(&|at| jobs[at].clone(), &sizes, &options, &limits);
+    let mut reports = run_all(&|index| jobs[index].clone(), &sizes, &options, &limits);
     reports.iter_mut().for_each(subject::require_all);
 
     if !options.format.is_human() {
@@ -86,12 +90,15 @@ fn size(job: &Job) -> u64 {
 pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
     let limits = limits(options, interrupted);
     let run = if options.audit { run_twice } else { run };
+
+    // The searches of any N failures come first, and replace the scenarios that they cover.
     let is_redundant = |job: &Job| {
         suite::DEEP_FAILURES.into_iter().any(|cluster| Scope::usual_covers(cluster, &job.bounds))
     };
     let named = suite::deep().into_iter().map(|row| (row.job(), row.levels));
     let any = suite::DEEP_FAILURES.into_iter().flat_map(suite::any_failures).map(|job| (job, None));
     let rows: Vec<_> = any.chain(named.filter(|(job, _)| !is_redundant(job))).collect();
+
     let reporter = ProgressReporter::of_searches(options.show_progress, &vec![1; rows.len()]);
     let mut reports = Vec::new();
     for (job, levels) in rows {
@@ -103,6 +110,7 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
         let mut report = subject::review(&job, report, &limits);
         subject::require_all(&mut report);
         report.levels = levels;
+
         reporter.clear_line();
         // The suite takes long, so report each result as it arrives.
         print_error(&format!("check: {}", text::brief(&report)));
@@ -116,17 +124,18 @@ pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> Com
     let rows = read(&command.file)?;
     let questions = rows.iter().map(|row| question(row, ModelArgs::resolve_quietly));
     let questions = questions.collect::<Result<Vec<_>, _>>()?;
-    let all: Vec<&Job> = questions.iter().flat_map(|question| &question.jobs).collect();
+    let jobs: Vec<&Job> = questions.iter().flat_map(|question| &question.jobs).collect();
 
     let options = &command.options;
-    let sizes = vec![1; all.len()];
+    let sizes = vec![1; jobs.len()];
     let mut reports =
-        run_all(&|at| all[at].clone(), &sizes, options, &limits(options, interrupted));
+        run_all(&|index| jobs[index].clone(), &sizes, options, &limits(options, interrupted));
 
     // A row may have several jobs. Their reports are adjacent, and in the order of the rows.
-    let mut rest = &mut reports[..];
+    let mut unassigned = &mut reports[..];
     for ((number, row), question) in (1..).zip(&rows).zip(&questions) {
-        let of_row = rest.split_off_mut(..question.jobs.len()).expect("each job has a report");
+        let of_row =
+            unassigned.split_off_mut(..question.jobs.len()).expect("each job has a report");
         for report in &mut *of_row {
             if let Some(sentence) = refusal::take(report) {
                 let file = command.file.display();
@@ -148,17 +157,19 @@ fn run_all(
     limits: &Limits,
 ) -> Vec<Report> {
     let mut order: Vec<usize> = (0..sizes.len()).collect();
-    order.sort_by_key(|at| Reverse(sizes[*at]));
+    order.sort_by_key(|index| Reverse(sizes[*index]));
     let run = if options.audit { run_twice } else { run };
     let reporter = ProgressReporter::of_searches(options.show_progress, sizes);
-    let run = |job: &Job, size| {
+    let run_one = |job: &Job, size| {
         let task = reporter.start(&job.scenario, size);
         let limits = Limits { threads: 1, watch: task.watch(), ..limits.clone() };
         let report =
             refusal::cut_short(job, &limits, &|limits| run(job, limits, &Files::default()));
         subject::review(job, report.expect("only files can fail"), &limits)
     };
-    parallel_map(threads(options.threads), "suite", &order, |at| Some(run(&job(at), sizes[at])))
+    parallel_map(threads(options.threads), "suite", &order, |index| {
+        Some(run_one(&job(index), sizes[index]))
+    })
 }
 
 fn read(file: &Path) -> Result<Vec<SuiteRow>, UsageError> {

@@ -1,4 +1,7 @@
 //! Runs the independent searches of `--failures`.
+//!
+//! A `Job` describes one search, and a `Report` is its result. A violation is *unknown* unless it
+//! is the stale truncation that `plain-isr` always has, after which the searches go on.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -35,38 +38,40 @@ pub fn run_each(
     let stop_from = |first: usize| stops[first..].iter().for_each(|stop| stop.store(true, Relaxed));
 
     let reporter = ProgressReporter::of_searches(mode, &vec![1; jobs.len()]);
-    let run = |at: usize| {
-        let task = reporter.start(&format!("search {} of {}", at + 1, jobs.len()), 1);
-        let interrupted = Arc::clone(&stops[at]);
+    let run = |index: usize| {
+        let task = reporter.start(&format!("search {} of {}", index + 1, jobs.len()), 1);
+        let interrupted = Arc::clone(&stops[index]);
         let result =
-            search(&jobs[at], &Limits { interrupted, watch: task.watch(), ..limits.clone() });
+            search(&jobs[index], &Limits { interrupted, watch: task.watch(), ..limits.clone() });
         if result.is_err() || result.as_ref().is_ok_and(is_last) {
-            stop_from(at + 1);
+            stop_from(index + 1);
         }
         Some(result)
     };
 
     let order: Vec<usize> = (0..jobs.len()).collect();
     let results = thread::scope(|scope| {
-        let all = scope.spawn(|| parallel_map(width, "search", &order, run));
-        while !all.is_finished() {
+        let workers = scope.spawn(|| parallel_map(width, "search", &order, run));
+        while !workers.is_finished() {
             if limits.interrupted.load(Relaxed) {
                 stop_from(0);
             }
             #[expect(clippy::disallowed_methods, reason = "a signal only sets a flag")]
             thread::sleep(POLL);
         }
-        all.join().expect("a search catches the model's panics")
+        workers.join().expect("a search catches the model's panics")
     });
     reporter.clear_line();
     select(results)
 }
 
+/// Whether the searches after this one are not needed, or cannot run.
 fn is_last(report: &Report) -> bool {
     let may_go_on = matches!(report.bounded_by, None | Some("states" | "depth" | "memory"));
     !may_go_on || has_unknown_violation(report)
 }
 
+/// Keeps the reports up to the first that [`is_last`]. The later ones were stopped.
 fn select(results: Vec<Result<Report, ResumeError>>) -> Result<Vec<Report>, UsageError> {
     let mut results = results.into_iter();
     let mut runs = Vec::new();

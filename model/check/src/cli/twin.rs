@@ -1,4 +1,8 @@
 //! `check twin`: checks the Rust port of one of Kafka's public TLA+ modules.
+//!
+//! Such a port is a *twin* of its module. The *ladder* is the series of modules from `hw` to
+//! `kip320`, which share their constants. `async-isr` has others. A *guard* is a precondition of an
+//! action, which `--without` removes.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -102,12 +106,12 @@ fn removed_guard<G: Copy>(
 fn one_of<'a, T>(
     what: &str,
     requested: &str,
-    all: &'a [T],
+    items: &'a [T],
     name: impl Fn(&'a T) -> &'static str,
 ) -> Result<&'a T, UsageError> {
-    let names: Vec<&str> = all.iter().map(&name).collect();
+    let names: Vec<&str> = items.iter().map(&name).collect();
     let meant = spelled(requested, names.iter().copied());
-    all.iter().find(|one| Some(name(one)) == meant).ok_or_else(|| {
+    items.iter().find(|item| Some(name(item)) == meant).ok_or_else(|| {
         format!("unknown {what} `{}`: {}", shown(requested), hint(requested, &names))
     })
 }

@@ -3,6 +3,11 @@
 //!
 //! A *witness* is a situation that the search is expected to reach. It does not count as missing if
 //! the search stopped at a limit.
+//!
+//! A *run* is the `Report` of one search, and has a *row* for each property and witness. A search
+//! is *exhausted* if it saw every state, *complete* if it is exhausted or found its only goal, and
+//! otherwise *bounded*. It is *vacuous* if no write succeeded or a requested failure never
+//! happened, and `unreached` then lists what is missing.
 
 use klog_search::scenario;
 use klog_studies::report::{Audit, Outcome, Report, Row, RunBounds};
@@ -125,6 +130,7 @@ impl Criterion {
         if found_nothing && !is_conclusive { RowStatus::Open } else { RowStatus::Met }
     }
 
+    /// Returns the verdict with which this row fails the command, if it does.
     fn failure(self, run: &Report, row: &Row) -> Option<Verdict> {
         let is_unreached = row.result == Outcome::NotFound && run.unreached.contains(&row.id);
         if self == Self::Expectations {
@@ -136,8 +142,8 @@ impl Criterion {
             Outcome::Violated if row.kind == Kind::Progress.name() => Some(Verdict::Stalled),
             Outcome::Violated => Some(Verdict::Violated),
             Outcome::Witnessed => {
-                let is_users = self == Self::Properties && is_loss_in_own_bounds(run, row);
-                (is_users || !row.as_expected()).then_some(Verdict::Lost)
+                let is_in_own_bounds = self == Self::Properties && is_loss_in_own_bounds(run, row);
+                (is_in_own_bounds || !row.as_expected()).then_some(Verdict::Lost)
             }
             _ => (is_unreached || is_missing(run, row)).then_some(Verdict::Vacuous),
         }

@@ -1,4 +1,8 @@
 //! `check run --engine walks`.
+//!
+//! A *walk* is one random path through the model. Walks store no states, so they can find a
+//! violation at any size, and never show that there is none. A `Job` describes one search, and its
+//! *scope* is its bounds. A *wrong disk* is one that changes unnoticed while its broker is down.
 
 use klog_protocol::{FULL_KLOG, KLOG, Protocol};
 use klog_search::system::scope::Scope;
@@ -22,9 +26,11 @@ pub fn validate(command: &Run, only: Option<&str>) -> Result<(), UsageError> {
     let options = &command.options;
 
     if options.engine != Engine::Walks {
-        let own = [("--walks", command.walks.is_some()), ("--seed", command.seed.is_some())];
-        return first_given(&own)
-            .map_or(Ok(()), |flag| Err(format!("{flag} is for random walks; add --engine walks")));
+        let of_walks = [("--walks", command.walks.is_some()), ("--seed", command.seed.is_some())];
+        return match first_given(&of_walks) {
+            Some(flag) => Err(format!("{flag} is for random walks; add --engine walks")),
+            None => Ok(()),
+        };
     }
     if command.progress || Goal::needs_graph(only.and_then(Goal::of), Checks::Safety) {
         return Err("walks cannot check progress, which needs every state; remove --engine".into());
@@ -42,18 +48,20 @@ pub fn validate(command: &Run, only: Option<&str>) -> Result<(), UsageError> {
         ("--resume", command.files.resume.is_some()),
         ("--hosts", command.hosts.hosts.is_some()),
     ];
-    first_given(&of_searches)
-        .map_or(Ok(()), |flag| Err(format!("walks store no states; remove {flag} or --engine")))
+    match first_given(&of_searches) {
+        Some(flag) => Err(format!("walks store no states; remove {flag} or --engine")),
+        None => Ok(()),
+    }
 }
 
 /// Walks within the bounds of these jobs or, if the user names no failure, in clusters of any size.
 pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, UsageError> {
     let job = &jobs[0];
-    let is_open = !command.model.names_failures();
+    let allows_any_failure = !command.model.names_failures();
     let seed = command.seed.unwrap_or(0);
     let usual_count = if limits.deadline.is_some() { u64::MAX } else { USUAL_COUNT };
 
-    let mut scopes = if is_open {
+    let mut scopes = if allows_any_failure {
         Sizes::ANY.draw(
             seed,
             &|bounds| command.model.apply(bounds),
@@ -66,10 +74,11 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
         scope.elections = job.elections;
     }
 
-    let missing = |scope: &Scope| subject::missing_flag(job.only, &job.protocol, scope);
-    scopes.retain(|scope| missing(scope).is_none());
+    // Keep only the bounds in which the requested property has something to check.
+    let missing_flag = |scope: &Scope| subject::missing_flag(job.only, &job.protocol, scope);
+    scopes.retain(|scope| missing_flag(scope).is_none());
     if scopes.is_empty() {
-        let flag = missing(&job.scope()).unwrap_or("a failure");
+        let flag = missing_flag(&job.scope()).unwrap_or("a failure");
         return Err(format!("these flags leave the walks nothing to check; add {flag}"));
     }
 
@@ -78,8 +87,8 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
         protocol: job.protocol.clone(),
         scopes,
         only: job.only.and_then(Goal::of),
-        seeks_any_loss: !is_open,
-        unchanged: unchanged(&job.protocol).filter(|_| is_open),
+        seeks_any_loss: !allows_any_failure,
+        unchanged: unchanged(&job.protocol).filter(|_| allows_any_failure),
         seed,
         count: command.walks.unwrap_or(usual_count),
     };

@@ -58,11 +58,16 @@ impl Peer {
         let folder = tempfile::tempdir()?;
         SOURCES.iter().try_for_each(|(name, text)| fs::write(folder.path().join(name), text))?;
         shell(self.build, folder.path())?;
+
         let started = Instant::now();
         let output = shell(self.run, folder.path())?;
         let seconds = started.elapsed().as_secs_f64();
-        let count = |words| output.rsplit_once(words)?.0.split_whitespace().last()?.parse().ok();
-        match self.counts.map(count) {
+
+        let number_before = |label| {
+            let (before, _) = output.rsplit_once(label)?;
+            before.split_whitespace().last()?.parse().ok()
+        };
+        match self.counts.map(number_before) {
             [Some(unique), Some(generated)] => {
                 Ok(Measurement { unique, generated, seconds, bytes: 0 })
             }

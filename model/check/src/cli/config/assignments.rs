@@ -1,5 +1,8 @@
 //! Reads the arguments of `check config` that are not files: settings written as `name=value`, and
 //! the address of a cluster, which gets a hint.
+//!
+//! A `Key` names one of the six settings that every partition has, such as the min ISR. `spelled`
+//! looks a word up among names, and also accepts other spellings of them.
 
 use std::path::{Path, PathBuf};
 
@@ -56,10 +59,11 @@ pub fn take<'a>(arguments: &'a [PathBuf], flags: &mut Flags<'a>) -> Result<Rest<
 /// Splits a list such as `acks=all,racks=a,a,b` at each comma after which a name follows.
 fn pairs(mut list: &str) -> Vec<(&str, &str)> {
     let mut pairs = Vec::new();
-    while let Some((name, rest)) = list.split_once('=') {
-        let next_value = rest.find('=');
-        let end = next_value.and_then(|at| rest[..at].trim_end().rfind([',', ';', ' ']));
-        let (value, next) = rest.split_at(end.unwrap_or(rest.len()));
+    while let Some((name, after_name)) = list.split_once('=') {
+        let next_value = after_name.find('=');
+        let end =
+            next_value.and_then(|equals| after_name[..equals].trim_end().rfind([',', ';', ' ']));
+        let (value, next) = after_name.split_at(end.unwrap_or(after_name.len()));
         pairs.push((name.trim_matches([',', ';', ' ']), value.trim_matches([',', ';', ' '])));
         list = next;
     }
@@ -67,12 +71,13 @@ fn pairs(mut list: &str) -> Vec<(&str, &str)> {
 }
 
 fn key(name: &str) -> Option<Key> {
-    let is_it = |(short, _): &&(&str, Key)| spelled(name, [*short]).is_some();
-    let short = SHORT_NAMES.iter().find(is_it).map(|(_, key)| *key);
-    short.or_else(|| Some(Key::of(name)?.0))
+    let is_meant = |(short, _): &&(&str, Key)| spelled(name, [*short]).is_some();
+    let short = SHORT_NAMES.iter().find(is_meant).map(|(_, key)| *key);
+    short.or_else(|| Key::of(name).map(|(key, _)| key))
 }
 
 impl<'a> Rest<'a> {
+    /// Puts one `name=value` into the flag of that name. Fails if the flag has another value.
     fn assign(
         &mut self,
         flags: &mut Flags<'a>,
@@ -100,6 +105,7 @@ impl<'a> Rest<'a> {
         }
     }
 
+    /// Keeps a broker's setting, and warns of or refuses any other name.
     fn assign_without_flag(&mut self, name: &str, value: &str) -> Result<(), UsageError> {
         let typed = shown(name);
         if is_setting_of_brokers(name) {

@@ -1,4 +1,8 @@
 //! Reads the files and folders that `check config` is given.
+//!
+//! A file that is named is always read. In a folder, a file's name gives it a `Role`: Terraform
+//! loads it with its module, or only on request, or it is a *candidate* whose text decides whether
+//! it concerns Kafka.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -58,7 +62,9 @@ impl Found {
         }
     }
 
-    /// Like Terraform and kubectl, reads no subfolder, which may be for another cluster.
+    /// Adds the files of a folder. Like Terraform and kubectl, reads no subfolder, which may be for
+    /// another cluster. `names_variables` says whether the user has named a `.tfvars` file that
+    /// Terraform loads only on request.
     fn add_folder(&mut self, folder: &Path, names_variables: bool) -> Result<(), UsageError> {
         let entries = entries(folder).map_err(|error| unreadable(folder, &error))?;
         let mut has_settings = false;
@@ -107,11 +113,11 @@ impl Found {
     }
 
     fn has_unread_settings(&self, folder: &Path) -> bool {
-        let mut open = vec![folder.to_owned()];
+        let mut to_visit = vec![folder.to_owned()];
         for _ in 0..MOST_ENTRIES {
-            let Some(path) = open.pop() else { break };
+            let Some(path) = to_visit.pop() else { break };
             if path.is_dir() {
-                open.extend(entries(&path).unwrap_or_default());
+                to_visit.extend(entries(&path).unwrap_or_default());
             } else if !self.resolved.contains(&resolved(&path)) && concerns_kafka(&path) {
                 return true;
             }

@@ -1,4 +1,8 @@
 //! Formats the result of `check config` for a terminal or as JSON.
+//!
+//! A *group* is the partitions that have equal settings, and a `Judged` is a group with its
+//! analysis. The *gate* is the check of `--fail-on` and `--strict`. The text is built as a list of
+//! paragraphs, and tables are cut to the *room*, in lines, that is left on one screen.
 
 use std::collections::BTreeSet;
 
@@ -154,7 +158,8 @@ impl Output<'_> {
         let mut rows = vec![HEADER.map(String::from)];
         rows.extend(self.groups.iter().map(Judged::cells));
 
-        let widest = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
+        let widest =
+            |index: usize| rows.iter().map(|row| row[index].chars().count()).max().unwrap_or(0);
         let mut widths = [0, 1, 2, 3].map(widest);
         let gaps = 2 * (widths.len() - 1);
         while widths.iter().sum::<usize>() + gaps > WIDTH {
@@ -173,10 +178,10 @@ impl Output<'_> {
             used > room.max(GROUP_LINES) && !self.all
         };
         match rows.iter().position(overflows) {
-            Some(at) => format!(
+            Some(fitting) => format!(
                 "{}and {} (--all)\n",
-                rows[..at].concat(),
-                counted(rows.len() - at, "more row")
+                rows[..fitting].concat(),
+                counted(rows.len() - fitting, "more row")
             ),
             None => rows.concat(),
         }
@@ -231,7 +236,7 @@ impl Output<'_> {
 
 /// Formats a row of the table of groups. It takes as many lines as its tallest wrapped cell.
 fn format_row(row: &[String; 4], widths: [usize; 4]) -> String {
-    let cells = [0, 1, 2, 3].map(|at| column(&row[at], widths[at]));
+    let cells = [0, 1, 2, 3].map(|index| column(&row[index], widths[index]));
     let height = cells.iter().map(Vec::len).max().unwrap_or(0);
     let [first, second, third, _] = widths;
 

@@ -1,4 +1,8 @@
 //! Formats what a change adds to the violations of `kafka-4.x`, and what it removes.
+//!
+//! Each scenario was searched with and without the change. A `Finding` is a violated property with
+//! the index of its run, which is the report of one search. A *gap* is one of the known races in
+//! today's Kafka (docs/findings.md). A finding names the gaps that its counterexample needs.
 
 use std::collections::BTreeSet;
 
@@ -31,17 +35,17 @@ pub fn text(change: &Change, results: &Results<'_>) -> String {
         }
 
         // The run may have other violations, which Kafka has without the change too.
-        let mut only = run.clone();
-        only.properties.retain(|other| other.id == row.id);
-        let alone = std::slice::from_ref(&only);
-        let verdict = answer_among(criterion, &only, alone, Detail::of(verbose));
+        let mut with_one_row = run.clone();
+        with_one_row.properties.retain(|other| other.id == row.id);
+        let alone = std::slice::from_ref(&with_one_row);
+        let verdict = answer_among(criterion, &with_one_row, alone, Detail::of(verbose));
         parts.extend([title, steps(run, row, runs, verbose)]);
         parts.push(paragraphs(verdict) + &counterexample::next(run, row));
     }
 
     parts.push(recorded(runs));
     if verbose {
-        parts.push(table(runs, false));
+        parts.push(table(runs));
     }
     parts.retain(|part| !part.is_empty());
     parts.join("\n")
@@ -59,20 +63,20 @@ pub fn summary(change: &Change, results: &Results<'_>) -> Vec<String> {
 
     let kept: BTreeSet<&str> = change.keeps.iter().flat_map(causes_of).collect();
     // A counterexample that needs two gaps disappears with either. Name the one that is gone.
-    let removed_by = |finding: &Finding| {
+    let removed_causes = |finding: &Finding| {
         let (stay, gone): (Vec<_>, Vec<_>) =
             causes_of(finding).into_iter().partition(|cause| kept.contains(cause));
         if gone.is_empty() { stay } else { gone }
     };
-    let removed: BTreeSet<&str> = change.removes.iter().flat_map(removed_by).collect();
-    let place = |cause: &&str| {
-        let first = change.removes.iter().find(|finding| removed_by(finding).contains(cause));
+    let removed: BTreeSet<&str> = change.removes.iter().flat_map(removed_causes).collect();
+    let describe_removal = |cause: &&str| {
+        let first = change.removes.iter().find(|finding| removed_causes(finding).contains(cause));
         let scenario = &runs[first.expect("it was removed").run].scenario;
         let extent = if kept.contains(cause) { " (but not everywhere)" } else { "" };
         format!("{} in {scenario}{extent}", gap_title(cause))
     };
 
-    sentences.push(format!("It removes: {}.", or_nothing(removed.iter().map(place))));
+    sentences.push(format!("It removes: {}.", or_nothing(removed.iter().map(describe_removal))));
     sentences.push(format!("It keeps: {}.", or_nothing(kept.iter().copied().map(gap_title))));
     if !kept.is_empty() && change.adds.is_empty() {
         sentences.push("Those still fail the run; docs/findings.md describes the gaps.".into());
@@ -109,11 +113,11 @@ fn coverage(change: &Change, results: &Results<'_>) -> Vec<String> {
 fn properties(findings: &[Finding], runs: &[Report]) -> Option<String> {
     let mut seen = BTreeSet::new();
     let first = findings.iter().filter(|finding| seen.insert(finding.property));
-    let each = first.map(|Finding { property, run, gaps }| {
+    let phrases = first.map(|Finding { property, run, gaps }| {
         let with = if gaps.is_empty() { "" } else { ", together with " };
         format!("{property} (in {}{with}{})", runs[*run].scenario, gaps.join(" and "))
     });
-    (!findings.is_empty()).then(|| or_nothing(each))
+    (!findings.is_empty()).then(|| or_nothing(phrases))
 }
 
 /// The gaps behind a finding, or else its property.

@@ -1,4 +1,11 @@
 //! Formats the searches of `check run --failures` as plain text.
+//!
+//! Any N failures take several searches, which differ in the clock and in whether there are retries
+//! and deletions. A *run* is the `Report` of one search. It has a *row* with the result of each
+//! property, and of each *witness*, which is a situation that the search tries to reach, such as a
+//! loss. A search is *exhausted* if it saw every state, *complete* if it is exhausted or found its
+//! only goal, and otherwise *bounded*. The *known* violation is the stale truncation that
+//! `plain-isr` always has, and every other is *unknown*.
 
 use klog_search::system::scope::Scope;
 use klog_studies::report::{Outcome, Report, Row};
@@ -18,7 +25,9 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
     let scopes: Vec<Scope> = runs.iter().filter_map(Report::scope).collect();
     let unfinished = runs.iter().find(|run| !run.exhausted());
     let failed = runs.iter().find(|run| has_unknown_violation(run));
-    let run = failed.or(answering(runs).map(|at| &runs[at])).or(unfinished).unwrap_or(&runs[0]);
+    // The verdict is about one search, the most telling one.
+    let with_trace = answering(runs).map(|index| &runs[index]);
+    let run = failed.or(with_trace).or(unfinished).unwrap_or(&runs[0]);
     let shown = shown_row(run);
     // A counterexample speaks for itself, but any other verdict holds only as far as was searched.
     let has_counters = verbose || shown.is_none();
@@ -28,10 +37,17 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
     let mut parts = vec![format!("{title}\n{}", wrap("within ", &text::bounds_text(&runs[0])))];
     parts.extend(shown.map(|row| steps(run, row, runs, verbose)));
     parts.push(recorded(runs));
-    parts.extend(runs.iter().filter(|_| verbose).map(text::details));
-    parts.extend(has_counters.then(|| table(runs, &scopes)));
+    if verbose {
+        parts.extend(runs.iter().map(text::details));
+    }
+    if has_counters {
+        parts.push(table(runs, &scopes));
+    }
 
-    let mut notes: String = runs.iter().filter(|_| !verbose).map(text::notes).collect();
+    let mut notes = String::new();
+    if !verbose {
+        notes.extend(runs.iter().map(text::notes));
+    }
     if has_counters && failed.is_none() && run.bounded_by != Some("goal") {
         notes += &paragraphs(left_out(runs, &scopes));
     }
@@ -45,8 +61,8 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
         sentences.extend(shown.and_then(|row| combination(run, row)));
     }
     if verbose && failed.is_some() && run.properties.len() > 1 {
-        let rest = "The command ends with this search. Runs that it did not reach";
-        sentences.push(format!("{rest} may violate other properties."));
+        let beginning = "The command ends with this search. Runs that it did not reach";
+        sentences.push(format!("{beginning} may violate other properties."));
     }
     let next = shown.map(|row| counterexample::next(run, row)).or_else(|| untried(run));
     parts.push(paragraphs(sentences) + &next.unwrap_or_default());
@@ -84,9 +100,9 @@ fn left_out(runs: &[Report], scopes: &[Scope]) -> Vec<String> {
 fn combination(run: &Report, row: &Row) -> Option<String> {
     let bounds = run.scope()?.bounds_for(row.path.as_ref()?);
     let kinds = Budget::ALL.into_iter().filter(|kind| bounds.budget(*kind) > 0);
-    let each = kinds.map(|kind| text::counted(bounds.budget(kind).into(), kind.label()));
-    let each = each.collect::<Vec<_>>().join(", ");
-    (!each.is_empty()).then(|| format!("These steps need: {each}."))
+    let counts = kinds.map(|kind| text::counted(bounds.budget(kind).into(), kind.label()));
+    let counts = counts.collect::<Vec<_>>().join(", ");
+    (!counts.is_empty()).then(|| format!("These steps need: {counts}."))
 }
 
 fn table(runs: &[Report], scopes: &[Scope]) -> String {
@@ -94,7 +110,7 @@ fn table(runs: &[Report], scopes: &[Scope]) -> String {
         vec![["clock", "among them", "search", "states", "seconds", "engine"].map(String::from)];
     for (run, scope) in runs.iter().zip(scopes) {
         let clock = if scope.bounds.clock == Clock::Slow { "slow" } else { "exact" };
-        let with = text::required(scope).unwrap_or("no retry or deletion".into());
+        let required = text::required(scope).unwrap_or("no retry or deletion".into());
         let is_violated = run.properties.iter().any(|row| row.result == Outcome::Violated);
         let ending = match (is_violated, run.complete()) {
             (true, true) => "VIOLATED".into(),
@@ -107,8 +123,9 @@ fn table(runs: &[Report], scopes: &[Scope]) -> String {
             (None, true) => "symbolic",
             (None, false) => "explicit",
         };
-        rows.push([clock.into(), with, ending, thousands(run.unique), seconds, engine.into()]);
+        rows.push([clock.into(), required, ending, thousands(run.unique), seconds, engine.into()]);
     }
+
     let states = thousands(runs.iter().map(|run| run.unique).sum());
     let symmetry = if runs.iter().any(|run| run.symmetry) { " up to symmetry" } else { "" };
     let seconds: f64 = runs.iter().map(|run| run.seconds).sum();

@@ -1,5 +1,10 @@
 //! JUnit XML for Jenkins, GitLab and others: a test suite per run, with a test case per property
 //! and one for the search itself.
+//!
+//! A *run* is the `Report` of one search. It has a *row* with the result of each property, and of
+//! each *witness*, which is a situation that the search tries to reach, such as a loss. A row is
+//! *open* if the search did not decide it. A search is *vacuous* if no write succeeded or a
+//! requested failure never happened, and `unreached` then lists what is missing.
 
 use klog_studies::report::{Outcome, Report, Row};
 use klog_studies::text;
@@ -71,6 +76,7 @@ fn suite<'a>(results: &Results<'_>, run: &'a Report) -> Suite<'a> {
         };
         Case { name: row.id, result }
     };
+
     let search = match results.criterion.verdict_of_search(run) {
         Verdict::Error => {
             let message = run.panic.as_ref().map_or("two searches differ", |panic| &panic.message);
@@ -80,6 +86,7 @@ fn suite<'a>(results: &Results<'_>, run: &'a Report) -> Suite<'a> {
         _ if results.falls_short(run) => CaseResult::Inconclusive(shortfall(run)),
         _ => CaseResult::Skipped(text::verdict(run)),
     };
+
     let cases = run.properties.iter().map(case).chain([Case { name: SEARCH, result: search }]);
     Suite { run, answer: answer(results.criterion, run).join("\n"), cases: cases.collect() }
 }

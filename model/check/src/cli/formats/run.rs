@@ -1,6 +1,13 @@
 //! Formats the result of `check run` as plain text: the trace, the verdict, and the next command.
 //!
 //! A *sweep* searches one scenario after another with the same rules; see [`crate::sweep`].
+//!
+//! A *run* is the `Report` of one search. It has a *row* with the result of each property, and of
+//! each *witness*, which is a situation that the search tries to reach, such as a loss. A search is
+//! *exhausted* if it saw every state, *complete* if it is exhausted or found its only goal, and
+//! otherwise *bounded*. `run.added` names the faults and rules that the user has added, and a *new
+//! loss* is one that occurs only with them. *Walks* are random paths through clusters that are too
+//! large to exhaust.
 
 use std::fmt::Write as _;
 
@@ -65,7 +72,7 @@ fn of_run(run: &Report, results: &Results<'_>) -> String {
     parts.push(recorded(std::slice::from_ref(run)));
     if verbose {
         if runs.len() > 1 {
-            parts.push(table(runs, false));
+            parts.push(table(runs));
         }
         parts.push(text::details(run));
     }
@@ -150,16 +157,19 @@ pub fn untried(run: &Report) -> Option<String> {
     let loss_blame = run.loss().and_then(|row| blame(run, row));
     let is_caught = run.violated().next().is_some()
         || loss_blame.is_some_and(|blame| !blame.needed().is_empty());
+    let is_vacuous = !run.unreached.is_empty();
     if !is_model
         || run.faults.is_empty()
         || run.scenario == walks::SCENARIO
         || is_caught
-        || !run.unreached.is_empty()
+        || is_vacuous
         || cut_short(run).is_some()
     {
         return None;
     }
 
+    // An unchanged release has a scenario in the suite that shows its faults. Changed rules get a
+    // sweep, for which no scenario is named.
     let scenario = if run.added.is_empty() {
         if run.loss().is_some() {
             return None;
@@ -248,7 +258,7 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
     let &Results { runs, left_out, verbose, .. } = results;
     let mut text = format!("{} in each scenario\n\n", text::protocol(&runs[0]));
     if verbose {
-        text += &(table(runs, false) + "\n");
+        text += &(table(runs) + "\n");
     }
 
     let bounded: Vec<&Report> = runs.iter().filter(|run| !run.complete()).collect();
@@ -354,8 +364,9 @@ fn largest_cluster(runs: &[Report]) -> Option<String> {
 
 /// Gives the verdict of a sweep in which these searches were bounded.
 fn unfinished(bounded: &[&Report]) -> String {
-    let each = bounded.iter().map(|run| format!("{} ({})", run.scenario, text::verdict(run)));
-    let mut list: Vec<String> = each.collect();
+    let descriptions =
+        bounded.iter().map(|run| format!("{} ({})", run.scenario, text::verdict(run)));
+    let mut list: Vec<String> = descriptions.collect();
     if list.len() > 3 {
         let more = list.split_off(3).len();
         list.push(format!("{more} more"));

@@ -1,4 +1,8 @@
 //! A suite as plain text: a row for each search, fitted to the terminal.
+//!
+//! A *run* is the `Report` of one search, and a `Row` is its result for one property. The
+//! *guarantee* is that a committed record survives, unless min ISR copies are destroyed or an
+//! election is unclean. A loss outside it violates no property.
 
 use std::fmt::Write as _;
 
@@ -16,7 +20,7 @@ use crate::screen::{column, terminal_width, wrap};
 
 /// Formats the table of runs, the trace of one loss, and the totals.
 pub fn text(runs: &[Report], verdict: Verdict) -> String {
-    let mut text = table(runs, true);
+    let mut text = table_with_expectations(runs);
     if let Some((run, row)) = loss_to_show(runs)
         && let Some(steps) = row.steps
     {
@@ -35,13 +39,13 @@ pub fn text(runs: &[Report], verdict: Verdict) -> String {
         text += &wrap("", GUARANTEE);
     }
 
-    let klog = || {
+    let runs_of_klog = || {
         runs.iter().filter(|run| {
             run.protocol == klog_protocol::KLOG && run.faults.is_empty() && run.exhausted()
         })
     };
-    if klog().next().is_some() {
-        let sum = |field: fn(&Report) -> u64| thousands(klog().map(field).sum());
+    if runs_of_klog().next().is_some() {
+        let sum = |field: fn(&Report) -> u64| thousands(runs_of_klog().map(field).sum());
         let states = sum(|run| run.unique);
         let outside = sum(|run| run.outside_claim);
         let _ = writeln!(
@@ -77,16 +81,26 @@ pub fn conclusion(runs: &[Report], verdict: Verdict) -> String {
     }
 }
 
-/// Formats one row per run. With `expectations`, each row also says whether its result was
-/// expected.
-pub fn table(runs: &[Report], expectations: bool) -> String {
+/// Formats one row per run.
+pub fn table(runs: &[Report]) -> String {
+    table_with_prefix(runs, |_| String::new())
+}
+
+/// Like [`table`], and each row also says whether its result was expected.
+pub fn table_with_expectations(runs: &[Report]) -> String {
+    table_with_prefix(runs, |run| {
+        let status = if run.unreached.is_empty() { text::status(run) } else { "NOT AS EXPECTED" };
+        format!("{status}: ")
+    })
+}
+
+/// `prefix` returns the text that precedes the result of a run.
+fn table_with_prefix(runs: &[Report], prefix: fn(&Report) -> String) -> String {
     let header = ["search", "result", "states", "outside", "depth", "seconds"].map(String::from);
     let row = |run: &Report| {
-        let status = if run.unreached.is_empty() { text::status(run) } else { "NOT AS EXPECTED" };
-        let status = if expectations { format!("{status}: ") } else { String::new() };
         [
             format!("{} under {}", run.scenario, names::parts(&text::protocol(run)).join(" +")),
-            format!("{status}{}; {}", findings(run), text::verdict(run)),
+            format!("{}{}; {}", prefix(run), findings(run), text::verdict(run)),
             thousands(run.unique),
             thousands(run.outside_claim),
             if run.symbolic { "-".into() } else { run.depth.to_string() },
@@ -101,17 +115,23 @@ pub fn table(runs: &[Report], expectations: bool) -> String {
 
 /// Breaks the first two cells of each row into lines, so that the table has this width.
 fn fit(rows: &[[String; 6]], width: usize) -> String {
-    let widest = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
-    let numbers: usize = (2..6).map(|at| widest(at) + 2).sum();
-    let room = width.saturating_sub(numbers + 2).max(24);
-    let first = widest(0).min((room * 3 / 5).max(room.saturating_sub(widest(1))));
+    const GAP: usize = 2;
+
+    let widest =
+        |index: usize| rows.iter().map(|row| row[index].chars().count()).max().unwrap_or(0);
+    let width_of_numbers: usize = (2..6).map(|index| widest(index) + GAP).sum();
+    let room = width.saturating_sub(width_of_numbers + GAP).max(24);
+    // The first column gets up to three fifths of the room, or more if the second leaves more.
+    let first_width = widest(0).min((room * 3 / 5).max(room.saturating_sub(widest(1))));
+
     let mut lines = Vec::new();
     for row in rows {
-        let texts = [column(&row[0], first), clauses(&row[1], room - first)];
-        for at in 0..texts[0].len().max(texts[1].len()) {
-            lines.push(std::array::from_fn::<_, 6, _>(|cell| match texts.get(cell) {
-                Some(text) => text.get(at).cloned().unwrap_or_default(),
-                None if at == 0 => row[cell].clone(),
+        let wrapped = [column(&row[0], first_width), clauses(&row[1], room - first_width)];
+        for line in 0..wrapped[0].len().max(wrapped[1].len()) {
+            // The numbers stand in the first line of their row.
+            lines.push(std::array::from_fn::<_, 6, _>(|cell| match wrapped.get(cell) {
+                Some(text) => text.get(line).cloned().unwrap_or_default(),
+                None if line == 0 => row[cell].clone(),
                 None => String::new(),
             }));
         }

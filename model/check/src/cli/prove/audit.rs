@@ -1,4 +1,9 @@
 //! The other modes of `check prove`: `--list`, `--tie`, `--audit` and `--fixes`.
+//!
+//! A `Spec` is the proved transition system, whose invariant consists of *clauses*. An *obligation*
+//! is one query to the solver. A scenario is *tied* if each transition, or *edge*, of the model
+//! checker in it is a step of that system. A *gap* is one of the known races in today's Kafka
+//! (docs/findings.md).
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -239,6 +244,7 @@ pub fn fixes(prover: &Prover) -> CommandResult {
     for gap in &GAPS {
         let unfixed = gap.search(false, &limits);
         let fixed = gap.search(true, &limits);
+        // An `Err` is a verdict too, and also fails the command.
         let verdict = match (violation(&unfixed), violation(&fixed)) {
             (None, _) => Err("UNKNOWN: the gap was not reproduced".to_owned()),
             (_, Some((run, row))) => {

@@ -1,4 +1,9 @@
 //! The built-in trace that a name stands for: that of a stored trace, a story, a gap or a fault.
+//!
+//! A *story* is a path with captions, which the Explorer plays. A *gap* is one of the known races
+//! in today's Kafka (docs/findings.md). A *fault* is a known bug, and can also be named by its
+//! report, such as `KIP-101`. `spelled` looks a word up among names, and also accepts other
+//! spellings of them.
 
 use std::path::Path;
 
@@ -84,6 +89,7 @@ fn of_story(story: &StoryFile) -> Result<Trace, String> {
     let system = System::new(names::protocol(&story.rules)?, bounds);
     let path: Vec<Action> = story.steps.iter().map(|step| step.action).collect();
 
+    // A story that ends in a violation claims `not PROPERTY` in its last step.
     let claims = story.steps.last().into_iter().flat_map(|step| &step.claims);
     let violated = claims.filter_map(|claim| claim.strip_prefix("not ")).find_map(Property::by_id);
     let purpose = Purpose {

@@ -3,6 +3,10 @@
 //!
 //! A *side* is the replay under one protocol. An *incident* is a lost record, diverged logs or a
 //! stalled commit.
+//!
+//! A `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
+//! names a step. A `Scene` is the cluster's state with the history of each record. Records are
+//! named by their values, as in `v1`.
 
 use std::collections::BTreeSet;
 
@@ -63,23 +67,27 @@ impl Comparison {
     /// has lost, and each committed record of which it has dropped a copy itself. If there is none,
     /// and nothing is wrong, says so.
     pub fn spared(&self, side: usize) -> Vec<String> {
-        let (ours, theirs) = (&self.sides[side], &self.sides[1 - side]);
+        let ours = &self.sides[side];
+        let theirs = &self.sides[1 - side];
         let Scene { view, history, .. } = &ours.scene;
+
         let diverges =
             |(incident, _): &(Incident, Blame)| matches!(incident, Incident::Diverged { .. });
         let mut phrases = Vec::new();
         if theirs.incidents.iter().any(diverges) && logs_agree(view) {
             phrases.push("the logs agree".to_owned());
         }
-        let is_reduced = |record: &&RecordHistory| {
+
+        let has_dropped_copy = |record: &&RecordHistory| {
             record.committed.is_some() && record.copies.iter().any(|copy| copy.cut().is_some())
         };
         let lost_there = theirs.scene.history.losses().map(|(loss, _)| loss.value);
         let values: BTreeSet<u8> = lost_there
-            .chain(history.records().iter().filter(is_reduced).map(|record| record.value))
+            .chain(history.records().iter().filter(has_dropped_copy).map(|record| record.value))
             .collect();
         let kept = values.into_iter().filter(|value| history.loss_of(*value).is_none());
         phrases.extend(kept.filter_map(|value| whereabouts(history, value)));
+
         if phrases.is_empty() && ours.incidents.is_empty() && ours.alarm().is_none() {
             phrases.push("no committed record is lost".to_owned());
         }
@@ -89,8 +97,8 @@ impl Comparison {
 
 /// Whether no two logs have different records at an offset.
 fn logs_agree(view: &ClusterView) -> bool {
-    let all = || view.brokers.iter();
-    all().all(|one| all().all(|other| one.first_difference(other, u8::MAX).is_none()))
+    let brokers = || view.brokers.iter();
+    brokers().all(|one| brokers().all(|other| one.first_difference(other, u8::MAX).is_none()))
 }
 
 /// Describes what happened to a record that no leader lacks. Returns `None` if that is no good
@@ -120,6 +128,7 @@ impl Difference {
         };
         let Some(step) = (0..ours.len()).find(differs) else { return Self::None };
 
+        // There are phrases only for the differences that affect records.
         let phrases = |step: usize| differences([&ours[step], &theirs[step]]);
         let Some(first) = (step..ours.len()).find(|step| !phrases(*step)[0].is_empty()) else {
             return Self::Internal { step, lines: text::differences(&ours[step], &theirs[step]) };

@@ -1,4 +1,9 @@
 //! Which rule a page shows, and what an edit of it does to the protocol.
+//!
+//! A *rule* is one decision function of the model. A *line* is a rule written as
+//! `NAME: EXPRESSION`, and a `Form` says how to write it. A *fault* is a known bug, which consists
+//! of the lines that it replaces. The *spelling* of a protocol joins its *parts* with `+`, as in
+//! `plain-isr+truncate-to-hw+own:(diverging: false)`.
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
@@ -50,6 +55,7 @@ pub fn with_line(spelling: &str, typed: &str) -> Result<String, Mistake> {
     let mut parts = Vec::new();
     for part in names::parts(spelling) {
         let of_fault = Fault::by_name(part).map_or(&[][..], |fault| fault.info().lines);
+        // An empty expression stands for a rule that exists only in Rust, and has no line to keep.
         let gives_way = of_fault.iter().any(|(name, _)| *name == rule)
             && of_fault.iter().all(|(name, expression)| *name == rule || !expression.is_empty());
 
@@ -61,9 +67,10 @@ pub fn with_line(spelling: &str, typed: &str) -> Result<String, Mistake> {
         }
     }
 
-    let rest = names::protocol(&parts.join("+")).map_err(Mistake::Other)?;
+    // Add the line only if it differs from what is now in force.
+    let without_line = names::protocol(&parts.join("+")).map_err(Mistake::Other)?;
     let form = Form::of(rule).expect("the line has been parsed");
-    if expression(&rest, form).as_deref() != Some(line.expression()) {
+    if expression(&without_line, form).as_deref() != Some(line.expression()) {
         parts.push(format!("own:({rule}: {})", line.expression()));
     }
     Ok(parts.join("+"))

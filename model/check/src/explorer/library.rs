@@ -1,4 +1,7 @@
 //! What the Explorer can open: scenarios, protocols, stories and imported traces.
+//!
+//! A `Navigator` replays paths through a `Side`, which is one protocol within the bounds of one
+//! scenario.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -59,8 +62,8 @@ pub struct Story {
 
 impl Story {
     /// What the story adds to the narrator's sentence after this many steps.
-    pub fn note(&self, at: usize) -> Option<&str> {
-        let note = match at {
+    pub fn note(&self, steps_taken: usize) -> Option<&str> {
+        let note = match steps_taken {
             0 => self.intro.as_ref(),
             step => self.captions.get(step - 1),
         };
@@ -94,7 +97,7 @@ impl NavigatorCache {
         let known =
             cache.iter().position(|opened| opened.scenario == scenario && opened.rules == rules);
         let navigator: Arc<dyn Navigator> = match known {
-            Some(at) => cache.remove(at).navigator,
+            Some(index) => cache.remove(index).navigator,
             None => Arc::new(CachingNavigator::new(open()?)),
         };
 

@@ -83,7 +83,7 @@ impl StepCode {
         // XOR in the hash's upper half, which varies most among short, similar texts.
         let hash = hash ^ (hash >> 32);
         // Each digit encodes six bits.
-        Self(std::array::from_fn(|at| DIGITS[(hash >> (6 * at)) as usize & 63]))
+        Self(std::array::from_fn(|digit| DIGITS[(hash >> (6 * digit)) as usize & 63]))
     }
 
     /// Extends the fingerprint of a path by this step.

@@ -1,4 +1,8 @@
 //! Finds the shortest counterexample in the open scenario, and answers the main question.
+//!
+//! The main question is whether acknowledged records survive without and with leader epochs. A
+//! `Job` describes one search of the engine, and its `Report` has a row for each property. A path
+//! is returned as `StepCode`s, which are the hashes by which links name steps.
 
 use std::sync::{Arc, OnceLock};
 
@@ -64,8 +68,12 @@ fn result_of(report: &Report) -> Result<SearchResult, String> {
 }
 
 fn limits(states: u64) -> Limits {
-    let (interrupted, threads) = (cancellation(), threads(None));
-    Limits { states: Some(states), interrupted, threads, ..Limits::default() }
+    Limits {
+        states: Some(states),
+        interrupted: cancellation(),
+        threads: threads(None),
+        ..Limits::default()
+    }
 }
 
 fn refused(panic: &ModelPanic) -> String {
@@ -73,9 +81,9 @@ fn refused(panic: &ModelPanic) -> String {
 }
 
 fn path(report: &Report) -> Option<&Vec<Action>> {
-    let within = report.violated().find(|row| row.id == CommittedSurvives.id());
-    let other = || report.violated().min_by_key(|row| row.steps);
-    within.or(report.loss()).or_else(other)?.path.as_ref()
+    let within_guarantee = report.violated().find(|row| row.id == CommittedSurvives.id());
+    let shortest_violation = || report.violated().min_by_key(|row| row.steps);
+    within_guarantee.or(report.loss()).or_else(shortest_violation)?.path.as_ref()
 }
 
 #[cfg(test)]

@@ -1,4 +1,9 @@
 //! The model in the Explorer: as a [`Side`] to step through, and as the [`Library`] of scenarios.
+//!
+//! The model stores a state as a *row*, which has the ids of its interned components. A `Scope` is
+//! the bounds of a search, with an optional limit on all failures together. A *story* is a stored
+//! path with captions. The *spec* of a protocol is its name with what was added, as in
+//! `klog+truncate-to-hw`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -119,13 +124,13 @@ impl Models {
     /// scenario's bounds.
     pub fn new(scenario: &str, first: impl Into<Scope>) -> Self {
         let Scope { bounds: first, failures, .. } = first.into();
-        let mut all = scenarios();
-        all.extend(names::scenario(scenario).ok().filter(|named| named.name == names::CUSTOM));
+        let mut menu = scenarios();
+        menu.extend(names::scenario(scenario).ok().filter(|named| named.name == names::CUSTOM));
         // The default scenario comes first.
-        all.sort_by_key(|other| other.name != scenario);
+        menu.sort_by_key(|other| other.name != scenario);
 
         let mut bounds: BTreeMap<String, Bounds> =
-            all.iter().map(|known| (known.name.to_owned(), known.bounds.clone())).collect();
+            menu.iter().map(|known| (known.name.to_owned(), known.bounds.clone())).collect();
         let mut guided = Vec::new();
         for file in stories() {
             let story_bounds = match &file.bounds {
@@ -141,7 +146,7 @@ impl Models {
         bounds.insert(free::SCENARIO.to_owned(), free::bounds());
 
         let mut scenarios: Vec<_> =
-            all.iter().map(|known| item(known.name, known.sentence)).collect();
+            menu.iter().map(|known| item(known.name, known.sentence)).collect();
         scenarios.push(item(free::SCENARIO, free::SENTENCE));
         if let Some(total) = failures {
             scenarios[0].sentence = any_failures(total);
@@ -242,8 +247,8 @@ impl Library for Models {
     }
 
     fn story(&self, name: &str) -> Option<Arc<Story>> {
-        let own = self.stories.iter().find(|story| story.name == name).cloned();
-        own.or_else(|| self.imported(name, |import| Arc::clone(&import.story)))
+        let guided = self.stories.iter().find(|story| story.name == name).cloned();
+        guided.or_else(|| self.imported(name, |import| Arc::clone(&import.story)))
     }
 
     fn import(&self, trace: &Trace) -> Result<String, String> {
@@ -303,6 +308,7 @@ pub fn protocol_spec(protocol: &Protocol) -> String {
 pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
     let version = names::recorded_version(trace)?;
+    // The format of an older trace implies some faults, which its header does not list.
     let is_former = version.rule_set().metadata < MetadataVersion::V3 || trace.lacks_latest_rules();
     let former_rules = FORMER_RULES.iter().filter(|_| is_former);
     let implied = Protocol::implied_by(trace).iter().chain(former_rules);

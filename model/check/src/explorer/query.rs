@@ -1,4 +1,11 @@
 //! The query string of a page, and the page state that it resolves to.
+//!
+//! A [`Query`] holds both a state, such as the path and the position on it, and commands, such as
+//! `take` or `find`. [`PageState::resolve`] opens the protocols and applies the commands. A
+//! `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
+//! names a step. A *story* is a stored path with captions. `rules` is a protocol's name with any
+//! additions, and a *line* is one rule written as `NAME: EXPRESSION`. `klog` has steps that
+//! `plain-isr` lacks, and `CODE` names the real implementation.
 
 use std::fmt::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -213,8 +220,13 @@ impl Edit {
             let model = if [CODE, PLAIN_CODE].contains(&rules) { PLAIN } else { made_plain(rules) };
             let navigator = library.open(of, &edit::with_line(model, &self.line)?)?;
 
-            let replay =
-                || (0..=path.len()).rev().take(2).for_each(|at| drop(navigator.next(&path[..at])));
+            // Try the path and the steps that are enabled in its last two states. A rule that gives
+            // an impossible value panics.
+            let replay = || {
+                for length in (0..=path.len()).rev().take(2) {
+                    drop(navigator.next(&path[..length]));
+                }
+            };
             if let Err(panic) = catch_unwind(AssertUnwindSafe(replay)) {
                 let sentence = refusal::sentence(&panic_message(panic.as_ref()));
                 return Err(Mistake::Other(sentence.unwrap_or_else(|| resume_unwind(panic))));
@@ -231,12 +243,30 @@ impl Edit {
     }
 }
 
+/// Returns the variant of klog or of the real code that can follow a path of `plain-isr`.
 fn made_plain(rules: &str) -> &str {
     match rules {
         KLOG => PLAIN,
         CODE => PLAIN_CODE,
         other => other,
     }
+}
+
+/// Returns the protocol that the compare button offers: the story's choice, or else the first in
+/// the menu, as long as it differs from the navigator's.
+fn offered_comparison(
+    library: &dyn Library,
+    story: Option<&Story>,
+    navigator: &dyn Navigator,
+) -> String {
+    let rules = navigator.name();
+    let of_story = story.map(|story| story.compare_with.as_str());
+    let of_menu = library.rules().iter().map(|item| item.name.as_str());
+    let mut candidates = of_story.into_iter().chain(of_menu);
+    let other = candidates.find(|name| made_plain(name) != made_plain(rules)).unwrap_or(rules);
+
+    let needs_plain = other == KLOG && !navigator.rule_set().has_safeguards();
+    if needs_plain { PLAIN } else { other }.to_owned()
 }
 
 impl PageState {
@@ -301,6 +331,8 @@ impl PageState {
         Ok(page)
     }
 
+    /// Opens the scenario under the page's protocols, chooses the rule to show, and then applies
+    /// the query's commands.
     fn open(library: &dyn Library, query: &Query) -> Result<Self, String> {
         let of = &scenario(library, query)?;
         let story = library.story(of);
@@ -323,28 +355,24 @@ impl PageState {
         let unedited = library.open(of, rules)?;
         let earlier = non_empty(query.was.as_ref()).map(|was| library.open(of, was)).transpose()?;
         let edit = Edit::of(query);
-        let (navigator, was, refused) = match edit
-            .as_ref()
-            .map(|edit| edit.open(library, of, rules, &path))
-        {
+        let edited = edit.as_ref().map(|edit| edit.open(library, of, rules, &path));
+        // An edit that changes the protocol makes the unedited one the page's `was`.
+        let (navigator, was, refused) = match edited {
             Some(Ok(edited)) if edited.name() != unedited.name() => (edited, Some(unedited), None),
-            other => (unedited, earlier, other.and_then(Result::err)),
+            Some(Err(refused)) => (unedited, earlier, Some(refused)),
+            Some(Ok(_)) | None => (unedited, earlier, None),
         };
         let rules = navigator.name().to_owned();
 
         let with = if navigator.rule_set().has_safeguards() { with } else { with.map(made_plain) };
         let with = with.map(|rules| library.open(of, rules)).transpose()?;
-        let own = story.as_ref().map(|story| &story.compare_with);
-        let mut others = own.into_iter().chain(library.rules().iter().map(|item| &item.name));
-        let compare_with =
-            others.find(|name| made_plain(name) != made_plain(&rules)).unwrap_or(&rules);
-        let is_plain = compare_with == KLOG && !navigator.rule_set().has_safeguards();
-        let compare_with = if is_plain { PLAIN } else { compare_with }.to_owned();
+        let compare_with = offered_comparison(library, story.as_deref(), navigator.as_ref());
 
-        let named = |name: &Option<String>| Form::of(non_empty(name.as_ref())?);
-        let edited = edit.and_then(|edit| edit.form);
-        let chosen =
-            edited.or([&query.show, &query.pick, &query.focus].into_iter().find_map(named));
+        // Show the rule that the user has edited or chosen, or else the story's, or else the one
+        // that matters most on the path.
+        let form_named = |name: &Option<String>| Form::of(non_empty(name.as_ref())?);
+        let picked = [&query.show, &query.pick, &query.focus].into_iter().find_map(form_named);
+        let chosen = edit.and_then(|edit| edit.form).or(picked);
         let of_story = story.as_ref().and_then(|story| Form::of(story.focus?));
         let judged_path = if of == free::SCENARIO { &[][..] } else { &path };
         let focus = chosen.or(of_story);
@@ -389,10 +417,12 @@ impl PageState {
         }
         self.find(query);
         self.watch(query);
+
         self.plays = query.play.is_some() && self.note.is_none() && !self.path.is_empty();
         if self.plays {
             self.at = 0;
         }
+
         self.fields = self.fields();
         let view = self.navigator.follow(self.here(), 0).scene.view;
         self.end = StepCode::of_state(&view).to_string();
@@ -420,6 +450,7 @@ impl PageState {
         self.of == free::SCENARIO
     }
 
+    /// In free play, applies the pauses and cuts, and takes one step if the query says `run`.
     fn run(&mut self, query: &Query) {
         if !self.is_free_play() {
             return;
@@ -434,7 +465,9 @@ impl PageState {
         }
 
         if self.at == self.path.len() && free::is_spent(&here) {
-            (self.path, self.at, self.obstacles) = (Vec::new(), 0, Obstacles::default());
+            self.path = Vec::new();
+            self.at = 0;
+            self.obstacles = Obstacles::default();
             self.note = Some("A new round begins, with empty logs.".to_owned());
             return;
         }
@@ -491,7 +524,11 @@ impl PageState {
         let found = self.navigator.counterexample();
         self.is_exhausted = matches!(found, Ok(SearchResult::Exhausted(_)));
         let note = match found {
-            Ok(SearchResult::Path(path)) => return (self.at, self.path) = (path.len(), path),
+            Ok(SearchResult::Path(path)) => {
+                self.at = path.len();
+                self.path = path;
+                return;
+            }
             Ok(SearchResult::Exhausted(all)) => format!(
                 "Nothing is lost, and no invariant is violated, in all {} states of this scenario \
                  (exhausted).",
@@ -502,7 +539,10 @@ impl PageState {
                  further.",
                 states(explored)
             ),
-            Err(sentence) => return self.note = Some(sentence),
+            Err(sentence) => {
+                self.note = Some(sentence);
+                return;
+            }
         };
         self.note = Some(note + &self.caveats());
     }
@@ -526,6 +566,7 @@ impl PageState {
         let example = along.map(|_| FIND_EXAMPLE);
         let Some(text) = non_empty(query.find.as_ref()).or(example) else { return };
         text.clone_into(&mut self.search_text);
+
         // Every button submits the search field, but these buttons do not start a search.
         let others = [
             &query.take,
@@ -541,21 +582,27 @@ impl PageState {
         if others.into_iter().any(|other| non_empty(other.as_ref()).is_some()) {
             return;
         }
+
         let predicate = match Predicate::parse_among(text, self.navigator.bounds().brokers) {
             Ok(predicate) => predicate,
-            Err(error) => return self.note = Some(error.to_string()),
+            Err(error) => {
+                self.note = Some(error.to_string());
+                return;
+            }
         };
-        let later = |page: &Self| {
+
+        let next_match_on_path = |page: &Self| {
             let states = page.navigator.states(&page.path);
             (page.at + 1..states.len()).find(|at| predicate.holds(&states[*at]))
         };
         if along.is_some_and(|along| along != "any") {
-            match later(self) {
+            match next_match_on_path(self) {
                 Some(next) => self.at = next,
                 None => self.note = Some(format!("{text}: in no later state of this path")),
             }
             return;
         }
+
         let found = self.navigator.find(self.here(), MAX_STATES, &|view| predicate.holds(view));
         self.note = Some(match found {
             SearchResult::Path(steps) if steps.is_empty() => {
@@ -569,11 +616,13 @@ impl PageState {
                 format!("{text}: false in all {all} reachable states")
             }
             SearchResult::Bounded(explored) => {
-                let next = later(self);
+                let next = next_match_on_path(self);
                 self.at = next.unwrap_or(self.at);
-                let rest =
-                    next.map_or("`check find` searches further", |_| "true here, on this path");
-                format!("{text}: false in the nearest {explored} states; {rest}")
+                let remark = match next {
+                    Some(_) => "true here, on this path",
+                    None => "`check find` searches further",
+                };
+                format!("{text}: false in the nearest {explored} states; {remark}")
             }
         });
     }
@@ -645,12 +694,12 @@ impl PageState {
         // A link can replace the steps that it shares with the story by their count. Do that only
         // for long paths, because such a link breaks once the server drops an imported trace.
         let story = self.story.as_ref().map_or(&[][..], |story| &story.path);
-        let same = story.iter().zip(&self.path).take_while(|(one, other)| one == other).count();
-        let own = if same > MAX_STEPS_IN_URL { same } else { 0 };
+        let shared = story.iter().zip(&self.path).take_while(|(one, other)| one == other).count();
+        let from_story = if shared > MAX_STEPS_IN_URL { shared } else { 0 };
         let fixed = [
             ("of", self.of.clone()),
             ("rules", self.rules.clone()),
-            ("way", StepCode::encode(&self.path[own..])),
+            ("way", StepCode::encode(&self.path[from_story..])),
             ("at", self.at.to_string()),
         ];
 
@@ -663,7 +712,7 @@ impl PageState {
         let Obstacles { paused, cut } = &self.obstacles;
         let optional = [
             ("within", (!has_own_bounds).then(|| within::encode(&self.navigator.scope()))),
-            ("own", (own > 0).then(|| own.to_string())),
+            ("own", (from_story > 0).then(|| from_story.to_string())),
             ("with", self.with.as_ref().map(|with| with.name().to_owned())),
             ("was", self.was.as_ref().map(|was| was.name().to_owned())),
             ("focus", self.is_focus_chosen.then(|| self.focus.name.to_owned())),
@@ -703,8 +752,10 @@ fn scenario(library: &dyn Library, query: &Query) -> Result<String, String> {
     let has_those_bounds = |of: &&str| {
         library.open(of, PLAIN).is_ok_and(|opened| within::encode(&opened.scope()) == bounds)
     };
-    let own = || format!("{}{bounds}", within::PREFIX);
-    Ok(named.ok().filter(has_those_bounds).map_or_else(own, str::to_owned))
+    match named.ok().filter(has_those_bounds) {
+        Some(name) => Ok(name.to_owned()),
+        None => Ok(format!("{}{bounds}", within::PREFIX)),
+    }
 }
 
 /// Returns the pauses and cuts of free play, after the one that the query toggles.
@@ -755,9 +806,10 @@ fn non_empty(text: Option<&String>) -> Option<&str> {
 fn path(query: &Query, story: Option<&Story>) -> Result<Vec<StepCode>, String> {
     let story = story.map_or(&[][..], |story| &story.path);
     let Some(path) = &query.path else { return Ok(story.to_vec()) };
-    let own = query.own.unwrap_or(0);
-    let own = story.get(..own).ok_or("the link is for a longer trace; open its file")?;
-    Ok([own, &StepCode::parse(path)?].concat())
+    let from_story = query.own.unwrap_or(0);
+    let from_story =
+        story.get(..from_story).ok_or("the link is for a longer trace; open its file")?;
+    Ok([from_story, &StepCode::parse(path)?].concat())
 }
 
 pub fn percent_encode(text: &str) -> String {

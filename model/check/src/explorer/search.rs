@@ -1,5 +1,9 @@
 //! Small breadth-first searches from one state. They find a state that satisfies a predicate, find
 //! the step after which recovery is impossible, or group the reachable states.
+//!
+//! A `Side` is a state machine: the model under one protocol, or the real code. A `ClusterView` is
+//! its state in the form that predicates read. A path is a list of `StepCode`s, which are hashes of
+//! actions.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +71,7 @@ fn explore<S: Side>(
     let cancelled = cancellation();
     visited.explore(
         (side.fingerprint(state), (state.clone(), view.clone())),
-        |(state, view), at| {
+        |(state, view), expansion| {
             if cancelled.load(Ordering::Relaxed) {
                 return Break(());
             }
@@ -76,14 +80,18 @@ fn explore<S: Side>(
                 let code = StepCode::of(action);
                 let fingerprint = side.fingerprint(&next);
                 // Only a state that is visited for the first time gets a view.
-                let new_view = at.discover(code, fingerprint).map(|_| view.after(&step));
-                let to = at.found().number_of(&fingerprint).expect("it was just discovered");
+                let new_view = expansion.discover(code, fingerprint).map(|_| view.after(&step));
+                let to = expansion.found().number_of(&fingerprint).expect("it was just discovered");
 
                 let new = new_view.as_ref().map(|view| (&next, view));
-                let control =
-                    visit(&Edge { from: at.number, path: &|| at.path_with(code), to, new });
+                let control = visit(&Edge {
+                    from: expansion.number,
+                    path: &|| expansion.path_with(code),
+                    to,
+                    new,
+                });
                 match (control, new_view) {
-                    (Control::Continue, Some(view)) => at.enqueue(to, (next, view)),
+                    (Control::Continue, Some(view)) => expansion.enqueue(to, (next, view)),
                     (Control::Continue | Control::Prune, _) => {}
                     (Control::Stop, _) => return Break(()),
                 }

@@ -236,10 +236,10 @@ async fn verdict(
 
         let protocol = names::protocol(&rules)?;
         let is_searchable = scope.bounds.records < free::RECORDS;
-        let own = is_searchable.then(|| Stage::named(names::CUSTOM, scope));
+        let own_stage = is_searchable.then(|| Stage::named(names::CUSTOM, scope));
 
         let known = judge.known(&rules).filter(|_| search != "start");
-        let trial = known.unwrap_or_else(|| judge.start(&rules, protocol, own));
+        let trial = known.unwrap_or_else(|| judge.start(&rules, protocol, own_stage));
         if search == "cancel" {
             trial.cancel();
         }

@@ -1,4 +1,6 @@
 //! `check explore --stock`: adapts the model to stateright's own Explorer.
+//!
+//! The model stores a state as a *row* of ids, and the `row` of a step's outcome is the next state.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -87,7 +89,7 @@ impl fmt::Debug for StockState {
 /// A property of stateright is a function pointer, which cannot capture the invariant that it
 /// checks. So there is one function for each index into [`StockModel::invariants`].
 macro_rules! conditions {
-    ($($at:literal)*) => { [$(|model, state| model.holds($at, state)),*] };
+    ($($index:literal)*) => { [$(|model, state| model.holds($index, state)),*] };
 }
 
 const CONDITIONS: [fn(&StockModel, &StockState) -> bool; 32] = conditions!(
@@ -102,8 +104,8 @@ impl StockModel {
     }
 
     /// Whether the invariant with this index holds.
-    fn holds(&self, at: usize, state: &StockState) -> bool {
-        let property = self.invariants().nth(at).expect("an invariant");
+    fn holds(&self, index: usize, state: &StockState) -> bool {
+        let property = self.invariants().nth(index).expect("an invariant");
         property.check(&self.0.view(&state.decoded())).is_none()
     }
 

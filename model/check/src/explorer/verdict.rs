@@ -2,6 +2,10 @@
 //!
 //! It takes a moment if the change loses a record, and a minute if it does not. So a [`Judge`]
 //! works in the background, while the page asks how far it has come.
+//!
+//! A *sweep* checks changed rules in one scenario after another. Each of its searches is a `Stage`,
+//! and a *run* is the `Report` of one. *Walks* are random paths through clusters that are too large
+//! to exhaust.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -61,22 +65,24 @@ pub struct Progress {
     pub is_cancelled: Arc<AtomicBool>,
 }
 
-/// Judges a protocol. It first tries `own`, the cluster of the page, or else the main story's.
-pub fn judge(protocol: &Protocol, own: Option<Stage>, progress: &Arc<Progress>) -> Verdict {
+/// Judges a protocol. It begins with `first_stage`, the cluster of the page, or else with the main
+/// story's.
+pub fn judge(protocol: &Protocol, first_stage: Option<Stage>, progress: &Arc<Progress>) -> Verdict {
     let sweep =
         Sweep { protocol: protocol.clone(), only: None, checks: Checks::Progress, symmetry: true };
     let for_loss = Sweep { only: Some(CommittedSurvives.id()), ..sweep.clone() };
 
-    let own = own.or_else(|| Some(by_name(question::SCENARIO)?.into()));
-    let likely: Vec<Stage> = own.into_iter().chain(for_loss.likely_stages()).collect();
-    let mut all = sweep.stages(&|bounds| bounds, None);
-    all.retain(|stage| !stage.is_large());
-    progress.expected_states.store(all.iter().map(|stage| stage.size).sum(), Relaxed);
+    let first_stage = first_stage.or_else(|| Some(by_name(question::SCENARIO)?.into()));
+    let likely: Vec<Stage> = first_stage.into_iter().chain(for_loss.likely_stages()).collect();
+    let mut stages = sweep.stages(&|bounds| bounds, None);
+    stages.retain(|stage| !stage.is_large());
+    progress.expected_states.store(stages.iter().map(|stage| stage.size).sum(), Relaxed);
 
+    // First look briefly for a loss where one is likely, and only then check everything.
     let mut runs = search(&for_loss, likely, QUICK_STATES, progress);
     if !runs.iter().any(|run| sweep::hits(run, CommittedSurvives.id())) {
         progress.states.store(0, Relaxed);
-        runs = search(&sweep, all, MAX_STATES, progress);
+        runs = search(&sweep, stages, MAX_STATES, progress);
     }
 
     let found = sweep::decisive(&runs).and_then(|report| counterexample(protocol, report));
@@ -189,7 +195,12 @@ impl Judge {
     }
 
     /// Begins a trial, unless one is running or has a verdict. Cancels any other that is running.
-    pub fn start(&self, spelling: &str, protocol: Protocol, own: Option<Stage>) -> Arc<Trial> {
+    pub fn start(
+        &self,
+        spelling: &str,
+        protocol: Protocol,
+        first_stage: Option<Stage>,
+    ) -> Arc<Trial> {
         let mut trials = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         trials.retain(|(known, trial)| known != spelling || !trial.is_cancelled());
         if let Some((_, trial)) = trials.iter().find(|(known, _)| known == spelling) {
@@ -206,7 +217,7 @@ impl Judge {
         let shared = Arc::clone(&trial);
         std::thread::spawn(move || {
             let verdict =
-                catch_unwind(AssertUnwindSafe(|| judge(&protocol, own, &shared.progress)));
+                catch_unwind(AssertUnwindSafe(|| judge(&protocol, first_stage, &shared.progress)));
             let verdict = verdict.unwrap_or_else(|panic| refused(&panic_message(panic.as_ref())));
             let _ = shared.verdict.set(verdict);
         });

@@ -20,16 +20,16 @@ const MAX_BROKERS: u8 = 5;
 
 pub fn encode(scope: &Scope) -> String {
     let usual = fields(&Bounds::NOTHING);
-    let mut own = fields(&scope.bounds);
-    own.retain(|name, value| usual.get(name) != Some(value));
-    own.extend(scope.failures.map(|most| (FAILURES.to_owned(), most.into())));
+    let mut differing = fields(&scope.bounds);
+    differing.retain(|name, value| usual.get(name) != Some(value));
+    differing.extend(scope.failures.map(|most| (FAILURES.to_owned(), most.into())));
 
     // A budget of none only says that the protocol has its safeguards, which the link says itself.
     let wrong_disks = scope.wrong_disks.filter(|most| *most > 0);
-    own.extend(wrong_disks.map(|most| (WRONG_DISKS.to_owned(), most.into())));
+    differing.extend(wrong_disks.map(|most| (WRONG_DISKS.to_owned(), most.into())));
 
     let mut parts: Vec<String> =
-        own.iter().map(|(name, value)| format!("{name}-{}", word(value))).collect();
+        differing.iter().map(|(name, value)| format!("{name}-{}", word(value))).collect();
     parts.sort();
     parts.join(".")
 }
@@ -41,22 +41,29 @@ pub fn decode(text: &str) -> Result<Scope, String> {
 }
 
 fn parse(text: &str) -> Option<Scope> {
-    let mut all = fields(&Bounds::NOTHING);
-    let (mut failures, mut wrong_disks) = (None, None);
+    let mut values = fields(&Bounds::NOTHING);
+    let mut failures = None;
+    let mut wrong_disks = None;
 
     for part in text.split('.').filter(|part| !part.is_empty()) {
         let (name, word) = part.split_once('-')?;
         match name {
             FAILURES => failures = Some(word.parse().ok()?),
             WRONG_DISKS => wrong_disks = Some(word.parse().ok()?),
-            ACKS => drop(all.insert(name.to_owned(), word.split('_').collect())),
-            _ => drop(
-                all.insert(name.to_owned(), word.parse::<u8>().map_or(word.into(), Value::from)),
-            ),
+            ACKS => {
+                values.insert(name.to_owned(), word.split('_').collect());
+            }
+            _ => {
+                let value = match word.parse::<u8>() {
+                    Ok(number) => Value::from(number),
+                    Err(_) => Value::from(word),
+                };
+                values.insert(name.to_owned(), value);
+            }
         }
     }
 
-    let bounds: Bounds = serde_json::from_value(Value::Object(all)).ok()?;
+    let bounds: Bounds = serde_json::from_value(Value::Object(values)).ok()?;
     let is_cluster = (1..=MAX_BROKERS).contains(&bounds.brokers) && bounds.min_isr > 0;
     is_cluster.then(|| Scope::new(bounds, failures).with_wrong_disks(wrong_disks))
 }

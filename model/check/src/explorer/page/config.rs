@@ -1,4 +1,8 @@
 //! The web page for `check config`: the settings, the result, and a link that replays each loss.
+//!
+//! A *group* is the partitions that have equal settings, and a `Judged` is a group with its
+//! `Analysis`. An analysis has a `Row` for each set of failures. The `Answer` is the verdict on all
+//! groups, with the changes to make.
 
 pub mod form;
 
@@ -42,23 +46,27 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
         };
         analyse(&question, &|_| Observer::default())
     });
+
     let version = &protocol.name;
-    let (worst, is_one) = (&groups[0], overview::topics(&groups) < 2);
+    let worst = &groups[0];
+    let is_one_topic = overview::topics(&groups) < 2;
     let settings = worst.group.settings;
     let scope = format!("Scope: one record and up to {}", counted(failures.into(), "failure"));
-    let answer = Answer::of(&groups, false);
+    let gate_passes = false;
+    let answer = Answer::of(&groups, gate_passes);
+
     let content = html! {
-        @if is_one { p.quiet { (settings) ", under " (version) } }
+        @if is_one_topic { p.quiet { (settings) ", under " (version) } }
         (advice(&answer))
         @for warning in warnings.iter().take(10) { p.warning { (warning) } }
         @if warnings.len() > 10 { p.warning { "And " (warnings.len() - 10) " more warnings." } }
-        @if !is_one { p { (overview::answer(&groups)) } }
-        @if !is_one || groups.len() > 1 {
+        @if !is_one_topic { p { (overview::answer(&groups)) } }
+        @if !is_one_topic || groups.len() > 1 {
             (group_table(&groups, failures))
             p.quiet { (scope) ", under " (version) ". " (CAVEAT) }
             @if let Some(assumed) = overview::assumptions(&groups) { p.quiet { (assumed) } }
         }
-        @if let Some(analysis) = worst.analysis.as_ref().filter(|_| is_one) {
+        @if let Some(analysis) = worst.analysis.as_ref().filter(|_| is_one_topic) {
             @if answer.verdict == Verdict::Unsafe {
                 @if let Some(link) = analysis.rows.iter().find_map(|row| link(analysis, row)) {
                     p { a.button href=(link) { "▶ Watch the smallest loss" } }
@@ -77,10 +85,10 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
                 dl { @for (word, what) in text::words() { dt { (word) } dd { (what) } } }
             }
         }
-        @if is_one {
+        @if is_one_topic {
             details open[fields.contains_key(form::TEXT)] {
                 summary { "Where each setting comes from" }
-                dl { @for [it, place] in worst.places() { dt { (it) } dd { (place) } } }
+                dl { @for [setting, place] in worst.places() { dt { (setting) } dd { (place) } } }
             }
         }
     };
@@ -181,10 +189,10 @@ fn group_table(groups: &[Judged], failures: u8) -> Markup {
 /// Returns the address that plays a row's loss, if it has one.
 fn link(analysis: &Analysis, row: &Row) -> Option<String> {
     let path: Vec<StepCode> = row.loss()?.actions.iter().copied().map(StepCode::of).collect();
-    let of = percent_encode(&scenario_name(analysis.settings, &row.failures));
+    let scenario = percent_encode(&scenario_name(analysis.settings, &row.failures));
     let rules = percent_encode(&analysis.protocol);
     let way = StepCode::encode(&path);
-    Some(format!("/?of={of}&rules={rules}&way={way}&play=on"))
+    Some(format!("/?of={scenario}&rules={rules}&way={way}&play=on"))
 }
 
 fn table(analysis: &Analysis) -> Markup {

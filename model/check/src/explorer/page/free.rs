@@ -1,4 +1,9 @@
 //! The controls of free play: what the user can do to brokers and links, the consumer, and a hint.
+//!
+//! In free play the cluster takes its own steps, and the user kills or pauses brokers and cuts
+//! links. Those pauses and cuts are the page's `obstacles`. A `Position` is the state at the end of
+//! a path, and a `Successor` is a step that is enabled there. A `Scene` is the cluster's state with
+//! the history of each record. A button named `take` submits the codes of the steps to take.
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
@@ -38,13 +43,15 @@ fn buttons(page: &PageState, scene: &Scene, next: &[Successor], broker: Node) ->
     let enabled: Vec<Action> = next.iter().map(|next| next.step.action).collect();
 
     let crash = Action::Crash { broker };
-    let first = if is_up {
+    let kill_or_restart = if is_up {
         ("Kill", Vec::from_iter(enabled.contains(&crash).then_some(crash)))
     } else {
         ("Restart", restart(scene, &enabled, broker))
     };
-    let is_power_loss =
-        |action: &Action| matches!(action, Action::PowerLoss { broker: own, .. } if *own == broker);
+    let is_power_loss = |action: &Action| match action {
+        Action::PowerLoss { broker: victim, .. } => *victim == broker,
+        _ => false,
+    };
     let power_loss = Vec::from_iter(enabled.iter().copied().filter(is_power_loss).min());
 
     let is_paused = page.obstacles.paused.contains(&broker);
@@ -52,7 +59,7 @@ fn buttons(page: &PageState, scene: &Scene, next: &[Successor], broker: Node) ->
     html! {
         div.moves {
             b { "b" (broker) }
-            @for (label, actions) in [first, ("Cut power", power_loss)] {
+            @for (label, actions) in [kill_or_restart, ("Cut power", power_loss)] {
                 @let codes: Vec<StepCode> = actions.into_iter().map(StepCode::of).collect();
                 button name="take" value=(StepCode::encode(&codes)) disabled[codes.is_empty()]
                     aria-label={ (label) " b" (broker) } { (label) }
@@ -94,12 +101,13 @@ fn links(page: &PageState, scene: &Scene, next: &[Successor]) -> Markup {
         }
         _ => None,
     });
-    let drop = resets.min().map(|(_, action)| StepCode::of(action));
+    // `false` sorts first, so a reset that loses a response is preferred.
+    let reset_code = resets.min().map(|(_, action)| StepCode::of(action));
 
     html! {
         div.links {
             b { "Cut a link" }
-            button name="take" value=[drop] disabled[drop.is_none()]
+            button name="take" value=[reset_code] disabled[reset_code.is_none()]
                 title="Breaks a connection that has a message in flight" { "Drop a message" }
             @for link in Link::all(scene.view.brokers()) {
                 @let is_cut = page.obstacles.cut.contains(&link);

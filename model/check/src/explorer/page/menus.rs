@@ -28,22 +28,22 @@ pub fn header(library: &dyn Library, page: Option<&PageState>) -> Markup {
 }
 
 fn scenario_and_protocol(library: &dyn Library, page: Option<&PageState>) -> Markup {
-    let of = page.map_or(&library.scenarios()[0].name, |page| &page.of);
+    let opened = page.map_or(&library.scenarios()[0].name, |page| &page.of);
     let rules = page.map_or(&library.rules()[0].name, |page| &page.rules);
     let stories = library.stories();
-    let is_listed = stories.iter().any(|story| story.name == *of)
-        || library.scenarios().iter().any(|item| item.name == *of);
+    let is_listed = stories.iter().any(|story| story.name == *opened)
+        || library.scenarios().iter().any(|item| item.name == *opened);
     html! {
         form.fields action="/" {
-            input type="hidden" name="from" value=(of);
+            input type="hidden" name="from" value=(opened);
             label { "story or scenario" select name="of" {
-                @if !is_listed { option selected { (of) } }
+                @if !is_listed { option selected { (opened) } }
                 optgroup label="stories" {
                     @for story in stories {
-                        option value=(story.name) selected[story.name == *of] { (story.title) }
+                        option value=(story.name) selected[story.name == *opened] { (story.title) }
                     }
                 }
-                optgroup label="scenarios" { (options(library.scenarios(), of)) }
+                optgroup label="scenarios" { (options(library.scenarios(), opened)) }
             } }
             label { "protocol" select name="rules" {
                 @if library.rules().iter().all(|item| item.name != *rules) {

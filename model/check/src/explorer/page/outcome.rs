@@ -1,4 +1,10 @@
 //! Says how things stand: what is lost and why, what is at risk, or that the story ends well.
+//!
+//! `PageState` is what the URL asks for. Its `path` is a list of steps, `at` is the current
+//! position on it, and `here()` is the path up to there. Its `navigator` replays paths under the
+//! page's protocol. An *incident* is a lost record, diverged logs or a stalled commit. An *account*
+//! explains one in words, and its *blame* is its cause. `with` is set if a second protocol is
+//! compared, and `was` after the user has edited a rule.
 
 use klog_protocol::PLAIN;
 use klog_show::account::with_code;
@@ -41,7 +47,9 @@ fn account(page: &PageState, scene: &Scene) -> Option<Markup> {
     };
     let account = of_incidents((&scene.view, &scene.history), incidents, &blame, &on_return)?;
 
-    let other = match blame(incidents[0].1) {
+    // Offer a comparison with a protocol that avoids the worst incident.
+    let (_, worst) = incidents[0];
+    let other = match blame(worst) {
         _ if page.with.is_some() || page.is_free_play() => None,
         _ if page.followed_story().is_some() => Some(page.compare_with.as_str()),
         Blame::Rules(_) => Some(PLAIN),

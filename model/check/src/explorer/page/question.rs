@@ -1,4 +1,7 @@
 //! The top of the home page, which shows the same steps with and without epoch-based truncation.
+//!
+//! Each of the two protocols is a *side*. Index 0 is the one without epochs, and index 1 the one
+//! with them. Each has a *story*, which is a stored path.
 
 use klog_protocol::PLAIN;
 use klog_show::history::History;

@@ -1,4 +1,9 @@
 //! The rule beside the picture: its line, what it reads in this step, and what an edit has changed.
+//!
+//! A *rule* is one decision function of the model, and its *line* is that function as an expression
+//! that the user can edit. A `Form` lists the *facts*, or variables, that the line can read. The
+//! *readings* are the values that rules read in the current step. `page.focus` is the rule on show,
+//! and `page.was` replays the path under the protocol before the last edit.
 
 use klog_show::account::with_code;
 use klog_show::predicate::any_of;
@@ -108,11 +113,12 @@ fn mistake(Refused { mistake, .. }: &Refused) -> Markup {
         return html! { div.mistake role="alert" { (with_code(&sentence)) } };
     };
 
-    let (before, rest) = error.text.split_at(error.at);
+    let (before, from_error) = error.text.split_at(error.at);
     let is_in_word = |letter: char| letter.is_alphanumeric() || letter == '_';
-    let first = rest.chars().next().map_or(0, char::len_utf8);
-    let (word, after) =
-        rest.split_at(rest.find(|next| !is_in_word(next)).unwrap_or(rest.len()).max(first));
+    let first_length = from_error.chars().next().map_or(0, char::len_utf8);
+    let (word, after) = from_error.split_at(
+        from_error.find(|next| !is_in_word(next)).unwrap_or(from_error.len()).max(first_length),
+    );
 
     html! {
         div.mistake role="alert" data-at=(before.encode_utf16().count()) {

@@ -1,4 +1,9 @@
 //! Two protocols side by side: the outcome of each, their pictures, and where they first differ.
+//!
+//! Side 0 is the page's own protocol, and side 1 the one to compare it with. A `Scene` is the
+//! cluster's state with the history of each record. An *incident* is a lost record, diverged logs
+//! or a stalled commit. A *parting* is a step after which the sides differ. The *main question*
+//! compares truncation without and with leader epochs.
 
 use klog_show::account::{Account, LOST};
 use klog_show::incident::Incident;
@@ -51,7 +56,7 @@ pub struct Sides {
 pub fn sides(page: &PageState, other: &dyn Navigator, picture: &Markup) -> Sides {
     let comparison = Comparison::of([page.navigator.as_ref(), other], page.here());
     let labels = Label::of([page.navigator.name(), other.name()]);
-    let there = &comparison.sides[1];
+    let other_ending = &comparison.sides[1];
     let stall = match page.incidents(&comparison.sides[0].scene).first() {
         Some((_, Incident::Stalled { value })) => Some(*value),
         _ => None,
@@ -59,7 +64,7 @@ pub fn sides(page: &PageState, other: &dyn Navigator, picture: &Markup) -> Sides
 
     let before = other.follow(page.here(), 1).before;
     let options = Options::of_step((page.at > 0).then_some(&before), other.bounds());
-    let theirs = Drawing::of(&there.scene, options);
+    let theirs = Drawing::of(&other_ending.scene, options);
     // A phone has room for both only if it shows nothing but the logs.
     let logs = |side: usize| {
         let options = Options { before: None, has_only_logs: true, ..options };
@@ -80,7 +85,7 @@ pub fn sides(page: &PageState, other: &dyn Navigator, picture: &Markup) -> Sides
         p.divergence {
             (difference(&comparison.difference, &labels))
             (shared_losses(&comparison, &labels[1]))
-            @if let Some(at) = there.first_skipped { (skipped(page, at, other.name())) }
+            @if let Some(step) = other_ending.first_skipped { (skipped(page, step, other.name())) }
             button.link name="compare" value="off" { "Stop comparing" }
         }
     };
@@ -112,8 +117,8 @@ fn outcome(comparison: &Comparison, side: usize, name: &str, stall: Option<u8>) 
                 @if let Some(phrase) = ending.alarm() {
                     " " span.violated { "✗ " (phrase) }
                 }
-                @if let Some(at) = ending.first_skipped {
-                    " " span.quiet { "(without step " (at) ")" }
+                @if let Some(step) = ending.first_skipped {
+                    " " span.quiet { "(without step " (step) ")" }
                 }
             }
         }
@@ -121,10 +126,10 @@ fn outcome(comparison: &Comparison, side: usize, name: &str, stall: Option<u8>) 
 }
 
 /// Explains why the second side may lag behind the first.
-fn skipped(page: &PageState, at: usize, name: &str) -> Markup {
-    let position = page.navigator.follow(&page.path[..at], 1);
+fn skipped(page: &PageState, number: usize, name: &str) -> Markup {
+    let position = page.navigator.follow(&page.path[..number], 1);
     html! {
-        "Step " (at)
+        "Step " (number)
         @if let Some(ReplayedStep::Taken(step)) = position.recent.last() { " (" (step.action) ")" }
         " is not enabled under " (name) ". That side skips it and the steps that need it, and "
         "takes none of its own. "

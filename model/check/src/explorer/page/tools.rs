@@ -1,4 +1,8 @@
 //! The debugger's tools, which a button in the header opens: find, watch, map and the invariants.
+//!
+//! A *watch* is an expression whose value is shown after each step. The *map* groups the reachable
+//! states by such values. `PageState` is what the URL asks for, and `here()` is its path up to the
+//! current step. Each button submits its name and value as a query parameter.
 
 use klog_show::lanes::without_copy;
 use klog_show::predicate::Watch;
@@ -110,8 +114,9 @@ fn watched(page: &PageState, first: usize, states: &[ClusterView]) -> Markup {
 /// state.
 fn map(page: &PageState) -> Markup {
     let default = || DEFAULT_MAP_KEY.map(|path| Watch::parse(path).expect("a path")).to_vec();
-    let by = if page.watched.is_empty() { default() } else { page.watched.clone() };
-    let key = |view: &ClusterView| by.iter().map(|watch| watch.value(view).to_string()).collect();
+    let grouped_by = if page.watched.is_empty() { default() } else { page.watched.clone() };
+    let key =
+        |view: &ClusterView| grouped_by.iter().map(|watch| watch.value(view).to_string()).collect();
     let map = page.navigator.map(page.here(), MAX_STATES, &key);
     let states: usize = map.groups.iter().map(|group| group.states).sum();
     html! {
@@ -131,7 +136,7 @@ fn map(page: &PageState) -> Markup {
                 table {
                     tr {
                         th { "group" }
-                        @for watch in &by { th { (watch) } }
+                        @for watch in &grouped_by { th { (watch) } }
                         th { "states" } th { "with a violation" } th { "leads to" }
                     }
                     @for (number, group) in (1..).zip(&map.groups).take(MAX_MAP_GROUPS) {
@@ -146,8 +151,8 @@ fn map(page: &PageState) -> Markup {
                             td { (group.states) }
                             td { @if group.violating > 0 { "✗ " (group.violating) } }
                             td {
-                                @for (at, to) in group.to.iter().enumerate() {
-                                    @if at > 0 { ", " }
+                                @for (index, to) in group.to.iter().enumerate() {
+                                    @if index > 0 { ", " }
                                     (to + 1)
                                 }
                             }
@@ -165,11 +170,11 @@ fn properties(scene: &Scene) -> Markup {
     let violated: Vec<_> = violations(view).collect();
     let cause = history.losses().find_map(|(loss, record)| Cause::of(loss, record, view));
     let is_outside = view.ghost.outside_claim();
-    let all = Property::invariants().count();
+    let total = Property::invariants().count();
     html! {
         details.properties {
             summary {
-                @if !violated.is_empty() { (violated.len()) " of " (all) " invariants violated" }
+                @if !violated.is_empty() { (violated.len()) " of " (total) " invariants violated" }
                 @else if let Some(cause) = cause {
                     "No invariant covers this loss (" (cause.name()) ")"
                 }
@@ -179,13 +184,13 @@ fn properties(scene: &Scene) -> Markup {
                 @else if is_outside {
                     "The invariants leave out the records that are outside the guarantee"
                 }
-                @else { "✓ All " (all) " invariants hold here" }
+                @else { "✓ All " (total) " invariants hold here" }
             }
             dl {
                 @for (id, reason) in &violated { dt.violated { "✗ " (id) } dd { (reason) } }
                 @for property in Property::invariants() {
                     @let id = property.id();
-                    @if violated.iter().all(|violation| violation.0 != id) {
+                    @if violated.iter().all(|(broken, _)| *broken != id) {
                         dt { "✓ " (id) }
                         dd {
                             (property.sentence())

@@ -1,5 +1,8 @@
 //! Renders and parses the two configuration forms: one with a field per setting, and one for a
 //! pasted file.
+//!
+//! The fields become the same `Flags` and files that `check config` takes. The resulting `Plan` has
+//! a group for the partitions with equal settings.
 
 use std::collections::BTreeMap;
 

@@ -11,6 +11,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rustc-env=PROFILE={}", env::var("PROFILE")?);
     // The build script of klog-trace exports the location of the traces in this variable.
     let root = env::var("DEP_KLOG_TRACE_DIR")?;
+
     let mut rows = String::new();
     for folder in FOLDERS {
         let dir = format!("{root}/{folder}");
@@ -19,6 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         if !fs::exists(&dir)? {
             continue;
         }
+
         let mut names = Vec::new();
         for entry in fs::read_dir(&dir)? {
             let entry = entry?;
@@ -27,8 +29,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
         names.sort();
+
         for name in names {
-            let (path, file) = (format!("traces/{folder}/{name}"), format!("{dir}/{name}"));
+            let path = format!("traces/{folder}/{name}");
+            let file = format!("{dir}/{name}");
             writeln!(rows, "({path:?}, include_bytes!({file:?})),")?;
         }
     }

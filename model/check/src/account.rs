@@ -2,6 +2,11 @@
 //!
 //! [`blame`] finds the cause, and the [`Account`] puts it into words for the command line,
 //! `check config`, the Explorer and the exports.
+//!
+//! An *incident* is a lost record, diverged logs or a stalled commit. Each comes with the number of
+//! its step, the worst first. An account has a summary and labelled *rows*, such as the cause and
+//! the fix. A `System` is the model under one protocol, and `ending` replays a path in it. A *gap*
+//! is one of the known races in today's Kafka (docs/findings.md).
 
 pub mod blame;
 pub mod cause;
@@ -113,7 +118,9 @@ pub fn of_trace(system: &System, trace: &Trace) -> Option<(Account, Blame)> {
         incidents.extend(stalls.filter(|(_, stall)| blame(*stall).needs_gap()));
     }
     let on_return = |incident| copies::on_return(system, actions, incident);
-    Some((of_incidents((&view, &history), &incidents, &blame, &on_return)?, blame(incidents[0].1)))
+    let account = of_incidents((&view, &history), &incidents, &blame, &on_return)?;
+    let (_, worst) = incidents[0];
+    Some((account, blame(worst)))
 }
 
 /// Describes how the last step violates an invariant: as a lost record or as diverged logs, if the

@@ -4,6 +4,11 @@
 //! one counterexample for each property, so a known gap can hide a new violation. If both sides
 //! violate a property, the gap behind it is therefore *closed* on both sides, by klog's rules, and
 //! both are searched again.
+//!
+//! A *gap* is one of the known races in today's Kafka (docs/findings.md). It is a *fault* of the
+//! protocol `kafka-4.x`. A *stage* is one scenario of the sweep, and a *run* is the `Report` of one
+//! search, with a *row* for each property. `hits` says whether a run violates a property. The *old*
+//! side is Kafka without the change, and the *new* side has it.
 
 use klog_protocol::fault::Fault;
 use klog_protocol::{KAFKA, Protocol};
@@ -129,6 +134,8 @@ impl Comparison<'_> {
             || self.change.adds.iter().any(|finding| finding.property == goal)
     }
 
+    /// Searches one stage on both sides. Repeats that with more gaps closed, for as long as a
+    /// violation that both sides have could hide a new one.
     fn search(&mut self, stage: &Stage, search: &mut Search<'_>) -> Result<(), ResumeError> {
         let mut job = self.sweep.job(stage, &[]);
         let mut closed = Vec::new();
@@ -145,16 +152,16 @@ impl Comparison<'_> {
 
             self.note_loss(&old, &mut new);
             let kept = self.note_violations(&old, &new, &closed);
-            let next = self.next_to_close(&kept, &old, &new, &closed);
-            if next.is_empty() && !kept.is_empty() {
+            let to_close = self.next_to_close(&kept, &old, &new, &closed);
+            if to_close.is_empty() && !kept.is_empty() {
                 is_masked = true;
             }
 
             self.runs.push(new.run);
-            if next.is_empty() || self.is_over() {
+            if to_close.is_empty() || self.is_over() {
                 break;
             }
-            closed.extend(next);
+            closed.extend(to_close);
         }
 
         self.change.tried += 1;
@@ -185,10 +192,10 @@ impl Comparison<'_> {
         let kafka = System::new(Protocol::kafka(), scope);
         // The change can have one of the gaps in a rule of its own, where it cannot be closed.
         let added = run.violated().filter(|row| !replays(row, &kafka));
-        let at = self.runs.len();
+        let index = self.runs.len();
         self.change.adds.extend(added.map(|row| Finding {
             property: row.id,
-            run: at,
+            run: index,
             gaps: Vec::new(),
         }));
         self.runs.push(run);
@@ -284,7 +291,8 @@ impl Comparison<'_> {
         let open = || harmful_faults().filter(|fault| !closed.contains(fault));
         let invariants = || kept.iter().filter(|row| !is_stall(row));
 
-        // A counterexample that needs the change may be new, so close the gap of its rival.
+        // A counterexample that needs the change may be new, so close the gap of its rival,
+        // which is the old side's counterexample for the same property.
         let of_rivals: Vec<Fault> = invariants()
             .filter(|row| !replays(row, &old.system))
             .filter_map(|row| old.run.violated().find(|rival| rival.id == row.id))

@@ -84,6 +84,7 @@ fn arrange(command: Command, path: &str) -> Command {
 }
 
 /// Collapses sections to the names of their flags, starting with the last, until the page fits.
+/// `end` has the examples, if there are any, which follow the collapsed sections.
 fn fold_to_fit(mut command: Command, path: &str, end: &[String]) -> Command {
     let mut headings: Vec<String> = Vec::new();
     for heading in command.get_arguments().filter_map(Arg::get_help_heading) {

@@ -2,6 +2,9 @@
 //!
 //! A few random walks come first. If they find nothing, the search is likely to run to its end, so
 //! it starts symbolically. If they find a violation, a limited search looks for the shortest one.
+//!
+//! A `Job` describes one search, and its *scope* is its bounds, with an optional limit on all
+//! failures together. A *walk* is one random path. A *symbolic* search keeps sets of states.
 
 use klog_search::job::Method;
 use klog_search::system::scope::Scope;
@@ -106,13 +109,14 @@ pub fn search(
 ) -> Result<Report, ResumeError> {
     let magnitude = magnitude(&job.scope());
     let only = job.only.and_then(Goal::of);
-    let is_plain = limits.states.is_none()
+    let is_about_progress = matches!(only, Some(Goal::Lose(_)));
+    let has_default_options = limits.states.is_none()
         && limits.depth.is_none()
         && files.kept.is_none()
         && files.spill.is_none()
         && limits.engine == klog_search::Engine::Levelwise
-        && !matches!(only, Some(Goal::Lose(_)));
-    if job.method != Method::Automatic || magnitude < LARGE || !is_plain {
+        && !is_about_progress;
+    if job.method != Method::Automatic || magnitude < LARGE || !has_default_options {
         return search(job, limits);
     }
 

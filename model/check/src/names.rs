@@ -2,6 +2,10 @@
 //!
 //! Each function accepts any spelling that [`spelled`] accepts. An error is a one-line message for
 //! the user.
+//!
+//! A *fault* is a known bug, and a *rule* is one decision function of the model. A *line* is a rule
+//! written as `NAME: EXPRESSION`. A protocol is typed as *parts* joined by `+`: a version first,
+//! and then the faults and lines to add.
 
 pub mod arguments;
 
@@ -65,8 +69,9 @@ pub fn hint(typed: &str, known: &[&str]) -> String {
     // The names that share the most words with `typed` come first. The edit distance breaks ties.
     let typed = shown(typed).to_lowercase();
     let unlikeness = |name: &String| {
-        let shared =
-            typed.split(['-', '_', ' ']).filter(|word| name.split('-').any(|own| own == *word));
+        let shared = typed
+            .split(['-', '_', ' '])
+            .filter(|word| name.split('-').any(|part_of_name| part_of_name == *word));
         (Reverse(shared.count()), strsim::damerau_levenshtein(&typed, name))
     };
     near.sort_by_cached_key(unlikeness);
@@ -158,11 +163,11 @@ pub fn scenario(typed: &str) -> Result<Scenario, String> {
     }
 
     let catching = |fault: &Fault| fault.info().caught.scenario();
-    let all = [scenario::scenarios(), scenario::with_wrong_disks()].concat();
+    let scenarios = [scenario::scenarios(), scenario::with_wrong_disks()].concat();
     let of_report = reported(typed).iter().map(catching).collect();
     let name = match single_match("scenario", typed, of_report)? {
         Some(name) => name,
-        None => pick("scenario", typed, all.iter().map(|known| known.name), "scenarios")?,
+        None => pick("scenario", typed, scenarios.iter().map(|known| known.name), "scenarios")?,
     };
     Ok(scenario::by_name(name).expect("a known name"))
 }
@@ -333,13 +338,15 @@ pub fn with_fault(mut protocol: Protocol, typed: &str) -> Result<Protocol, Strin
 
 /// Removes the protocol's line for a rule, if the line is `among` these names.
 pub fn remove_line(protocol: &mut Protocol, rule: &str, among: &[String]) {
+    // The names of the custom rules follow those of the faults, in the order of `protocol.own`.
     let names = protocol.fault_names().split_off(protocol.faults.len());
     let is_for_rule = |name: &String| line_of(name).is_some_and(|line| replaces(line, rule));
-    let Some(at) = names.iter().position(|name| among.contains(name) && is_for_rule(name)) else {
+    let Some(index) = names.iter().position(|name| among.contains(name) && is_for_rule(name))
+    else {
         return;
     };
-    protocol.own.remove(at);
-    protocol.inherited.retain(|name| *name != names[at]);
+    protocol.own.remove(index);
+    protocol.inherited.retain(|name| *name != names[index]);
 }
 
 /// Splits a [`protocol`] at each `+` that is not in a rule.

@@ -30,12 +30,14 @@ pub fn parallel_map<T: Send>(
             }
         }
     };
+
     scope(|scope| {
         for _ in 0..threads.min(indices.len()) {
             let thread = Builder::new().name(name.into());
             thread.spawn_scoped(scope, run).expect("the system has a thread");
         }
     });
+
     let mut results = results.into_inner().expect("no holder panics");
     results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()

@@ -1,5 +1,11 @@
 //! Runs the proof for a protocol: translates its faults into one-line rules, and finds the first
 //! proof obligation that fails.
+//!
+//! A *rule* is one decision function of the model, and a *line* is a rule written as
+//! `NAME: EXPRESSION`. A *fault* is a known bug, which consists of the lines that it replaces. A
+//! `Spec` is the transition system that results from the lines, with its invariant, and an
+//! *obligation* is one query to the solver. A model is *tied* if each of its transitions is a step
+//! of that system.
 
 #[cfg(test)]
 mod census;
@@ -128,6 +134,7 @@ pub fn changes(protocol: &Protocol) -> Vec<Change> {
                 continue;
             }
 
+            // The proof knows only some rules, and only the variables that the correct rule reads.
             if PLAIN.rules.contains(line.rule()) && line.further_facts().next().is_none() {
                 change.lines.push(text);
             } else {

@@ -81,6 +81,7 @@ pub fn guard<T>(command: impl FnOnce() -> T) -> Result<T, Option<&'static str>> 
         let message = panic_message(panic.payload());
         match sentence(&message) {
             Some(sentence) => drop(FIRST.set(sentence)),
+            // This is the main thread's echo of a worker's panic.
             None if FIRST.get().is_some() && message.contains("panicked") => {}
             None => previous(panic),
         }
@@ -105,7 +106,8 @@ pub fn is_endless(protocol: &Protocol, scope: &Scope) -> bool {
 }
 
 /// Searches towards high partition epochs, and panics as the model does if an epoch overflows.
-/// Brokers apply no metadata once the partition epoch is above `applies_until`.
+/// Brokers apply no metadata once the partition epoch is above `applies_until`. A *row* is a state
+/// encoded as a list of ids.
 fn climb(protocol: &Protocol, scope: &Scope, applies_until: u8) {
     let system = System::new(protocol.clone(), scope.clone());
     let mut seen = BTreeSet::new();
@@ -149,6 +151,7 @@ pub fn cut_short(
     if is_limited || job.symmetry || !is_endless(&job.protocol, &job.scope()) {
         return search(limits);
     }
+
     let mut report = search(&Limits { states: Some(ENDLESS_STATES), ..limits.clone() })?;
     if report.bounded_by == Some("states") {
         report.panic = Some(ModelPanic { message: OVERFLOW.to_owned(), path: Vec::new() });
@@ -160,7 +163,8 @@ pub fn cut_short(
 /// bounded and returns the error message.
 pub fn take(report: &mut Report) -> Option<String> {
     let sentence = sentence(&report.panic.as_ref()?.message)?;
-    (report.panic, report.bounded_by) = (None, Some("rules"));
+    report.panic = None;
+    report.bounded_by = Some("rules");
     Some(sentence)
 }
 

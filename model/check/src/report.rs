@@ -1,4 +1,8 @@
 //! Adds to a trace what its readers need: a title, the account with its cause, and its source.
+//!
+//! An *account* explains a loss or a violation in words. A *story* is a stored path with a caption
+//! for each step. A *gap* is one of the known races in today's Kafka (docs/findings.md). The
+//! *focus* is the rule that a page shows beside each step.
 
 use klog_search::system::System;
 use klog_show::export::html::AnnotatedTrace;
@@ -75,8 +79,9 @@ pub fn annotate<'a>(
 
     let focus = focus.or_else(|| story.as_ref()?.focus());
     let focus = focus.unwrap_or_else(|| edit::focus(&navigator, &path));
-    let rule_at =
-        |at| reading::shown(navigator.protocol(), focus, &navigator.readings(&path[..at]));
+    let rule_at = |step_count| {
+        reading::shown(navigator.protocol(), focus, &navigator.readings(&path[..step_count]))
+    };
 
     let mut annotated = AnnotatedTrace {
         title,
@@ -99,7 +104,8 @@ fn source(
     gap: Option<&Gap>,
     origin: Vec<(&'static str, String)>,
 ) -> Vec<(&'static str, String)> {
-    let (header, version) = (&trace.header, env!("CARGO_PKG_VERSION"));
+    let header = &trace.header;
+    let version = env!("CARGO_PKG_VERSION");
     let rules = trace_protocol_spec(trace).unwrap_or_else(|_| header.protocol.clone());
     let model = format!(
         "These steps are a run of the model of kaen-log {version}, under the rules {rules}, within \

@@ -3,6 +3,10 @@
 //!
 //! For each rule, [`forms`] lists the [`facts`] (variables) that a line can use, and converts the
 //! line's value into the rule's result.
+//!
+//! A *rule* is one decision function of the model. Its own facts are the arguments of the correct
+//! rule. Its *further* facts are other values that are at hand where it is decided. A `Formula`
+//! refers to a fact by its index, with the own facts first.
 
 pub mod facts;
 pub mod forms;
@@ -109,11 +113,13 @@ impl Line {
         // and file names still match.
         let name = names::rule_or_alias(name)?;
         let form = Form::of(name).ok_or_else(|| format!("`{name}` {}", forms::ONLY_IN_RUST))?;
-        let facts: Vec<_> =
-            form.facts().chain(form.further_facts()).map(|fact| (fact.0, fact.1.ty())).collect();
+
+        let definitions = form.facts().chain(form.further_facts());
+        let facts: Vec<_> = definitions.map(|(name, gives, _)| (*name, gives.ty())).collect();
         let scope = Scope { facts: &facts, constants: ERRORS, result: form.gives.ty() };
         let formula = Formula::parse(expression.trim(), &scope)
             .map_err(|error| Mistake::InExpression(form, error))?;
+
         let facts = facts.iter().map(|(name, _)| *name).collect();
         Ok(Self {
             form,
@@ -147,15 +153,17 @@ impl Line {
             Gives::Optional | Gives::Pair => proof::Gives::Optional,
             Gives::Error(codes) => proof::Gives::Error(codes),
         };
-        let facts = self.form.facts().map(|fact| fact.0).collect();
+        let facts = self.form.facts().map(|(name, ..)| *name).collect();
         proof::Line { rule: self.rule(), facts, gives, formula: self.formula }
     }
 
     /// Returns `protocol` with this line in place of the rule of the same name.
     pub fn add_to(self, mut protocol: Protocol) -> Result<Protocol, String> {
         let name = self.rule();
+        // A line that belongs to the named protocol gives way. One of the user's does not.
         let inherited = protocol.inherited.clone();
         names::remove_line(&mut protocol, name, &inherited);
+
         let added = protocol.added();
         let is_given = |rule| {
             added.iter().filter_map(|part| names::line_of(part)).any(|line| replaces(line, rule))
@@ -172,14 +180,19 @@ impl Line {
                  but the search drops such messages; let it keep rejecting them"
             ));
         }
-        WAS_USED.fetch_or(!self.facts.is_empty(), Relaxed);
+
+        if !self.facts.is_empty() {
+            WAS_USED.store(true, Relaxed);
+        }
         let text = self.text.clone();
         let line = Arc::new(self);
         Ok(protocol.with_own_text(&text, move |rules| {
             (line.form.install)(rules, &line);
+            // Tell the model what the line reads beyond its arguments, such as the broker's id.
             for knowledge in line.further_facts().filter_map(|(_, fact)| facts::knowledge(fact)) {
                 rules.declare(name, knowledge);
             }
+
             // An election by logs would never ask this rule, so a line that elects an inactive
             // broker means the election of the last known leader.
             let elects = |state| rules.may_elect_last_leader(state, ControllerFacts::default());
@@ -197,19 +210,22 @@ impl Line {
     fn keeps_rejecting(&self) -> bool {
         // The largest bound on leader epochs or on records that the command line accepts.
         const MAX: u8 = 20;
-        let mut older = (0..MAX).flat_map(|of| (of + 1..=MAX).map(move |mine| (of, mine)));
+
+        // Each pair is the leader epoch in a message, and the receiver's newer one.
+        let mut stale_pairs =
+            (0..MAX).flat_map(|asked| (asked + 1..=MAX).map(move |epoch| (asked, epoch)));
         let line = Decision { line: self, further: &[] };
         match self.rule() {
-            "fence" => older.all(|(of, mine)| {
-                let value = |mine: u8| line.value(&[&of, &mine]);
-                let accepts = |mine| matches!(value(mine), Value::None | Value::Number(0));
-                accepts(mine) || !accepts(mine + 1)
+            "fence" => stale_pairs.all(|(asked, epoch)| {
+                let value = |epoch: u8| line.value(&[&asked, &epoch]);
+                let accepts = |epoch| matches!(value(epoch), Value::None | Value::Number(0));
+                accepts(epoch) || !accepts(epoch + 1)
             }),
-            "response_is_current" | "diverging_is_current" => older.all(|(of, mine)| {
+            "response_is_current" | "diverging_is_current" => stale_pairs.all(|(asked, epoch)| {
                 (0..=MAX).all(|offset| {
-                    let accepts = |mine: u8, leo: u8| line.truth(&[&of, &offset, &mine, &leo]);
-                    let at_any_leo = || (0..=MAX).any(|leo| accepts(mine, leo));
-                    accepts(mine, offset) || !(accepts(mine + 1, offset) || at_any_leo())
+                    let accepts = |epoch: u8, leo: u8| line.truth(&[&asked, &offset, &epoch, &leo]);
+                    let at_any_leo = || (0..=MAX).any(|leo| accepts(epoch, leo));
+                    accepts(epoch, offset) || !(accepts(epoch + 1, offset) || at_any_leo())
                 })
             }),
             _ => true,
@@ -292,9 +308,9 @@ impl Decision<'_> {
     /// Panics because the expression's value is not a valid result of this rule. Rules cannot
     /// return errors, so [`crate::refusal`] converts the panic into an error message.
     fn fail(&self, facts: &[&dyn Fact]) -> ! {
-        let own = self.line.facts.iter().copied().enumerate().take(facts.len());
+        let own_facts = self.line.facts.iter().copied().enumerate().take(facts.len());
         let describe = |(index, name)| format!("{name} = {}", self.fact(facts, index));
-        let named: Vec<_> = own.chain(self.line.further_facts()).map(describe).collect();
+        let named: Vec<_> = own_facts.chain(self.line.further_facts()).map(describe).collect();
         let place =
             if named.is_empty() { String::new() } else { format!(" for {}", named.join(", ")) };
         let Line { text, form, .. } = self.line;
@@ -334,8 +350,8 @@ fn describe(form: &Form, error: &ParseError) -> String {
         "" => "the end".to_owned(),
         rest => format!("`{}`", names::shown(rest)),
     };
-    let all: Vec<_> = form.facts().chain(form.further_facts()).map(|fact| fact.0).collect();
-    let remedy = match (&error.suggestions[..], &all[..]) {
+    let facts: Vec<_> = form.facts().chain(form.further_facts()).map(|(name, ..)| *name).collect();
+    let remedy = match (&error.suggestions[..], &facts[..]) {
         ([], _) if error.is_unknown_name() => {
             format!("`check list rules {}` has its facts, and {NEEDS_RUST}", form.name)
         }
@@ -343,8 +359,8 @@ fn describe(form: &Form, error: &ParseError) -> String {
             format!("did you mean {}? If not, {NEEDS_RUST}", any_of(similar))
         }
         ([], []) => "it has no facts".to_owned(),
-        ([], all) => {
-            format!("its facts are {} (see `check list rules {}`)", all.join(", "), form.name)
+        ([], facts) => {
+            format!("its facts are {} (see `check list rules {}`)", facts.join(", "), form.name)
         }
         (similar, _) => format!("did you mean {}?", any_of(similar)),
     };

@@ -45,21 +45,7 @@ pub fn paragraphs(sentences: impl IntoIterator<Item = String>) -> String {
 /// shell reads it as one line.
 pub fn next_command(command: &str) -> String {
     let mut lines = vec!["Next: ".to_owned()];
-    let mut is_quoted = false;
-    let parts = command.split_inclusive(" --").fold(vec![String::new()], |mut parts, part| {
-        is_quoted ^= part.matches('\'').count() % 2 == 1;
-        let last = parts.last_mut().expect("it starts with one");
-        match part.strip_suffix(" --").filter(|_| !is_quoted) {
-            Some(whole) => {
-                *last += whole;
-                parts.push("--".to_owned());
-            }
-            None => *last += part,
-        }
-        parts
-    });
-
-    for part in parts {
+    for part in split_before_flags(command) {
         let line = lines.last_mut().expect("it starts with one");
         if line.len() + part.len() + " ".len() + " \\".len() <= WIDTH || line.ends_with(' ') {
             line.push(' ');
@@ -69,6 +55,27 @@ pub fn next_command(command: &str) -> String {
         }
     }
     lines.join(" \\\n") + "\n"
+}
+
+/// Splits a command before each flag that is not within single quotes.
+fn split_before_flags(command: &str) -> Vec<String> {
+    let mut parts = vec![String::new()];
+    let mut is_quoted = false;
+    for piece in command.split_inclusive(" --") {
+        if piece.matches('\'').count() % 2 == 1 {
+            is_quoted = !is_quoted;
+        }
+
+        let last = parts.last_mut().expect("it starts with one");
+        match piece.strip_suffix(" --") {
+            Some(before_flag) if !is_quoted => {
+                *last += before_flag;
+                parts.push("--".to_owned());
+            }
+            _ => *last += piece,
+        }
+    }
+    parts
 }
 
 /// The width of a table.

@@ -114,7 +114,11 @@ impl StoryFile {
 
     /// The rule that the story is about, if it names one or has a fault as its cause.
     pub fn focus(&self) -> Option<&'static Form> {
-        let of_cause = || Some(Fault::by_name(self.cause.as_ref()?)?.info().lines.first()?.0);
+        let of_cause = || {
+            let fault = Fault::by_name(self.cause.as_ref()?)?;
+            let (rule, _) = fault.info().lines.first()?;
+            Some(*rule)
+        };
         Form::of(self.rule.as_deref().or_else(of_cause)?)
     }
 }
@@ -191,9 +195,9 @@ mod tests {
 
     /// The page of a story's last step.
     fn last_step(models: &Models, story: &Story) -> (PageState, Scene) {
-        let (of, at) = (Some(story.name.clone()), Some(usize::MAX));
-        let page = PageState::resolve(models, &Query { of, at, ..Query::default() });
-        let page = page.expect("it can be opened");
+        let query =
+            Query { of: Some(story.name.clone()), at: Some(usize::MAX), ..Query::default() };
+        let page = PageState::resolve(models, &query).expect("it can be opened");
         let scene = page.navigator.follow(page.here(), 0).scene;
         (page, scene)
     }

@@ -1,6 +1,12 @@
 //! Whether a search reached its *subject*: a write that succeeds, and the requested failures.
 //!
 //! Properties hold trivially in a search that did not, so such a search is *vacuous*.
+//!
+//! A `Job` describes one search, and a *run* is its `Report`. This module fills in the report's
+//! `tried`, the kinds of failure that happened, and `unreached`, what was needed and never
+//! happened. A `Scope` is the bounds of a search, with an optional limit on all failures together.
+//! A *witness* is a situation that a search reports if it reaches it, such as an acknowledged
+//! write. A *probe* is a second, small search that looks for those.
 
 use klog_protocol::Protocol;
 use klog_search::failure::Failure;
@@ -208,6 +214,8 @@ pub fn with_failures(runs: &[Report]) -> String {
     }
 }
 
+/// Describes the failures that happened: each kind with its budget or, if a limit on all together
+/// is lower than their sum, that limit with its exceptions.
 fn failures_of(runs: &[Report]) -> String {
     let most = |kind: Failure| {
         let trying = runs.iter().filter(|run| run.tried.contains(&kind.action()));
@@ -229,7 +237,7 @@ fn failures_of(runs: &[Report]) -> String {
     };
 
     let is_in_total = |kind: &Failure| matches!(kind, Failure::Budgeted(_));
-    let besides: Vec<_> = tried.extract_if(.., |kind| !is_in_total(kind)).collect();
+    let outside_total: Vec<_> = tried.extract_if(.., |kind| !is_in_total(kind)).collect();
     untried.retain(is_in_total);
     let names =
         |kinds: &[Failure]| listed(&kinds.iter().map(|kind| kind.plural()).collect::<Vec<_>>());
@@ -249,8 +257,8 @@ fn failures_of(runs: &[Report]) -> String {
         let required = run.scope().as_ref().and_then(text::required);
         clauses.extend(required.map(|required| format!("including {required}")));
     }
-    if !besides.is_empty() {
-        clauses.push(format!("and up to {}", budgets(&besides)));
+    if !outside_total.is_empty() {
+        clauses.push(format!("and up to {}", budgets(&outside_total)));
     }
     clauses.join(", ")
 }

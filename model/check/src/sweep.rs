@@ -11,6 +11,11 @@
 //! A bad rule can satisfy every property, for example by rejecting all writes. So writes must still
 //! succeed in every scenario. The change must also cause no new loss, even after
 //! failures that the durability guarantee does not cover.
+//!
+//! A `Job` describes one search, and a *run* is its `Report`, with a *row* for each property. A
+//! *witness* is a situation that a search tries to reach, such as a loss. A `Scope` is the bounds
+//! of a search, with an optional limit on all failures together. A scenario *catches* a known fault
+//! if the standard suite finds that fault in it.
 
 use std::cmp::Reverse;
 
@@ -162,16 +167,17 @@ impl Sweep {
         }
         self.put_relevant_first(&mut stages);
 
+        // The walks come after the first small searches.
         let mut total = 0;
         let early = stages.iter().take_while(|stage| {
             total += stage.size;
             total < STATES_BEFORE_WALKS && !stage.is_large()
         });
-        let at = early.count().max(1);
+        let position = early.count().max(1);
         if let Some(walks) = self.walks_stage(resize, wrong_disks)
             && !stages.is_empty()
         {
-            stages.insert(at, walks);
+            stages.insert(position, walks);
         }
         stages
     }
@@ -343,12 +349,12 @@ impl Sweep {
         // While nothing is decided, search the scenarios again that hit their cap.
         let mut postponed = postponed.into_iter();
         while decisive(&runs).is_none()
-            && let Some((at, stage)) = postponed.next()
+            && let Some((index, stage)) = postponed.next()
         {
             let limits = Limits { states: limits.states.or(stage.limit), ..limits.clone() };
-            runs[at] = self.search(&stage, &runs, &limits, search)?;
-            if self.ends_with(&runs[at]) {
-                return Ok(ended_by(at, runs, postponed));
+            runs[index] = self.search(&stage, &runs, &limits, search)?;
+            if self.ends_with(&runs[index]) {
+                return Ok(ended_by(index, runs, postponed));
             }
         }
 
@@ -391,8 +397,9 @@ impl Sweep {
         // is a scenario that catches a known liveness fault in one of the changed rules.
         let stalls =
             |run: &SuiteRun| run.scenario == stage.name && matches!(run.only, Some(Goal::Lose(_)));
-        let is_open = decisive(earlier).is_none() || self.catching().iter().any(stalls);
-        let asked = if is_open && !stage.is_large() { self.checks } else { Checks::Safety };
+        let is_worth_checking = decisive(earlier).is_none() || self.catching().iter().any(stalls);
+        let asked =
+            if is_worth_checking && !stage.is_large() { self.checks } else { Checks::Safety };
 
         let needs_graph = match self.only {
             Some(id) => Goal::needs_graph(Goal::of(id), Checks::Safety),
@@ -404,6 +411,7 @@ impl Sweep {
             .symmetry(self.symmetry && !needs_graph && self.protocol.asymmetric_rule().is_none())
     }
 
+    /// Whether the sweep is over after this search.
     fn ends_with(&self, run: &Report) -> bool {
         let goal = self.only.unwrap_or(CommittedSurvives.id());
         // Some scenarios lose a record even under the correct rules. Such a loss does not end the
@@ -411,8 +419,8 @@ impl Sweep {
         let is_usual = run.loss().is_some_and(|row| row.id == goal) && new_loss(run).is_none();
         let replaced = self.protocol.replaced_rules().into_iter();
         let changes_recovery = replaced.filter_map(Rules::info).any(RuleInfo::is_of_recovery);
-        let gives_up = changes_recovery && hits(run, Property::OneCopySuffices.id());
-        ends_sweep(run) || gives_up || (hits(run, goal) && !is_usual)
+        let gives_up_last_copy = changes_recovery && hits(run, Property::OneCopySuffices.id());
+        ends_sweep(run) || gives_up_last_copy || (hits(run, goal) && !is_usual)
     }
 }
 
@@ -432,8 +440,8 @@ fn ended_by(
     postponed: impl IntoIterator<Item = (usize, Stage)>,
 ) -> Vec<Report> {
     if runs[last].panic.is_none() && ends_sweep(&runs[last]) {
-        for (at, _) in postponed {
-            runs[at].bounded_by = runs[last].bounded_by;
+        for (index, _) in postponed {
+            runs[index].bounded_by = runs[last].bounded_by;
         }
     }
     runs

@@ -1,5 +1,11 @@
 //! Finds the cause of an *incident* (a lost record, diverged logs or a stalled commit) or of a
 //! violation, by replaying its steps with fewer faults.
+//!
+//! A *fault* is a known bug, and a *line* is a custom rule written in one line. A *gap* is one of
+//! the known races in today's Kafka (docs/findings.md). A `System` is the model under one protocol,
+//! and `under` gives it another. `ending` replays the enabled steps in it. The *guarantee* is that
+//! a committed record survives, unless min ISR copies are destroyed or an election is unclean.
+//! `outside_claim` says that such a thing has happened, and a `Cause` names it.
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
@@ -59,7 +65,7 @@ impl Blame {
     pub fn of(system: &System, actions: &[Action], incident: Incident) -> Self {
         let (mut actions, _) = split_enabled(system, actions);
         let (_, whole_history) = ending(system, &actions);
-        let completed = whole_history.incidents().into_iter().find(|(_, own)| *own == incident);
+        let completed = whole_history.incidents().into_iter().find(|(_, other)| *other == incident);
         if let Some((step, Incident::Lost { .. })) = completed {
             actions.truncate(step);
         }
@@ -79,6 +85,7 @@ impl Blame {
             history.shows(incident) && !(is_violation && view.ghost.outside_claim())
         };
 
+        // If the correct rules have the same incident, no fault is to blame.
         let klog = system.under(Protocol::plain());
         let (view, history) = ending(&klog, &actions);
         let under_klog = cause_of(incident, &view, &history);
@@ -92,6 +99,7 @@ impl Blame {
             return Self::Code;
         }
 
+        // Without some fault, the logs may still differ although no incident shows it.
         let is_hidden = |fewer: &System| {
             let (view, _) = ending(fewer, &actions);
             incident.logs_differ(&view)
@@ -242,9 +250,9 @@ fn needed(system: &System, reproduces: &Test<'_>) -> Protocol {
         }
     }
 
-    for at in (0..needed.own.len()).rev() {
+    for index in (0..needed.own.len()).rev() {
         let mut fewer = needed.clone();
-        fewer.own.remove(at);
+        fewer.own.remove(index);
         if reproduces(&fewer) {
             needed = fewer;
         }
@@ -374,8 +382,8 @@ impl Culprits {
         let Some(rule) = self.rule() else { return "Restore the correct rule.".to_owned() };
         let mut sentences = vec![remedy::of_rule(rule).unwrap_or_default().to_owned()];
 
-        if let Some((own, form)) = self.lines.first().zip(Form::of(rule)) {
-            sentences.push(if is_correct_line(line(own)) {
+        if let Some((name, form)) = self.lines.first().zip(Form::of(rule)) {
+            sentences.push(if is_correct_line(line(name)) {
                 "Your rule is klog's, but it fixes only a part of the fault.".to_owned()
             } else {
                 format!("klog's rule is `{rule}: {}`.", form.correct)

@@ -1,5 +1,8 @@
 //! Finds what becomes of the copies of a lost record on brokers that are down, by letting the model
 //! recover without another failure.
+//!
+//! A step's outcome has the next state in its field `row`. The method `row()` encodes a state as a
+//! list of ids, which can be compared.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -33,19 +36,19 @@ fn describe_return(system: &System, actions: &[Action], value: u8) -> Option<Str
     for action in taken {
         end = system.step(&end, action).row;
     }
-    let has = |state: &State<'_>, broker: Node| {
+    let has_record = |state: &State<'_>, broker: Node| {
         state.broker(broker).records().any(|(_, record)| record.value == value)
     };
 
     let down = (1..=system.bounds.brokers).filter(|id| end.broker(*id).life != ProcessState::Up);
-    let holders: Vec<Node> = down.filter(|id| has(&end, *id)).collect();
+    let holders: Vec<Node> = down.filter(|id| has_record(&end, *id)).collect();
     let first = *holders.first()?;
 
     // One sentence must be true of all holders.
     let later = recovered(system, end)?;
-    let keeps = has(&later, first);
+    let keeps = has_record(&later, first);
     let follows = |id| matches!(later.broker(id).role, Role::Follower { leader: Some(_), .. });
-    if !holders.iter().all(|id| follows(*id) && has(&later, *id) == keeps) {
+    if !holders.iter().all(|id| follows(*id) && has_record(&later, *id) == keeps) {
         return None;
     }
 

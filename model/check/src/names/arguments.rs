@@ -2,6 +2,9 @@
 //! are accepted in any common spelling. Paths and free text are not changed. An unknown word is
 //! replaced only if its meaning is certain (`guesses`). Otherwise clap rejects it, and [`hints`]
 //! says what to type instead.
+//!
+//! `spelled` looks a word up among names, and also accepts other spellings of them. A *switch* is a
+//! flag that is on or off.
 
 mod guesses;
 pub mod hints;
@@ -42,7 +45,11 @@ pub fn respell(command: &Command, words: impl IntoIterator<Item = OsString>) -> 
 pub fn switch(typed: &str) -> Option<bool> {
     let yes = spelled(typed, ["true", "on", "yes", "1", "enable", "enabled", "allow", "allowed"]);
     let no = spelled(typed, ["false", "off", "no", "0", "disable", "disabled", "forbidden"]);
-    yes.map(|_| true).or(no.map(|_| false))
+    match (yes, no) {
+        (Some(_), _) => Some(true),
+        (None, Some(_)) => Some(false),
+        (None, None) => None,
+    }
 }
 
 /// A command line that is being respelled.
@@ -57,6 +64,7 @@ struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
+    /// Respells one word, with any value that follows it. An unknown word is passed on as it is.
     fn read(&mut self, word: &str) {
         let subcommands = self.command.get_subcommands().map(Command::get_name);
         if let Some(name) = spelled(word, subcommands) {
@@ -199,7 +207,9 @@ impl<'a> Line<'a> {
         // Where a file may follow, it could be named `on`.
         if given.is_none() && self.next_positional().is_none() {
             given = self.following_value().filter(|word| switch(word).is_some());
-            self.unread.drain(..usize::from(given.is_some()));
+            if given.is_some() {
+                self.unread.pop_front();
+            }
         }
         let Some(given) = given else { return self.push(&format!("--{long}")) };
 

@@ -2,6 +2,10 @@
 //! tests need a solver.
 //!
 //! The proof runs independently of the search, so the search cannot hide an unsound proof.
+//!
+//! A *fault* is a known bug, and a *mutant* is a rule with one small change. The proof reads rules
+//! only as *lines*, which have the form `NAME: EXPRESSION` and whose variables are *facts*. So each
+//! mutant is first matched with an equivalent line.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,5 +1,8 @@
 //! The vocabulary of one-line rules: *facts* (the variables that a rule can read), error codes and
 //! result types.
+//!
+//! A rule's arguments are Rust values. `Fact` converts each into a `Value` of the expression
+//! language. A *further* fact is one that the correct rule does not read.
 
 use klog_protocol::rules::{
     self, BrokerFacts, ControllerFacts, FetchCheck, Knowledge, LastResponse, Standing,

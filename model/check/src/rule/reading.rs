@@ -2,6 +2,9 @@
 //!
 //! A built-in rule is a Rust function, which cannot say what it reads. So a [`Tracer`] replays the
 //! steps with each rule's line in its place. The tests of [`super::forms`] show that both agree.
+//!
+//! A *line* is a rule written as an expression, a `Form` describes it, and its *facts* are its
+//! variables. A *reading* is one evaluation: the values of the facts, and the result.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -34,7 +37,8 @@ pub fn expression(protocol: &Protocol, form: &Form) -> Option<String> {
     let parts = protocol.fault_names();
     let mut lines = parts.iter().filter_map(|part| names::line_of(part));
     if let Some(line) = lines.rfind(|line| replaces(line, form.name)) {
-        return Some(line.split_once(':')?.1.trim().to_owned());
+        let (_, expression) = line.split_once(':')?;
+        return Some(expression.trim().to_owned());
     }
 
     let mut of_faults = protocol.faults.iter().flat_map(|fault| fault.info().lines);
@@ -54,12 +58,12 @@ pub fn subject(form: &Form) -> &'static str {
 
 /// Describes a rule for a page, with its share of a step's readings.
 pub fn shown(protocol: &Protocol, form: &Form, readings: &Readings) -> Rule {
-    let own = readings.iter().filter(|(rule, _)| *rule == form.name);
+    let of_rule = readings.iter().filter(|(rule, _)| *rule == form.name);
     Rule {
         name: form.name,
         decides: subject(form),
         line: expression(protocol, form).unwrap_or_default(),
-        readings: own.map(|(_, reading)| reading.clone()).collect(),
+        readings: of_rule.map(|(_, reading)| reading.clone()).collect(),
     }
 }
 
@@ -108,6 +112,7 @@ impl Tracer {
         LOG.take().unwrap_or_default()
     }
 
+    /// Returns the state at the end of a path, encoded as a list of ids.
     fn state_after(&mut self, path: &[Action]) -> Vec<u32> {
         let shared =
             self.known.iter().zip(path).take_while(|((known, _), action)| known == *action);
@@ -116,10 +121,13 @@ impl Tracer {
             self.known.truncate(shared);
         }
 
-        let known = shared.checked_sub(1).map(|last| self.known[last].1.clone());
-        let mut state = known.unwrap_or_else(|| self.system.initial().row());
+        let mut state = match self.known[..shared].last() {
+            Some((_, state)) => state.clone(),
+            None => self.system.initial().row(),
+        };
         for action in &path[shared..] {
-            state = self.system.step(&self.system.state(&state), *action).row.row();
+            let next = self.system.step(&self.system.state(&state), *action).row;
+            state = next.row();
             self.known.push((*action, state.clone()));
         }
         state
@@ -135,10 +143,11 @@ pub(super) fn log(decision: &Decision<'_>, facts: &[&dyn Fact], result: &Value) 
         let is_shown = |index: usize| {
             formula.term().reads(index) || index < facts.len() && facts.len() <= FEW_FACTS
         };
-        let all = form.facts().chain(form.further_facts()).enumerate();
-        let read = all.filter(|(index, _)| is_shown(*index)).map(|(index, (name, _, meaning))| {
-            workbench::Fact { name, meaning, value: decision.fact(facts, index).to_string() }
-        });
+        let definitions = form.facts().chain(form.further_facts()).enumerate();
+        let read =
+            definitions.filter(|(index, _)| is_shown(*index)).map(|(index, (name, _, meaning))| {
+                workbench::Fact { name, meaning, value: decision.fact(facts, index).to_string() }
+            });
 
         let entry = (form.name, Reading { facts: read.collect(), result: result.to_string() });
         if !log.contains(&entry) {

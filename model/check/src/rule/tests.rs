@@ -1,4 +1,7 @@
 //! Compares one-line rules with the Rust functions, for every combination of small arguments.
+//!
+//! A *line* is a rule written as `NAME: EXPRESSION`. A `Form` has the correct line of a rule, and
+//! the *facts*, or variables, that a line can read.
 
 use klog_protocol::rules::{
     BrokerFacts, Candidate, FetchCheck, HwFacts, IsrChange, Join, LastResponse, LeaderLog,
@@ -24,21 +27,28 @@ impl Odometer {
         T::pick(self)
     }
 
+    /// Returns the current option of the next choice, which has `count` options.
     fn below(&mut self, count: usize) -> usize {
         if self.next == self.digits.len() {
             self.digits.push((0, count));
         }
         self.next += 1;
-        self.digits[self.next - 1].0
+        let (choice, _) = self.digits[self.next - 1];
+        choice
     }
 
+    /// Moves on to the next combination. Returns false if there is none.
     fn advance(&mut self) -> bool {
         self.next = 0;
         while self.digits.pop_if(|(choice, count)| *choice + 1 == *count).is_some() {}
-        self.digits.last_mut().map(|digit| digit.0 += 1).is_some()
+
+        let Some((choice, _)) = self.digits.last_mut() else { return false };
+        *choice += 1;
+        true
     }
 }
 
+/// A type with a few values that an [`Odometer`] can enumerate.
 pub trait Small {
     fn pick(from: &mut Odometer) -> Self;
 }
@@ -107,22 +117,24 @@ where
     }
 }
 
-fn with(line: &str) -> Result<Protocol, String> {
+fn protocol_with(line: &str) -> Result<Protocol, String> {
     Line::parse(line)?.add_to(Protocol::plain())
 }
 
 fn is_correct(form: &Form, expression: &str) -> bool {
     let line = format!("{}: {expression}", form.name);
-    with(&line).expect(expression);
+    protocol_with(&line).expect(expression);
     decides_like(&line, &Rules::correct())
 }
 
 /// Whether `line` is valid, and equals the same rule of `other` on every small input.
 pub fn decides_like(line: &str, other: &Rules) -> bool {
-    let (Ok(protocol), Ok(Line { form, .. })) = (with(line), Line::parse(line)) else {
+    let (Ok(protocol), Ok(Line { form, .. })) = (protocol_with(line), Line::parse(line)) else {
         return false;
     };
-    let (rules, mut odometer) = (protocol.rules(), Odometer::default());
+
+    let rules = protocol.rules();
+    let mut odometer = Odometer::default();
     while (form.agrees)(&rules, other, &mut odometer) {
         if !odometer.advance() {
             return true;
@@ -139,7 +151,7 @@ fn each_correct_expression_is_its_function_and_no_example_is() {
     }
     for (name, ..) in facts::FACTS {
         let mut used = Form::all().flat_map(|form| form.facts().chain(form.further_facts()));
-        assert!(used.any(|fact| fact.0 == *name), "{name}");
+        assert!(used.any(|(fact, ..)| fact == name), "{name}");
     }
 }
 
@@ -149,7 +161,7 @@ fn a_description_uses_only_names_that_its_rule_accepts() {
     for (name, description) in Rules::table().iter().map(|rule| (rule.name, rule.doc)) {
         let Some(form) = Form::of(name) else { continue };
         for word in description.split('`').skip(1).step_by(2) {
-            let is_known = form.facts().chain(form.further_facts()).any(|fact| fact.0 == word)
+            let is_known = form.facts().chain(form.further_facts()).any(|(fact, ..)| *fact == word)
                 || [form.correct, form.example].contains(&word)
                 || Rules::names().any(|rule| rule == word);
             assert!(is_known, "{name}: {word}");
@@ -159,7 +171,7 @@ fn a_description_uses_only_names_that_its_rule_accepts() {
 
 #[test]
 fn any_number_of_lines_for_one_rule_live_side_by_side() {
-    let plus = |n: u8| with(&format!("flushed: upto + {n}")).expect("a line").rules();
+    let plus = |n: u8| protocol_with(&format!("flushed: upto + {n}")).expect("a line").rules();
     let all: Vec<_> = (0..100).map(plus).collect();
     let at = BrokerFacts::default();
     assert!((1..).zip(&all).all(|(expected, rules)| rules.flushed(1, 0, at) == expected));
@@ -167,7 +179,7 @@ fn any_number_of_lines_for_one_rule_live_side_by_side() {
 
 #[test]
 fn a_line_reads_the_facts_of_the_node_that_decides() {
-    let rules = with("may_propose: target >= min_isr").expect("a line").rules();
+    let rules = protocol_with("may_propose: target >= min_isr").expect("a line").rules();
     let mut at = BrokerFacts::default();
     at.min_isr = Some(2);
     assert_eq!([1, 2].map(|target| rules.may_propose(false, false, target, at)), [false, true]);
@@ -179,10 +191,11 @@ fn a_line_reads_the_facts_of_the_node_that_decides() {
 #[test]
 fn an_alias_means_its_rule() {
     for rule in Rules::table().iter().filter(|rule| rule.alias != rule.name) {
-        let (field, name) = (rule.alias, rule.name);
-        let form = Form::of(field).expect(field);
-        assert_eq!((caveat(field), names::decides(field)), (caveat(name), names::decides(name)));
-        let stored = [field, name].map(|spelling| format!("own:({spelling}: {})", form.example));
+        let alias = rule.alias;
+        let name = rule.name;
+        let form = Form::of(alias).expect(alias);
+        assert_eq!((caveat(alias), names::decides(alias)), (caveat(name), names::decides(name)));
+        let stored = [alias, name].map(|spelling| format!("own:({spelling}: {})", form.example));
         for text in &stored {
             let protocol = names::protocol(&format!("klog+{text}")).expect(text);
             let expected = if name == IMPLYING { vec![IMPLIED, name] } else { vec![name] };
@@ -191,8 +204,8 @@ fn an_alias_means_its_rule() {
         }
         let both = names::protocol(&format!("klog+{}", stored.join("+")));
         assert!(both.is_err_and(|error| error.contains("given twice")), "{name}");
-        assert!(is_correct_line(&format!("{field}: {}", form.correct)), "{name}");
-        assert!(!is_correct_line(&format!("{field}: {}", form.example)), "{name}");
+        assert!(is_correct_line(&format!("{alias}: {}", form.correct)), "{name}");
+        assert!(!is_correct_line(&format!("{alias}: {}", form.example)), "{name}");
     }
 }
 
@@ -205,7 +218,7 @@ fn operators_bind_as_usual() {
         ("if not hw = 2 and false then 1 else 2 + 1", 3),
         ("if hw + none < 9 then 1 else max(1, leo, hw)", 5),
     ] {
-        let protocol = with(&format!("HW at start : {expression}")).expect(expression);
+        let protocol = protocol_with(&format!("HW at start : {expression}")).expect(expression);
         assert_eq!(
             protocol.rules().hw_at_start(2, 5, BrokerFacts::default()),
             value,
@@ -216,7 +229,7 @@ fn operators_bind_as_usual() {
 
 #[test]
 fn a_line_turns_symmetry_off_like_any_other_rule() {
-    let asymmetric = |line| with(line).expect(line).asymmetric_rule();
+    let asymmetric = |line| protocol_with(line).expect(line).asymmetric_rule();
     assert_eq!(asymmetric("settles: image > 1"), Some("overwrites_isr"));
     assert_eq!(asymmetric("tries_hw_on_tick: false"), Some("recomputes_hw_on_tick"));
     assert_eq!(asymmetric("joins: eligible"), None);
@@ -241,7 +254,7 @@ fn a_bad_line_gets_its_place_and_a_remedy() {
         (&format!("joins: {}", "not ".repeat(240)), "at the end"),
         (&"x".repeat(9_999), "at most 1000"),
     ] {
-        let error = with(line).expect_err(line);
+        let error = protocol_with(line).expect_err(line);
         assert!(error.contains(expected), "{line}: {error}");
     }
     assert!(names::protocol("klog+(waits: true)+(waits: false)").is_err());

@@ -1,6 +1,9 @@
 //! Says in one line why a command line of `check` or `conform` is wrong, and what to type instead.
 //!
-//! clap suggests only words that look alike. The hints here go by what a word means.
+//! clap suggests only words that look similar. The hints here go by what a word means.
+//!
+//! A list of names is one string, separated by spaces. `is_among` looks a word up in such a list,
+//! and also accepts other spellings.
 
 use std::ffi::OsString;
 use std::path::Path;

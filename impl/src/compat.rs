@@ -2,6 +2,9 @@
 //!
 //! Each module here is re-exported by the module it is named after. This module uses the rest of
 //! the crate, and never the other way around.
+//!
+//! A *closed* type is an enum that was released with a fixed list of variants. Programs match on it
+//! exhaustively, so it can never grow.
 
 pub mod wire;
 

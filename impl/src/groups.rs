@@ -4,6 +4,9 @@
 //! returns the records that persist the change. The caller holds back each reply until all earlier
 //! records are committed, and discards the whole state if a commit fails. [`membership`] implements
 //! the rebalance of one group.
+//!
+//! A `Call` is a request for one group, and a `Step` collects the records and replies that it
+//! causes.
 
 pub mod membership;
 #[cfg(test)]
@@ -220,6 +223,8 @@ impl Groups {
         }
 
         self.joins += 1;
+        // Prepare an id in case the member needs one. The client chooses its first part, so that
+        // part is shortened.
         let name = join.member.instance.as_ref().unwrap_or(&join.member.client_id);
         let name: String = name.chars().take(249).collect();
         let new_id = format!("{name}-{}-{}", self.nonce, self.joins);

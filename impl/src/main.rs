@@ -46,7 +46,7 @@ const EXIT_LOSS: u8 = 1;
 const EXIT_NO: u8 = 1;
 const EXIT_USAGE: u8 = 2;
 const EXIT_UNAVAILABLE: u8 = 69;
-const EXIT_CLAIM: u8 = 70;
+const EXIT_BUG: u8 = 70;
 const EXIT_IO: u8 = 74;
 
 #[derive(Parser)]
@@ -191,23 +191,44 @@ fn main() -> ExitCode {
             print_error(&guesses::refusal(&Cli::command(), &words, &error));
             return ExitCode::from(EXIT_USAGE);
         }
-        // Print the help or the version.
+        // clap returns the help and the version as errors. `klog help` describes every command.
         Err(error) if words.get(1).is_some_and(|word| word == "help") => error.exit(),
-        Err(error) => with_short_help().try_get_matches_from(&words).err().unwrap_or(error).exit(),
-    };
-    let out = &mut BufWriter::with_capacity(1 << 16, io::stdout().lock());
-    let result = match command {
-        Command::Cluster(cluster) => Ok(served(cluster.run(out))),
-        Command::Serve(broker) => Ok(served(broker.run(out))),
-        Command::Topic(arguments) => operated(arguments.run().map(|text| (true, text)), out),
-        Command::Describe(arguments) => operated(arguments.run().map(|text| (true, text)), out),
-        Command::Produce(it) => operated(it.run(io::stdin()).map(|text| (true, text)), out),
-        Command::Consume(it) => {
-            it.run(out).and_then(|done| operated(done.map(|()| (true, String::new())), out))
+        Err(error) => {
+            let short_help = with_short_help().try_get_matches_from(&words).err();
+            short_help.unwrap_or(error).exit()
         }
-        Command::Elect(arguments) => operated(arguments.run(), out),
-        Command::Quorum(arguments) => operated(arguments.outcome(), out),
-        Command::MayStop(arguments) => operated(arguments.run(), out),
+    };
+
+    let out = &mut BufWriter::with_capacity(1 << 16, io::stdout().lock());
+    let flushed = run(command, out).and_then(|code| {
+        ignore_broken_pipe(out.flush())?;
+        Ok(code)
+    });
+    ExitCode::from(match flushed {
+        Ok(code) => code,
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => 0,
+        Err(error) => {
+            fail(EXIT_IO, &format!("cannot write to standard output: {error}; free some space"))
+        }
+    })
+}
+
+/// Runs a command, and returns its exit code. An error means that `out` could not be written.
+fn run(command: Command, out: &mut impl Write) -> io::Result<u8> {
+    match command {
+        Command::Cluster(cluster) => Ok(broker_exit_code(cluster.run(out))),
+        Command::Serve(broker) => Ok(broker_exit_code(broker.run(out))),
+        Command::Topic(arguments) => print_operator_text(arguments.run(), out),
+        Command::Describe(arguments) => print_operator_text(arguments.run(), out),
+        Command::Produce(arguments) => print_operator_text(arguments.run(io::stdin()), out),
+        Command::Consume(arguments) => {
+            // The records are already printed, so no text is left.
+            let consumed = arguments.run(out)?;
+            print_operator_text(consumed.map(|()| String::new()), out)
+        }
+        Command::Elect(arguments) => print_operator_result(arguments.run(), out),
+        Command::Quorum(arguments) => print_operator_result(arguments.outcome(), out),
+        Command::MayStop(arguments) => print_operator_result(arguments.run(), out),
         Command::ScramUser { name } => match scram::user_line(&name, &password()) {
             Ok(line) => writeln!(out, "{line}").map(|()| 0),
             Err(why) => Ok(fail(EXIT_USAGE, &why)),
@@ -219,14 +240,7 @@ fn main() -> ExitCode {
         Command::DumpLog(arguments) => dump_log(&arguments, out),
         Command::Compare(arguments) => compare(&arguments, out),
         Command::Recover(arguments) => recover(&arguments, out),
-    };
-    ExitCode::from(match result.and_then(|code| despite_head(out.flush()).map(|()| code)) {
-        Ok(code) => code,
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => 0,
-        Err(error) => {
-            fail(EXIT_IO, &format!("cannot write to standard output: {error}; free some space"))
-        }
-    })
+    }
 }
 
 /// Returns the command line with a help that only names the commands outside [`COMMON`].
@@ -237,18 +251,23 @@ fn with_short_help() -> clap::Command {
     let example = whole.get_after_help().cloned().unwrap_or_default();
     let list = others.join(" ");
     let end = format!("More commands, which `klog help` describes:\n  {list}\n\n{example}");
-    others.iter().fold(Cli::command().after_help(end), |short, name| {
-        short.mut_subcommand(name, |subcommand| subcommand.hide(true))
-    })
+
+    let mut short = Cli::command().after_help(end);
+    for name in others {
+        short = short.mut_subcommand(name, |subcommand| subcommand.hide(true));
+    }
+    short
 }
 
 /// Ignores a broken pipe, so that a reader such as `head` does not change the exit code.
-fn despite_head(written: io::Result<()>) -> io::Result<()> {
-    written.or_else(
-        |error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) },
-    )
+fn ignore_broken_pipe(written: io::Result<()>) -> io::Result<()> {
+    match written {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        other => other,
+    }
 }
 
+/// Prints the error, and returns `code`.
 fn fail(code: u8, error: &dyn std::fmt::Display) -> u8 {
     print_error(&error.to_string());
     code
@@ -265,11 +284,25 @@ fn print_error(line: &str) {
     let _ = writeln!(io::stderr(), "klog: {}", in_plain_words(line));
 }
 
-/// Prints the result of an operator command, and returns the exit code.
-fn operated(result: Result<(bool, String), OperatorError>, out: &mut dyn Write) -> io::Result<u8> {
+/// Like [`print_operator_result`], for a command that answers no question.
+fn print_operator_text(
+    result: Result<String, OperatorError>,
+    out: &mut dyn Write,
+) -> io::Result<u8> {
+    let is_yes = true;
+    print_operator_result(result.map(|text| (is_yes, text)), out)
+}
+
+/// Prints the result of an operator command, and returns the exit code. The result has the
+/// command's answer, such as whether a broker may stop, and the text to print.
+fn print_operator_result(
+    result: Result<(bool, String), OperatorError>,
+    out: &mut dyn Write,
+) -> io::Result<u8> {
     match result {
         Ok((is_yes, text)) => {
-            despite_head(out.write_all(text.as_bytes())).map(|()| if is_yes { 0 } else { EXIT_NO })
+            ignore_broken_pipe(out.write_all(text.as_bytes()))?;
+            Ok(if is_yes { 0 } else { EXIT_NO })
         }
         Err(error @ OperatorError::Refused(_)) => Ok(fail(EXIT_USAGE, &error)),
         Err(error) => Ok(fail(EXIT_UNAVAILABLE, &error)),
@@ -287,13 +320,13 @@ fn password() -> String {
 }
 
 /// Prints a broker's error, with one line per invalid setting, and returns the exit code.
-fn served(result: Result<(), ServerError>) -> u8 {
+fn broker_exit_code(result: Result<(), ServerError>) -> u8 {
     let Err(error) = result else { return 0 };
     error.to_string().lines().for_each(print_error);
     match error {
         ServerError::Refused(_) => EXIT_USAGE,
         ServerError::Disk(_) | ServerError::Exhausted(_) => EXIT_IO,
-        _ => EXIT_CLAIM,
+        _ => EXIT_BUG,
     }
 }
 
@@ -316,23 +349,28 @@ fn dump_log(arguments: &DumpLog, out: &mut dyn Write) -> io::Result<u8> {
     let mut printer = Printer::new(out, arguments.format == Format::Json, arguments.records);
     arguments.paths.iter().try_for_each(|path| printer.print(path))?;
     let Printer { notes, errors, has_losses, .. } = printer;
-    despite_head(out.flush())?;
+    ignore_broken_pipe(out.flush())?;
     print_notes(&notes);
-    Ok(errors
-        .iter()
-        .fold(if has_losses { EXIT_LOSS } else { 0 }, |_, error| fail(EXIT_USAGE, error)))
+
+    let mut code = if has_losses { EXIT_LOSS } else { 0 };
+    for error in &errors {
+        code = fail(EXIT_USAGE, error);
+    }
+    Ok(code)
 }
 
+/// Runs `klog compare`.
 fn compare(arguments: &Compare, out: &mut dyn Write) -> io::Result<u8> {
-    let run = || -> Result<_, CompareError> {
+    let compare_and_export = || -> Result<_, CompareError> {
         let mut export = arguments.export.as_deref().map(Export::to).transpose()?;
         let comparison = compare::compare(&arguments.folders, export.as_mut())?;
         Ok((comparison, export.map(Export::finish).transpose()?))
     };
-    let (comparison, exported) = match run() {
+    let (comparison, exported) = match compare_and_export() {
         Ok(both) => both,
         Err(error) => return Ok(fail(EXIT_USAGE, &error)),
     };
+
     let written = match (arguments.format, exported.zip(arguments.export.as_ref())) {
         (Format::Json, _) => writeln!(out, "{}", serde_json::to_string(&comparison)?),
         (Format::Human, None) => write!(out, "{comparison}"),
@@ -340,7 +378,7 @@ fn compare(arguments: &Compare, out: &mut dyn Write) -> io::Result<u8> {
             writeln!(out, "{comparison}Records exported to {}: {records}.", file.display())
         }
     };
-    despite_head(written.and_then(|()| out.flush()))?;
+    ignore_broken_pipe(written.and_then(|()| out.flush()))?;
     print_notes(&comparison.notes);
     Ok(if comparison.loses_records() || comparison.has_losses { EXIT_LOSS } else { 0 })
 }
@@ -350,16 +388,18 @@ fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
     if let Some(why) = arguments.folders.iter().find_map(|path| unfit_for_recovery(path)) {
         return Ok(fail(EXIT_USAGE, &why));
     }
+
     raise_file_limit();
     let options = Options { accept_loss: arguments.accept_loss, ..Options::default() };
-    let run = || -> Result<_, DataError> {
+    let recover_logs = || -> Result<_, DataError> {
         let (dirs, mut started) = LogDirs::open(&arguments.folders, &options)?;
+        // Shut the folders down again, so that the broker's next start still counts as clean.
         if let Some(epoch) = started.clean_shutdown {
             dirs.shut_down(&mut started.with_high_watermarks(), epoch)?;
         }
         Ok(started)
     };
-    let started = match run() {
+    let started = match recover_logs() {
         Ok(started) => started,
         Err(DataError::Log(LogError::Disk(error))) => {
             let remedy = "fix that, or work on a copy that you can write to";
@@ -367,15 +407,18 @@ fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
         }
         Err(error) => return Ok(fail(EXIT_USAGE, &error)),
     };
+
     // Print the notes first, so that a closed pipe cannot hide a loss.
     print_notes(&started.notes);
-    despite_head(print_recovered(&started, out))?;
+    ignore_broken_pipe(print_recovered(&started, out))?;
     Ok(if started.has_losses { EXIT_LOSS } else { 0 })
 }
 
 fn print_recovered(started: &Started, out: &mut dyn Write) -> io::Result<()> {
-    for ((topic, partition), it) in &started.logs {
-        let (start, leo, hw) = (it.log.start(), it.log.leo(), it.high_watermark);
+    for ((topic, partition), opened) in &started.logs {
+        let start = opened.log.start();
+        let leo = opened.log.leo();
+        let hw = opened.high_watermark;
         writeln!(out, "{topic}-{partition}: log start {start}, LEO {leo}, high watermark {hw}")?;
     }
     match started.clean_shutdown {
@@ -387,10 +430,11 @@ fn print_recovered(started: &Started, out: &mut dyn Write) -> io::Result<()> {
 /// Returns the reason not to recover `path`, if any. Unlike a broker, `klog recover` must not
 /// create a data folder at a mistyped path.
 fn unfit_for_recovery(path: &Path) -> Option<String> {
-    let (root, shown) = (FsDisk::existing(path), path.display());
+    let root = FsDisk::existing(path);
+    let shown = path.display();
     let is_partition = |name: &String| {
         let files = FsDisk::existing(path.join(name)).list().unwrap_or_default();
-        layout::parse_directory(name).is_some() && files.iter().any(|it| holds_records(it))
+        layout::parse_directory(name).is_some() && files.iter().any(|file| holds_records(file))
     };
     let is_data_folder = root.directories().unwrap_or_default().iter().any(is_partition)
         || [layout::META_FILE, checkpoint::HW_FILE].iter().any(|name| path.join(name).is_file());
@@ -399,6 +443,7 @@ fn unfit_for_recovery(path: &Path) -> Option<String> {
         let remedy = "name one of log.dirs, which has a directory such as orders-0";
         return Some(format!("{shown} {what}; {remedy}"));
     }
+
     root.owner_below_root().map(|user| {
         format!(
             "{shown} belongs to user {user}, whose broker could not use the files that root \
@@ -410,7 +455,7 @@ fn unfit_for_recovery(path: &Path) -> Option<String> {
 fn exit_code(error: &DemoError) -> u8 {
     match error {
         DemoError::Directory { .. } => EXIT_USAGE,
-        DemoError::Claim { .. } => EXIT_CLAIM,
+        DemoError::Claim { .. } => EXIT_BUG,
         DemoError::Temporary { .. }
         | DemoError::Failed { .. }
         | DemoError::Disk(_)
@@ -433,11 +478,17 @@ mod tests {
 
     #[test]
     fn a_failed_claim_has_an_exit_code_of_its_own() {
-        let (expected, got) = (String::new(), String::new());
-        let claim = DemoError::Claim { claim: "the follower lags", expected, got };
+        let claim = DemoError::Claim {
+            claim: "the follower lags",
+            expected: String::new(),
+            got: String::new(),
+        };
         assert_eq!(exit_code(&claim), 70);
-        let (path, problem) = (PathBuf::new(), String::new());
-        assert_eq!(exit_code(&DemoError::Directory { path, problem, remedy: "" }), 2);
+
+        let directory =
+            DemoError::Directory { path: PathBuf::new(), problem: String::new(), remedy: "" };
+        assert_eq!(exit_code(&directory), 2);
+
         let source = std::io::ErrorKind::StorageFull.into();
         assert_eq!(exit_code(&DemoError::Temporary { source }), 74);
     }

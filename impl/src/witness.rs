@@ -4,6 +4,11 @@
 //! A line is written before its step has any effect, so even after `kill -9` the log has every step
 //! that another process could observe. [`event`] defines the format. The log is not flushed, so it
 //! does not survive a real power loss.
+//!
+//! A `Witness` is the writer of that log, and a `Watch` is its handle for one partition. Events use
+//! short field names: `of` is the partition, `took` the input, `did` the effects, and `shows` the
+//! controller's state afterwards. A replica's `Standing` is the part of its state that seldom
+//! changes. The *judge* is the checker in `conform accept`.
 
 pub mod event;
 mod file;
@@ -181,11 +186,14 @@ impl Watch<'_> {
         if let ReplicaInput::Metadata { notice, .. } = &mut took {
             *notice = Notice::NONE;
         }
+
+        // A step is written in the format's version 2 if that can express it.
         let in_version_2 = Step::express(&took, logged.clone());
-        let current = Standing::of(after);
+        let standing_now = Standing::of(after);
 
         let mut writer = self.witness.writer();
-        // Checks can change while the image does not, so the judge needs them to tell which of the
+        // A notice is what the controller tells one replica along with the metadata. Its checks can
+        // change while the image does not, so the judge needs them to tell which of the
         // controller's states the replica has seen.
         if let ReplicaInput::Metadata { notice, .. } = input {
             let previous = writer.checks.insert(of, notice.checks).flatten();
@@ -194,10 +202,11 @@ impl Watch<'_> {
             }
         }
 
+        // The standing is written only if it has changed.
         let mut standing = None;
-        if writer.standings.get(&of) != Some(&current) {
-            standing = Some(Box::new(current.clone()));
-            writer.standings.insert(of, current);
+        if writer.standings.get(&of) != Some(&standing_now) {
+            standing = Some(Box::new(standing_now.clone()));
+            writer.standings.insert(of, standing_now);
         }
 
         let event = if let Some((took, did)) = in_version_2 {

@@ -87,7 +87,7 @@ thread_local! {
 impl Limit {
     /// The value in force.
     pub fn value(self) -> usize {
-        match LOWERED.with(|all| all[self as usize].get()) {
+        match LOWERED.with(|cells| cells[self as usize].get()) {
             0 => self.usual(),
             lowered => lowered,
         }
@@ -96,7 +96,7 @@ impl Limit {
     /// Counts that the limit has made a difference, if it has. Returns `is_reached`.
     pub fn count_if(self, is_reached: bool) -> bool {
         if is_reached {
-            REACHED.with(|all| all[self as usize].update(|times| times + 1));
+            REACHED.with(|cells| cells[self as usize].update(|times| times + 1));
         }
         is_reached
     }
@@ -124,18 +124,18 @@ pub fn lowered<T>(
     struct Restore;
     impl Drop for Restore {
         fn drop(&mut self) {
-            LOWERED.with(|all| all.iter().for_each(|value| value.set(0)));
+            LOWERED.with(|cells| cells.iter().for_each(|value| value.set(0)));
         }
     }
 
     let _restore = Restore;
     for (&limit, &value) in values {
-        LOWERED.with(|all| all[limit as usize].set(value));
+        LOWERED.with(|cells| cells[limit as usize].set(value));
     }
-    REACHED.with(|all| all.iter().for_each(|times| times.set(0)));
+    REACHED.with(|cells| cells.iter().for_each(|times| times.set(0)));
 
     let result = run();
-    let reached = |limit: &Limit| (*limit, REACHED.with(|all| all[*limit as usize].get()));
+    let reached = |limit: &Limit| (*limit, REACHED.with(|cells| cells[*limit as usize].get()));
     (result, Limit::ALL.iter().map(reached).collect())
 }
 

@@ -1,4 +1,7 @@
 //! The closed list of APIs that was released, as a facade over [`ApiId`] and its decoder.
+//!
+//! A *closed* type is an enum that was released with a fixed list of variants. Programs match on it
+//! exhaustively, so it can never grow.
 
 use std::ops::RangeInclusive;
 

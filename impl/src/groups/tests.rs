@@ -1,4 +1,7 @@
 //! Tests of groups on a fake clock. A failover restores the coordinator from its records.
+//!
+//! A `World` is a coordinator with one group. In the tests, `a` is the JoinGroup response of the
+//! group's leader, and `b` that of its follower.
 
 use super::membership::Member;
 use super::*;
@@ -105,7 +108,7 @@ impl World {
     }
 
     /// Sends a heartbeat, and returns its error, if any.
-    fn beat(&mut self, joined: &Joined) -> Option<ErrorCode> {
+    fn heartbeat(&mut self, joined: &Joined) -> Option<ErrorCode> {
         self.ask(Call::Heartbeat(caller(joined))).err()
     }
 
@@ -166,7 +169,7 @@ fn a_new_member_makes_the_others_join_again() {
     assert_eq!(b.members.len(), 0);
 
     let third = world.join("");
-    assert_eq!(world.beat(&a), Some(RebalanceInProgress));
+    assert_eq!(world.heartbeat(&a), Some(RebalanceInProgress));
     assert_eq!(world.commit(caller(&a), 5), None);
     let again = world.join(&a.member_id);
     assert_eq!(world.reply(third), None);
@@ -188,9 +191,9 @@ fn a_follower_that_joins_again_unchanged_causes_no_rebalance_and_the_leader_does
     let [a, b] = world.pair([None; 2]);
     let again = world.join(&b.member_id);
     assert_eq!(world.joined(again), b.clone());
-    assert_eq!(world.beat(&a), None);
+    assert_eq!(world.heartbeat(&a), None);
     world.join(&a.member_id);
-    assert_eq!(world.beat(&b), Some(RebalanceInProgress));
+    assert_eq!(world.heartbeat(&b), Some(RebalanceInProgress));
 }
 
 #[test]
@@ -198,28 +201,28 @@ fn the_silent_are_dropped_from_each_phase() {
     let mut world = world(0);
     let [a, b] = world.pair([None; 2]);
     world.wait(SESSION);
-    assert_eq!(world.beat(&a), None);
+    assert_eq!(world.heartbeat(&a), None);
     world.wait(1);
-    assert_eq!(world.beat(&a), Some(RebalanceInProgress));
-    assert_eq!(world.beat(&b), Some(UnknownMemberId));
+    assert_eq!(world.heartbeat(&a), Some(RebalanceInProgress));
+    assert_eq!(world.heartbeat(&b), Some(UnknownMemberId));
 
     // Member `a` sends heartbeats but never rejoins. The waiting newcomer needs no heartbeats.
     let newcomer = world.join("");
     for _ in 0..REBALANCE / SESSION {
         assert_eq!(world.reply(newcomer), None);
-        assert_eq!(world.beat(&a), Some(RebalanceInProgress));
+        assert_eq!(world.heartbeat(&a), Some(RebalanceInProgress));
         world.wait(SESSION);
     }
     let c = world.joined(newcomer);
     assert_eq!(c.members.len(), 1);
-    assert_eq!(world.beat(&a), Some(UnknownMemberId));
+    assert_eq!(world.heartbeat(&a), Some(UnknownMemberId));
 
     // The new leader sends heartbeats but never an assignment.
     for _ in 0..REBALANCE / SESSION {
-        assert_eq!(world.beat(&c), None);
+        assert_eq!(world.heartbeat(&c), None);
         world.wait(SESSION);
     }
-    assert_eq!(world.beat(&c), Some(UnknownMemberId));
+    assert_eq!(world.heartbeat(&c), Some(UnknownMemberId));
 }
 
 #[test]
@@ -272,7 +275,7 @@ fn a_static_member_that_is_back_gets_its_assignment_and_fences_its_predecessor()
         world.fail_over();
         let synced = world.sync(&new);
         assert_eq!(world.assigned(synced), Some(a.member_id.clone()));
-        assert_eq!(world.beat(&b), None);
+        assert_eq!(world.heartbeat(&b), None);
 
         let zombie = Caller { instance: Some("a".into()), ..caller(&a) };
         assert_eq!(world.commit(zombie, 1), Some(FencedInstanceId));
@@ -280,7 +283,7 @@ fn a_static_member_that_is_back_gets_its_assignment_and_fences_its_predecessor()
         let by_instance = Caller { instance: Some("a".into()), ..outsider() };
         let left = world.ask(Call::Leave(vec![by_instance.clone(), by_instance]));
         assert_eq!(left, Ok(Reply::Left(vec![ErrorCode::None, UnknownMemberId])));
-        assert_eq!(world.beat(&b), Some(RebalanceInProgress));
+        assert_eq!(world.heartbeat(&b), Some(RebalanceInProgress));
     }
 }
 
@@ -294,13 +297,13 @@ fn the_next_coordinator_has_the_members_and_the_offsets() {
     let before = world.ask(Call::Fetch(None));
     world.fail_over();
     world.wait(SESSION);
-    assert_eq!(world.beat(&a), None);
+    assert_eq!(world.heartbeat(&a), None);
     assert_eq!(world.ask(Call::Fetch(None)), before);
 
     assert_eq!(world.ask(Call::Delete), Err(NonEmptyGroup));
     world.ask(Call::Leave(vec![caller(&a), caller(&b)])).unwrap();
     world.fail_over();
-    assert_eq!(world.beat(&a), Some(UnknownMemberId));
+    assert_eq!(world.heartbeat(&a), Some(UnknownMemberId));
     assert_eq!(world.committed(), Some(5));
 
     assert_eq!(world.ask(Call::Delete), Ok(Reply::Done));
@@ -339,11 +342,11 @@ fn a_follower_that_never_syncs_is_removed() {
     let [leader, follower] = asked.map(|request| world.joined(request));
     world.sync(&leader);
     for _ in 0..REBALANCE / SESSION {
-        assert_eq!([world.beat(&leader), world.beat(&follower)], [None; 2]);
+        assert_eq!([world.heartbeat(&leader), world.heartbeat(&follower)], [None; 2]);
         world.wait(SESSION);
     }
-    assert_eq!(world.beat(&follower), Some(UnknownMemberId));
-    assert_eq!(world.beat(&leader), Some(RebalanceInProgress));
+    assert_eq!(world.heartbeat(&follower), Some(UnknownMemberId));
+    assert_eq!(world.heartbeat(&leader), Some(RebalanceInProgress));
 }
 
 impl World {
@@ -380,7 +383,7 @@ fn only_the_offsets_of_a_topic_that_is_not_read_expire_or_can_be_deleted() {
         world.commit(caller(&member), 5);
         world.step.wall_ms += WEEK;
         for _ in 0..SWEEP_MS / i64::from(SESSION) {
-            assert_eq!(world.beat(&member), None);
+            assert_eq!(world.heartbeat(&member), None);
             assert_eq!(world.committed(), Some(5));
             world.wait(SESSION);
         }

@@ -1,6 +1,9 @@
 //! Takes the words of Kafka's own tools where their meaning is certain, and has a hint for others.
 //!
 //! Only a word that clap has rejected is ever replaced.
+//!
+//! The *path* of a command line is its subcommands, such as `klog topic create`. A *respelling*
+//! replaces a rejected word by what it means in klog. A *hint* only adds advice to the error.
 
 use std::ffi::OsString;
 
@@ -80,6 +83,7 @@ pub fn refusal(program: &Command, words: &[OsString], error: &Error) -> String {
     format!("{}; see `{path} --help`", what.trim_start_matches("error: "))
 }
 
+/// Returns the word that clap did not know, if that is the error.
 fn rejected(error: &Error) -> Option<String> {
     let kind = match error.kind() {
         ErrorKind::UnknownArgument => ContextKind::InvalidArg,
@@ -89,16 +93,18 @@ fn rejected(error: &Error) -> Option<String> {
     error.get(kind).map(ToString::to_string)
 }
 
+/// Returns the command line with the `rejected` word replaced, or `None` if its meaning is not
+/// certain. The word may have been typed as `--flag=value`.
 fn replace(program: &Command, words: &[OsString], rejected: &str) -> Option<Vec<OsString>> {
     let Subcommand { command, path, end } = Subcommand::of(program, words);
-    let attached = |word: &OsString| {
+    let value_after_equals = |word: &OsString| {
         word.to_str()?.strip_prefix(rejected)?.strip_prefix('=').map(OsString::from)
     };
-    let is_rejected = |word: &OsString| word == rejected || attached(word).is_some();
-    let at = end + words[end..].iter().position(is_rejected)?;
+    let is_rejected = |word: &OsString| word == rejected || value_after_equals(word).is_some();
+    let position = end + words[end..].iter().position(is_rejected)?;
 
     let mut words = words.to_vec();
-    let typed = words.remove(at);
+    let typed = words.remove(position);
     let is_flag = rejected.starts_with('-');
 
     // kafka-topics.sh takes its action as a flag, in any place.
@@ -110,22 +116,32 @@ fn replace(program: &Command, words: &[OsString], rejected: &str) -> Option<Vec<
     }
     // kafka-server-start.sh takes its file without a flag.
     if path == "klog serve" && !is_flag && rejected.ends_with(".properties") {
-        words.splice(at..at, ["--config".into(), typed]);
+        words.splice(position..position, ["--config".into(), typed]);
         return Some(words);
     }
 
-    let (_, _, meant) = RESPELLINGS.iter().find(|(within, word, _)| {
-        *word == rejected && if is_flag { path.starts_with(within) } else { path == *within }
-    })?;
-    words.splice(at..at, meant.iter().map(OsString::from).chain(attached(&typed)));
+    let (_, _, meant) = RESPELLINGS
+        .iter()
+        .find(|(command, word, _)| *word == rejected && applies(command, &path, rejected))?;
+    words.splice(
+        position..position,
+        meant.iter().map(OsString::from).chain(value_after_equals(&typed)),
+    );
     Some(words)
 }
 
+/// Whether a table's row for `command` applies to a word that was rejected at `path`. A row about a
+/// flag also applies to the command's subcommands.
+fn applies(command: &str, path: &str, rejected: &str) -> bool {
+    let is_flag = rejected.starts_with('-');
+    if is_flag { path.starts_with(command) } else { path == command }
+}
+
+/// Returns advice about a word that was rejected at `path`.
 fn hint(path: &str, rejected: &str) -> Option<&'static str> {
     let is_flag = rejected.starts_with('-');
-    let known = HINTS.iter().find(|(within, words, _)| {
-        let is_within = if is_flag { path.starts_with(within) } else { path == *within };
-        is_within && words.split(' ').any(|word| word == rejected)
+    let known = HINTS.iter().find(|(command, words, _)| {
+        applies(command, path, rejected) && words.split(' ').any(|word| word == rejected)
     });
 
     match (known, path) {

@@ -2,6 +2,11 @@
 //!
 //! They have all the lines of version 2 ([`super::line`]) unchanged, plus the events defined
 //! here.
+//!
+//! A process log records every step of a broker's replicas and controllers, so that
+//! `conform accept` can check them against the model. In an event, `of` is the partition, `index`
+//! the position of the command in the metadata log, `took` the input, `did` the effects, and
+//! `shows` the controller's state afterwards.
 
 use std::fmt;
 use std::num::NonZero;
@@ -243,13 +248,13 @@ impl Event {
 /// on maps with numeric keys.
 impl<'de> Deserialize<'de> for Event {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_enum("Event", &[], ByKind)
+        deserializer.deserialize_enum("Event", &[], EventVisitor)
     }
 }
 
-struct ByKind;
+struct EventVisitor;
 
-impl<'de> Visitor<'de> for ByKind {
+impl<'de> Visitor<'de> for EventVisitor {
     type Value = Event;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -276,6 +281,7 @@ impl<'de> Visitor<'de> for ByKind {
             "distrusted" => content.newtype_variant().map(Event::Distrusted),
             "disk-altered" => content.unit_variant().map(|()| Event::DiskAltered),
             "disk-replaced" => content.unit_variant().map(|()| Event::DiskReplaced),
+            // Any other kind is a line of version 2. Its name was consumed, so `Begun` replays it.
             _ => Line::deserialize(EnumAccessDeserializer::new(Begun::<A> { kind, content }))
                 .map(Event::Line),
         }

@@ -15,10 +15,10 @@ use rustix::process::{Resource, getrlimit};
 use crate::File;
 
 /// Holds a cached file, or `None` once the file has been closed.
-type Place = Mutex<Option<Arc<dyn File>>>;
+type CachedFile = Mutex<Option<Arc<dyn File>>>;
 
 /// The cached open files, oldest first.
-static KEPT: Mutex<VecDeque<Weak<Place>>> = Mutex::new(VecDeque::new());
+static KEPT: Mutex<VecDeque<Weak<CachedFile>>> = Mutex::new(VecDeque::new());
 
 /// How many files are open.
 pub(super) static OPEN: AtomicUsize = AtomicUsize::new(0);
@@ -28,25 +28,25 @@ pub fn file_limit() -> usize {
     getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| limit as usize)
 }
 
-fn most_kept() -> usize {
+fn max_cached_files() -> usize {
     (file_limit() / 8).min(8192)
 }
 
 /// A file that stays open until its descriptor is needed for another file. Simulated files have no
 /// descriptor, so they are never closed this way.
 #[derive(Debug)]
-pub struct Kept(Arc<Place>);
+pub struct Kept(Arc<CachedFile>);
 
 impl Kept {
     /// Caches `file`. This may close the oldest cached file.
     pub fn new(file: Arc<dyn File>) -> Self {
         let is_real = file.of_os().is_some();
-        let place = Arc::new(Mutex::new(Some(file)));
+        let cached = Arc::new(Mutex::new(Some(file)));
         if is_real {
-            lock(&KEPT).push_back(Arc::downgrade(&place));
-            close_all_but(most_kept());
+            lock(&KEPT).push_back(Arc::downgrade(&cached));
+            close_all_but(max_cached_files());
         }
-        Self(place)
+        Self(cached)
     }
 
     /// Returns the file, or `None` if it has been closed.
@@ -57,24 +57,25 @@ impl Kept {
 
 /// Whether enough descriptors are free to keep `file` open while a client receives it.
 pub fn may_lend(file: &dyn File) -> bool {
-    file.of_os().is_none() || OPEN.load(Ordering::Relaxed) < most_kept() * 3 / 2
+    file.of_os().is_none() || OPEN.load(Ordering::Relaxed) < max_cached_files() * 3 / 2
 }
 
 /// Closes the oldest cached files, until at most `count` are left.
 fn close_all_but(count: usize) {
-    let mut all = lock(&KEPT);
-    let surplus = all.len().saturating_sub(count);
-    let oldest: Vec<_> = all.drain(..surplus).collect();
-    drop(all);
+    let mut cache = lock(&KEPT);
+    let surplus = cache.len().saturating_sub(count);
+    let oldest: Vec<_> = cache.drain(..surplus).collect();
+    drop(cache);
 
-    for place in oldest.iter().filter_map(Weak::upgrade) {
-        *lock(&place) = None;
+    for cached in oldest.iter().filter_map(Weak::upgrade) {
+        *lock(&cached) = None;
     }
 }
 
 /// Runs `attempt`. If descriptors run out, closes the cached files and retries for up to a minute.
 #[expect(clippy::disallowed_methods, reason = "a call of the file system blocks its thread")]
 pub(super) fn patiently<T>(attempt: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    // These attempts are 10 ms apart.
     for _ in 0..6000 {
         match attempt() {
             Err(error) if is_out_of_descriptors(&error) => close_all_but(0),

@@ -1,4 +1,7 @@
 //! The real file system. It needs Unix, where a directory can be flushed.
+//!
+//! `patiently` retries a call while the process is out of file descriptors. `OPEN` counts the open
+//! files, so that the broker can stay within its limit.
 
 use std::fs;
 use std::io::{self, ErrorKind, Write as _};
@@ -211,8 +214,9 @@ impl File for OsFile {
         }
 
         // Some file systems cannot allocate. They might compress zeros, so write a pattern.
-        let pattern = (0..length)
-            .map(|at| (at.wrapping_mul(at).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 56) as u8);
+        let pattern = (0..length).map(|position| {
+            (position.wrapping_mul(position).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 56) as u8
+        });
         let appended = self.append(&pattern.collect::<Vec<_>>());
         if appended.is_err() {
             let _ = self.truncate(0);

@@ -2,6 +2,9 @@
 //!
 //! Every broker serves all of them: it reads its own copy of the metadata, and proposes changes to
 //! the quorum. A response borrows its strings, so each handler collects outcomes, then encodes.
+//!
+//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. A
+//! `Requester` has the request's version and listener, and encodes the response frame.
 
 mod cluster;
 mod configs;
@@ -45,59 +48,72 @@ type Outcome<T> = Result<T, Refusal>;
 
 /// Returns the response frame. Returns `None` if the request is unsupported, or lists more items
 /// than a cluster can have.
-pub(super) async fn respond(to: Requester<'_>, request: &RequestBody<'_>) -> Option<Vec<u8>> {
-    let shared = to.shared;
+pub(super) async fn respond(
+    requester: Requester<'_>,
+    request: &RequestBody<'_>,
+) -> Option<Vec<u8>> {
+    let shared = requester.shared;
     if result_count(request) > MAX_PARTITIONS {
         return None;
     }
 
     Some(match request {
-        RequestBody::ApiVersions(_) => to.response(&api_versions(ErrorCode::None)),
-        RequestBody::Metadata(request) => metadata(shared, request, to).await,
+        RequestBody::ApiVersions(_) => requester.response(&api_versions(ErrorCode::None)),
+        RequestBody::Metadata(request) => metadata(shared, request, requester).await,
         RequestBody::DescribeTopicPartitions(request) => {
-            describe_partitions(&shared.metadata(), request, to)
+            describe_partitions(&shared.metadata(), request, requester)
         }
-        RequestBody::DescribeCluster(request) => describe_cluster(shared, *request, to),
-        RequestBody::CreateTopics(request) => create_topics(shared, request, to).await,
-        RequestBody::DeleteTopics(request) => delete_topics(shared, request, to).await,
-        RequestBody::CreatePartitions(request) => create_partitions(shared, request, to).await,
-        RequestBody::DescribeConfigs(request) => describe_configs(shared, request, to),
-        RequestBody::AlterConfigs(request) => replace_configs(shared, request, to).await,
-        RequestBody::IncrementalAlterConfigs(request) => alter_configs(shared, request, to).await,
-        RequestBody::ElectLeaders(request) => elect_leaders(shared, request, to).await,
+        RequestBody::DescribeCluster(request) => describe_cluster(shared, *request, requester),
+        RequestBody::CreateTopics(request) => create_topics(shared, request, requester).await,
+        RequestBody::DeleteTopics(request) => delete_topics(shared, request, requester).await,
+        RequestBody::CreatePartitions(request) => {
+            create_partitions(shared, request, requester).await
+        }
+        RequestBody::DescribeConfigs(request) => describe_configs(shared, request, requester),
+        RequestBody::AlterConfigs(request) => replace_configs(shared, request, requester).await,
+        RequestBody::IncrementalAlterConfigs(request) => {
+            alter_configs(shared, request, requester).await
+        }
+        RequestBody::ElectLeaders(request) => elect_leaders(shared, request, requester).await,
         RequestBody::AlterPartitionReassignments(request) => {
-            alter_reassignments(shared, request, to).await
+            alter_reassignments(shared, request, requester).await
         }
         RequestBody::ListPartitionReassignments(request) => {
-            list_reassignments(&shared.metadata(), request, to)
+            list_reassignments(&shared.metadata(), request, requester)
         }
         RequestBody::ListConfigResources(request) => {
-            list_resources(&shared.metadata(), request, to)
+            list_resources(&shared.metadata(), request, requester)
         }
-        RequestBody::DescribeLogDirs(request) => describe_log_dirs(shared, request, to).await,
+        RequestBody::DescribeLogDirs(request) => {
+            describe_log_dirs(shared, request, requester).await
+        }
         // The client is already logged in, or this listener does not use SASL.
         RequestBody::SaslHandshake(_) => {
             let error = ErrorCode::IllegalSaslState;
-            to.response(&wire::SaslHandshakeResponse { error, mechanisms: Vec::new() })
+            requester.response(&wire::SaslHandshakeResponse { error, mechanisms: Vec::new() })
         }
-        RequestBody::FindCoordinator(request) => find_coordinator(shared, request, to).await,
-        RequestBody::InitProducerId(request) => init_producer_id(shared, request, to).await,
+        RequestBody::FindCoordinator(request) => find_coordinator(shared, request, requester).await,
+        RequestBody::InitProducerId(request) => init_producer_id(shared, request, requester).await,
         // Respond as Kafka does when it has no authorizer, because tools already handle that error.
-        RequestBody::DescribeAcls(_) => to.response(&wire::DescribeAclsResponse {
+        RequestBody::DescribeAcls(_) => requester.response(&wire::DescribeAclsResponse {
             throttle_time_ms: 0,
             error: ErrorCode::SecurityDisabled,
             error_message: Some("klog has no ACLs"),
         }),
-        RequestBody::DescribeQuorum(request) => quorum::describe(shared, request, to).await,
+        RequestBody::DescribeQuorum(request) => quorum::describe(shared, request, requester).await,
         RequestBody::AddRaftVoter(request) => {
             let outcome = quorum::add_voter(shared, request).await;
-            let (error, error_message) = status(&outcome);
-            to.response(&wire::AddRaftVoterResponse { throttle_time_ms: 0, error, error_message })
+            let (error, error_message) = error_and_message(&outcome);
+            requester.response(&wire::AddRaftVoterResponse {
+                throttle_time_ms: 0,
+                error,
+                error_message,
+            })
         }
         RequestBody::RemoveRaftVoter(request) => {
             let outcome = quorum::remove_voter(shared, request).await;
-            let (error, error_message) = status(&outcome);
-            to.response(&wire::RemoveRaftVoterResponse {
+            let (error, error_message) = error_and_message(&outcome);
+            requester.response(&wire::RemoveRaftVoterResponse {
                 throttle_time_ms: 0,
                 error,
                 error_message,
@@ -105,8 +121,8 @@ pub(super) async fn respond(to: Requester<'_>, request: &RequestBody<'_>) -> Opt
         }
         RequestBody::UnregisterBroker(request) => {
             let outcome = quorum::unregister(shared, request.broker).await;
-            let (error, error_message) = status(&outcome);
-            to.response(&wire::UnregisterBrokerResponse {
+            let (error, error_message) = error_and_message(&outcome);
+            requester.response(&wire::UnregisterBrokerResponse {
                 throttle_time_ms: 0,
                 error,
                 error_message,
@@ -152,7 +168,7 @@ fn result_count(request: &RequestBody<'_>) -> usize {
 }
 
 /// An outcome's error code and message.
-fn status<T>(outcome: &Outcome<T>) -> (ErrorCode, Option<&str>) {
+fn error_and_message<T>(outcome: &Outcome<T>) -> (ErrorCode, Option<&str>) {
     match outcome {
         Ok(_) => (ErrorCode::None, None),
         Err(refusal) => (refusal.error, Some(&refusal.message)),
@@ -160,7 +176,7 @@ fn status<T>(outcome: &Outcome<T>) -> (ErrorCode, Option<&str>) {
 }
 
 /// Looks up a topic by its name, or returns the error for the client.
-fn named<'a>(metadata: &'a Metadata, name: &str) -> Outcome<&'a Arc<Topic>> {
+fn find_topic<'a>(metadata: &'a Metadata, name: &str) -> Outcome<&'a Arc<Topic>> {
     match metadata.topic_named(name) {
         Some(topic) => Ok(topic),
         None if is_topic(name) => {
@@ -172,6 +188,7 @@ fn named<'a>(metadata: &'a Metadata, name: &str) -> Outcome<&'a Arc<Topic>> {
 
 // ---- API versions, coordinators and producer ids ----
 
+/// Returns the supported range of versions for each API key.
 pub(super) fn api_versions(error: ErrorCode) -> wire::ApiVersionsResponse {
     let mut apis = BTreeMap::new();
     // AlterPartition is not advertised, because klog sends ISR changes through the quorum instead.
@@ -195,7 +212,7 @@ pub(super) fn api_versions(error: ErrorCode) -> wire::ApiVersionsResponse {
 async fn find_coordinator(
     shared: &Shared,
     request: &wire::FindCoordinatorRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let mut lacks_brokers = false;
     if request.key_type == GROUP_KEY {
@@ -211,7 +228,7 @@ async fn find_coordinator(
         // A group's coordinator is the leader of its partition of `__consumer_offsets`.
         let leader = metadata.topic_named(OFFSETS_TOPIC).and_then(|offsets| {
             let leader = offsets.partition(partition_of(offsets, key))?.partition().leader?;
-            Some((leader, metadata.endpoint(leader, to.listener)?))
+            Some((leader, metadata.endpoint(leader, requester.listener)?))
         });
 
         let (error, message) = match (request.key_type, leader) {
@@ -230,8 +247,11 @@ async fn find_coordinator(
             }
             (GROUP_KEY, None) => (ErrorCode::CoordinatorNotAvailable, "its log has no leader"),
             (TRANSACTION_KEY, _) => {
-                let error =
-                    if to.version < 3 { NO_TRANSACTIONS } else { ErrorCode::UnsupportedVersion };
+                let error = if requester.version < 3 {
+                    NO_TRANSACTIONS
+                } else {
+                    ErrorCode::UnsupportedVersion
+                };
                 (error, "klog has no transactions; leave transactional.id out")
             }
             _ => (ErrorCode::UnsupportedVersion, "klog has no share groups"),
@@ -242,7 +262,7 @@ async fn find_coordinator(
 
     // Older versions of the request have one key, and newer ones have a list.
     let wire::Coordinator { broker_id, host, port, error, error_message, .. } = find(request.key);
-    to.response(&wire::FindCoordinatorResponse {
+    requester.response(&wire::FindCoordinatorResponse {
         throttle_time_ms: 0,
         error,
         error_message,
@@ -265,7 +285,7 @@ const NO_TRANSACTIONS: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed
 async fn init_producer_id(
     shared: &Shared,
     request: &wire::InitProducerIdRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let (error, producer_id, producer_epoch) = match request.transactional_id {
         None => match shared.propose(&Command::NewProducer).await {
@@ -274,7 +294,7 @@ async fn init_producer_id(
         },
         Some(_) => (NO_TRANSACTIONS, -1, -1),
     };
-    to.response(&wire::InitProducerIdResponse {
+    requester.response(&wire::InitProducerIdResponse {
         throttle_time_ms: 0,
         error,
         producer_id,

@@ -1,5 +1,10 @@
 //! Requests about groups. Each group's part goes to the shard that hosts the group's partition of
 //! `__consumer_offsets`, and the response is assembled from the replies.
+//!
+//! A *shard* is a subset of the broker's partitions, served by one task. A handler turns its
+//! request into a `Call`, and gets the coordinator's `Reply` or an error code. A `Place` is a
+//! topic's name and a partition's index. A `Requester` has the request's version and listener, and
+//! encodes the response frame.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,22 +40,22 @@ pub struct Client<'a> {
 
 /// Returns the response frame, or `None` if the request is not about groups.
 pub async fn respond(
-    from: Requester<'_>,
+    requester: Requester<'_>,
     request: &RequestBody<'_>,
     client: Client<'_>,
 ) -> Option<Vec<u8>> {
     Some(match request {
-        RequestBody::JoinGroup(request) => join(from, request, client).await,
-        RequestBody::SyncGroup(request) => sync(from, request).await,
-        RequestBody::Heartbeat(request) => heartbeat(from, request).await,
-        RequestBody::LeaveGroup(request) => leave(from, request).await,
-        RequestBody::OffsetCommit(request) => commit_offsets(from, request).await,
-        RequestBody::OffsetFetch(request) => fetch_offsets(from, request).await,
-        RequestBody::ListGroups(request) => list(from, request).await,
-        RequestBody::DescribeGroups(request) => describe(from, request).await,
-        RequestBody::DeleteGroups(request) => delete(from, request).await,
+        RequestBody::JoinGroup(request) => join(requester, request, client).await,
+        RequestBody::SyncGroup(request) => sync(requester, request).await,
+        RequestBody::Heartbeat(request) => heartbeat(requester, request).await,
+        RequestBody::LeaveGroup(request) => leave(requester, request).await,
+        RequestBody::OffsetCommit(request) => commit_offsets(requester, request).await,
+        RequestBody::OffsetFetch(request) => fetch_offsets(requester, request).await,
+        RequestBody::ListGroups(request) => list(requester, request).await,
+        RequestBody::DescribeGroups(request) => describe(requester, request).await,
+        RequestBody::DeleteGroups(request) => delete(requester, request).await,
         RequestBody::OffsetDelete(request) => {
-            from.response(&delete_offsets(from.shared, request).await)
+            requester.response(&delete_offsets(requester.shared, request).await)
         }
         _ => return None,
     })
@@ -124,11 +129,11 @@ fn distinct<T>(items: &[T], name_of: impl Fn(&T) -> &str) -> impl Iterator<Item 
 // ---- Members ----
 
 async fn join(
-    from: Requester<'_>,
+    requester: Requester<'_>,
     request: &wire::JoinGroupRequest<'_>,
     client: Client<'_>,
 ) -> Vec<u8> {
-    let Requester { shared, version, .. } = from;
+    let Requester { shared, version, .. } = requester;
     let join = Join {
         member_id: request.member_id.to_owned(),
         protocol_type: request.protocol_type.into(),
@@ -164,7 +169,7 @@ async fn join(
         member_id: &joined.member_id,
         members: members.collect(),
     };
-    from.response(&response)
+    requester.response(&response)
 }
 
 fn joining_member(request: &wire::JoinGroupRequest<'_>, client: Client<'_>) -> Member {
@@ -189,7 +194,7 @@ fn joining_member(request: &wire::JoinGroupRequest<'_>, client: Client<'_>) -> M
     }
 }
 
-async fn sync(from: Requester<'_>, request: &wire::SyncGroupRequest<'_>) -> Vec<u8> {
+async fn sync(requester: Requester<'_>, request: &wire::SyncGroupRequest<'_>) -> Vec<u8> {
     let assignments = request.assignments.iter();
     let sync = Sync {
         caller: caller(request.member_id, request.group_instance_id, request.generation_id),
@@ -200,7 +205,7 @@ async fn sync(from: Requester<'_>, request: &wire::SyncGroupRequest<'_>) -> Vec<
             .collect(),
     };
 
-    let call = PendingCall::send(from.shared, request.group_id, Call::Sync(sync));
+    let call = PendingCall::send(requester.shared, request.group_id, Call::Sync(sync));
     let (error, assigned) = match call.outcome().await {
         Ok(Reply::Assigned(assigned)) => (ErrorCode::None, assigned),
         other => (error_code(&other), Assigned::default()),
@@ -214,23 +219,23 @@ async fn sync(from: Requester<'_>, request: &wire::SyncGroupRequest<'_>) -> Vec<
         protocol_name: has_succeeded.then_some(&assigned.protocol),
         assignment: &assigned.assignment,
     };
-    from.response(&response)
+    requester.response(&response)
 }
 
-async fn heartbeat(from: Requester<'_>, request: &wire::HeartbeatRequest<'_>) -> Vec<u8> {
+async fn heartbeat(requester: Requester<'_>, request: &wire::HeartbeatRequest<'_>) -> Vec<u8> {
     let caller = caller(request.member_id, request.group_instance_id, request.generation_id);
-    let call = PendingCall::send(from.shared, request.group_id, Call::Heartbeat(caller));
+    let call = PendingCall::send(requester.shared, request.group_id, Call::Heartbeat(caller));
     let error = match call.error_code().await {
         // As in Kafka, a coordinator that is loading accepts any heartbeat. aiokafka relies on it.
         ErrorCode::CoordinatorLoadInProgress => ErrorCode::None,
         error => error,
     };
-    from.response(&wire::HeartbeatResponse { throttle_time_ms: 0, error })
+    requester.response(&wire::HeartbeatResponse { throttle_time_ms: 0, error })
 }
 
-async fn leave(from: Requester<'_>, request: &wire::LeaveGroupRequest<'_>) -> Vec<u8> {
+async fn leave(requester: Requester<'_>, request: &wire::LeaveGroupRequest<'_>) -> Vec<u8> {
     // Before version 3, the request names one member, and the response has only that one's error.
-    let is_single_member = from.version < 3;
+    let is_single_member = requester.version < 3;
     let mut callers = Vec::new();
     for member in request.members.iter().take(MAX_PARTITIONS) {
         callers.push(caller(member.member_id, member.group_instance_id, -1));
@@ -239,7 +244,7 @@ async fn leave(from: Requester<'_>, request: &wire::LeaveGroupRequest<'_>) -> Ve
         callers.push(caller(request.member_id, None, -1));
     }
 
-    let call = PendingCall::send(from.shared, request.group_id, Call::Leave(callers.clone()));
+    let call = PendingCall::send(requester.shared, request.group_id, Call::Leave(callers.clone()));
     let (error, member_errors) = match call.outcome().await {
         Ok(Reply::Left(errors)) if is_single_member => (errors[0], Vec::new()),
         Ok(Reply::Left(errors)) => (ErrorCode::None, errors),
@@ -252,13 +257,16 @@ async fn leave(from: Requester<'_>, request: &wire::LeaveGroupRequest<'_>) -> Ve
         error,
     });
     let members = members.collect();
-    from.response(&wire::LeaveGroupResponse { throttle_time_ms: 0, error, members })
+    requester.response(&wire::LeaveGroupResponse { throttle_time_ms: 0, error, members })
 }
 
 // ---- Offsets ----
 
-async fn commit_offsets(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) -> Vec<u8> {
-    let shared = from.shared;
+async fn commit_offsets(
+    requester: Requester<'_>,
+    request: &wire::OffsetCommitRequest<'_>,
+) -> Vec<u8> {
+    let shared = requester.shared;
     let metadata = shared.metadata();
     let at_wall_ms = shared.wall_ms();
 
@@ -297,7 +305,7 @@ async fn commit_offsets(from: Requester<'_>, request: &wire::OffsetCommitRequest
             }
         }
     }
-    from.response(&wire::OffsetCommitResponse { throttle_time_ms: 0, topics })
+    requester.response(&wire::OffsetCommitResponse { throttle_time_ms: 0, topics })
 }
 
 /// Validates one partition of an `OffsetCommit` request, and returns what the group should store.
@@ -312,15 +320,15 @@ fn check_commit(
         .topic_named(topic)
         .filter(|topic| topic.partition(requested.partition).is_some())
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let note = requested.metadata.unwrap_or_default();
-    if note.len() > shared.settings.max_note_bytes {
+    let commit_metadata = requested.metadata.unwrap_or_default();
+    if commit_metadata.len() > shared.settings.max_note_bytes {
         return Err(ErrorCode::OffsetMetadataTooLarge);
     }
 
     Ok(Committed {
         offset: requested.offset,
         leader_epoch: requested.leader_epoch,
-        metadata: note.to_owned(),
+        metadata: commit_metadata.to_owned(),
         topic_id: topic.id,
         at_wall_ms,
     })
@@ -355,6 +363,7 @@ async fn delete_offsets<'a>(
     let call = PendingCall::send(shared, request.group_id, Call::DeleteOffsets(existing));
     let outcome = call.outcome().await;
     let error = error_code(&outcome);
+    // The coordinator deletes no offset of a topic to which the group subscribes.
     let Ok(Reply::Spared(subscribed)) = outcome else {
         return wire::OffsetDeleteResponse { error, throttle_time_ms: 0, topics: Vec::new() };
     };
@@ -397,8 +406,11 @@ struct FetchedOffsets<'a> {
     offsets: Vec<(Place, Option<Committed>)>,
 }
 
-async fn fetch_offsets(from: Requester<'_>, request: &wire::OffsetFetchRequest<'_>) -> Vec<u8> {
-    let Requester { shared, version, .. } = from;
+async fn fetch_offsets(
+    requester: Requester<'_>,
+    request: &wire::OffsetFetchRequest<'_>,
+) -> Vec<u8> {
+    let Requester { shared, version, .. } = requester;
     // Before version 8, the request and the response have the fields of one group, and no list.
     let is_single_group = version < 8;
 
@@ -422,7 +434,7 @@ async fn fetch_offsets(from: Requester<'_>, request: &wire::OffsetFetchRequest<'
         Some(group) => (group.error, group.topics),
         None => (ErrorCode::None, Vec::new()),
     };
-    from.response(&wire::OffsetFetchResponse { throttle_time_ms: 0, topics, error, groups })
+    requester.response(&wire::OffsetFetchResponse { throttle_time_ms: 0, topics, error, groups })
 }
 
 impl<'a> PendingFetch<'a> {
@@ -527,9 +539,9 @@ fn passes_filter(filter: &[&str], name: &str) -> bool {
 }
 
 /// Lists the groups that this broker coordinates.
-async fn list(from: Requester<'_>, request: &wire::ListGroupsRequest<'_>) -> Vec<u8> {
+async fn list(requester: Requester<'_>, request: &wire::ListGroupsRequest<'_>) -> Vec<u8> {
     use State::{CompletingRebalance, Empty, PreparingRebalance, Stable};
-    let shared = from.shared;
+    let shared = requester.shared;
     let mut wanted_states = vec![Empty, PreparingRebalance, CompletingRebalance, Stable];
     wanted_states.retain(|&state| {
         passes_filter(&request.states_filter, state_name(state))
@@ -564,7 +576,7 @@ async fn list(from: Requester<'_>, request: &wire::ListGroupsRequest<'_>) -> Vec
             });
         }
     }
-    from.response(&wire::ListGroupsResponse { throttle_time_ms: 0, error, groups })
+    requester.response(&wire::ListGroupsResponse { throttle_time_ms: 0, error, groups })
 }
 
 /// Sends the same call to each group, and then waits for all replies.
@@ -585,8 +597,8 @@ async fn call_each<'a>(
     outcomes
 }
 
-async fn describe(from: Requester<'_>, request: &wire::DescribeGroupsRequest<'_>) -> Vec<u8> {
-    let Requester { shared, version, .. } = from;
+async fn describe(requester: Requester<'_>, request: &wire::DescribeGroupsRequest<'_>) -> Vec<u8> {
+    let Requester { shared, version, .. } = requester;
     let outcomes = call_each(shared, &request.groups, &Call::Describe).await;
     let authorized_operations = if request.include_authorized_operations {
         GROUP_OPERATIONS
@@ -627,7 +639,7 @@ async fn describe(from: Requester<'_>, request: &wire::DescribeGroupsRequest<'_>
         }
         groups.push(described);
     }
-    from.response(&wire::DescribeGroupsResponse { throttle_time_ms: 0, groups })
+    requester.response(&wire::DescribeGroupsResponse { throttle_time_ms: 0, groups })
 }
 
 /// Describes the members. Subscriptions and assignments are included only for a stable group.
@@ -644,11 +656,11 @@ fn describe_members(group: &Group) -> Vec<wire::DescribedMember<'_>> {
     members.collect()
 }
 
-async fn delete(from: Requester<'_>, request: &wire::DeleteGroupsRequest<'_>) -> Vec<u8> {
-    let outcomes = call_each(from.shared, &request.groups, &Call::Delete).await;
+async fn delete(requester: Requester<'_>, request: &wire::DeleteGroupsRequest<'_>) -> Vec<u8> {
+    let outcomes = call_each(requester.shared, &request.groups, &Call::Delete).await;
     let groups = outcomes
         .iter()
         .map(|(group_id, outcome)| wire::DeletedGroup { group_id, error: error_code(outcome) })
         .collect();
-    from.response(&wire::DeleteGroupsResponse { throttle_time_ms: 0, groups })
+    requester.response(&wire::DeleteGroupsResponse { throttle_time_ms: 0, groups })
 }

@@ -1,4 +1,8 @@
 //! The SASL exchange that starts each connection on a SASL listener.
+//!
+//! A client may first send ApiVersions. It then sends SaslHandshake to choose a mechanism, and
+//! exchanges SCRAM messages, which SASL calls *tokens*. A frame is a message with its length prefix
+//! of 4 bytes.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -85,28 +89,32 @@ impl Login<'_> {
         };
 
         let wire::Header { version, correlation_id: id, .. } = header;
-        let from = Requester { shared: self.shared, version, id, listener: "" };
+        let requester = Requester { shared: self.shared, version, id, listener: "" };
         match request {
             RequestBody::ApiVersions(_) => {
-                (from.response(&admin::api_versions(ErrorCode::None)), Outcome::Continues)
+                (requester.response(&admin::api_versions(ErrorCode::None)), Outcome::Continues)
             }
             RequestBody::SaslHandshake(request) if self.challenge.is_none() => {
-                self.on_handshake(from, request.mechanism)
+                self.on_handshake(requester, request.mechanism)
             }
             RequestBody::SaslAuthenticate(request) if self.challenge.is_some() => {
-                self.on_authenticate(from, request.token)
+                self.on_authenticate(requester, request.token)
             }
             _ => (Vec::new(), Outcome::Failed(NOT_LOGGED_IN)),
         }
     }
 
-    fn on_handshake(&mut self, from: Requester<'_>, requested: &str) -> (Vec<u8>, Outcome) {
+    fn on_handshake(
+        &mut self,
+        requester: Requester<'_>,
+        mechanism_name: &str,
+    ) -> (Vec<u8>, Outcome) {
         let enabled = &self.shared.settings.mechanisms;
         let mechanisms = enabled.iter().copied().map(Mechanism::name).collect();
-        let Some(&mechanism) = enabled.iter().find(|mechanism| mechanism.name() == requested)
+        let Some(&mechanism) = enabled.iter().find(|mechanism| mechanism.name() == mechanism_name)
         else {
             let error = ErrorCode::UnsupportedSaslMechanism;
-            let response = from.response(&wire::SaslHandshakeResponse { error, mechanisms });
+            let response = requester.response(&wire::SaslHandshakeResponse { error, mechanisms });
             return (response, Outcome::Failed("the mechanism is not in sasl.enabled.mechanisms"));
         };
 
@@ -122,12 +130,12 @@ impl Login<'_> {
         }
 
         self.challenge = Some(Challenge::new(mechanism, users));
-        self.has_raw_tokens = from.version == 0;
+        self.has_raw_tokens = requester.version == 0;
         let response = wire::SaslHandshakeResponse { error: ErrorCode::None, mechanisms };
-        (from.response(&response), Outcome::Continues)
+        (requester.response(&response), Outcome::Continues)
     }
 
-    fn on_authenticate(&mut self, from: Requester<'_>, token: &[u8]) -> (Vec<u8>, Outcome) {
+    fn on_authenticate(&mut self, requester: Requester<'_>, token: &[u8]) -> (Vec<u8>, Outcome) {
         let (token, outcome) = self.step(token);
         let (error, error_message) = match outcome {
             Outcome::Failed(why) => (ErrorCode::SaslAuthenticationFailed, Some(why)),
@@ -139,7 +147,7 @@ impl Login<'_> {
             token: &token,
             session_lifetime_ms: 0,
         };
-        (from.response(&response), outcome)
+        (requester.response(&response), outcome)
     }
 
     fn on_raw_token(&mut self, token: &[u8]) -> (Vec<u8>, Outcome) {

@@ -1,11 +1,15 @@
 //! Requests that describe brokers, partitions and log directories.
+//!
+//! They use this broker's own copy of the metadata. Each partition has its own `Controller`: the
+//! state machine in the metadata that decides its leader and ISR. A `Requester` has the request's
+//! version and listener, and encodes the response frame.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use super::topics::create_on_first_use;
-use super::{NO_ID, named, status};
+use super::{NO_ID, error_and_message, find_topic};
 use crate::replica::io::BrokerState;
 use crate::server::metadata::{Metadata, Topic, refuse};
 use crate::server::requester::Requester;
@@ -52,24 +56,24 @@ fn controller(metadata: &Metadata) -> Option<BrokerId> {
     Some(*id)
 }
 
-/// Returns the authorized operations for a response: `all`, unless the request did not ask.
-fn operations(is_wanted: bool, all: i32) -> i32 {
-    if is_wanted { all } else { wire::OPERATIONS_OMITTED }
+/// Returns the authorized operations for a response: all of them, unless the request did not ask.
+fn operations(is_wanted: bool, all_operations: i32) -> i32 {
+    if is_wanted { all_operations } else { wire::OPERATIONS_OMITTED }
 }
 
 pub fn describe_cluster(
     shared: &Shared,
     request: wire::DescribeClusterRequest,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let metadata = &*shared.metadata();
     let outcome = match request.endpoint_type {
         wire::BROKER_ENDPOINTS => Ok(()),
         _ => refuse(ErrorCode::MismatchedEndpointType, "this is a broker; use bootstrap.servers"),
     };
-    let (error, error_message) = status(&outcome);
+    let (error, error_message) = error_and_message(&outcome);
 
-    let brokers = endpoints(metadata, to.listener)
+    let brokers = endpoints(metadata, requester.listener)
         .filter(|(id, _)| {
             request.include_fenced_brokers || is_listed(metadata, *id, shared.settings.node_id)
         })
@@ -81,7 +85,7 @@ pub fn describe_cluster(
             is_fenced: is_fenced(metadata, broker_id),
         });
     let wants_operations = request.include_cluster_authorized_operations;
-    to.response(&wire::DescribeClusterResponse {
+    requester.response(&wire::DescribeClusterResponse {
         throttle_time_ms: 0,
         error,
         error_message,
@@ -97,11 +101,11 @@ pub fn describe_cluster(
 pub async fn metadata(
     shared: &Shared,
     request: &wire::MetadataRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     // A request for all topics has a null list, or in version 0 an empty one.
     let asked = request.topics.as_deref().unwrap_or_default();
-    let wants_all = request.topics.is_none() || (to.version == 0 && asked.is_empty());
+    let wants_all = request.topics.is_none() || (requester.version == 0 && asked.is_empty());
 
     // Remove duplicates, so that no response is much larger than the list of all topics.
     let mut ids = BTreeSet::new();
@@ -122,26 +126,26 @@ pub async fn metadata(
 
     let metadata = &*shared.metadata();
     let allowed = operations(request.include_topic_authorized_operations, TOPIC_OPERATIONS);
-    let found = |topic| topic_metadata(metadata, topic, allowed);
+    let describe = |topic| topic_metadata(metadata, topic, allowed);
     let mut topics = Vec::new();
     if wants_all {
-        topics.extend(metadata.topics().map(found));
+        topics.extend(metadata.topics().map(describe));
     }
-    topics.extend(names.into_iter().map(|name| match named(metadata, name) {
-        Ok(topic) => found(topic),
+    topics.extend(names.into_iter().map(|name| match find_topic(metadata, name) {
+        Ok(topic) => describe(topic),
         Err(refusal) => {
             let error = failures.get(name).copied().unwrap_or(refusal.error);
             missing_topic(error, Some(name), NO_ID)
         }
     }));
     // Before version 12, a topic's name cannot be null.
-    let no_name = (to.version < 12).then_some("");
+    let no_name = (requester.version < 12).then_some("");
     topics.extend(ids.into_iter().map(|id| match metadata.topic(id) {
-        Some(topic) => found(topic),
+        Some(topic) => describe(topic),
         None => missing_topic(ErrorCode::UnknownTopicId, no_name, id),
     }));
 
-    let brokers = endpoints(metadata, to.listener);
+    let brokers = endpoints(metadata, requester.listener);
     let brokers = brokers.filter(|(id, _)| is_listed(metadata, *id, shared.settings.node_id));
     let brokers = brokers.map(|(broker_id, Endpoint { host, port })| wire::MetadataBroker {
         broker_id,
@@ -150,7 +154,7 @@ pub async fn metadata(
         rack: metadata.rack(broker_id),
     });
     let wants_operations = request.include_cluster_authorized_operations;
-    to.response(&wire::MetadataResponse {
+    requester.response(&wire::MetadataResponse {
         throttle_time_ms: 0,
         brokers: brokers.collect(),
         cluster_id: Some(&metadata.cluster_id),
@@ -202,25 +206,25 @@ fn describe_partition(
     index: usize,
 ) -> wire::DescribedPartition {
     let controller = &topic.partitions[index];
-    let image = controller.partition();
-    // A broker can be fenced for this partition alone, after it has stepped back from it.
+    let state = controller.partition();
+    // A broker can be fenced for this partition alone, to step back from it while its disk is full.
     let has_stepped_back = |id: &BrokerId| {
         controller.brokers().get(id).is_some_and(|broker| broker.state == BrokerState::Fenced)
     };
     // Every list is in the order of the assignment.
     let replicas_where = |condition: &dyn Fn(&BrokerId) -> bool| {
-        image.replicas.iter().copied().filter(condition).collect()
+        state.replicas.iter().copied().filter(condition).collect()
     };
 
     wire::DescribedPartition {
-        error: if image.leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
+        error: if state.leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
         partition: index as i32,
-        leader_id: image.leader,
-        leader_epoch: Some(image.leader_epoch),
-        replicas: image.replicas.clone(),
-        isr: replicas_where(&|id| image.isr.contains(id)),
-        elr: Some(replicas_where(&|id| image.elr.contains(id))),
-        last_known_elr: Some(Vec::from_iter(image.last_leader)),
+        leader_id: state.leader,
+        leader_epoch: Some(state.leader_epoch),
+        replicas: state.replicas.clone(),
+        isr: replicas_where(&|id| state.isr.contains(id)),
+        elr: Some(replicas_where(&|id| state.elr.contains(id))),
+        last_known_elr: Some(Vec::from_iter(state.last_leader)),
         offline_replicas: replicas_where(&|id| is_fenced(metadata, *id) || has_stepped_back(id)),
     }
 }
@@ -230,7 +234,7 @@ fn describe_partition(
 pub fn describe_partitions(
     metadata: &Metadata,
     request: &wire::DescribeTopicPartitionsRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let mut names: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name).collect();
     if names.is_empty() {
@@ -238,29 +242,29 @@ pub fn describe_partitions(
     }
 
     let start = request.cursor.unwrap_or(wire::Cursor { topic: "", partition: 0 });
-    let mut room = request.response_partition_limit.clamp(1, PAGE_PARTITIONS) as usize;
+    let mut partitions_left = request.response_partition_limit.clamp(1, PAGE_PARTITIONS) as usize;
     let mut topics = Vec::new();
     let mut next_cursor = None;
 
     for name in names.split_off(start.topic) {
-        if room == 0 {
+        if partitions_left == 0 {
             next_cursor.get_or_insert(wire::Cursor { topic: name, partition: 0 });
             break;
         }
 
-        let topic = named(metadata, name);
+        let topic = find_topic(metadata, name);
         let mut partitions = Vec::new();
         if let Ok(topic) = topic {
             let first = if name == start.topic { start.partition.max(0) as usize } else { 0 };
-            let mut rest = first..topic.partitions.len();
-            let page = rest.by_ref().take(room);
+            let mut remaining = first..topic.partitions.len();
+            let page = remaining.by_ref().take(partitions_left);
             partitions.extend(page.map(|index| describe_partition(metadata, topic, index)));
-            room -= partitions.len();
+            partitions_left -= partitions.len();
             next_cursor =
-                rest.next().map(|index| wire::Cursor { topic: name, partition: index as i32 });
+                remaining.next().map(|index| wire::Cursor { topic: name, partition: index as i32 });
         }
 
-        let (error, _) = status(&topic);
+        let (error, _) = error_and_message(&topic);
         topics.push(wire::DescribedTopic {
             error,
             name: Some(name),
@@ -270,14 +274,18 @@ pub fn describe_partitions(
             topic_authorized_operations: TOPIC_OPERATIONS,
         });
     }
-    to.response(&wire::DescribeTopicPartitionsResponse { throttle_time_ms: 0, topics, next_cursor })
+    requester.response(&wire::DescribeTopicPartitionsResponse {
+        throttle_time_ms: 0,
+        topics,
+        next_cursor,
+    })
 }
 
 /// Handles DescribeLogDirs.
 pub async fn describe_log_dirs(
     shared: &Shared,
     request: &wire::DescribeLogDirsRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let mut asked = BTreeSet::new();
     for topic in request.topics.iter().flatten() {
@@ -290,7 +298,7 @@ pub async fn describe_log_dirs(
     });
 
     let folders = shared.settings.log_dirs.iter().map(|folder| log_dir(shared, folder, &reports));
-    to.response(&wire::DescribeLogDirsResponse {
+    requester.response(&wire::DescribeLogDirsResponse {
         throttle_time_ms: 0,
         error: ErrorCode::None,
         folders: folders.collect(),

@@ -1,11 +1,19 @@
 //! Requests about settings.
+//!
+//! A topic's setting has up to four sources. In order of precedence, they are the topic's override,
+//! the cluster's dynamic default, the static default from the brokers' files, and the built-in
+//! default. As in Kafka, the value of each source is called a *synonym*.
+//!
+//! `Changes` holds `draft`, the request's own copy of the metadata. Its `make` tries a command on
+//! that copy, and then has the quorum commit it. A `Requester` has the request's version and
+//! listener, and encodes the response frame.
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 
 use super::topics::reject_offsets_topic;
-use super::{Changes, Outcome, named, status};
+use super::{Changes, Outcome, error_and_message, find_topic};
 use crate::server::metadata::{Command, CommandV2, Edit, Edits, Metadata, Reply, Topic, refuse};
 use crate::server::requester::Requester;
 use crate::server::settings::{Kind, TopicConfig, TopicSetting, Values, complaint, is_ignored};
@@ -54,7 +62,7 @@ impl<'a> Setting<'a> {
     /// Describes `setting` under `name`, or returns `None` if it has no value. `broker_name` is the
     /// broker setting that supplies its default. `layers` are the topic's overrides, the dynamic
     /// cluster defaults, and the static defaults.
-    fn of(
+    fn from_layers(
         name: &'a str,
         setting: &TopicSetting,
         broker_name: Option<&'a str>,
@@ -124,7 +132,7 @@ pub fn topic_settings(metadata: &Metadata, topic: &Topic) -> Vec<Setting<'static
 
     let mut settings: Vec<_> = TopicSetting::all()
         .filter_map(|(setting, broker_name)| {
-            Setting::of(setting.name, setting, broker_name, layers)
+            Setting::from_layers(setting.name, setting, broker_name, layers)
         })
         .collect();
     settings.sort_by_key(|setting| setting.name);
@@ -137,7 +145,7 @@ fn default_settings(metadata: &Metadata, file: &Values) -> Vec<Setting<'static>>
     let layers = [&Values::new(), dynamic_defaults, file];
     TopicSetting::all()
         .filter_map(|(setting, broker_name)| {
-            Setting::of(broker_name?, setting, broker_name, layers)
+            Setting::from_layers(broker_name?, setting, broker_name, layers)
         })
         .collect()
 }
@@ -182,7 +190,7 @@ fn guess_kind(value: Option<&str>) -> Kind {
 pub fn list_resources(
     metadata: &Metadata,
     request: &wire::ListConfigResourcesRequest,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let broker_names: Vec<_> = metadata.brokers().keys().map(ToString::to_string).collect();
     let brokers = broker_names.iter().map(|name| (name.as_str(), wire::BROKER_RESOURCE));
@@ -194,9 +202,9 @@ pub fn list_resources(
         .chain(brokers)
         .map(|(name, resource_type)| wire::ConfigResource { name, resource_type })
         .filter(|resource| {
-            to.version > 0 && (types.is_empty() || types.contains(&resource.resource_type))
+            requester.version > 0 && (types.is_empty() || types.contains(&resource.resource_type))
         });
-    to.response(&wire::ListConfigResourcesResponse {
+    requester.response(&wire::ListConfigResourcesResponse {
         throttle_time_ms: 0,
         error: ErrorCode::None,
         resources: resources.collect(),
@@ -207,7 +215,7 @@ pub fn list_resources(
 pub fn describe_configs(
     shared: &Shared,
     request: &wire::DescribeConfigsRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let metadata = shared.metadata();
     let mut outcomes = Vec::new();
@@ -226,7 +234,7 @@ pub fn describe_configs(
     }
 
     let resources = request.resources.iter().zip(&outcomes).map(|(asked, outcome)| {
-        let (error, error_message) = status(outcome);
+        let (error, error_message) = error_and_message(outcome);
         let keys = asked.keys.as_deref().unwrap_or_default();
         let settings = outcome.iter().flatten();
         let wanted = settings.filter(|setting| keys.is_empty() || keys.contains(&setting.name));
@@ -239,7 +247,7 @@ pub fn describe_configs(
         }
     });
     let resources = resources.collect();
-    to.response(&wire::DescribeConfigsResponse { throttle_time_ms: 0, resources })
+    requester.response(&wire::DescribeConfigsResponse { throttle_time_ms: 0, resources })
 }
 
 /// Returns the settings of a topic or of this broker. For the broker with the empty name, it
@@ -250,7 +258,7 @@ fn settings_of<'a>(
     resource: &wire::DescribeResource<'_>,
 ) -> Outcome<Vec<Setting<'a>>> {
     match (resource.resource_type, resource.name) {
-        (wire::TOPIC_RESOURCE, name) => Ok(topic_settings(metadata, named(metadata, name)?)),
+        (wire::TOPIC_RESOURCE, name) => Ok(topic_settings(metadata, find_topic(metadata, name)?)),
         (wire::BROKER_RESOURCE, "") => {
             let mut defaults = default_settings(metadata, &Values::new());
             defaults.retain(|setting| setting.created().source == CLUSTER_SOURCE);
@@ -267,7 +275,7 @@ fn settings_of<'a>(
 pub async fn alter_configs(
     shared: &Shared,
     request: &wire::IncrementalAlterConfigsRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let mut changes = Changes::up_to_date(shared, request.validate_only).await;
     let mut outcomes = Vec::new();
@@ -276,32 +284,38 @@ pub async fn alter_configs(
     }
 
     let resources = request.resources.iter().zip(&outcomes).map(|(asked, outcome)| {
-        let (error, error_message) = status(outcome);
+        let (error, error_message) = error_and_message(outcome);
         let wire::AlterResource { resource_type, name, .. } = *asked;
         wire::AlteredResource { error, error_message, resource_type, name }
     });
     let resources = resources.collect();
-    to.response(&wire::IncrementalAlterConfigsResponse { throttle_time_ms: 0, resources })
+    requester.response(&wire::IncrementalAlterConfigsResponse { throttle_time_ms: 0, resources })
 }
 
 /// Handles AlterConfigs, which deletes every setting and then sets the listed ones.
 pub async fn replace_configs(
     shared: &Shared,
     request: &wire::AlterConfigsRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let mut changes = Changes::up_to_date(shared, request.validate_only).await;
     let mut outcomes = Vec::new();
     for asked in &request.resources {
         let is_topic = asked.resource_type == wire::TOPIC_RESOURCE;
-        let names =
-            TopicSetting::all().filter_map(
-                |(setting, broker_name)| {
-                    if is_topic { Some(setting.name) } else { broker_name }
-                },
-            );
-        let deletions =
-            names.map(|name| wire::AlterConfig { name, operation: DELETE, value: None });
+        let mut names = Vec::new();
+        for (setting, broker_name) in TopicSetting::all() {
+            if is_topic {
+                names.push(setting.name);
+            } else if let Some(broker_name) = broker_name {
+                names.push(broker_name);
+            }
+        }
+
+        let deletions = names.into_iter().map(|name| wire::AlterConfig {
+            name,
+            operation: DELETE,
+            value: None,
+        });
         let assignments = asked.configs.iter().map(|config| wire::AlterConfig {
             name: config.name,
             operation: SET,
@@ -316,7 +330,7 @@ pub async fn replace_configs(
     }
 
     let resources = request.resources.iter().zip(&outcomes).map(|(asked, outcome)| {
-        let (error, error_message) = status(outcome);
+        let (error, error_message) = error_and_message(outcome);
         wire::AlteredResource {
             error,
             error_message,
@@ -324,7 +338,10 @@ pub async fn replace_configs(
             name: asked.name,
         }
     });
-    to.response(&wire::AlterConfigsResponse { throttle_time_ms: 0, resources: resources.collect() })
+    requester.response(&wire::AlterConfigsResponse {
+        throttle_time_ms: 0,
+        resources: resources.collect(),
+    })
 }
 
 /// Changes the settings of a topic, or the cluster's defaults for topics.
@@ -348,8 +365,10 @@ async fn configure(changes: &mut Changes<'_>, asked: &wire::AlterResource<'_>) -
     Ok(reply)
 }
 
+/// Changes a topic's settings. From metadata version 2 on, the topic stores only its overrides and
+/// inherits the other values. At version 1, it has a copy of every value.
 async fn configure_topic(changes: &mut Changes<'_>, name: &str, edits: &Edits) -> Outcome<Reply> {
-    let topic = named(changes.draft()?, name)?.clone();
+    let topic = find_topic(changes.draft()?, name)?.clone();
     let after = changes.draft.edited(changes.draft.own_values(&topic), edits)?;
     let is_edited = |setting: &str| edits.iter().any(|(edited, _)| edited == setting);
 
@@ -413,9 +432,9 @@ fn edit_of_default(setting: &TopicSetting, name: &str, edit: &Edit) -> Outcome<(
 }
 
 /// Builds a topic's settings for metadata version 1, where a topic copies one broker's defaults.
-pub fn with_copied_defaults(changes: &Changes<'_>, own: &Values) -> Outcome<TopicConfig> {
+pub fn with_copied_defaults(changes: &Changes<'_>, overrides: &Values) -> Outcome<TopicConfig> {
     let mut config = changes.shared.settings.topic;
-    for (name, value) in own {
+    for (name, value) in overrides {
         config.set(name, value).or_else(|why| refuse(ErrorCode::InvalidConfig, why))?;
     }
 

@@ -1,9 +1,14 @@
 //! Requests that move leaders and replicas.
+//!
+//! Each partition has its own `Controller`: the state machine in the metadata that decides its
+//! leader and ISR. `Changes` holds `draft`, the request's own copy of the metadata. Its `make`
+//! tries a command on that copy, and then has the quorum commit it. A `Requester` has the request's
+//! version and listener, and encodes the response frame.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Changes, Outcome, broker_ids, named, status};
+use super::{Changes, Outcome, broker_ids, error_and_message, find_topic};
 use crate::controller::{MoveOutcome, Reassignment, RecoveryInput};
 use crate::server::metadata::{Command, CommandV2, Metadata, Reply, refuse};
 use crate::server::peers::serves;
@@ -21,23 +26,25 @@ const UNCLEAN: i8 = 1;
 pub async fn elect_leaders(
     shared: &Shared,
     request: &wire::ElectLeadersRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
-    let mut changes = Changes::up_to_date(shared, false).await;
-    let known = changes.draft.clone();
-    let all = known.topics().map(|topic| wire::TopicPartitions {
+    let validate_only = false;
+    let mut changes = Changes::up_to_date(shared, validate_only).await;
+    // The elections are tried on the draft, so keep the metadata as it was before them.
+    let before_elections = changes.draft.clone();
+    let all_partitions = before_elections.topics().map(|topic| wire::TopicPartitions {
         name: &topic.name,
         partitions: topic.partition_ids().map(|(_, index)| index).collect(),
     });
-    let asked = request.topics.clone().unwrap_or_else(|| all.collect());
+    let asked = request.topics.clone().unwrap_or_else(|| all_partitions.collect());
 
     let mut results = Vec::new();
     for wire::TopicPartitions { name, partitions } in asked {
         let mut outcomes = Vec::new();
         for index in partitions {
-            let outcome = elect(&mut changes, request.election_type, name, index);
+            let outcome = try_election(&mut changes, request.election_type, name, index);
             // As in Kafka, a request for all partitions omits those that need no election.
-            let (error, _) = status(&outcome);
+            let (error, _) = error_and_message(&outcome);
             if request.topics.is_some() || error != ErrorCode::ElectionNotNeeded {
                 outcomes.push((index, outcome));
             }
@@ -45,7 +52,7 @@ pub async fn elect_leaders(
         results.push(TopicResults { name, outcomes });
     }
 
-    let elections = pending(&known, &mut results);
+    let elections = pending_elections(&before_elections, &mut results);
     if !elections.is_empty() {
         if request.election_type == PREFERRED {
             commit_moves(shared, elections).await;
@@ -56,12 +63,12 @@ pub async fn elect_leaders(
 
     let topics = results.iter().map(|TopicResults { name, outcomes }| {
         let partitions = outcomes.iter().map(|(partition, outcome)| {
-            let (error, error_message) = status(outcome);
+            let (error, error_message) = error_and_message(outcome);
             wire::ElectedPartition { partition: *partition, error, error_message }
         });
         wire::ElectedTopic { name, partitions: partitions.collect() }
     });
-    to.response(&wire::ElectLeadersResponse {
+    requester.response(&wire::ElectLeadersResponse {
         throttle_time_ms: 0,
         error: ErrorCode::None,
         topics: topics.collect(),
@@ -84,10 +91,13 @@ struct Pending<'a> {
 }
 
 /// Returns the elections that are `Ok` so far.
-fn pending<'a>(known: &Metadata, results: &'a mut [TopicResults<'_>]) -> Vec<Pending<'a>> {
+fn pending_elections<'a>(
+    before_elections: &Metadata,
+    results: &'a mut [TopicResults<'_>],
+) -> Vec<Pending<'a>> {
     let mut elections = Vec::new();
     for TopicResults { name, outcomes } in results {
-        let Some(topic) = known.topic_named(name) else { continue };
+        let Some(topic) = before_elections.topic_named(name) else { continue };
         for (index, outcome) in outcomes.iter_mut().filter(|(_, outcome)| outcome.is_ok()) {
             let preferred = topic.partitions[*index as usize].partition().replicas[0];
             elections.push(Pending { id: (topic.id, *index), preferred, outcome });
@@ -144,8 +154,13 @@ fn unavailable(preferred: BrokerId) -> Outcome<()> {
 
 /// Tries one election on the request's copy of the metadata. The elections of a request are then
 /// committed together.
-fn elect(changes: &mut Changes<'_>, election_type: i8, name: &str, index: i32) -> Outcome<()> {
-    let topic = named(changes.draft()?, name)?;
+fn try_election(
+    changes: &mut Changes<'_>,
+    election_type: i8,
+    name: &str,
+    index: i32,
+) -> Outcome<()> {
+    let topic = find_topic(changes.draft()?, name)?;
     let Some(controller) = topic.partition(index) else {
         return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
     };
@@ -174,17 +189,18 @@ const RESPONSE_TIME: Duration = Duration::from_secs(2);
 pub async fn alter_reassignments(
     shared: &Shared,
     request: &wire::AlterPartitionReassignmentsRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
-    let mut changes = Changes::up_to_date(shared, false).await;
+    let validate_only = false;
+    let mut changes = Changes::up_to_date(shared, validate_only).await;
     let may_resize = request.allow_replication_factor_change;
     let mut outcomes = Vec::new();
     for topic in &request.topics {
-        let mut of_topic = Vec::new();
+        let mut topic_outcomes = Vec::new();
         for partition in &topic.partitions {
-            of_topic.push(reassign(&mut changes, topic.name, partition, may_resize).await);
+            topic_outcomes.push(reassign(&mut changes, topic.name, partition, may_resize).await);
         }
-        outcomes.push(of_topic);
+        outcomes.push(topic_outcomes);
     }
 
     // A client expects a removal that needs no copying to be done when it gets the response.
@@ -192,12 +208,12 @@ pub async fn alter_reassignments(
 
     let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcomes)| {
         let partitions = topic.partitions.iter().zip(outcomes).map(|(asked, outcome)| {
-            let (error, error_message) = status(outcome);
+            let (error, error_message) = error_and_message(outcome);
             wire::ReassignedPartition { partition: asked.partition, error, error_message }
         });
         wire::ReassignedTopic { name: topic.name, partitions: partitions.collect() }
     });
-    to.response(&wire::AlterPartitionReassignmentsResponse {
+    requester.response(&wire::AlterPartitionReassignmentsResponse {
         throttle_time_ms: 0,
         allow_replication_factor_change: may_resize,
         error: ErrorCode::None,
@@ -214,7 +230,7 @@ fn awaits_flush(
     request.topics.iter().any(|asked| {
         let Some(topic) = metadata.topic_named(asked.name) else { return false };
         let mut partitions =
-            asked.partitions.iter().filter_map(|one| topic.partition(one.partition));
+            asked.partitions.iter().filter_map(|entry| topic.partition(entry.partition));
         partitions.any(|partition| !partition.relied_on().is_empty())
     })
 }
@@ -227,8 +243,9 @@ async fn reassign(
     asked: &wire::ReassignablePartition,
     may_resize: bool,
 ) -> Outcome<Reply> {
-    let topic = named(changes.draft()?, name)?;
+    let topic = find_topic(changes.draft()?, name)?;
     let target = asked.replicas.as_deref().map(broker_ids);
+    // The replication factor does not count the replicas that are already being removed.
     if !may_resize
         && let Some(target) = &target
         && let Some(controller) = topic.partition(asked.partition)
@@ -243,7 +260,7 @@ async fn reassign(
 
     let partition = (topic.id, asked.partition);
     let command = Command::Reassign { partition, target };
-    for broker in relied_on(changes.draft()?, partition, &command).unwrap_or_default() {
+    for broker in remaining_isr(changes.draft()?, partition, &command).unwrap_or_default() {
         if !serves(changes.shared, broker, partition, RESPONSE_TIME).await {
             let message = format!(
                 "not done, since it would delete a replica while broker {broker}, which keeps \
@@ -258,17 +275,19 @@ async fn reassign(
 /// If the reassignment would remove a replica without copying, returns the ISR that would remain.
 /// The caller checks that those brokers still serve the partition. Otherwise the reassignment would
 /// wait for them, or below metadata version 3 remove what may be the last copy.
-fn relied_on(metadata: &Metadata, id: PartitionId, command: &Command) -> Option<Vec<BrokerId>> {
+fn remaining_isr(metadata: &Metadata, id: PartitionId, command: &Command) -> Option<Vec<BrokerId>> {
     let mut after = metadata.clone();
     after.apply(metadata.index + 1, command.clone(), None).ok()?;
 
     let (topic, index) = id;
     let new = after.topic(topic)?.partition(index)?;
+    // From metadata version 3 on, the removal waits for these replicas to flush (rule J11).
     let flushing = new.relied_on();
     if !flushing.is_empty() {
         return Some(flushing.into_iter().collect());
     }
 
+    // Otherwise the command itself may have removed a replica.
     let old = metadata.topic(topic)?.partition(index)?.partition();
     let new = new.partition();
     let removes_replica = old.replicas.iter().any(|replica| !new.replicas.contains(replica));
@@ -278,7 +297,7 @@ fn relied_on(metadata: &Metadata, id: PartitionId, command: &Command) -> Option<
 pub fn list_reassignments(
     metadata: &Metadata,
     request: &wire::ListPartitionReassignmentsRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let mut asked = BTreeSet::new();
     for topic in request.topics.iter().flatten() {
@@ -298,7 +317,7 @@ pub fn list_reassignments(
         });
         wire::ReassigningTopic { name: &topic.name, partitions: partitions.collect() }
     });
-    to.response(&wire::ListPartitionReassignmentsResponse {
+    requester.response(&wire::ListPartitionReassignmentsResponse {
         throttle_time_ms: 0,
         error: ErrorCode::None,
         error_message: None,

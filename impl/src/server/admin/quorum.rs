@@ -1,11 +1,15 @@
 //! Requests about the quorum's members. Each goes to the quorum's leader.
+//!
+//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. Every broker
+//! is a member of it, either as a voter or as an observer. A member's *folder* id identifies the
+//! directory that holds its copy of the metadata log, and is what Kafka calls a directory id.
 
 use std::time::Duration;
 
 use klog_quorum::{Change, Description, Member, NOT_CAUGHT_UP, Unconfirmed};
 use serde_json::json;
 
-use super::{NO_ID, Outcome, status};
+use super::{NO_ID, Outcome, error_and_message};
 use crate::server::metadata::{CommandV2, Refusal, refuse};
 use crate::server::requester::Requester;
 use crate::server::settings::Endpoint;
@@ -30,7 +34,7 @@ async fn description(shared: &Shared) -> Outcome<Description> {
 pub async fn describe(
     shared: &Shared,
     request: &wire::DescribeQuorumRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let partitions = vec![wire::PartitionIndex { partition: 0 }];
     let outcome =
@@ -53,8 +57,8 @@ pub async fn describe(
         name: METADATA_TOPIC,
         partitions: vec![as_partition(quorum, shared.host.wall_ms())],
     });
-    let (error, error_message) = status(&outcome);
-    to.response(&wire::DescribeQuorumResponse {
+    let (error, error_message) = error_and_message(&outcome);
+    requester.response(&wire::DescribeQuorumResponse {
         error,
         error_message,
         topics: topics.collect(),
@@ -105,23 +109,24 @@ async fn member(
     cluster: Option<&str>,
     folder: TopicId,
 ) -> Outcome<Option<Member>> {
-    let own = shared.metadata().cluster_id.clone();
-    if cluster.is_some_and(|cluster| cluster != own) {
-        let message = format!("this is cluster {own}; ask a broker of the other");
+    let this_cluster = shared.metadata().cluster_id.clone();
+    if cluster.is_some_and(|cluster| cluster != this_cluster) {
+        let message = format!("this is cluster {this_cluster}; ask a broker of the other");
         return refuse(ErrorCode::InconsistentClusterId, message);
     }
 
     let member = description(shared).await?.members.remove(&(id.0 as u64));
-    let known = member.as_ref().map_or(NO_ID, |member| TopicId(member.folder.to_be_bytes()));
-    if folder != known && folder != NO_ID && known != NO_ID {
-        let message = format!("broker {id} has the folder {known}, not {folder}; name that");
+    let known_folder = member.as_ref().map_or(NO_ID, |member| TopicId(member.folder.to_be_bytes()));
+    // A request need not name the folder, and the quorum need not know it.
+    if folder != known_folder && folder != NO_ID && known_folder != NO_ID {
+        let message = format!("broker {id} has the folder {known_folder}, not {folder}; name that");
         return refuse(ErrorCode::VoterNotFound, message);
     }
     Ok(member)
 }
 
-/// Asks the leader to change a member's role. On success it logs "broker `id` `done`".
-async fn change(shared: &Shared, id: BrokerId, change: Change, done: &str) -> Outcome<()> {
+/// Asks the leader to change a member's role. On success it logs "broker `id` `what_happened`".
+async fn change(shared: &Shared, id: BrokerId, change: Change, what_happened: &str) -> Outcome<()> {
     let outcome = shared.quorum.change(id.0 as u64, change, PATIENCE).await.map_err(timed_out)?;
     if let Err(why) = outcome {
         // As in Kafka, a client may retry for a broker that is behind.
@@ -131,7 +136,7 @@ async fn change(shared: &Shared, id: BrokerId, change: Change, done: &str) -> Ou
         return refuse(error, why);
     }
 
-    shared.info("quorum-changed", json!({"member": id}), &format!("broker {id} {done}"));
+    shared.info("quorum-changed", json!({"member": id}), &format!("broker {id} {what_happened}"));
     Ok(())
 }
 

@@ -1,10 +1,14 @@
 //! Requests that create, grow and delete topics.
+//!
+//! `Changes` holds `draft`, the request's own copy of the metadata. Its `make` tries a command on
+//! that copy, and then has the quorum commit it. A `Requester` has the request's version and
+//! listener, and encodes the response frame.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::configs::{SET, Setting, edit, log_ignored, topic_settings, with_copied_defaults};
-use super::{Changes, NO_ID, Outcome, broker_ids, named, status};
+use super::{Changes, NO_ID, Outcome, broker_ids, error_and_message, find_topic};
 use crate::server::metadata::{Command, CommandV2, Edit, Edits, Placement, Reply, Topic, refuse};
 use crate::server::requester::Requester;
 use crate::server::settings::{Settings, Values};
@@ -17,7 +21,7 @@ use crate::wire::{self, TopicId};
 pub async fn create_topics(
     shared: &Shared,
     request: &wire::CreateTopicsRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let mut changes = Changes::up_to_date(shared, request.validate_only).await;
     let mut outcomes = Vec::new();
@@ -26,7 +30,7 @@ pub async fn create_topics(
     }
 
     let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcome)| {
-        let (error, error_message) = status(outcome);
+        let (error, error_message) = error_and_message(outcome);
         let created = outcome.as_ref().ok();
         wire::CreatedTopic {
             name: topic.name,
@@ -38,7 +42,8 @@ pub async fn create_topics(
             configs: created.map(|created| created.settings.iter().map(Setting::created).collect()),
         }
     });
-    to.response(&wire::CreateTopicsResponse { throttle_time_ms: 0, topics: topics.collect() })
+    let topics = topics.collect();
+    requester.response(&wire::CreateTopicsResponse { throttle_time_ms: 0, topics })
 }
 
 /// What a CreateTopics response says about a new topic.
@@ -63,7 +68,7 @@ async fn create_topic(
         _ => NO_ID,
     };
 
-    let created = named(&changes.draft, topic.name)?;
+    let created = find_topic(&changes.draft, topic.name)?;
     Ok(Created {
         id,
         partitions: created.partitions.len() as i32,
@@ -80,6 +85,7 @@ async fn create(
     edits: Edits,
 ) -> Outcome<Reply> {
     let name = topic.to_owned();
+    // From metadata version 2 on, a topic inherits the defaults. Before that, it copies them.
     let reply = if changes.may_inherit() {
         changes.make(CommandV2::CreateTopic { name, placement, edits: edits.clone() }).await?
     } else {
@@ -130,23 +136,25 @@ pub fn deletable<'a>(
 pub async fn delete_topics(
     shared: &Shared,
     request: &wire::DeleteTopicsRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
-    let mut changes = Changes::up_to_date(shared, false).await;
+    let validate_only = false;
+    let mut changes = Changes::up_to_date(shared, validate_only).await;
     let mut outcomes = Vec::new();
     for asked in deletable(request).collect::<Vec<_>>() {
         outcomes.push(delete_topic(&mut changes, asked).await);
     }
 
     let topics = deletable(request).zip(&outcomes).map(|(asked, outcome)| {
-        let (error, error_message) = status(outcome);
+        let (error, error_message) = error_and_message(outcome);
         let (name, topic_id) = match outcome {
             Ok(deleted) => (Some(&*deleted.name), deleted.id),
             Err(_) => (asked.name, asked.topic_id),
         };
         wire::DeletedTopic { name, topic_id, error, error_message }
     });
-    to.response(&wire::DeleteTopicsResponse { throttle_time_ms: 0, topics: topics.collect() })
+    let topics = topics.collect();
+    requester.response(&wire::DeleteTopicsResponse { throttle_time_ms: 0, topics })
 }
 
 async fn delete_topic(
@@ -162,7 +170,7 @@ async fn delete_topic(
 
     let draft = changes.draft()?;
     let topic = match (asked.name, asked.topic_id) {
-        (Some(name), NO_ID) => named(draft, name)?.clone(),
+        (Some(name), NO_ID) => find_topic(draft, name)?.clone(),
         (None, id) => match draft.topic(id) {
             Some(topic) => topic.clone(),
             None => return refuse(ErrorCode::UnknownTopicId, format!("no topic has the id {id}")),
@@ -178,7 +186,7 @@ async fn delete_topic(
 pub async fn create_partitions(
     shared: &Shared,
     request: &wire::CreatePartitionsRequest<'_>,
-    to: Requester<'_>,
+    requester: Requester<'_>,
 ) -> Vec<u8> {
     let mut changes = Changes::up_to_date(shared, request.validate_only).await;
     let mut outcomes = Vec::new();
@@ -187,41 +195,44 @@ pub async fn create_partitions(
     }
 
     let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcome)| {
-        let (error, error_message) = status(outcome);
+        let (error, error_message) = error_and_message(outcome);
         wire::CreatePartitionsResult { name: topic.name, error, error_message }
     });
-    to.response(&wire::CreatePartitionsResponse { throttle_time_ms: 0, topics: topics.collect() })
+    let topics = topics.collect();
+    requester.response(&wire::CreatePartitionsResponse { throttle_time_ms: 0, topics })
 }
 
+/// Adds partitions to a topic, until it has the count that the request asks for.
 async fn grow_topic(
     changes: &mut Changes<'_>,
     asked: &wire::CreatePartitionsTopic<'_>,
 ) -> Outcome<Reply> {
     reject_offsets_topic(asked.name)?;
-    let topic = named(changes.draft()?, asked.name)?;
-    let from = topic.partitions.len();
+    let topic = find_topic(changes.draft()?, asked.name)?;
+    let current_count = topic.partitions.len();
     let factor = topic.partitions[0].partition().replicas.len();
 
-    let more = asked.count.saturating_sub(from as i32);
-    if more < 1 {
-        let message = format!("topic {} has {from} partitions; ask for more", topic.name);
+    let added_count = asked.count.saturating_sub(current_count as i32);
+    if added_count < 1 {
+        let message = format!("topic {} has {current_count} partitions; ask for more", topic.name);
         return refuse(ErrorCode::InvalidPartitions, message);
     }
 
     let placement = match asked.assignments.as_deref() {
         None | Some([]) => {
-            Placement::Spread { partitions: more, replication_factor: factor as i16 }
+            Placement::Spread { partitions: added_count, replication_factor: factor as i16 }
         }
-        Some(new) if new.len() == more as usize && new[0].broker_ids.len() == factor => {
+        Some(new) if new.len() == added_count as usize && new[0].broker_ids.len() == factor => {
             let replicas = new.iter().map(|assignment| broker_ids(&assignment.broker_ids));
             Placement::Assigned(replicas.collect())
         }
         Some(_) => {
-            let message = format!("name {factor} brokers for each of the {more} new partitions");
+            let message =
+                format!("name {factor} brokers for each of the {added_count} new partitions");
             return refuse(ErrorCode::InvalidReplicaAssignment, message);
         }
     };
-    changes.make(Command::AddPartitions { topic: topic.id, from, placement }).await
+    changes.make(Command::AddPartitions { topic: topic.id, from: current_count, placement }).await
 }
 
 /// Auto-creates the missing topics, and returns the errors by name. The caller reports an error
@@ -240,7 +251,8 @@ pub async fn create_on_first_use<'a>(
             continue;
         }
 
-        let changes = changes.get_or_insert_with(|| Changes::new(shared, false));
+        let validate_only = false;
+        let changes = changes.get_or_insert_with(|| Changes::new(shared, validate_only));
         let (placement, edits) = defaults(&shared.settings, name, known.brokers().len());
         let Err(refusal) = create(changes, name, placement, edits).await else { continue };
         let error = match refusal.error {

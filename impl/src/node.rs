@@ -12,6 +12,9 @@
 //! [`Node::shut_down`], which the next incarnation detects with [`take_clean_shutdown`]. A
 //! standalone node keeps the checkpoints in the partition's own directory. In a broker,
 //! [`crate::storage::data::LogDirs`] keeps them for all partitions; see [`Node::with_log`].
+//!
+//! A *frame* is one Kafka message with its length prefix. The *core* is the partition's replication
+//! state machine, `Replica`.
 
 mod controller;
 mod error;
@@ -177,7 +180,7 @@ impl<D: Disk> Node<D> {
         let id = (config.topic_id, config.partition);
         let name = (config.topic.clone(), config.partition);
         let mut shard = Shard::new(shard::Config::default());
-        shard.host(id, Hosted::new((id, name), partition, &round_at(0)));
+        shard.host(id, Hosted::new(id, name, partition, &round_at(0)));
 
         Self {
             config,

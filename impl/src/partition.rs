@@ -1,6 +1,10 @@
 //! One replica with its log. A partition steps the protocol core and executes its writes in order.
 //!
 //! The remaining effects of a step are messages, which the [`server`](crate::server) sends.
+//!
+//! The *core* is the replication state machine, `Replica`. It does no I/O and sees only the offsets
+//! and epochs of batches, so their bytes travel beside each input as a `Payload`. A `Watch` writes
+//! the step to the process log, which `conform accept` checks against the model.
 
 mod producers;
 pub mod records;
@@ -26,7 +30,8 @@ pub struct Partition<D> {
 
 /// A callback that runs before each truncation. It receives the replica as it is after the step,
 /// the log, and the first offset to be removed.
-pub type Keep<'a, D> = dyn FnMut(&Replica, &Log<D>, Offset) -> Result<(), LogError> + 'a;
+pub type BeforeTruncation<'a, D> =
+    dyn FnMut(&Replica, &Log<D>, Offset) -> Result<(), LogError> + 'a;
 
 /// The error message of a failed write.
 struct WriteFailure(String);
@@ -60,7 +65,8 @@ impl<D: Disk> Partition<D> {
         let epochs = log.epochs().iter().map(|entry| (entry.epoch, entry.start));
         let shape = LogShape { start: log.start(), leo: log.leo(), epochs: epochs.collect() };
         let replica = Replica::restore(id, config, shape, hw);
-        Self { replica, log, producers: Producers::new(-1), failure: None }
+        let highest_forgotten_producer = -1;
+        Self { replica, log, producers: Producers::new(highest_forgotten_producer), failure: None }
     }
 
     /// Whether this leader would take a batch as the first of its producer.
@@ -74,7 +80,9 @@ impl<D: Disk> Partition<D> {
     pub fn input_for(
         &self,
         header: &BatchHeader,
-        (request, acks, timeout_ms): (RequestId, i16, i32),
+        request: RequestId,
+        acks: i16,
+        timeout_ms: i32,
         now_ms: i64,
     ) -> Result<ReplicaInput, Rejection> {
         let is_checked = header.producer_id >= 0 && self.replica.refusal(acks).is_none();
@@ -97,7 +105,7 @@ impl<D: Disk> Partition<D> {
         input: ReplicaInput,
         payload: Payload<'_>,
         watch: Option<Watch<'_>>,
-        keep: &mut Keep<'_, D>,
+        before_truncation: &mut BeforeTruncation<'_, D>,
         messages: &mut Vec<ReplicaEffect>,
     ) {
         let first_effect = messages.len();
@@ -110,7 +118,8 @@ impl<D: Disk> Partition<D> {
         // Execute the writes in order, and leave only the other effects in `messages`.
         let mut index = first_effect;
         while let Some(effect) = messages.get(index) {
-            match self.write(effect, payload, keep) {
+            match self.write(effect, payload, before_truncation) {
+                // The effect was a write, and is done.
                 Ok(true) => {
                     messages.remove(index);
                 }
@@ -123,7 +132,7 @@ impl<D: Disk> Partition<D> {
                         ReplicaInput::append_failed(),
                         Payload::None,
                         watch,
-                        keep,
+                        before_truncation,
                         messages,
                     );
                 }
@@ -138,7 +147,7 @@ impl<D: Disk> Partition<D> {
         &mut self,
         effect: &ReplicaEffect,
         payload: Payload<'_>,
-        keep: &mut Keep<'_, D>,
+        before_truncation: &mut BeforeTruncation<'_, D>,
     ) -> Result<bool, WriteFailure> {
         match *effect {
             ReplicaEffect::Append { base, epoch, .. } => {
@@ -148,11 +157,11 @@ impl<D: Disk> Partition<D> {
                 self.append_replicated(batches, payload)?;
             }
             ReplicaEffect::Truncate { to, .. } => {
-                keep(&self.replica, &self.log, to)?;
+                before_truncation(&self.replica, &self.log, to)?;
                 self.truncate(to)?;
             }
             ReplicaEffect::TruncateFully { start_at, .. } => {
-                keep(&self.replica, &self.log, self.log.start())?;
+                before_truncation(&self.replica, &self.log, self.log.start())?;
                 self.log.truncate_fully(start_at)?;
                 self.producers.read(&self.log, start_at)?;
             }

@@ -1,5 +1,8 @@
 //! The wire protocol layer around the controller, which receives AlterPartition frames and outputs
 //! responses and metadata updates.
+//!
+//! It stands in for the metadata quorum when a trace is replayed on `Node`s. A *frame* is one Kafka
+//! message with its length prefix.
 
 use super::shell::{self, alter_partition_error, read_request};
 use super::{NodeError, Outgoing, Peer};
@@ -140,8 +143,8 @@ impl ControllerNode {
             return Err(ErrorCode::NotController);
         }
 
-        let (local, mut topics) = self.split(request);
-        if let Some((proposal, recovery)) = local {
+        let (own_proposal, mut topics) = self.split(request);
+        if let Some((proposal, recovery)) = own_proposal {
             // An uncleanly elected leader counts as recovered at once (rule O5), so `Recovering` is
             // invalid.
             let result = match recovery {
@@ -153,6 +156,7 @@ impl ControllerNode {
                     AlterPartitionResponse::Refused(ErrorCode::InvalidRequest)
                 }
             };
+            // A stale broker epoch fails the whole request, and any other error only its partition.
             if result == AlterPartitionResponse::Refused(ErrorCode::StaleBrokerEpoch) {
                 return Err(ErrorCode::StaleBrokerEpoch);
             }
@@ -222,7 +226,7 @@ impl ControllerNode {
         &self,
         request: wire::AlterPartitionRequest,
     ) -> (Option<Proposal>, Vec<wire::AlteredTopic>) {
-        let mut local = None;
+        let mut own_proposal = None;
         let mut rejected = Vec::new();
         for topic in request.topics {
             for partition in topic.partitions {
@@ -230,7 +234,7 @@ impl ControllerNode {
                     ErrorCode::UnknownTopicId
                 } else if partition.partition != self.partition {
                     ErrorCode::UnknownTopicOrPartition
-                } else if local.is_some() {
+                } else if own_proposal.is_some() {
                     ErrorCode::InvalidRequest
                 } else {
                     let members = partition.new_isr.iter();
@@ -243,7 +247,7 @@ impl ControllerNode {
                             .map(|member| (member.broker_id, member.broker_epoch))
                             .collect(),
                     };
-                    local = Some((proposal, partition.leader_recovery_state));
+                    own_proposal = Some((proposal, partition.leader_recovery_state));
                     continue;
                 };
 
@@ -252,7 +256,7 @@ impl ControllerNode {
                 add_to_topic(&mut rejected, topic.topic_id, result);
             }
         }
-        (local, rejected)
+        (own_proposal, rejected)
     }
 }
 

@@ -3,6 +3,10 @@
 //! Unlike a real broker, a node has no connections and no controller quorum. It matches responses
 //! to requests by correlation id, and sends ISR changes as AlterPartition frames to a
 //! [`ControllerNode`](super::ControllerNode). A node can also follow a Kafka leader.
+//!
+//! A *frame* is one Kafka message with its length prefix. An `Answer` is one partition's part of a
+//! fetch response, and a node has only one partition. `round` passes it to the code that a real
+//! broker runs.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +15,7 @@ use super::{Direction, Node, NodeError, Outgoing, Peer};
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, FetchRequest, ReplicaInput,
 };
-use crate::server::steps::fetcher::{self, Answer, Wanted};
+use crate::server::steps::fetcher::{self, Answer, PartitionFetch};
 use crate::storage::disk::Disk;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, CorrelationId, IsolationLevel};
@@ -113,6 +117,7 @@ impl<D: Disk> Node<D> {
         match sent.cloned() {
             None => Err(NodeError::Unasked { peer, correlation_id }),
             Some(InFlightRequest::Fetch { to, request }) => {
+                // The fetch may have been followed up with a ListOffsets for the log start.
                 let is_list_offsets = self.in_flight.asking_start.contains(&correlation_id);
                 let wanted = (self.id(), request);
                 let answers = if is_list_offsets {
@@ -123,6 +128,7 @@ impl<D: Disk> Node<D> {
                 let answers = answers.ok_or_else(|| incomplete(MISSING_PARTITION))?;
                 self.in_flight.remove(correlation_id);
 
+                // Kafka omits the log start from this error, and the follower needs it.
                 let lacks_start = answers[0].response.as_ref().is_some_and(|fetched| {
                     fetched.error == ErrorCode::OffsetOutOfRange && fetched.log_start.is_none()
                 });
@@ -183,7 +189,7 @@ impl<D: Disk> Node<D> {
     /// leader's log start.
     fn listed_start(
         &self,
-        wanted: Wanted,
+        wanted: PartitionFetch,
         response: wire::ListOffsetsResponse<'_>,
     ) -> Option<Vec<Answer>> {
         let topics = response.topics.into_iter().filter(|topic| topic.name == self.config.topic);

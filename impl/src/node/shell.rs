@@ -1,6 +1,10 @@
 //! Runs the broker's code for a node. A broker divides its partitions among shards, and a node has
 //! one shard with one partition. Each call runs one round, in which the shard handles an input and
 //! its outputs are collected.
+//!
+//! A *frame* is one Kafka message with its length prefix. `Splitter` turns a request into work for
+//! the shard and an `Exchange`, which collects the results until the response is complete. A
+//! `Ticket` identifies the request.
 
 use super::error::MAX_PARTITIONS;
 use super::{Direction, Node, NodeConfig, NodeError, Outgoing, Peer};
@@ -10,7 +14,7 @@ use crate::server::steps::exchange::{Asked, Exchange};
 use crate::server::steps::fetcher::MAX_RESPONSE_BYTES;
 use crate::server::steps::hosted::Producer;
 use crate::server::steps::parts::{Handle, Output, Piece, Round, Ticket};
-use crate::server::steps::requests::{Catalog, Door, Named, Route};
+use crate::server::steps::requests::{Catalog, Named, Route, Splitter};
 use crate::server::steps::shard::Shard;
 use crate::storage::disk::Disk;
 use crate::types::ErrorCode;
@@ -28,14 +32,17 @@ struct OnePartition<'a> {
 
 impl Catalog for OnePartition<'_> {
     fn find(&self, topic: Named<'_>, index: i32) -> Result<Route<'_>, ErrorCode> {
-        let Self { node: own, topic: config } = self;
+        let Self { node, topic: config } = self;
         match topic {
-            Named::Id(id) if id != own.topic_id => Err(ErrorCode::UnknownTopicId),
-            Named::Name(name) if name != own.topic => Err(ErrorCode::UnknownTopicOrPartition),
-            _ if index != own.partition => Err(ErrorCode::UnknownTopicOrPartition),
-            _ => {
-                Ok(Route { shard: 0, id: (own.topic_id, index), config, intake: Intake::default() })
-            }
+            Named::Id(id) if id != node.topic_id => Err(ErrorCode::UnknownTopicId),
+            Named::Name(name) if name != node.topic => Err(ErrorCode::UnknownTopicOrPartition),
+            _ if index != node.partition => Err(ErrorCode::UnknownTopicOrPartition),
+            _ => Ok(Route {
+                shard: 0,
+                id: (node.topic_id, index),
+                config,
+                intake: Intake::default(),
+            }),
         }
     }
 }
@@ -85,17 +92,17 @@ impl<D: Disk> Node<D> {
 
         let segment_bytes = self.config.log.segment_bytes;
         let topic = TopicConfig { segment_bytes, ..TopicConfig::default() };
-        let door = Door {
+        let splitter = Splitter {
             catalog: &OnePartition { node: &self.config, topic },
             wall_ms: (now_ms >= WALL_CLOCK_MS).then_some(now_ms),
             max_timeout_ms: i32::MAX,
             max_wait_ms: 0,
-            room: crate::storage::log::batch::MAX_UNPACKED_BYTES,
+            memory: crate::storage::log::batch::MAX_UNPACKED_BYTES,
             // A Kafka follower appends the whole response at once, so the response must fit in a
             // segment.
             max_bytes: segment_bytes.min(MAX_RESPONSE_BYTES as u32) as usize,
         };
-        let split = door.split(asked, &request, frame);
+        let split = splitter.split(asked, &request, frame);
         let (exchange, mut work) = split.ok_or_else(|| NodeError::unserved(peer, frame))?;
         if exchange.shape.len() > MAX_PARTITIONS {
             return Err(NodeError::TooMany { peer, count: exchange.shape.len() });
@@ -132,33 +139,38 @@ impl<D: Disk> Node<D> {
     ) {
         let mut round = round_at(now_ms);
         work(&mut self.shard, &mut round);
-        let shares = self.shard.shares(&round);
+        let fetch_updates = self.shard.fetch_updates(&round);
         self.shard.release(&mut round);
 
         for output in round.out {
             match output {
-                Output::Outcome((ticket, place), outcome) => {
-                    self.deliver(ticket, out, |exchange| exchange.fill(place, outcome));
+                Output::Outcome((ticket, position), outcome) => {
+                    self.deliver(ticket, out, |exchange| exchange.fill(position, outcome));
                 }
                 Output::Fetch(to, _, fetch) => out.push(self.send_fetch(to, fetch)),
                 Output::Proposal(proposal) => out.push(self.send_alter_partition(proposal.request)),
                 Output::Reply(..) | Output::Event(_) => {}
             }
         }
-        for share in shares {
-            self.deliver(share.ticket, out, |exchange| exchange.add(share));
+        for update in fetch_updates {
+            self.deliver(update.ticket, out, |exchange| exchange.add(update));
         }
     }
 
     /// Adds a result to a pending request, and responds once all results are in. A disconnected
     /// peer gets no response.
-    fn deliver(&mut self, to: Ticket, out: &mut Vec<Outgoing>, add: impl FnOnce(&mut Exchange)) {
-        let Some((peer, mut exchange)) = self.received.remove(&to.request) else { return };
+    fn deliver(
+        &mut self,
+        ticket: Ticket,
+        out: &mut Vec<Outgoing>,
+        add: impl FnOnce(&mut Exchange),
+    ) {
+        let Some((peer, mut exchange)) = self.received.remove(&ticket.request) else { return };
         add(&mut exchange);
         if exchange.is_complete() {
             self.respond(peer, *exchange, out);
         } else {
-            self.received.insert(to.request, (peer, exchange));
+            self.received.insert(ticket.request, (peer, exchange));
         }
     }
 

@@ -1,4 +1,8 @@
 //! Nodes on memory disks, with each frame delivered by the test.
+//!
+//! A `Node` is a broker for one partition, without threads or sockets. It takes *frames*, which are
+//! Kafka messages with their length prefix, and appends those that it sends to `out`. In most
+//! tests, `pair[0]` is broker 1, which leads, and `pair[1]` is broker 2, which follows.
 
 mod kafka;
 mod log_start;
@@ -40,6 +44,7 @@ fn node(id: i32) -> TestNode {
     node
 }
 
+/// Returns metadata in which both brokers are in the ISR, and min ISR is 2.
 fn image(leader: i32, leader_epoch: i32, partition_epoch: i32) -> MetadataImage {
     let active = |id: i32| BrokerImage {
         epoch: BrokerEpoch(10 + i64::from(id)),
@@ -134,6 +139,7 @@ fn produced(frame: &[u8]) -> Vec<(String, i32, ErrorCode, Option<Offset>)> {
         .collect()
 }
 
+/// Returns the error and the base offset in the only produce response in `out`.
 fn produced_one(out: Vec<Outgoing>) -> (ErrorCode, Option<Offset>) {
     match &produced(&single_frame(out, CLIENT, Direction::Response))[..] {
         [(topic, 0, error, base)] if topic == "orders" => (*error, *base),
@@ -141,10 +147,11 @@ fn produced_one(out: Vec<Outgoing>) -> (ErrorCode, Option<Offset>) {
     }
 }
 
+/// Returns the leader's LEO and high watermark, and then the follower's.
 fn positions([leader, follower]: &[TestNode; 2]) -> [u64; 4] {
-    let a = leader.replica();
-    let b = follower.replica();
-    [a.leo(), a.hw(), b.leo(), b.hw()].map(|offset| offset.0)
+    let leader = leader.replica();
+    let follower = follower.replica();
+    [leader.leo(), leader.hw(), follower.leo(), follower.hw()].map(|offset| offset.0)
 }
 
 #[test]
@@ -162,6 +169,7 @@ fn each_round_of_frames_ships_one_record_and_commits_the_one_before() {
             _ => assert_eq!(produced_one(out), (ErrorCode::None, Some(Offset(round - 2)))),
         }
     }
+
     let [leader, follower] = &pair;
     let all = |node: &TestNode| node.log().read(Offset(0), Offset(4), u32::MAX).unwrap();
     assert_eq!(all(leader), all(follower));
@@ -177,6 +185,7 @@ fn correlation_ids_count_up_and_match_one_request() {
     assert_eq!([id(&first), id(&second)], [CorrelationId(0), CorrelationId(1)]);
     let sent: Vec<_> = pair[1].sent().map(|(id, sent)| (id, sent.to())).collect();
     assert_eq!(sent, [(CorrelationId(1), Peer::Broker(BrokerId(1)))]);
+
     // Deliver a response from the wrong peer, and then a duplicate response.
     let response = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &second);
     let response = single_frame(response, Peer::Broker(BrokerId(2)), Direction::Response);
@@ -221,6 +230,7 @@ fn a_response_without_the_requested_partition_is_an_error() {
         wire::encode_request(&mut frame, header.correlation_id, None, &request);
         frame
     };
+
     let elsewhere = request(TopicId([8; 16]));
     let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &elsewhere);
     let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
@@ -244,6 +254,7 @@ fn a_response_that_spans_two_epochs_keeps_both_start_offsets() {
     pair[1].metadata(image(1, 1, 1), NOW, &mut out);
     let fetch = single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request);
     exchange(&mut pair, &fetch);
+
     let starts = [(Epoch(0), Offset(0)), (Epoch(1), Offset(2))];
     for node in &pair {
         assert_eq!(node.replica().log().epochs.entries(), starts);
@@ -284,6 +295,7 @@ fn a_produce_response_has_a_result_per_partition() {
     let elsewhere =
         [("bills".to_owned(), 0, unknown, None), ("orders".to_owned(), 1, unknown, None)];
     assert_eq!(results, elsewhere);
+
     let invalid = ErrorCode::InvalidRecord;
     for (bad, error) in [(&torn[..], ErrorCode::CorruptMessage), (&two, invalid), (&[], invalid)] {
         let frame = produce_frame(1, &[("orders", 0, bad)]);
@@ -291,6 +303,7 @@ fn a_produce_response_has_a_result_per_partition() {
         assert_eq!(produced_one(out), (error, None));
         assert_eq!(pair[0].log().leo(), Offset(0));
     }
+
     let frame = produce_frame(1, &[("bills", 3, &good), ("orders", 0, &good)]);
     let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
     let results = produced(&single_frame(out, CLIENT, Direction::Response));
@@ -306,6 +319,7 @@ fn a_request_may_name_at_most_a_thousand_partitions() {
         (1..=1000).map(|i| ("orders", i, &[][..])).collect();
     let out = receive(&mut pair[0], CLIENT, Direction::Request, &produce_frame(1, &partitions));
     assert_eq!(produced(&single_frame(out, CLIENT, Direction::Response)).len(), 1000);
+
     partitions.push(("orders", 1001, &[]));
     let before = pair[0].clone();
     let frame = produce_frame(1, &partitions);
@@ -357,6 +371,7 @@ fn a_failed_write_is_a_storage_error_for_this_and_all_later_requests() {
         assert_eq!(pair[0].replica().role(), &Role::Failed);
         assert!(pair[0].failure().unwrap().contains("append"), "{:?}", pair[0].failure());
         assert_eq!(pair[0].received.len(), 0);
+
         let out = produce(&mut pair[0], acks, "later");
         assert_eq!(produced_one(out), (ErrorCode::KafkaStorageError, None));
         let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
@@ -378,6 +393,7 @@ fn a_restart_takes_the_checkpoint_as_a_hint_and_resumes_no_epoch() {
     produce(&mut pair[0], 1, "x");
     exchange(&mut pair, &fetch);
     assert_eq!(positions(&pair)[..2], [4, 3]);
+
     let [leader, _] = pair;
     let (reopened, recovery) = Node::open(leader.into_disk(), config(1)).unwrap();
     assert_eq!((recovery.cut, recovery.stale_epochs), (None, vec![]));
@@ -395,6 +411,7 @@ fn b65_a_checkpoint_written_while_nobody_leads_keeps_the_watermark() {
         produce(&mut pair[0], 1, "x");
         fetch = exchange(&mut pair, &fetch);
     }
+
     let [_, mut follower] = pair;
     follower.checkpoint_hw().unwrap();
     let mut leaderless = image(1, 1, 1);
@@ -410,6 +427,7 @@ fn b65_a_checkpoint_written_while_nobody_leads_keeps_the_watermark() {
         let at = (follower.replica().leo(), follower.replica().hw());
         assert_eq!(at, (Offset(3), Offset(2)));
     }
+
     // The follower truncates nothing when the leader returns.
     follower.metadata(image(1, 2, 2), NOW, &mut Vec::new());
     assert_eq!(follower.log().leo(), Offset(3));
@@ -421,6 +439,7 @@ fn b65_a_checkpoint_written_while_nobody_leads_keeps_the_watermark() {
 #[test]
 fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
     let starts = [EpochStart { epoch: Epoch(4), start: Offset(1) }];
+    // Returns the LEO after a power loss, and whether epoch 4 has survived without a record.
     let reopened = |node: &TestNode, id, survives| {
         let mut disk = node.clone().into_disk().into_inner();
         disk.power_loss(|_| survives);
@@ -444,6 +463,8 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
     let fetch = single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request);
     let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
     let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+
+    // Let each of the follower's disk calls fail in turn, until the append needs no more.
     let mut seen = BTreeSet::new();
     for after in 0.. {
         let mut node = pair[1].clone();
@@ -488,6 +509,7 @@ fn requests_on_a_broken_connection_are_resent() {
     assert_eq!(pair[1].sent().count(), 1);
     // The delayed produce of a disconnected client gets no response.
     produce(&mut pair[0], -1, "x");
+
     pair[0].disconnected(CLIENT, NOW, &mut Vec::new());
     let third = exchange(&mut pair, &second);
     exchange(&mut pair, &third);
@@ -511,6 +533,7 @@ fn a_lost_proposal_is_resent_byte_for_byte() {
     let mut out = Vec::new();
     pair[0].tick(late, &mut out);
     assert_eq!(out, [], "in flight");
+
     pair[0].request_lost(header(&first), late, &mut out);
     pair[0].check_lag(late, &mut out);
     pair[0].expire_produces(late, &mut out);
@@ -571,12 +594,14 @@ fn offset_for_leader_epoch_returns_the_end_offset() {
         let partition = response.topics[0].partitions[0];
         (partition.error, partition.end.map(|end| (end.epoch.0, end.end_offset.0)))
     };
+
     assert_eq!(lookup(Some(0), 0), (ErrorCode::None, Some((0, 1))));
     assert_eq!(lookup(Some(1), 0), (ErrorCode::None, None));
     assert_eq!(lookup(None, 0), (ErrorCode::None, None));
     assert_eq!(lookup(Some(0), 1), (ErrorCode::UnknownLeaderEpoch, None));
 }
 
+/// Encodes a ListOffsets request. Each entry has a topic, a partition and a timestamp.
 fn list_frame(replica_id: Option<BrokerId>, partitions: &[(&str, i32, i64)]) -> Vec<u8> {
     let current_leader_epoch = Some(Epoch(0));
     let topics = partitions.iter().map(|&(name, partition, timestamp)| wire::ListTopic {
@@ -600,6 +625,9 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
     let fetch = exchange(&mut pair, &fetch);
     exchange(&mut pair, &fetch);
     produce(&mut pair[0], 1, "x");
+
+    // The leader now has three records, of which two are committed. Each result of a request has
+    // the topic, the partition, the error, and the offset with its leader epoch.
     let mut listed = |replica_id, partitions: &[(&str, i32, i64)]| {
         let out =
             receive(&mut pair[0], CLIENT, Direction::Request, &list_frame(replica_id, partitions));
@@ -608,14 +636,18 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
         let response = wire::decode_response(&response).unwrap();
         assert_eq!(response.correlation_id, CorrelationId(6));
         let response: wire::ListOffsetsResponse<'_> = response.body().unwrap();
-        let topics = response.topics.into_iter();
-        let partitions = topics.flat_map(|t| t.partitions.into_iter().map(move |p| (t.name, p)));
-        let partitions = partitions.map(|(name, partition)| {
-            let found = partition.offset.zip(partition.leader_epoch).map(|(o, e)| (o.0, e.0));
-            (name.to_owned(), partition.partition, partition.error, found)
-        });
-        partitions.collect::<Vec<_>>()
+
+        let mut results = Vec::new();
+        for topic in response.topics {
+            for listed in topic.partitions {
+                let found = listed.offset.zip(listed.leader_epoch);
+                let found = found.map(|(offset, epoch)| (offset.0, epoch.0));
+                results.push((topic.name.to_owned(), listed.partition, listed.error, found));
+            }
+        }
+        results
     };
+
     let orders = |error, found| vec![("orders".to_owned(), 0, error, found)];
     let rejected = orders(ErrorCode::InvalidRequest, None);
     for (timestamp, response) in [
@@ -628,11 +660,14 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
     ] {
         assert_eq!(listed(None, &[("orders", 0, timestamp)]), response, "{timestamp}");
     }
+
     // A follower gets the LEO, because it would mistake the high watermark for the end of the log.
     let latest = wire::LATEST_TIMESTAMP;
     let log_end = [("orders".to_owned(), 0, ErrorCode::None, Some((3, 0)))];
     assert_eq!(listed(Some(BrokerId(2)), &[("orders", 0, latest)]), log_end);
     let unknown = ErrorCode::UnknownTopicOrPartition;
+
+    // The timestamp -1 asks for the latest offset, and -2 for the earliest.
     let partitions = [("bills", 0, -1), ("orders", 0, -1), ("orders", 0, -2), ("orders", 7, 5)];
     let expected = [
         ("bills".to_owned(), 0, unknown, None),
@@ -643,6 +678,8 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
     assert_eq!(listed(None, &partitions), expected);
     assert_eq!(listed(None, &partitions[..1]), expected[..1]);
     assert_eq!(listed(None, &[]), []);
+
+    // A follower refuses the request.
     let out =
         receive(&mut pair[1], CLIENT, Direction::Request, &list_frame(None, &partitions[1..2]));
     let response = single_frame(out, CLIENT, Direction::Response);
@@ -732,6 +769,7 @@ fn a_background_flush_covers_only_what_preceded_it() {
     node.disk_mut().sync_file(&file).unwrap();
     node.end_flush(Ok(()), &mut Vec::new());
     assert_eq!((node.log().flushed(), node.replica().leo()), (Offset(2), Offset(3)));
+
     let missing = node.disk_mut().sync_file("missing");
     let mut broken = node.with_disk(MemDisk::new());
     broken.end_flush(missing, &mut Vec::new());
@@ -744,8 +782,8 @@ fn a_background_flush_covers_only_what_preceded_it() {
 
 #[test]
 fn wherever_a_shutdown_fails_a_marker_implies_a_complete_log() {
-    let mut with = 0;
-    let mut without = 0;
+    let mut with_marker = 0;
+    let mut without_marker = 0;
     for after in 0.. {
         for survives in [Survival::FLUSHED, Survival::ALL, Survival::bytes(0)] {
             let mut disk = FaultyDisk::default();
@@ -753,23 +791,31 @@ fn wherever_a_shutdown_fails_a_marker_implies_a_complete_log() {
             let on = FaultOn::Change;
             let then = AfterFault::StaysBroken;
             node.disk_mut().arm(Fault { on, after, tear: 7, then });
+
+            // The disk fails from call number `after` on, and then loses power.
             let done = node.shut_down().is_ok();
             let mut disk = disk.into_inner();
             disk.power_loss(|_| survives);
+
             assert!(!done || has_marker(&disk), "call {after}");
             if has_marker(&disk) {
-                with += 1;
+                with_marker += 1;
                 assert_eq!(take_clean_shutdown(&mut disk).unwrap(), Some(BrokerEpoch(11)));
                 let (node, recovery) = Node::open(disk, config(1)).unwrap();
                 let at = (node.replica().leo(), node.replica().hw());
                 assert_eq!((at, recovery.cut), ((Offset(2), Offset(2)), None), "call {after}");
             } else {
-                without += 1;
+                without_marker += 1;
                 assert_eq!(take_clean_shutdown(&mut disk).unwrap(), None);
                 Node::open(disk, config(1)).unwrap();
             }
+
+            // The fault now comes after the shutdown's last call, so every call has been tried.
             if done && survives == Survival::bytes(0) {
-                assert!(with >= 3 && without > 10, "{with} with, {without} without");
+                assert!(
+                    with_marker >= 3 && without_marker > 10,
+                    "{with_marker} with, {without_marker} without"
+                );
                 return;
             }
         }
@@ -797,6 +843,7 @@ fn a_crash_leaves_no_marker_and_startup_removes_an_old_one() {
     let (node, _) = Node::open(&mut disk, config(1)).unwrap();
     node.shut_down().unwrap();
     assert!(has_marker(disk.inner()));
+
     // A leftover marker is removed durably before the log is read.
     drop(Node::open(&mut disk, config(1)).unwrap());
     let mut disk = disk.into_inner();

@@ -3,6 +3,9 @@
 //! The state is derived from the log, on followers too, so a new leader recognises a retry. A
 //! snapshot preserves the state of deleted records, and the log cleaner keeps the headers of each
 //! producer's last batches.
+//!
+//! A snapshot entry is an array of eight numbers, in Kafka's order: producer id, producer epoch,
+//! last sequence, last offset, last offset delta, timestamp, and two fields about transactions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -47,7 +50,7 @@ struct Batch {
 }
 
 impl Batch {
-    fn of(header: &BatchHeader) -> Self {
+    fn from_header(header: &BatchHeader) -> Self {
         let offsets = header.base_offset..header.next_offset();
         let sequences = (header.base_sequence, header.sequence(Offset(offsets.end.0 - 1)));
         Self { epoch: header.producer_epoch, sequences, offsets, timestamp: header.max_timestamp }
@@ -155,7 +158,7 @@ impl Producers {
             return Ok(None);
         }
 
-        let new = Batch::of(header);
+        let new = Batch::from_header(header);
         let known = self.batches.get(&header.producer_id);
         let may_be_forgotten = self.lacks_front || header.producer_id <= self.highest_forgotten;
         let expected = match known.and_then(VecDeque::back) {
@@ -168,6 +171,7 @@ impl Producers {
             _ => 0,
         };
 
+        // A retry repeats one of the producer's last batches.
         let mut window = known.into_iter().flatten().rev().take(WINDOW);
         match window.find(|batch| batch.is_same_as(&new)) {
             Some(first) => Ok(Some(first.offsets.clone())),
@@ -180,7 +184,7 @@ impl Producers {
 
     /// The timestamp of this batch, or of its first copy if it is a retry.
     pub fn first_time(&self, header: &BatchHeader) -> i64 {
-        let new = Batch::of(header);
+        let new = Batch::from_header(header);
         let mut known = self.batches.get(&header.producer_id).into_iter().flatten();
         let original = known.rfind(|batch| batch.is_same_as(&new));
         original.unwrap_or(&new).timestamp
@@ -189,7 +193,7 @@ impl Producers {
     /// Remembers an appended batch, if it is from an idempotent producer.
     pub fn append(&mut self, header: &BatchHeader, hw: Offset) {
         if header.producer_id >= 0 && !header.is_control() {
-            self.push(header.producer_id, Batch::of(header), hw);
+            self.push(header.producer_id, Batch::from_header(header), hw);
         }
     }
 

@@ -6,6 +6,11 @@
 //! Request frames may use half of `queued.max.request.bytes`, and the other half stays available
 //! for decompression. Each frame reserves all its memory at once. These two rules keep requests
 //! from deadlocking while they wait for memory.
+//!
+//! A *shard* is a subset of the broker's partitions, served by one task. A request about records is
+//! *split* into one part for each shard involved. The `Exchange` in the connection's queue of
+//! responses then collects their results. A *frame* is a request's bytes with their length prefix,
+//! and a *charge* is a reservation of request memory.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -15,12 +20,12 @@ use std::time::Duration;
 use super::frames::{Charge, FRAME_TIME, Frame, Reader, invalid, lock};
 use super::metadata::{MAX_PARTITIONS, Metadata};
 use super::requester::Requester;
-use super::responses::{Arrival, Pending, Responses};
+use super::responses::{Arrival, Fetchers, Pending, Responses};
 use super::settings::Listener;
 use super::shared::{Mail, Shared};
 use super::steps::exchange::Asked;
 use super::steps::parts::Ticket;
-use super::steps::requests::{Catalog, Door, Named, Route, Split};
+use super::steps::requests::{Catalog, Named, Route, Split, Splitter};
 use super::{admin, groups, login, salvage};
 use crate::security::{ClientAuth, fingerprint};
 use crate::storage::log::batch::{BatchHeader, MAX_UNPACKED_BYTES};
@@ -42,7 +47,7 @@ const FREE_BYTES: usize = 64 << 10;
 
 /// Each request may use this much memory for decompression before it counts toward
 /// `queued.max.request.bytes`.
-const FREE_ROOM: usize = 256 << 10;
+const FREE_DECOMPRESSION_BYTES: usize = 256 << 10;
 
 /// Frames above this size must leave some memory free for smaller frames.
 const ORDINARY_BYTES: usize = 2 << 20;
@@ -51,6 +56,7 @@ const ORDINARY_BYTES: usize = 2 << 20;
 /// fit in a frame.
 const MAX_NAME_BYTES: usize = 4 << 20;
 
+/// The state of the task that reads one connection's requests.
 pub struct Connection<'a> {
     pub shared: &'a Shared,
     pub number: u64,
@@ -111,7 +117,7 @@ impl Connection<'_> {
     /// pending responses.
     pub async fn serve(mut self) -> io::Result<()> {
         let served = self.take_requests().await;
-        self.responses.release(true);
+        self.responses.end_fetch_wait(Fetchers::All);
         self.responses.await_all().await;
         served
     }
@@ -128,14 +134,14 @@ impl Connection<'_> {
             let frame = Arc::new(self.read_frame(&mut reader).await?);
             // Any new request completes a follower's parked fetch. The follower relies on this when
             // it has new partitions to fetch.
-            self.responses.release(false);
+            self.responses.end_fetch_wait(Fetchers::Followers);
 
-            let takes_turn = !is_produce(&frame.bytes);
+            let is_exclusive = !is_produce(&frame.bytes);
             let at = host.now();
-            if !self.responses.await_room(takes_turn).await {
+            if !self.responses.await_room(is_exclusive).await {
                 return Ok(());
             }
-            self.handle(&frame, Arrival { name: "", at, takes_turn }).await?;
+            self.handle(&frame, Arrival { name: "", at, is_exclusive }).await?;
             self.responses.send();
         }
     }
@@ -156,15 +162,15 @@ impl Connection<'_> {
         }
         reader.read_until(&mut bytes, end.min(FREE_BYTES), deadline).await?;
 
-        let rest = end - bytes.len();
+        let unread_bytes = end - bytes.len();
         let mut charges = Vec::new();
-        if rest > 0 {
+        if unread_bytes > 0 {
             // Frames may use half of the memory. A large one leaves an eighth of that for others,
             // unless it needs more than the rest all by itself.
             let half = settings.max_queued_bytes / 2;
-            let limit = if end > ORDINARY_BYTES { rest.max(half - half / 8) } else { half };
-            charges.push(self.charge(rest, limit).await?);
-            bytes.reserve_exact(rest);
+            let limit = if end > ORDINARY_BYTES { unread_bytes.max(half - half / 8) } else { half };
+            charges.push(self.charge(unread_bytes, limit).await?);
+            bytes.reserve_exact(unread_bytes);
         }
 
         // The wait for memory does not count against the client.
@@ -189,7 +195,8 @@ impl Connection<'_> {
         Err(invalid("queued.max.request.bytes is exhausted; raise it"))
     }
 
-    /// Queues the response to a request, or passes the request to the shards.
+    /// Queues the response to a request, or passes the request to the shards. `arrival` does not
+    /// have the request's name yet.
     async fn handle(&self, frame: &Arc<Frame>, arrival: Arrival) -> io::Result<()> {
         let respond = |name, response| {
             self.responses.push(Arrival { name, ..arrival }, Pending::Ready(response));
@@ -205,6 +212,7 @@ impl Connection<'_> {
         }
 
         let decoded = RequestBody::decode(&frame.bytes);
+        // A connection beyond the connection limit stays open only if a broker has opened it.
         if self.is_on_trial.load(Ordering::Relaxed) {
             let sender = decoded.as_ref().ok().and_then(|(_, request)| sender(request));
             if !sender.is_some_and(|broker| self.may_be(broker)) {
@@ -212,6 +220,7 @@ impl Connection<'_> {
             }
             self.is_on_trial.store(false, Ordering::Relaxed);
         }
+
         let (header, request) = match decoded {
             Ok(decoded) => decoded,
             Err(error) => {
@@ -219,7 +228,7 @@ impl Connection<'_> {
                 return respond(ApiId::ApiVersions.name(), response);
             }
         };
-        if size(&request) > MAX_PARTITIONS {
+        if partition_count(&request) > MAX_PARTITIONS {
             return Err(invalid(format!("a request about more than {MAX_PARTITIONS} partitions")));
         }
 
@@ -233,11 +242,13 @@ impl Connection<'_> {
             );
         }
 
-        let from = Requester { shared: self.shared, version, id, listener: &self.listener.name };
+        // Any other request is handled in this task.
+        let requester =
+            Requester { shared: self.shared, version, id, listener: &self.listener.name };
         let client = groups::Client { id: header.client_id.unwrap_or_default(), host: self.host };
-        let mut response = Box::pin(groups::respond(from, &request, client)).await;
+        let mut response = Box::pin(groups::respond(requester, &request, client)).await;
         if response.is_none() {
-            response = Box::pin(admin::respond(from, &request)).await;
+            response = Box::pin(admin::respond(requester, &request)).await;
         }
         match response {
             Some(response) => respond(header.api.name(), response),
@@ -277,13 +288,14 @@ impl Connection<'_> {
         frame: &Frame,
     ) -> io::Result<Option<Split>> {
         let limit = self.shared.settings.max_queued_bytes;
-        let max_room = MAX_UNPACKED_BYTES.min(limit / 2);
-        let mut room = FREE_ROOM;
+        let max_memory = MAX_UNPACKED_BYTES.min(limit / 2);
+        let mut memory = FREE_DECOMPRESSION_BYTES;
         let mut charge = None;
         loop {
-            let split = self.split_within(room, asked, request, &frame.bytes);
-            let can_retry = room < max_room;
-            if !(can_retry && split.as_ref().is_some_and(|(exchange, _)| exchange.lacks_room())) {
+            let split = self.split_within(memory, asked, request, &frame.bytes);
+            let must_retry = memory < max_memory
+                && split.as_ref().is_some_and(|(exchange, _)| exchange.lacks_memory());
+            if !must_retry {
                 lock(&frame.charges).extend(charge);
                 return Ok(split);
             }
@@ -291,16 +303,16 @@ impl Connection<'_> {
             // Give the memory back before waiting for more, so that requests cannot deadlock.
             drop(split);
             drop(charge);
-            room = max_room.min(room * 8);
-            charge = Some(self.charge(room, limit).await?);
+            memory = max_memory.min(memory * 8);
+            charge = Some(self.charge(memory, limit).await?);
         }
     }
 
-    /// Splits a request, with at most `room` bytes for decompression. Returns `None` if it is not a
-    /// request for the shards.
+    /// Splits a request, with at most `memory` bytes for decompression. Returns `None` if it is not
+    /// a request for the shards.
     fn split_within(
         &self,
-        room: usize,
+        memory: usize,
         asked: Asked,
         request: &RequestBody<'_>,
         frame: &[u8],
@@ -316,15 +328,15 @@ impl Connection<'_> {
 
         // No request waits longer than `connections.max.idle.ms`.
         let max_ms = shared.settings.max_idle.as_millis() as i32;
-        let door = Door {
+        let splitter = Splitter {
             catalog: if is_impostor { &Forbidden } else { &cluster },
             wall_ms: Some(shared.wall_ms()),
             max_timeout_ms: max_ms,
             max_wait_ms: max_ms,
             max_bytes: shared.settings.response_max_bytes,
-            room,
+            memory,
         };
-        door.split(asked, request, frame)
+        splitter.split(asked, request, frame)
     }
 
     /// Queues an open response, and sends each shard its part of the request.
@@ -366,7 +378,7 @@ fn sender(request: &RequestBody<'_>) -> Option<BrokerId> {
 }
 
 /// Counts the partitions or topics in a request.
-fn size(request: &RequestBody<'_>) -> usize {
+fn partition_count(request: &RequestBody<'_>) -> usize {
     match request {
         RequestBody::Produce(produce) => produce.topics.len().max(request.partitions()),
         RequestBody::OffsetFetch(fetch) => {

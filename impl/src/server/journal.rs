@@ -1,5 +1,8 @@
 //! The broker's log on standard error. Each line is a text message, or a JSON object with the
 //! message, the event's name and its fields.
+//!
+//! A *shard* is a subset of the broker's partitions, served by one task. It reports what happens to
+//! its replicas as `Event`s, which `note` turns into lines and metrics.
 
 use std::ops::Range;
 
@@ -73,15 +76,27 @@ impl Shared {
     }
 
     /// Logs an [`info`](Self::info) line about one partition, unless `klog.log.partitions` is off.
-    pub fn of_partition(&self, name: &TopicPartition, event: &str, facts: Value, message: &str) {
+    pub fn log_partition_event(
+        &self,
+        name: &TopicPartition,
+        event: &str,
+        facts: Value,
+        message: &str,
+    ) {
         if self.settings.log.has_partitions {
-            self.info(event, about(name, facts), &format!("{}: {message}", label(name)));
+            self.info(event, with_partition(name, facts), &format!("{}: {message}", label(name)));
         }
     }
 
     /// Logs a change of leader, ISR or replicas. If the partition has a leader, only that broker
     /// logs the change. Otherwise every replica does.
-    pub fn of_change(&self, topic: &Topic, index: i32, before: &Controller, after: &Controller) {
+    pub fn log_partition_change(
+        &self,
+        topic: &Topic,
+        index: i32,
+        before: &Controller,
+        after: &Controller,
+    ) {
         let old = before.partition();
         let new = after.partition();
         if new.leader.is_some_and(|leader| leader != self.settings.node_id) {
@@ -115,7 +130,7 @@ impl Shared {
             "elr": elr,
             "replicas": replicas,
         });
-        self.of_partition(&(topic.name.to_string(), index), event, facts, &message);
+        self.log_partition_event(&(topic.name.to_string(), index), event, facts, &message);
     }
 
     /// Logs and counts records that were set aside: saved in a stray directory instead of being
@@ -125,7 +140,8 @@ impl Shared {
         let records = stray.records();
         self.metrics.set_aside_records.inc_by(records);
         let message = format!("{}: {why}; the records are kept in {path}", label(name));
-        self.warn("set-aside", about(name, json!({"path": path, "records": records})), &message);
+        let facts = with_partition(name, json!({"path": path, "records": records}));
+        self.warn("set-aside", facts, &message);
     }
 
     /// Logs a shard's event and updates its metrics.
@@ -142,16 +158,19 @@ impl Shared {
                     label(name)
                 );
                 let facts = json!({"from": start, "upto": end, "leader": leader});
-                self.warn("records-lost", about(name, facts), &message);
+                self.warn("records-lost", with_partition(name, facts), &message);
                 self.metrics.lost_records.inc_by(end.0 - start.0);
             }
-            Event::SetAside { name, stray } => self.set_aside(name, &last_copy(stray), stray),
+            Event::SetAside { name, stray } => {
+                self.set_aside(name, &last_copy_message(stray), stray);
+            }
             Event::Expired { name, offsets: Range { start, end } } => {
                 let message = format!(
                     "{}: retention has deleted the records from offset {start} up to {end}",
                     label(name)
                 );
-                self.info("retention", about(name, json!({"from": start, "upto": end})), &message);
+                let facts = with_partition(name, json!({"from": start, "upto": end}));
+                self.info("retention", facts, &message);
             }
             Event::Corrupt { name, offset, leader, error } => {
                 let how = match error {
@@ -166,13 +185,13 @@ impl Shared {
                     "{}: broker {leader} has a corrupt batch at or after offset {offset}: {how}",
                     label(name)
                 );
-                let facts = about(name, json!({"offset": offset, "leader": leader}));
+                let facts = with_partition(name, json!({"offset": offset, "leader": leader}));
                 self.warn_seldom("corrupt-batch", facts, &message);
             }
             Event::Compacted { name, bytes_before, bytes } => {
                 let facts = json!({"bytes_before": bytes_before, "bytes": bytes});
                 let message = format!("compacted from {bytes_before} bytes to {bytes}");
-                self.of_partition(name, "compacted", facts, &message);
+                self.log_partition_event(name, "compacted", facts, &message);
                 self.metrics.cleanings.inc();
             }
             Event::LacksRoom(id) => _ = lock(&self.lacking_room).insert(*id),
@@ -183,11 +202,11 @@ impl Shared {
                      it must truncate first; free some space on its disk, or stop it",
                     label(name)
                 );
-                self.warn_seldom("no-room-to-lead", about(name, json!({})), &message);
+                self.warn_seldom("no-room-to-lead", with_partition(name, json!({})), &message);
             }
             Event::Uncleanable { name, error } => {
                 let message = format!("{} is no longer compacted: {error}", label(name));
-                self.warn("uncleanable", about(name, json!({})), &message);
+                self.warn("uncleanable", with_partition(name, json!({})), &message);
             }
         }
     }
@@ -198,7 +217,7 @@ impl Shared {
 }
 
 /// Returns the message that explains why a replica saved these records in a stray directory.
-pub fn last_copy(stray: &Stray) -> String {
+pub fn last_copy_message(stray: &Stray) -> String {
     let Range { start, end } = stray.offsets;
     format!(
         "this replica drops the records from offset {start} up to {end}, which may be committed \
@@ -207,7 +226,7 @@ pub fn last_copy(stray: &Stray) -> String {
 }
 
 /// Adds the topic and the partition to an event's fields.
-fn about((topic, partition): &TopicPartition, mut facts: Value) -> Value {
+fn with_partition((topic, partition): &TopicPartition, mut facts: Value) -> Value {
     facts["topic"] = json!(topic);
     facts["partition"] = json!(partition);
     facts

@@ -1,4 +1,9 @@
 //! A shard's replica fetcher connection to one leader.
+//!
+//! A *shard* is a subset of the broker's partitions, served by one task. It queues one fetch for
+//! each partition that it follows. The link's task combines the queued fetches into one Fetch
+//! request, and sends the response back to the shard. A fetch is *parked* while the leader delays
+//! it to wait for records. A *nudge* is a second, empty request, which ends that wait.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -11,7 +16,7 @@ use tokio::sync::{Notify, oneshot};
 use super::error::ServerError;
 use super::frames::{Reader, invalid, lock};
 use super::shared::{Mail, Shared};
-use super::steps::fetcher::{self, Answer, Wanted};
+use super::steps::fetcher::{self, Answer, PartitionFetch};
 use crate::replica::io::FetchRequest;
 use crate::types::BrokerId;
 use crate::wire::{self, ApiId, CorrelationId, MAX_FRAME_BYTES};
@@ -43,7 +48,7 @@ impl Link {
     /// Starts the fetcher task, which sends the responses to the shard with this number.
     pub fn start(
         shared: &Arc<Shared>,
-        number: usize,
+        shard_number: usize,
         leader: BrokerId,
     ) -> Result<Self, ServerError> {
         let queue = Arc::new(Queue {
@@ -51,13 +56,18 @@ impl Link {
             state: Mutex::default(),
             filled: Notify::new(),
         });
-        let fetcher =
-            Fetcher { leader, queue: queue.clone(), reader: None, sent: 0, has_warned: false };
-        shared.spawn("fetcher", fetcher.run(number))?;
+        let fetcher = Fetcher {
+            leader,
+            queue: queue.clone(),
+            reader: None,
+            request_count: 0,
+            has_warned: false,
+        };
+        shared.spawn("fetcher", fetcher.run(shard_number))?;
         Ok(Self { queue })
     }
 
-    pub fn send(&self, fetches: Vec<Wanted>) {
+    pub fn send(&self, fetches: Vec<PartitionFetch>) {
         lock(&self.queue.state).waiting.extend(fetches);
         self.queue.nudge();
         self.queue.filled.notify_one();
@@ -102,7 +112,7 @@ impl Queue {
     }
 
     /// Waits for fetches, and takes them all. Returns `None` once the link is dropped.
-    async fn take(&self) -> Option<Vec<Wanted>> {
+    async fn take(&self) -> Option<Vec<PartitionFetch>> {
         loop {
             {
                 let mut state = lock(&self.state);
@@ -136,17 +146,19 @@ struct Fetcher {
     /// The connection to the leader, which is opened on demand.
     reader: Option<Reader>,
     /// The number of requests so far.
-    sent: usize,
+    request_count: usize,
     /// Whether the current connection failure has been logged.
     has_warned: bool,
 }
 
 impl Fetcher {
+    /// Sends requests until the link is dropped. If a request fails, each of its fetches is
+    /// reported to the shard as lost.
     async fn run(mut self, shard: usize) -> Result<(), ServerError> {
         while let Some(mut fetches) = self.queue.take().await {
             // Rotate the order, so that no partition starves when responses are full.
-            self.sent += 1;
-            let first = self.sent % fetches.len();
+            self.request_count += 1;
+            let first = self.request_count % fetches.len();
             fetches.rotate_left(first);
 
             let (frame, answers) = self.exchange(&fetches).await.unwrap_or_else(|_| {
@@ -189,7 +201,7 @@ impl Fetcher {
     }
 
     /// Sends one fetch request. Returns the response's frame, and each partition's answer.
-    async fn exchange(&mut self, fetches: &[Wanted]) -> io::Result<(Vec<u8>, Vec<Answer>)> {
+    async fn exchange(&mut self, fetches: &[PartitionFetch]) -> io::Result<(Vec<u8>, Vec<Answer>)> {
         if self.reader.is_none() {
             self.reader = Some(self.connect().await?);
         }
@@ -197,7 +209,7 @@ impl Fetcher {
         let queue = &self.queue;
         let Shared { settings, host, .. } = &*queue.shared;
 
-        let id = CorrelationId(self.sent as i32);
+        let id = CorrelationId(self.request_count as i32);
         let client = format!("klog-replica-{}", settings.node_id);
         let wait_ms = settings.fetch_wait.as_millis() as i32;
         let request = fetcher::request(fetches, id, Some(&client), wait_ms);

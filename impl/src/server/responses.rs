@@ -3,6 +3,10 @@
 //! The task that completes the oldest response, usually a shard, writes it if the write would not
 //! block. Otherwise a writer task, started on demand, takes over. Where possible, a consumer's
 //! records go from the page cache to the socket with zero-copy.
+//!
+//! A *shard* is a subset of the broker's partitions, served by one task. The shards add their
+//! results to a request's `Exchange`, which is *complete* once it has all of them. An encoded
+//! response is a list of *pieces*: bytes in memory, or ranges of a file.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice};
@@ -55,9 +59,18 @@ pub struct Arrival {
     pub name: &'static str,
     pub at: Duration,
     /// Whether the request cannot be pipelined, which is true of all requests except Produce.
-    pub takes_turn: bool,
+    pub is_exclusive: bool,
 }
 
+/// Whose delayed fetches are meant.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Fetchers {
+    Followers,
+    /// Followers and consumers.
+    All,
+}
+
+/// One connection's queue of responses.
 pub struct Responses {
     pub socket: Arc<dyn Socket>,
     host: Arc<dyn Host>,
@@ -104,10 +117,10 @@ impl Responses {
     // ---- For the task that reads requests ----
 
     /// Waits until another request may begin. Returns false if the connection is closed.
-    pub async fn await_room(&self, takes_turn: bool) -> bool {
+    pub async fn await_room(&self, is_exclusive: bool) -> bool {
         let must_wait = |state: &State| {
             let is_full = state.queue.len() >= PIPELINE;
-            is_full || (takes_turn && state.arrivals().any(|earlier| earlier.takes_turn))
+            is_full || (is_exclusive && state.arrivals().any(|earlier| earlier.is_exclusive))
         };
         self.wait_while(must_wait).await
     }
@@ -140,15 +153,14 @@ impl Responses {
         state.first + state.queue.len() as u64 - 1
     }
 
-    /// Completes a follower's parked fetch, and a consumer's too if `also_consumers` is set.
-    pub fn release(self: &Arc<Self>, also_consumers: bool) {
+    /// Ends the wait of this connection's delayed fetch, if it is from one of `fetchers`.
+    pub fn end_fetch_wait(self: &Arc<Self>, fetchers: Fetchers) {
         let mut has_released = false;
         for (arrival, pending) in &mut lock(&self.state).queue {
-            if arrival.takes_turn
+            if arrival.is_exclusive
                 && let Pending::Open(exchange) = pending
-                && exchange
-                    .is_followers()
-                    .is_some_and(|is_followers| is_followers || also_consumers)
+                && let Some(is_from_follower) = exchange.is_followers()
+                && (is_from_follower || fetchers == Fetchers::All)
             {
                 exchange.release();
                 has_released = true;

@@ -1,5 +1,11 @@
 //! A shard's task: it passes messages and time to the shard, flushes, and sends the shard's output.
 //!
+//! A *shard* is a subset of the broker's partitions, with the logic that serves them. It does not
+//! wait for anything, so the `Worker` does that for it. The worker runs in *rounds*: it handles its
+//! `Mail`, runs the timers, flushes, and only then sends responses. A partition is *touched* once
+//! the round has used it. `host.settle()` waits out the latency of disk calls in the simulator, and
+//! does nothing on a real host.
+//!
 //! | file in `worker/` | job |
 //! |---|---|
 //! | `replicas.rs` | opens and deletes logs to match the metadata |
@@ -38,7 +44,7 @@ use super::shared::{Inbox, Mail, Shared};
 use super::steps::exchange::Exchange;
 use super::steps::fetcher::Answer;
 use super::steps::hosted::Hosted;
-use super::steps::parts::{Output, Proposal, Round, Share, Ticket, Work};
+use super::steps::parts::{FetchUpdate, Output, Proposal, Round, Ticket, Work};
 use super::steps::shard::{self, Config, Shard};
 use crate::controller::CheckInput;
 use crate::groups;
@@ -228,12 +234,12 @@ impl Worker {
             match self.round(first, &mut inbox, &mut round).await {
                 Ok(ControlFlow::Continue(())) => {}
                 Ok(ControlFlow::Break(())) => {
-                    self.cancel_cleaning(|_| true).await;
+                    self.cancel_any_cleaning().await;
                     return Ok(());
                 }
                 Err(failure) => {
                     self.common.acknowledged.revoke();
-                    self.cancel_cleaning(|_| true).await;
+                    self.cancel_any_cleaning().await;
                     self.abandon(round);
                     return Err(failure);
                 }
@@ -264,6 +270,7 @@ impl Worker {
             round.wall_ms = self.common.shared.wall_ms();
         }
 
+        // Do the work that is due, and start the background tasks that are.
         self.handle_slow_answers(round).await?;
         self.create_more(round).await?;
         self.shard.run_timers(&self.metadata, round);
@@ -288,15 +295,16 @@ impl Worker {
 
         let mut outbox = Outbox::new(&self.common.shared);
         for output in round.out {
-            if let Output::Outcome((ticket, place), _) = output {
+            if let Output::Outcome((ticket, position), _) = output {
                 outbox.add(ticket, |exchange| {
-                    exchange.fill(place, ErrorCode::KafkaStorageError.into());
+                    exchange.fill(position, ErrorCode::KafkaStorageError.into());
                 });
             }
         }
         outbox.send();
     }
 
+    /// Handles one message, and then stores any log start that it has advanced.
     async fn handle(&mut self, mail: Mail, round: &mut Round<'_>) -> Result<(), ServerError> {
         match mail {
             Mail::Metadata if !self.has_stopped => self.apply_metadata(round).await?,
@@ -314,7 +322,7 @@ impl Worker {
             Mail::Group(id, question, caller) => {
                 self.calls += 1;
                 self.callers.insert(self.calls, caller);
-                self.shard.ask(id, (self.calls, *question), round);
+                self.shard.ask(id, self.calls, *question, round);
             }
             Mail::Fetched { leader, answers, frame, handled } => {
                 self.on_fetch_response(leader, answers, frame, round);
@@ -339,6 +347,7 @@ impl Worker {
                 let reports = self.shard.all().map(|hosted| hosted.report()).collect();
                 drop(reply.send(reports));
             }
+            // The broker was unfenced after its resignation, and must resign again.
             Mail::Stop { has_resigned: true, reply } if self.is_active() => drop(reply.send(None)),
             Mail::Stop { reply, .. } => {
                 let partitions = self.stop(round).await?;
@@ -416,7 +425,7 @@ impl Worker {
 
     /// Completes the shard's work for a shutdown, and gives up its partitions.
     async fn stop(&mut self, round: &mut Round<'_>) -> Result<Vec<Hosted<FsDisk>>, ServerError> {
-        self.cancel_cleaning(|_| true).await;
+        self.cancel_any_cleaning().await;
         self.finish_chores()?;
         self.update_offline_for_stop(round).await?;
         self.end_round(round).await?;
@@ -430,7 +439,8 @@ impl Worker {
 
     // ---- The end of a round ----
 
-    /// Passes on what these replicas have to tell the controller (rules W1 to W4).
+    /// Passes on what these replicas have to tell the controller: objections to their leader, first
+    /// records and planned deletions (rules W1 to W4).
     fn send_checks(&self, touched: &[PartitionId]) {
         let mut inputs = CheckInputs::new();
         for &partition in touched {
@@ -462,11 +472,11 @@ impl Worker {
 
         // Followers get their fetch results before the flushes, so that they write while this
         // broker flushes. Consumers must wait.
-        let fetch_results = self.shard.shares(round);
+        let fetch_results = self.shard.fetch_updates(round);
         let touched = self.shard.touched();
         let may_send_early = !touched.iter().any(|id| self.commits_unflushed(*id));
         let (early, late): (Vec<_>, _) =
-            fetch_results.into_iter().partition(|share| share.is_followers && may_send_early);
+            fetch_results.into_iter().partition(|update| update.is_followers && may_send_early);
         outbox.add_fetch_results(early);
         outbox.send();
 
@@ -475,11 +485,12 @@ impl Worker {
             shared.host.settle().await;
             let flushed =
                 flushed.map_err(|error| format!("cannot flush {}: {error}", path.display()));
-            self.shard.end_flush((id, flush), flushed, round);
+            self.shard.end_flush(id, flush, flushed, round);
         }
         shared.host.settle().await;
         self.check_disks()?;
 
+        // Note what the round has changed, before any of it is acknowledged.
         self.note_rolls(&touched);
         self.check_damage(&touched);
         self.send_checks(&touched);
@@ -487,6 +498,7 @@ impl Worker {
         shared.host.settle().await;
 
         round.now_ms = shared.now_ms();
+        // Respond to the committed produces, and send everything that was held back.
         self.shard.complete(round);
         self.shard.release(round);
         outbox.add_fetch_results(late);
@@ -547,8 +559,8 @@ impl Worker {
         let mut proposals = Vec::new();
         for output in outputs {
             match output {
-                Output::Outcome((ticket, place), outcome) => {
-                    outbox.add(ticket, |exchange| exchange.fill(place, outcome));
+                Output::Outcome((ticket, position), outcome) => {
+                    outbox.add(ticket, |exchange| exchange.fill(position, outcome));
                 }
                 Output::Reply(call, reply) => {
                     if let Some(caller) = self.callers.remove(&call) {
@@ -596,9 +608,9 @@ impl<'a> Outbox<'a> {
         }
     }
 
-    fn add_fetch_results(&mut self, shares: Vec<Share>) {
-        for share in shares {
-            self.add(share.ticket, |exchange| exchange.add(share));
+    fn add_fetch_results(&mut self, fetch_updates: Vec<FetchUpdate>) {
+        for update in fetch_updates {
+            self.add(update.ticket, |exchange| exchange.add(update));
         }
     }
 

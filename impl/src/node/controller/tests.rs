@@ -1,4 +1,7 @@
 //! AlterPartition frames and other inputs, on an active and on a replaced controller.
+//!
+//! The controller has one partition on brokers 1 and 2. Broker 1 leads, in broker epoch 1. A
+//! *replaced* controller has lost the leadership of the metadata quorum without knowing it.
 
 use super::*;
 use crate::controller::Elr;
@@ -26,6 +29,7 @@ fn proposal(partition: i32, isr: &[i32]) -> AlterPartition {
     }
 }
 
+/// Encodes an AlterPartition request from broker 1.
 fn frame(broker_epoch: i64, topics: Vec<(TopicId, Vec<AlterPartition>)>) -> Vec<u8> {
     let topics = topics.into_iter();
     let topics = topics.map(|(topic_id, partitions)| AlterTopic { topic_id, partitions }).collect();
@@ -71,6 +75,7 @@ fn an_accepted_proposal_returns_the_new_partition_state() {
     assert_eq!(images, [node.controller().image()]);
     assert_eq!(images[0].partition.partition_epoch, PartitionEpoch(1));
     assert_eq!((response.error, response.topics.len()), (ErrorCode::None, 1));
+
     let expected = AlteredPartition {
         partition: 0,
         error: ErrorCode::None,
@@ -129,9 +134,11 @@ fn other_frames_are_errors_and_change_nothing() {
     let mut fetch = Vec::new();
     let request = wire::OffsetForLeaderEpochRequest { replica_id: None, topics: vec![] };
     wire::encode_request(&mut fetch, CorrelationId(1), None, &request);
+
     let error = node.receive(BrokerId(1), &fetch, &mut out).unwrap_err();
     let text = "request from broker 1: OffsetForLeaderEpoch is not served here";
     assert_eq!(error.to_string(), text);
+
     let error = node.receive(BrokerId(1), &fetch[..9], &mut out).unwrap_err();
     assert!(matches!(
         error,
@@ -148,12 +155,14 @@ fn registrations_and_leader_moves_are_output() {
     let moved = ControllerOutput::LeaderMove { to: BrokerId(2), outcome: MoveOutcome::Moved };
     assert_eq!(out, [ControllerOutput::Metadata(node.controller().image()), moved]);
     out.clear();
+
     let broker = BrokerId(1);
     let clean_shutdown = Some(BrokerEpoch(1));
     let register = ControllerInput::Register { broker, clean_shutdown };
     node.step(register.clone(), &mut out);
     let error = ErrorCode::DuplicateBrokerRegistration;
     assert_eq!(out, [ControllerOutput::RegistrationRefused { broker, error }]);
+
     node.step(ControllerInput::SessionExpired { broker }, &mut out);
     out.clear();
     node.step(register, &mut out);

@@ -1,4 +1,9 @@
 //! A node's compatibility with Kafka's error codes, API versions, compacted logs and markers.
+//!
+//! The helpers come from the parent module. `pair` returns a leader, its follower, and the
+//! follower's first fetch. `receive` delivers a frame to a node and returns what the node sends,
+//! and `single_frame` unwraps that. `produced_one` returns the error and base offset of a produce
+//! response.
 
 use std::io::Write as _;
 
@@ -11,6 +16,8 @@ const ATTRIBUTES: usize = 22;
 /// Applies `change` to a batch, and fixes its length and checksum.
 fn changed(mut bytes: Vec<u8>, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     change(&mut bytes);
+    // The length is at byte 8, and counts what follows it. The checksum is at byte 17, and covers
+    // what follows it.
     let length = (bytes.len() - 12) as i32;
     bytes[8..12].copy_from_slice(&length.to_be_bytes());
     let crc = crc_fast::crc32_iscsi(&bytes[21..]);
@@ -35,6 +42,9 @@ fn gzipped(bytes: Vec<u8>) -> Vec<u8> {
 fn a_batch_is_rejected_with_the_code_that_kafka_gives() {
     let with = |change: fn(&mut Vec<u8>)| changed(batch("x"), change);
     let hour = 3_600_000;
+
+    // Code 10 is MESSAGE_TOO_LARGE, 32 is INVALID_TIMESTAMP, and 87 is INVALID_RECORD. In a batch,
+    // the last offset delta ends with byte 26, and bytes 43 to 50 are the producer id.
     for (what, bytes, code) in [
         ("the largest", batch(&"x".repeat(1_048_000)), 0),
         ("gzip", gzipped(batch("x")), 0),
@@ -56,7 +66,10 @@ fn a_batch_is_rejected_with_the_code_that_kafka_gives() {
         let ([mut leader, _], _) = pair();
         let frame = produce_frame(1, &[("orders", 0, &bytes)]);
         let (error, _) = produced_one(receive(&mut leader, CLIENT, Direction::Request, &frame));
-        assert_eq!((error.code(), leader.log().leo().0), (code, u64::from(code == 0)), "{what}");
+
+        let expected_leo = u64::from(code == 0);
+        assert_eq!(error.code(), code, "{what}");
+        assert_eq!(leader.log().leo().0, expected_leo, "{what}");
     }
 }
 
@@ -109,6 +122,7 @@ fn fetched(fetch: &[u8], error: ErrorCode, start: u64, records: &[u8]) -> Vec<u8
     frame
 }
 
+/// Delivers the leader's response to the follower, and returns the follower's next request.
 fn respond(follower: &mut TestNode, frame: &[u8]) -> Vec<u8> {
     single_frame(receive(follower, LEADER, Direction::Response, frame), LEADER, Direction::Request)
 }
@@ -189,6 +203,8 @@ fn each_version_of_a_fetch_is_served_and_the_debugger_reads_what_is_committed() 
     let ([mut leader, _], fetch) = pair();
     produce(&mut leader, 1, "x");
     for version in 15..=18 {
+        // The record is not committed, so only the follower (2) gets it, and neither a consumer nor
+        // the debugging id (-2). Error 3 is UNKNOWN_TOPIC_OR_PARTITION.
         for (id, partition, error, has_records) in [
             (None, 0, 0, false),
             (Some(-2), 0, 0, false),

@@ -1,5 +1,9 @@
 //! A former leader rejoins as a follower, and the new leader's log starts near the offset where
 //! their logs diverge. Batches may have several records.
+//!
+//! The brokers have the ids 1 and 2, so the follower is `3 - leader`. The helpers come from the
+//! parent module: `receive` delivers a frame to a node and returns what the node sends, and
+//! `single_frame` unwraps that.
 
 use super::*;
 use crate::server::settings::{Cleanup, TopicConfig};
@@ -108,58 +112,63 @@ impl Pair {
 /// Returns every combination of the two brokers' log tails and broker 2's log start. The tails
 /// follow two records that both brokers have.
 fn cases() -> impl Iterator<Item = (&'static [usize], &'static [usize], u64)> {
-    let pairs = TAILS.into_iter().flat_map(|old| TAILS.map(|new| (old, new)));
-    pairs.flat_map(|(old, new)| {
-        (1..=2 + new.iter().sum::<usize>() as u64).map(move |start| (old, new, start))
+    let pairs = TAILS.into_iter().flat_map(|old_tail| TAILS.map(|new_tail| (old_tail, new_tail)));
+    pairs.flat_map(|(old_tail, new_tail)| {
+        (1..=2 + new_tail.iter().sum::<usize>() as u64)
+            .map(move |start| (old_tail, new_tail, start))
     })
 }
 
 #[test]
 fn an_uncommitted_tail_goes_with_its_producers_wherever_the_leaders_log_starts() {
-    for (old, new, start) in cases() {
-        let case = format!("{old:?} {new:?} {start}");
+    for (old_tail, new_tail, start) in cases() {
+        let case = format!("{old_tail:?} {new_tail:?} {start}");
         let mut pair = Pair::with(&batch_of(2));
-        pair.write(&signed(old[0]));
-        for records in &old[1..] {
+        pair.write(&signed(old_tail[0]));
+        for records in &old_tail[1..] {
             pair.write(&batch_of(*records));
         }
-        let leo = pair.diverge(new, start, &case);
+        let leo = pair.diverge(new_tail, start, &case);
         pair.elect(1, &[1]);
-        assert_eq!(pair.write(&signed(old[0])), leo, "{case}: it was never committed");
+        assert_eq!(pair.write(&signed(old_tail[0])), leo, "{case}: it was never committed");
     }
 }
 
 #[test]
 fn after_an_unclean_election_a_follower_catches_up_wherever_either_log_starts() {
-    for (old, new, start) in cases() {
-        for own_start in 0..=2 + old.iter().sum::<usize>() as u64 {
+    for (old_tail, new_tail, start) in cases() {
+        for own_start in 0..=2 + old_tail.iter().sum::<usize>() as u64 {
             let mut pair = Pair::with(&batch_of(2));
             pair.elect(1, &[1]);
-            for records in old {
+            for records in old_tail {
                 pair.write(&batch_of(*records));
             }
             pair.delete(own_start);
-            pair.diverge(new, start, &format!("{old:?} {own_start} {new:?} {start}"));
+            pair.diverge(
+                new_tail,
+                start,
+                &format!("{old_tail:?} {own_start} {new_tail:?} {start}"),
+            );
         }
     }
 }
 
 #[test]
 fn a_follower_in_sync_keeps_its_producers_when_every_record_is_deleted() {
-    for (tail, new) in [(0, 0), (0, 2), (3, 0), (3, 2)] {
+    for (tail, new_tail) in [(0, 0), (0, 2), (3, 0), (3, 2)] {
         let mut pair = Pair::with(&signed(2));
         if tail > 0 {
             pair.write(&batch_of(tail));
         }
         pair.elect(2, &[1, 2]);
         pair.delete(2);
-        if new > 0 {
-            pair.write(&batch_of(new));
+        if new_tail > 0 {
+            pair.write(&batch_of(new_tail));
         }
         pair.replicate();
         assert_eq!(pair.node(1).log().start(), Offset(2));
         pair.elect(1, &[1]);
-        assert_eq!(pair.write(&signed(2)), 0, "{tail} {new}");
+        assert_eq!(pair.write(&signed(2)), 0, "{tail} {new_tail}");
     }
 }
 

@@ -4,12 +4,17 @@
 //! change is produced with acks=all, and no reply is sent until every earlier change is
 //! acknowledged. If a produce fails or the leader epoch ends, the state is discarded and pending
 //! requests get NOT_COORDINATOR.
+//!
+//! `Hosted` is one replica on this broker, with its log and its pending requests. A *round* is one
+//! pass of the task that serves this partition's shard, a subset of the broker's partitions. It has
+//! the current time, and collects the outputs in `round.out`. A `Step` has the records and the
+//! replies that one call or tick of the groups has produced.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use super::hosted::{Hosted, Producer};
-use super::parts::{Output, Round, Terms};
+use super::parts::{Output, ProduceOptions, Round};
 use crate::groups::{Call, Config, Groups, Outcome, Step};
 use crate::replica::io::RequestId;
 use crate::server::metadata::Metadata;
@@ -75,7 +80,7 @@ struct LogVersion {
 
 impl Loader {
     /// Reads the next part of a log that is committed up to `end`. Returns the coordinator once the
-    /// whole log is read.
+    /// whole log is read, and `None` before that or after a failed read.
     pub fn advance<D: Disk>(
         &mut self,
         hosted: &mut Hosted<D>,
@@ -95,14 +100,16 @@ impl Loader {
         let mut upto = self.next;
         let mut bytes_left = LOAD_BYTES;
         while upto < end && bytes_left > 0 {
-            let extent = hosted.log().extent(upto, end, bytes_left, true);
-            let Extent { bytes, next, .. } = hosted.check_read(extent)?;
+            let at_least_one_batch = true;
+            let extent = hosted.log().extent(upto, end, bytes_left, at_least_one_batch);
+            let Extent { bytes, next, .. } = hosted.or_note_damage(extent)?;
             upto = next;
             bytes_left = bytes_left.saturating_sub(bytes.end - bytes.start);
         }
         let checked = hosted.log().check(self.next..upto);
-        hosted.check_read(checked)?;
+        hosted.or_note_damage(checked)?;
 
+        // Keep the latest value of each key, as compaction would.
         let from = std::mem::replace(&mut self.next, upto);
         let read = hosted.log().for_each_record(from, upto, |_, record| {
             let key = record.key.unwrap_or_default();
@@ -111,13 +118,15 @@ impl Loader {
                 None => self.live.remove(key),
             };
         });
-        hosted.check(read)?;
+        hosted.or_note_failure(read)?;
         if self.next < end {
             return None;
         }
 
         let entries = self.live.iter().filter_map(|(key, value)| Entry::decode(key, value));
-        let groups = Groups::restore(config, format!("{epoch}.{now_ms:x}"), now_ms, entries);
+        // The nonce keeps this coordinator's member ids apart from those of its predecessors.
+        let nonce = format!("{epoch}.{now_ms:x}");
+        let groups = Groups::restore(config, nonce, now_ms, entries);
         Some(Coordinator { epoch, groups, calls: BTreeSet::new(), steps: VecDeque::new() })
     }
 }
@@ -151,7 +160,7 @@ impl Coordinator {
 
     /// Produces a step's records, and queues its replies behind them.
     fn write<D: Disk>(&mut self, hosted: &mut Hosted<D>, step: Step, round: &mut Round<'_>) {
-        let terms = Terms { acks: -1, timeout_ms: TIMEOUT_MS };
+        let options = ProduceOptions { acks: -1, timeout_ms: TIMEOUT_MS };
         let mut produces = Vec::new();
         let mut records = Vec::new();
         let mut size = 0;
@@ -165,7 +174,7 @@ impl Coordinator {
             let is_last = index + 1 == step.records.len();
             if size >= BATCH_BYTES || is_last {
                 let bytes = batch::build(&records).expect("a group is smaller than 2 GiB");
-                produces.push(hosted.produce((Producer::Coordinator, terms), &bytes, round));
+                produces.push(hosted.produce(Producer::Coordinator, options, &bytes, round));
                 records.clear();
                 size = 0;
             }

@@ -1,6 +1,12 @@
 //! An in-flight request: collects the shards' results and encodes the response.
+//!
+//! A *shard* is a subset of the broker's partitions, served by one task. One request can involve
+//! several, and its `Exchange` is complete once all have responded. A produce or an offset lookup
+//! gets one `Outcome` for each partition. A fetch gets a `FetchUpdate` from each shard, and further
+//! ones while it waits for records. Results are stored by the partition's *position* in the
+//! request.
 
-use super::parts::{Fetched, NO_ROOM, Outcome, Piece, Share, Wait};
+use super::parts::{FetchUpdate, Fetched, NO_MEMORY, Outcome, Piece, Wait};
 use crate::types::ErrorCode;
 use crate::wire::{self, ApiId, CorrelationId, EpochEnd, TopicId};
 
@@ -95,13 +101,15 @@ impl Exchange {
         Self { asked, shape, missing, results: Results::Outcomes(kind, known) }
     }
 
-    /// Starts a fetch. `error` is the top-level error, and `known` has the errors that were found
-    /// without asking a shard.
+    /// Starts a fetch that involves this number of `shards`. `error` is the top-level error, and
+    /// `known` has the errors that were found without asking a shard.
     pub fn of_records(
         asked: Asked,
-        (wait, shards): (Wait, usize),
+        wait: Wait,
+        shards: usize,
         shape: Shape,
-        (error, known): (ErrorCode, &[Option<ErrorCode>]),
+        error: ErrorCode,
+        known: &[Option<ErrorCode>],
     ) -> Self {
         // The result of a shard replaces the placeholder of a partition without a known error.
         let placeholder = ErrorCode::NotLeaderOrFollower;
@@ -110,39 +118,39 @@ impl Exchange {
         Self { asked, shape, missing: shards, results: Results::Records(records) }
     }
 
-    /// Records the outcome of the partition at position `place` in the request.
-    pub fn fill(&mut self, place: usize, outcome: Outcome) {
+    /// Records the outcome of the partition at this position in the request.
+    pub fn fill(&mut self, position: usize, outcome: Outcome) {
         let Results::Outcomes(_, outcomes) = &mut self.results else {
             unreachable!("a fetch gets shares")
         };
-        let earlier = outcomes[place].replace(outcome);
+        let earlier = outcomes[position].replace(outcome);
         assert!(earlier.is_none(), "a partition has one outcome");
         self.missing -= 1;
     }
 
     /// Records one shard's latest results for a fetch.
-    pub fn add(&mut self, share: Share) {
+    pub fn add(&mut self, update: FetchUpdate) {
         let Results::Records(fetch) = &mut self.results else {
             unreachable!("only a fetch gets shares")
         };
-        for (place, part) in share.parts {
-            fetch.bytes -= fetch.parts[place].records.len();
+        for (position, part) in update.parts {
+            fetch.bytes -= fetch.parts[position].records.len();
             fetch.bytes += part.records.len();
-            fetch.parts[place] = part;
+            fetch.parts[position] = part;
         }
 
-        if share.is_last {
+        if update.is_last {
             fetch.is_urgent = true;
         }
-        if share.is_first {
+        if update.is_first {
             self.missing -= 1;
         }
     }
 
     /// Whether a batch was rejected for lack of decompression memory.
-    pub fn lacks_room(&self) -> bool {
+    pub fn lacks_memory(&self) -> bool {
         let Results::Outcomes(_, outcomes) = &self.results else { return false };
-        outcomes.iter().flatten().any(|outcome| outcome.message == Some(NO_ROOM))
+        outcomes.iter().flatten().any(|outcome| outcome.message == Some(NO_MEMORY))
     }
 
     /// Whether this fetch is from a follower. Returns `None` if the request is not a fetch.
@@ -184,6 +192,8 @@ impl Exchange {
             Kind::Produce { acks } => {
                 let failed =
                     outcomes.clone().filter(|outcome| outcome.error != ErrorCode::None).count();
+                // With acks=0 there is no response, so only a closed connection can report a
+                // failure.
                 let response = if acks == 0 {
                     Response { closes: failed > 0, ..Response::default() }
                 } else {
@@ -268,6 +278,7 @@ impl Records {
             fetched(asked.version, index, part, has_records)
         });
 
+        // Newer versions name a topic by its id, and have their own response type.
         if ApiId::Fetch.versions().contains(&asked.version) {
             let topics =
                 topics.map(|(_, topic_id, partitions)| wire::FetchedTopic { topic_id, partitions });
@@ -301,16 +312,16 @@ fn by_topic<R, P>(
     to_wire: impl Fn(i32, R) -> P,
 ) -> impl Iterator<Item = (&str, TopicId, Vec<P>)> {
     shape.iter().map(move |(name, id, indexes)| {
-        let of_topic = indexes.iter().zip(&mut results);
-        let partitions = of_topic.map(|(index, result)| to_wire(*index, result)).collect();
+        let topic_results = indexes.iter().zip(&mut results);
+        let partitions = topic_results.map(|(index, result)| to_wire(*index, result)).collect();
         (name.as_str(), *id, partitions)
     })
 }
 
 /// Replaces KAFKA_STORAGE_ERROR for a client that may be older than that error, and would not
 /// retry.
-fn known_error(error: ErrorCode, is_old: bool) -> ErrorCode {
-    if is_old && error == ErrorCode::KafkaStorageError {
+fn error_for_version(error: ErrorCode, is_old_client: bool) -> ErrorCode {
+    if is_old_client && error == ErrorCode::KafkaStorageError {
         ErrorCode::NotLeaderOrFollower
     } else {
         error
@@ -320,7 +331,7 @@ fn known_error(error: ErrorCode, is_old: bool) -> ErrorCode {
 fn produced(version: i16, partition: i32, outcome: &Outcome) -> wire::ProducedPartition<'static> {
     wire::ProducedPartition {
         partition,
-        error: known_error(outcome.error, version < 4),
+        error: error_for_version(outcome.error, version < 4),
         base_offset: outcome.offset,
         log_append_time_ms: outcome.timestamp_ms,
         log_start_offset: outcome.log_start,
@@ -334,7 +345,7 @@ fn listed(version: i16, partition: i32, outcome: &Outcome) -> wire::ListedPartit
         partition,
         error: match outcome.error {
             ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable,
-            error => known_error(error, version < 3),
+            error => error_for_version(error, version < 3),
         },
         timestamp_ms: outcome.timestamp_ms,
         offset: outcome.offset,
@@ -360,7 +371,7 @@ fn fetched(
     let records = if has_records { part.records.bytes().unwrap_or_default() } else { &[] };
     wire::FetchedPartition {
         partition,
-        error: known_error(part.error, version < 6),
+        error: error_for_version(part.error, version < 6),
         high_watermark: part.hw,
         // Without transactions, every record below the high watermark is stable.
         last_stable_offset: part.hw,

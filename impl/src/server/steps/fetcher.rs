@@ -1,5 +1,8 @@
 //! The follower's side of a fetch: combines the fetches of many partitions into one request, and
 //! splits the response into an input for each partition.
+//!
+//! A *frame* is an encoded message. An `Answer` does not copy its records, but points into the
+//! response's frame. Its `spans` say where each batch lies within those records.
 
 use std::ops::Range;
 
@@ -13,7 +16,7 @@ use crate::witness::PartitionId;
 pub const MAX_RESPONSE_BYTES: i32 = 10 << 20;
 
 /// A partition, and the fetch that its follower wants to send.
-pub type Wanted = (PartitionId, FetchRequest);
+pub type PartitionFetch = (PartitionId, FetchRequest);
 
 /// The result of one partition's fetch.
 pub struct Answer {
@@ -30,12 +33,12 @@ pub struct Answer {
 
 /// Encodes one Fetch request for all of `fetches`. Consecutive partitions of a topic are grouped.
 pub fn request(
-    fetches: &[Wanted],
+    fetches: &[PartitionFetch],
     id: CorrelationId,
     client: Option<&str>,
     max_wait_ms: i32,
 ) -> Vec<u8> {
-    let partition = |&((_, partition), fetch): &Wanted| wire::FetchPartition {
+    let to_wire = |&((_, partition), fetch): &PartitionFetch| wire::FetchPartition {
         partition,
         current_leader_epoch: fetch.current_epoch,
         fetch_offset: fetch.offset,
@@ -43,13 +46,14 @@ pub fn request(
         log_start_offset: Some(fetch.log_start),
         partition_max_bytes: i32::try_from(fetch.max_bytes).unwrap_or(i32::MAX),
     };
-    let topic_of = |&((topic_id, _), _): &Wanted| topic_id;
+    let topic_of = |&((topic_id, _), _): &PartitionFetch| topic_id;
     let by_topic = fetches.chunk_by(|one, other| topic_of(one) == topic_of(other));
     let topics = by_topic.map(|of_topic| wire::FetchTopic {
         topic_id: topic_of(&of_topic[0]),
-        partitions: of_topic.iter().map(partition).collect(),
+        partitions: of_topic.iter().map(to_wire).collect(),
     });
 
+    // All fetches come from the same broker, so any of them has its id and epoch.
     let replica_state = match fetches.first() {
         Some((_, fetch)) => {
             wire::ReplicaState { replica_id: fetch.replica_id, replica_epoch: fetch.broker_epoch }
@@ -77,7 +81,7 @@ pub fn request(
 /// Splits `response`, which was decoded from `frame`, by partition. Returns `None` unless it has
 /// exactly the partitions of `fetches`, in the same order.
 pub fn answers(
-    fetches: &[Wanted],
+    fetches: &[PartitionFetch],
     response: &wire::FetchResponse<'_>,
     frame: &[u8],
 ) -> Option<Vec<Answer>> {
@@ -96,22 +100,27 @@ pub fn answers(
     }
 
     let pairs = fetches.iter().zip(parts);
-    Some(pairs.map(|(wanted, (_, part))| Answer::of(*wanted, part, frame)).collect())
+    Some(pairs.map(|(wanted, (_, part))| Answer::from_wire(*wanted, part, frame)).collect())
 }
 
 impl Answer {
-    pub fn lost((id, request): Wanted) -> Self {
+    pub fn lost((id, request): PartitionFetch) -> Self {
         Self { id, request, response: None, records: 0..0, spans: Vec::new(), corruption: None }
     }
 
-    pub fn refused(wanted: Wanted, error: ErrorCode, log_start: Option<Offset>) -> Self {
+    pub fn refused(wanted: PartitionFetch, error: ErrorCode, log_start: Option<Offset>) -> Self {
         let response =
             FetchResponse { error, hw: None, log_start, diverging: None, batches: Vec::new() };
         Self { response: Some(response), ..Self::lost(wanted) }
     }
 
     /// Converts one partition of a response, and verifies its batches.
-    fn of((id, request): Wanted, part: &wire::FetchedPartition<'_>, frame: &[u8]) -> Self {
+    fn from_wire(
+        (id, request): PartitionFetch,
+        part: &wire::FetchedPartition<'_>,
+        frame: &[u8],
+    ) -> Self {
+        // The records are a slice of the frame, so their address gives their position in it.
         let bytes = part.records.unwrap_or(&frame[..0]);
         let start_in_frame = bytes.as_ptr().addr() - frame.as_ptr().addr();
 

@@ -3,6 +3,12 @@
 //! Messages from the core ([`Replica`]) are held back until [`Hosted::release`], which follows the
 //! round's flush.
 //!
+//! A *round* is one pass of the task that serves this partition's shard, a subset of the broker's
+//! partitions. It has the current time, and collects the outputs in `round.out`. The core is the
+//! replication state machine, and decides without any I/O. `Partition` executes its writes to the
+//! log. The `witness`, if the broker has one, writes the process log: a record of every step, which
+//! `conform accept` checks against the model.
+//!
 //! | file in `hosted/` | job |
 //! |---|---|
 //! | `reads.rs` | fetches and lookups |
@@ -29,7 +35,7 @@ pub use room::Standing;
 use std::collections::BTreeMap;
 
 use super::fetcher::Answer;
-use super::parts::{Event, Outcome, Output, Proposal, Report, Round, Slot, Terms};
+use super::parts::{Event, Outcome, Output, ProduceOptions, Proposal, Report, Round, Slot};
 use super::retention::Retention;
 use crate::controller::{FlushReport, LogReport};
 use crate::partition::{Partition, Payload};
@@ -89,6 +95,7 @@ pub struct Hosted<D> {
     /// The metadata that decides which records to back up before a truncation. It is `None` in a
     /// standalone `Node`, which makes no backups and treats a damaged log as fatal.
     pub keeping: Option<Keeping>,
+    /// Whether this replica is in the ISR or the ELR, which decides if it fetches on a full disk.
     pub standing: Standing,
     /// The first place where the log was found damaged.
     pub damage: Option<String>,
@@ -105,7 +112,9 @@ pub struct Hosted<D> {
     /// The number of request ids that have been assigned.
     requests: u64,
     produces: BTreeMap<RequestId, PendingProduce>,
+    /// The DeleteRecords requests that wait for the followers.
     deletions: Vec<deletion::Deletion>,
+    /// The advance of the log start that waits for the controller's permission.
     planned: Option<deletion::Planned>,
     /// The log start in each follower's last fetch.
     follower_starts: BTreeMap<BrokerId, FollowerStart>,
@@ -127,7 +136,8 @@ pub struct Hosted<D> {
 impl<D: Disk> Hosted<D> {
     /// Hosts a partition, and rebuilds its producer state and time index from the log.
     pub fn new(
-        (id, name): (PartitionId, TopicPartition),
+        id: PartitionId,
+        name: TopicPartition,
         partition: Partition<D>,
         round: &Round<'_>,
     ) -> Self {
@@ -165,7 +175,7 @@ impl<D: Disk> Hosted<D> {
         };
 
         let read = hosted.read_log(round.wall_ms);
-        hosted.check(read);
+        hosted.or_note_failure(read);
         hosted
     }
 
@@ -226,15 +236,17 @@ impl<D: Disk> Hosted<D> {
         let leo_before = self.log().leo();
         let hw_before = self.replica().hw();
 
+        // Records that may be committed, and on no other broker, are copied before they go.
         let mut before_truncation = |after: &Replica, log: &Log<D>, from| {
             if let Some(keeping) = self.keeping {
-                let copy = keeping.keep((&self.name, hw_before), after, log, from)?;
+                let copy = keeping.copy_truncated(&self.name, hw_before, after, log, from)?;
                 self.kept.extend(copy);
             }
             Ok(())
         };
         self.partition.step(input, payload, watch, &mut before_truncation, &mut self.held);
 
+        // Note what the step has left to do: a checkpoint, deletions and the time index.
         let log = &self.partition.log;
         let has_stored_new_start = log.start() != start_before && !log.has_unstored_start();
         if has_stored_new_start || log.leo() < leo_before {
@@ -244,7 +256,7 @@ impl<D: Disk> Hosted<D> {
             self.has_deleted = true;
         }
         if self.partition.failure.is_none() {
-            self.retention.follow(log, (start_before, leo_before), payload, round.wall_ms);
+            self.retention.follow(log, start_before, leo_before, payload, round.wall_ms);
         }
 
         let effects = &self.held[held_before..];
@@ -256,8 +268,9 @@ impl<D: Disk> Hosted<D> {
         issued_fetch
     }
 
-    /// Records a disk error, which stops the broker at the end of the round.
-    pub fn check<T>(&mut self, result: Result<T, LogError>) -> Option<T> {
+    /// Returns the value, or else records the disk error, which stops the broker at the end of the
+    /// round.
+    pub fn or_note_failure<T>(&mut self, result: Result<T, LogError>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
             Err(error) => {
@@ -267,14 +280,14 @@ impl<D: Disk> Hosted<D> {
         }
     }
 
-    /// Like [`Self::check`] for a read, except that corruption does not stop the broker.
-    pub fn check_read<T>(&mut self, result: Result<T, LogError>) -> Option<T> {
+    /// Like [`Self::or_note_failure`] for a read, except that corruption does not stop the broker.
+    pub fn or_note_damage<T>(&mut self, result: Result<T, LogError>) -> Option<T> {
         match &result {
             Err(error @ LogError::Corrupt { .. }) if self.keeping.is_some() => {
                 self.note_damage(error);
                 None
             }
-            _ => self.check(result),
+            _ => self.or_note_failure(result),
         }
     }
 
@@ -364,7 +377,8 @@ impl<D: Disk> Hosted<D> {
     /// Handles a validated batch. The producer gets exactly one outcome, now or later.
     pub fn produce(
         &mut self,
-        (producer, Terms { acks, timeout_ms }): (Producer, Terms),
+        producer: Producer,
+        ProduceOptions { acks, timeout_ms }: ProduceOptions,
         bytes: &[u8],
         round: &mut Round<'_>,
     ) -> RequestId {
@@ -373,8 +387,12 @@ impl<D: Disk> Hosted<D> {
         let leo_before = self.log().leo();
 
         let request = self.next_request();
-        let append_time_ms =
-            header.has_append_time().then(|| self.partition.producers.first_time(&header));
+        // A retry gets the append time of its original.
+        let append_time_ms = if header.has_append_time() {
+            Some(self.partition.producers.first_time(&header))
+        } else {
+            None
+        };
         self.produces.insert(request, PendingProduce { producer, append_time_ms });
 
         if self.replica().leader().is_some() && !self.has_room() {
@@ -383,7 +401,7 @@ impl<D: Disk> Hosted<D> {
             return request;
         }
 
-        match self.partition.input_for(&header, (request, acks, timeout_ms), round.now_ms) {
+        match self.partition.input_for(&header, request, acks, timeout_ms, round.now_ms) {
             Ok(input) => {
                 self.step_with(input, Payload::Produced { bytes, records }, round);
             }
@@ -392,6 +410,7 @@ impl<D: Disk> Hosted<D> {
 
         if self.log().leo() > leo_before {
             round.out.push(Output::Event(Event::Appended { records, bytes: header.bytes }));
+            // The core sends no response for acks=0, but the request still needs its outcome.
             if acks == 0 {
                 self.acknowledge(request, ErrorCode::None.into(), round);
             }
@@ -423,10 +442,13 @@ impl<D: Disk> Hosted<D> {
     /// next one backs off for up to `max_backoff_ms`.
     pub fn fetched(
         &mut self,
-        (from, mut answer, frame): (BrokerId, Answer, &[u8]),
+        from: BrokerId,
+        mut answer: Answer,
+        frame: &[u8],
         max_backoff_ms: i64,
         round: &mut Round<'_>,
     ) {
+        // On a full disk, this removes the records from the response.
         let lacks_room = self.fit_to_disk(&mut answer, round);
         let Answer { request, response, records, spans, corruption, .. } = answer;
         if response.as_ref().is_some_and(|response| response.error == ErrorCode::CorruptMessage) {
@@ -453,6 +475,7 @@ impl<D: Disk> Hosted<D> {
         let issued_fetch = self.step_with(input, payload, round);
 
         let leo = self.replica().leo();
+        // A truncation below the high watermark has removed committed records.
         if leo < hw_before {
             round.out.push(Output::Event(Event::Lost {
                 name: self.name.clone(),
@@ -533,7 +556,7 @@ impl<D: Disk> Hosted<D> {
 
     /// Sends the messages that were held back during the round.
     pub fn release(&mut self, round: &mut Round<'_>) {
-        self.tell_strays(round);
+        self.review_copies(round);
         self.complete_deletions(round);
         self.release_held(round);
         self.send_fetch_if_due(round);

@@ -1,8 +1,12 @@
 //! Validates and converts a produced batch before the replica state machine sees it (rule G1).
+//!
+//! The limits come from the topic's settings, which are in two structs: `TopicConfig` and `Intake`.
+//! A batch that needs no change is not copied, but referred to by its position in the request's
+//! bytes, the *frame*.
 
 use ErrorCode::{CorruptMessage, InvalidRecord, InvalidTimestamp, MessageTooLarge};
 
-use super::parts::{Batch, NO_ROOM};
+use super::parts::{Batch, NO_MEMORY};
 use crate::partition::records::Rejection;
 use crate::server::settings::{Cleanup, Intake, TopicConfig};
 use crate::storage::log::batch::{self, BatchError, BatchHeader, CODECS, Record};
@@ -22,14 +26,19 @@ pub struct Inspector<'a> {
 
 impl Inspector<'_> {
     /// Returns the batch to append, or the error that Kafka would return. `bytes` is a slice of
-    /// `frame`. `room` is the memory available for decompression, in bytes. If the batch is
-    /// recompressed, the size of the new copy is subtracted from `room`.
-    pub fn admit(&self, bytes: &[u8], frame: &[u8], room: &mut usize) -> Result<Batch, Rejection> {
+    /// `frame`. `memory` is the memory available for decompression, in bytes. If the batch is
+    /// recompressed, the size of the new copy is subtracted from `memory`.
+    pub fn admit(
+        &self,
+        bytes: &[u8],
+        frame: &[u8],
+        memory: &mut usize,
+    ) -> Result<Batch, Rejection> {
         self.check_size(bytes)?;
         let unreadable = |error| unreadable(bytes, error);
         let header = batch::verify_single(bytes).map_err(unreadable)?;
-        let unpacked = batch::unpack_within(bytes, header, *room).map_err(unreadable)?;
-        let unpacked = unpacked.ok_or((MessageTooLarge, NO_ROOM))?;
+        let unpacked = batch::unpack_within(bytes, header, *memory).map_err(unreadable)?;
+        let unpacked = unpacked.ok_or((MessageTooLarge, NO_MEMORY))?;
         self.check_header(&header)?;
 
         let mut max_timestamp = i64::MIN;
@@ -39,20 +48,23 @@ impl Inspector<'_> {
             max_timestamp = max_timestamp.max(record.timestamp);
         }
 
+        // Recompress the batch if the topic's `compression.type` names another codec.
         let Intake { codec, gzip_level, zstd_level, has_append_time, .. } = self.intake;
         let mut recompressed = None;
         if let Some(codec) = codec
             && codec != header.compression()
         {
             let level = if CODECS[usize::from(codec)] == "gzip" { gzip_level } else { zstd_level };
-            let packed = unpacked.packed(bytes, codec, level).ok_or((MessageTooLarge, NO_ROOM))?;
+            let packed =
+                unpacked.packed(bytes, codec, level).ok_or((MessageTooLarge, NO_MEMORY))?;
             self.check_size(&packed)?;
-            *room = room.saturating_sub(packed.len());
+            *memory = memory.saturating_sub(packed.len());
             recompressed = Some(packed);
         }
 
         let start_in_frame = bytes.as_ptr().addr() - frame.as_ptr().addr();
         let batch = if has_append_time {
+            // The append time is set later, when the batch is appended.
             Batch::Unstamped(recompressed.unwrap_or_else(|| bytes.to_vec()))
         } else if header.max_timestamp != max_timestamp {
             // Some clients do not set the maximum timestamp, but the time index relies on it.

@@ -1,10 +1,16 @@
 //! A shard's parked (delayed) fetches, which wait for enough records or for their timeout
 //! (rule F9). A connection has at most one.
+//!
+//! A *shard* is a subset of the broker's partitions, served by one task. A fetch can involve
+//! several shards, and this file tracks only one shard's part of it. The shard passes its new
+//! results to the connection as a `FetchUpdate`. A `Ticket` identifies the request, and a
+//! *position* is a partition's place in it. `Hosted` is one replica on this broker, with its log
+//! and its pending requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::hosted::{FetchLimit, Hosted};
-use super::parts::{Fetched, Round, Share, Slot, Ticket, Wait};
+use super::parts::{FetchUpdate, Fetched, Round, Slot, Ticket, Wait};
 use crate::replica::io::{FetchRequest, RequestId};
 use crate::storage::disk::Disk;
 use crate::types::{Epoch, ErrorCode, Offset};
@@ -30,9 +36,9 @@ struct Fetch {
     bytes: usize,
     /// The position of the first partition that has records.
     first_with_records: Option<usize>,
-    /// The results that are in no [`Share`] yet, each with its partition's position.
-    unshared: Vec<(usize, Fetched)>,
-    /// Whether this fetch has had no [`Share`] yet.
+    /// The results that are in no [`FetchUpdate`] yet, each with its partition's position.
+    unsent: Vec<(usize, Fetched)>,
+    /// Whether this fetch has had no [`FetchUpdate`] yet.
     is_new: bool,
     /// Whether the fetch must complete at once, however few records it has.
     is_urgent: bool,
@@ -43,36 +49,36 @@ struct Fetch {
 struct Parked {
     ticket: Ticket,
     /// The partition's position in the request.
-    place: usize,
+    position: usize,
     request: RequestId,
     wanted: FetchRequest,
     /// The record bytes read for this partition.
     bytes: usize,
     /// The leader epoch and the offset that the fetch could read up to, at its last read.
-    seen: (Option<Epoch>, Offset),
+    read_state: (Option<Epoch>, Offset),
 }
 
 impl Fetch {
-    /// Returns how much the partition at position `place` may add to the response. `previous_bytes`
+    /// Returns how much the partition at `position` may add to the response. `previous_bytes`
     /// is the size of the partition's previous result, which the next read replaces.
-    fn limit(&self, place: usize, previous_bytes: usize) -> FetchLimit {
+    fn limit(&self, position: usize, previous_bytes: usize) -> FetchLimit {
         let bytes_of_others = self.bytes - previous_bytes;
         FetchLimit {
             bytes: self.wait.max_bytes.saturating_sub(bytes_of_others),
-            is_first: self.first_with_records.is_none_or(|first| place <= first),
+            is_first: self.first_with_records.is_none_or(|first| position <= first),
         }
     }
 
-    /// Replaces the result at position `place`, which had `previous_bytes` of records.
-    fn put(&mut self, place: usize, part: Fetched, previous_bytes: usize) {
+    /// Replaces the result at `position`, which had `previous_bytes` of records.
+    fn put(&mut self, position: usize, part: Fetched, previous_bytes: usize) {
         self.bytes = self.bytes - previous_bytes + part.records.len();
-        if part.records.len() > 0 && self.first_with_records.is_none_or(|first| place < first) {
-            self.first_with_records = Some(place);
+        if part.records.len() > 0 && self.first_with_records.is_none_or(|first| position < first) {
+            self.first_with_records = Some(position);
         }
         if part.error != ErrorCode::None || part.diverging.is_some() || part.is_full {
             self.is_urgent = true;
         }
-        self.unshared.push((place, part));
+        self.unsent.push((position, part));
     }
 
     fn is_over(&self, now_ms: i64) -> bool {
@@ -89,7 +95,7 @@ impl Fetches {
             deadline_ms: now_ms.saturating_add(wait.max_ms.into()),
             bytes: 0,
             first_with_records: None,
-            unshared: Vec::new(),
+            unsent: Vec::new(),
             is_new: true,
             is_urgent: false,
         };
@@ -101,7 +107,7 @@ impl Fetches {
     /// parked to wait for more records in that partition.
     pub fn read_first<D: Disk>(
         &mut self,
-        (ticket, place): Slot,
+        (ticket, position): Slot,
         id: PartitionId,
         wanted: FetchRequest,
         hosted: Option<&mut Hosted<D>>,
@@ -109,13 +115,13 @@ impl Fetches {
     ) {
         let fetch = self.by_connection.get_mut(&ticket.connection).expect("it has begun");
         let Some(hosted) = hosted else {
-            fetch.put(place, ErrorCode::NotLeaderOrFollower.into(), 0);
+            fetch.put(position, ErrorCode::NotLeaderOrFollower.into(), 0);
             return;
         };
 
-        let (request, part) = hosted.fetch(wanted, fetch.limit(place, 0), round);
+        let (request, part) = hosted.fetch(wanted, fetch.limit(position, 0), round);
         let bytes = part.records.len();
-        fetch.put(place, part, 0);
+        fetch.put(position, part, 0);
         if fetch.is_over(round.now_ms) {
             return;
         }
@@ -125,19 +131,20 @@ impl Fetches {
         if waiting.len() == waiting.capacity() {
             waiting.retain(|parked| pending(&mut self.by_connection, parked.ticket).is_some());
         }
-        let seen = hosted.epoch_and_read_limit(&wanted);
-        waiting.push(Parked { ticket, place, request, wanted, bytes, seen });
+        let read_state = hosted.epoch_and_read_limit(&wanted);
+        waiting.push(Parked { ticket, position, request, wanted, bytes, read_state });
     }
 
     /// Rereads a partition's parked fetches if their epoch or read limit has changed (rule F8).
+    /// Only those that must wait longer stay parked.
     pub fn reread<D: Disk>(&mut self, id: PartitionId, hosted: &mut Hosted<D>, round: &Round<'_>) {
         let Some(waiting) = self.parked.get_mut(&id) else { return };
         waiting.retain_mut(|parked| {
-            let seen = hosted.epoch_and_read_limit(&parked.wanted);
-            if parked.seen == seen {
+            let read_state = hosted.epoch_and_read_limit(&parked.wanted);
+            if parked.read_state == read_state {
                 return true;
             }
-            parked.seen = seen;
+            parked.read_state = read_state;
 
             let Some(fetch) = pending(&mut self.by_connection, parked.ticket) else { return false };
             // Do not reread a fetch that must complete at once. Other partitions may have been cut
@@ -147,10 +154,10 @@ impl Fetches {
                 return false;
             }
 
-            let limit = fetch.limit(parked.place, parked.bytes);
+            let limit = fetch.limit(parked.position, parked.bytes);
             let part = hosted.reread(parked.request, parked.wanted, limit, round);
             let previous_bytes = std::mem::replace(&mut parked.bytes, part.records.len());
-            fetch.put(parked.place, part, previous_bytes);
+            fetch.put(parked.position, part, previous_bytes);
             self.changed.insert(parked.ticket.connection);
             !fetch.is_over(round.now_ms)
         });
@@ -172,18 +179,18 @@ impl Fetches {
         self.changed.remove(&connection);
     }
 
-    /// Returns the earliest time at which [`Self::shares`] may time out a fetch.
+    /// Returns the earliest time at which [`Self::fetch_updates`] may time out a fetch.
     pub fn due_ms(&self) -> Option<i64> {
         self.due_ms
     }
 
-    /// Returns a [`Share`] for each fetch that has new results or has timed out.
-    pub fn shares(&mut self, now_ms: i64) -> Vec<Share> {
+    /// Returns a [`FetchUpdate`] for each fetch that has new results or has timed out.
+    pub fn fetch_updates(&mut self, now_ms: i64) -> Vec<FetchUpdate> {
         if self.due_ms.is_some_and(|due_ms| due_ms <= now_ms) {
             self.time_out(now_ms);
         }
         let changed = std::mem::take(&mut self.changed);
-        changed.into_iter().map(|connection| self.take_share(connection, now_ms)).collect()
+        changed.into_iter().map(|connection| self.take_update(connection, now_ms)).collect()
     }
 
     /// Marks the fetches that are past their deadline as changed, and finds the next deadline.
@@ -199,22 +206,22 @@ impl Fetches {
     }
 
     /// Takes the new results of a connection's fetch, and removes the fetch if it is complete.
-    fn take_share(&mut self, connection: u64, now_ms: i64) -> Share {
+    fn take_update(&mut self, connection: u64, now_ms: i64) -> FetchUpdate {
         let fetch = self.by_connection.get_mut(&connection).expect("it has changed");
-        let share = Share {
+        let update = FetchUpdate {
             ticket: fetch.ticket,
             is_followers: fetch.wait.is_followers,
-            parts: std::mem::take(&mut fetch.unshared),
+            parts: std::mem::take(&mut fetch.unsent),
             is_first: std::mem::take(&mut fetch.is_new),
             is_last: fetch.is_over(now_ms),
         };
 
-        if share.is_last {
+        if update.is_last {
             self.by_connection.remove(&connection);
         } else if self.due_ms.is_none_or(|due_ms| fetch.deadline_ms < due_ms) {
             self.due_ms = Some(fetch.deadline_ms);
         }
-        share
+        update
     }
 }
 
@@ -234,12 +241,12 @@ mod tests {
         for connection in 0..2 {
             fetches.begin(Ticket { connection, request: 0 }, wait, 0);
         }
-        assert!(fetches.shares(0).iter().all(|share| share.is_first && !share.is_last));
+        assert!(fetches.fetch_updates(0).iter().all(|update| update.is_first && !update.is_last));
 
         fetches.forget(0);
-        assert!(fetches.shares(99).is_empty());
-        let ended = fetches.shares(100);
-        assert!(matches!(ended[..], [Share { ticket: Ticket { connection: 1, .. }, .. }]));
+        assert!(fetches.fetch_updates(99).is_empty());
+        let ended = fetches.fetch_updates(100);
+        assert!(matches!(ended[..], [FetchUpdate { ticket: Ticket { connection: 1, .. }, .. }]));
         assert_eq!(fetches, Fetches::default());
     }
 }

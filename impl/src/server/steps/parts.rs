@@ -1,4 +1,9 @@
 //! A shard's inputs and outputs: the parts of requests and of their responses.
+//!
+//! A *shard* is a subset of the broker's partitions, served by one task. A connection splits each
+//! request into `Work` for the shards, and assembles the response from their `Outcome`s and
+//! `FetchUpdate`s. A shard works in *rounds*: it handles the queued work, flushes, and then sends
+//! its `Output`s.
 
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
@@ -17,7 +22,8 @@ use crate::types::{BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use crate::witness::{PartitionId, Witness};
 
 /// The error message for a batch that was rejected for lack of memory to decompress it.
-pub const NO_ROOM: &str = "the batch unpacks to over half of queued.max.request.bytes, or 256 MiB";
+pub const NO_MEMORY: &str =
+    "the batch unpacks to over half of queued.max.request.bytes, or 256 MiB";
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
@@ -39,14 +45,14 @@ pub type Parts<T> = Vec<(PartitionId, usize, T)>;
 /// One shard's part of a request.
 pub enum Work {
     /// Each batch says whether its producer's first batch came to this broker before it.
-    Produce(Terms, Parts<(Batch, bool)>),
+    Produce(ProduceOptions, Parts<(Batch, bool)>),
     Fetch(Wait, Parts<FetchRequest>),
     LookUp(Parts<Lookup>),
 }
 
 /// A produce request's acks and timeout.
 #[derive(Clone, Copy)]
-pub struct Terms {
+pub struct ProduceOptions {
     pub acks: i16,
     pub timeout_ms: i32,
 }
@@ -199,7 +205,7 @@ impl From<Rejection> for Outcome {
 }
 
 /// One shard's latest results for a fetch. They replace any earlier results of the same partitions.
-pub struct Share {
+pub struct FetchUpdate {
     pub ticket: Ticket,
     pub is_followers: bool,
     pub parts: Vec<(usize, Fetched)>,

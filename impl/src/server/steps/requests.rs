@@ -1,11 +1,17 @@
 //! Splits requests about records into work for the shards. Batches are validated here, so that the
 //! shards spend no time on that.
+//!
+//! A *shard* is a subset of the broker's partitions, served by one task. Splitting gives each shard
+//! its `Work`, in which every partition has its *position* in the request. It also gives an
+//! `Exchange`, which collects the results by position. A partition that fails here has its error in
+//! the exchange at once. The request's `Shape` is its list of topics and partitions, which the
+//! response repeats.
 
 use std::collections::BTreeMap;
 
 use super::exchange::{Asked, Exchange, Kind, Shape};
 use super::intake::Inspector;
-use super::parts::{Batch, Lookup, OFFSETS_TOPIC, Outcome, Parts, Terms, Wait, Work};
+use super::parts::{Batch, Lookup, OFFSETS_TOPIC, Outcome, Parts, ProduceOptions, Wait, Work};
 use crate::partition::records::Rejection;
 use crate::replica::io::{FetchRequest, OffsetSpec};
 use crate::server::settings::{Cleanup, Intake, TopicConfig};
@@ -51,7 +57,7 @@ pub trait Catalog {
 }
 
 /// The catalog and the limits that an incoming request is checked against.
-pub struct Door<'a> {
+pub struct Splitter<'a> {
     pub catalog: &'a dyn Catalog,
     /// The wall-clock time, or `None` to skip timestamp validation.
     pub wall_ms: Option<i64>,
@@ -62,7 +68,7 @@ pub struct Door<'a> {
     /// The limit on the record bytes in a fetch response. The first batch may exceed it.
     pub max_bytes: usize,
     /// The memory available for decompressing the batches of a produce.
-    pub room: usize,
+    pub memory: usize,
 }
 
 /// A request that awaits its results, and the work for each shard involved.
@@ -72,29 +78,31 @@ pub type Split = (Exchange, Vec<(usize, Work)>);
 type ByShard<T> = BTreeMap<usize, Parts<T>>;
 
 /// The fields common to fetches by topic id and by topic name.
-struct Wanted<'a> {
+struct CommonFetch<'a> {
     replica: ReplicaState,
     max_wait_ms: i32,
     min_bytes: i32,
     max_bytes: i32,
     session_id: i32,
-    topics: Vec<WantedTopic<'a>>,
+    topics: Vec<FetchTopic<'a>>,
 }
 
-struct WantedTopic<'a> {
+struct FetchTopic<'a> {
     /// `None` if the request names the topic by its id.
     name: Option<&'a str>,
     id: TopicId,
     partitions: &'a [wire::FetchPartition],
 }
 
-impl Door<'_> {
+impl Splitter<'_> {
     /// Splits `request`, which was decoded from `frame`. Returns `None` if it is not about records.
     pub fn split(&self, asked: Asked, request: &RequestBody<'_>, frame: &[u8]) -> Option<Split> {
         Some(match request {
             RequestBody::Produce(request) => self.produce(asked, request, frame),
-            RequestBody::Fetch(request) => self.fetch(asked, Wanted::by_id(request)),
-            RequestBody::FetchByName(request) => self.fetch(asked, Wanted::by_name(asked, request)),
+            RequestBody::Fetch(request) => self.fetch(asked, CommonFetch::by_id(request)),
+            RequestBody::FetchByName(request) => {
+                self.fetch(asked, CommonFetch::by_name(asked, request))
+            }
             RequestBody::ListOffsets(request) => self.list_offsets(asked, request),
             RequestBody::OffsetForLeaderEpoch(request) => self.end_offsets(asked, request),
             RequestBody::DeleteRecords(request) => self.delete_records(asked, request),
@@ -108,21 +116,24 @@ impl Door<'_> {
         let mut parts = ByShard::new();
         let mut outcomes = Vec::new();
         let mut shape = Shape::new();
-        let mut room = self.room;
+        let mut memory = self.memory;
 
         for topic in &request.topics {
             for partition in &topic.partitions {
+                // An idempotent producer's later batch must not overtake its first, so tell the
+                // shard whether the first has come here.
                 let header = BatchHeader::decode(partition.records.unwrap_or_default());
                 let follows_first = header.is_ok_and(|header| {
                     header.producer_id >= 0
                         && self.catalog.follows_first(topic.name, partition.partition, &header)
                 });
 
-                let place = outcomes.len();
-                match self.admit(request, topic.name, partition, frame, &mut room) {
+                let position = outcomes.len();
+                match self.admit(request, topic.name, partition, frame, &mut memory) {
                     Err(rejection) => outcomes.push(Some(rejection.into())),
                     Ok((Route { shard, id, .. }, batch)) => {
-                        parts.entry(shard).or_default().push((id, place, (batch, follows_first)));
+                        let part = (id, position, (batch, follows_first));
+                        parts.entry(shard).or_default().push(part);
                         outcomes.push(None);
                     }
                 }
@@ -133,19 +144,20 @@ impl Door<'_> {
 
         let acks = request.acks;
         let timeout_ms = request.timeout_ms.clamp(0, self.max_timeout_ms);
-        let work = work_by_shard(parts, |parts| Work::Produce(Terms { acks, timeout_ms }, parts));
+        let work =
+            work_by_shard(parts, |parts| Work::Produce(ProduceOptions { acks, timeout_ms }, parts));
         (Exchange::of_outcomes(asked, Kind::Produce { acks }, shape, outcomes), work)
     }
 
-    /// Validates one partition's batch, and returns it with its route. `room` is the memory that is
-    /// left for decompression.
+    /// Validates one partition's batch, and returns it with its route. `memory` is the number of
+    /// bytes that are left for decompression.
     fn admit(
         &self,
         request: &wire::ProduceRequest<'_>,
         topic: &str,
         partition: &wire::ProducePartition<'_>,
         frame: &[u8],
-        room: &mut usize,
+        memory: &mut usize,
     ) -> Result<(Route<'_>, Batch), Rejection> {
         let found = self.catalog.find(Named::Name(topic), partition.partition);
         let route = found.map_err(|error| (error, "there is no such partition"))?;
@@ -158,13 +170,13 @@ impl Door<'_> {
 
         let inspector =
             Inspector { config: route.config, intake: route.intake, wall_ms: self.wall_ms };
-        let batch = inspector.admit(partition.records.unwrap_or_default(), frame, room)?;
+        let batch = inspector.admit(partition.records.unwrap_or_default(), frame, memory)?;
         Ok((route, batch))
     }
 
     // ---- Fetch ----
 
-    fn fetch(&self, asked: Asked, mut wanted: Wanted<'_>) -> Split {
+    fn fetch(&self, asked: Asked, mut wanted: CommonFetch<'_>) -> Split {
         // As in Kafka, a fetch by the debugging consumer (replica id -2) reads only committed
         // records.
         if wanted.replica.replica_id == Some(BrokerId::DEBUGGER) {
@@ -181,18 +193,18 @@ impl Door<'_> {
         let mut parts = ByShard::new();
         let mut errors = Vec::new();
         let mut shape = Shape::new();
-        for WantedTopic { name, id, partitions } in wanted.topics {
+        for FetchTopic { name, id, partitions } in wanted.topics {
             let topic = match name {
                 Some(name) => Named::Name(name),
                 None => Named::Id(id),
             };
             for partition in partitions {
-                let place = errors.len();
+                let position = errors.len();
                 match self.catalog.find(topic, partition.partition) {
                     Err(error) => errors.push(Some(error)),
                     Ok(route) => {
                         let fetch = core_fetch(wanted.replica, partition);
-                        parts.entry(route.shard).or_default().push((route.id, place, fetch));
+                        parts.entry(route.shard).or_default().push((route.id, position, fetch));
                         errors.push(None);
                     }
                 }
@@ -202,6 +214,7 @@ impl Door<'_> {
         }
 
         let capped = |bytes: i32| (bytes.max(0) as usize).min(self.max_bytes);
+        // A fetch with an error in any partition does not wait for records.
         let has_errors = errors.iter().any(Option::is_some);
         let wait = Wait {
             is_followers: wanted.replica.replica_id.is_some(),
@@ -209,7 +222,7 @@ impl Door<'_> {
             max_bytes: capped(wanted.max_bytes),
             max_ms: if has_errors { 0 } else { wanted.max_wait_ms.clamp(0, self.max_wait_ms) },
         };
-        let exchange = Exchange::of_records(asked, (wait, parts.len()), shape, (error, &errors));
+        let exchange = Exchange::of_records(asked, wait, parts.len(), shape, error, &errors);
         (exchange, work_by_shard(parts, |parts| Work::Fetch(wait, parts)))
     }
 
@@ -286,10 +299,10 @@ impl Door<'_> {
     }
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> CommonFetch<'a> {
     fn by_id(request: &'a wire::FetchRequest<'_>) -> Self {
         let wire::FetchRequest { max_wait_ms, min_bytes, max_bytes, session_id, .. } = *request;
-        let topics = request.topics.iter().map(|topic| WantedTopic {
+        let topics = request.topics.iter().map(|topic| FetchTopic {
             name: None,
             id: topic.topic_id,
             partitions: &topic.partitions,
@@ -302,7 +315,7 @@ impl<'a> Wanted<'a> {
         let wire::FetchByNameRequest { max_wait_ms, min_bytes, max_bytes, session_id, .. } =
             *request;
         // From version 13 on, a fetch names its topics by id.
-        let topics = request.topics.iter().map(|topic| WantedTopic {
+        let topics = request.topics.iter().map(|topic| FetchTopic {
             name: (asked.version < 13).then_some(topic.name),
             id: topic.topic_id,
             partitions: &topic.partitions,
@@ -317,6 +330,7 @@ impl<'a> Wanted<'a> {
 fn offset_lookup(partition: &wire::ListPartition, replica_id: Option<BrokerId>) -> Option<Lookup> {
     let epoch = partition.current_leader_epoch;
     let lookup = match (partition.timestamp, replica_id) {
+        // Any replica responds to the debugging id. Only a broker adds an epoch, to have it flush.
         (wire::LATEST_TIMESTAMP, Some(BrokerId::DEBUGGER)) if epoch.is_some() => Lookup::FlushedEnd,
         (wire::LATEST_TIMESTAMP, Some(BrokerId::DEBUGGER)) => Lookup::LogEnd,
         (wire::LATEST_TIMESTAMP, Some(_)) => Lookup::LeaderEnd(epoch),

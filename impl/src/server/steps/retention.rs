@@ -3,6 +3,10 @@
 //! The work happens elsewhere. The leader deletes by advancing the log start in the core, and its
 //! followers adopt that offset. Each replica compacts its own log
 //! ([`crate::storage::log::cleaner`]).
+//!
+//! A *cleaning* is one compaction. It runs in another task and writes new segments, which are then
+//! *swapped* in. As in Kafka, the part of the log that is not yet compacted is *dirty*. `Times` is
+//! the log's time index.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +21,7 @@ use crate::types::Offset;
 use crate::witness::Watch;
 
 /// A self-contained cleaner job, which can run outside the shard's task.
-pub struct Order<D> {
+pub struct CleaningJob<D> {
     pub cleaning: Cleaning,
     pub policy: Policy,
     pub disk: D,
@@ -27,12 +31,12 @@ pub struct Order<D> {
 }
 
 /// The result of a cleaning: the new segments and their time index, or else the error together with
-/// the job's [`Order::base`].
-pub type Successors = Result<(Cleaned, Times), (LogError, Offset)>;
+/// the job's [`CleaningJob::base`].
+pub type CleaningResult = Result<(Cleaned, Times), (LogError, Offset)>;
 
-impl<D: Disk + Clone> Order<D> {
+impl<D: Disk + Clone> CleaningJob<D> {
     /// Writes the new segments beside the old ones.
-    pub fn run(self) -> Successors {
+    pub fn run(self) -> CleaningResult {
         let Self { cleaning, policy, disk, base, wall_ms } = self;
         let mut times = Times::default();
         let index_batch = |header: &_, segment| times.append(header, segment, wall_ms);
@@ -74,7 +78,8 @@ impl Retention {
     pub fn follow(
         &mut self,
         log: &Log<impl Disk>,
-        (start_before, leo_before): (Offset, Offset),
+        start_before: Offset,
+        leo_before: Offset,
         payload: Payload<'_>,
         wall_ms: i64,
     ) {
@@ -167,7 +172,8 @@ impl Retention {
     /// Returns the cleaning that is due, if any.
     pub fn plan(
         &mut self,
-        (log, hw): (&Log<impl Disk>, Offset),
+        log: &Log<impl Disk>,
+        hw: Offset,
         config: TopicConfig,
         wall_ms: i64,
     ) -> Option<Cleaning> {
@@ -175,6 +181,7 @@ impl Retention {
             return None;
         }
 
+        // Only committed records that are old enough may be compacted.
         let upto = match config.min_compaction_lag_ms {
             0 => hw,
             lag_ms => self.older_than(log, lag_ms, wall_ms).min(hw),
@@ -192,8 +199,12 @@ impl Retention {
 
         let is_due = can_remove_tombstones
             || (!cleaning.dirty.is_empty() && (is_dirty_enough || is_overdue));
-        self.cleaning = is_due.then_some(cleaning.dirty.end);
-        is_due.then_some(cleaning)
+        if !is_due {
+            self.cleaning = None;
+            return None;
+        }
+        self.cleaning = Some(cleaning.dirty.end);
+        Some(cleaning)
     }
 
     /// Swaps in the cleaned segments and their time index. Discards them and returns false if the

@@ -1,10 +1,14 @@
 //! A shard: a subset of the broker's partitions, which are stepped together.
 //!
 //! A shard works in rounds. A round first handles the queued work and the timers. It then collects
-//! fetch results ([`Shard::shares`]), flushes ([`Shard::begin_flushes`], [`Shard::end_flush`]),
-//! completes delayed produces ([`Shard::complete`]) and responds ([`Shard::release`]). Each phase
-//! is a separate call, so that the replay of a model trace can skip the phases that are separate
-//! actions in the model.
+//! fetch results ([`Shard::fetch_updates`]), flushes ([`Shard::begin_flushes`],
+//! [`Shard::end_flush`]), completes delayed produces ([`Shard::complete`]) and responds
+//! ([`Shard::release`]). Each phase is a separate call, so that the replay of a model trace can
+//! skip the phases that are separate actions in the model.
+//!
+//! `Hosted` is one replica on this broker, with its log and its pending requests. A `Ticket`
+//! identifies a request, and a `Slot` one partition in it. A partition is *touched* once the round
+//! has used it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -13,8 +17,10 @@ use super::coordinator::{Coordinator, Loader, Question};
 use super::fetcher::Answer;
 use super::hosted::{Hosted, Producer};
 use super::parked::Fetches;
-use super::parts::{Batch, OFFSETS_TOPIC, Output, Parts, Round, Share, Slot, Terms, Ticket, Work};
-use super::retention::Order;
+use super::parts::{
+    Batch, FetchUpdate, OFFSETS_TOPIC, Output, Parts, ProduceOptions, Round, Slot, Ticket, Work,
+};
+use super::retention::CleaningJob;
 use crate::groups;
 use crate::server::metadata::Metadata;
 use crate::storage::disk::Disk;
@@ -107,7 +113,7 @@ impl<D: Disk> Shard<D> {
     /// Removes a partition, and completes the requests that wait for it.
     pub fn unhost(&mut self, id: PartitionId, round: &mut Round<'_>) -> Option<Hosted<D>> {
         let mut hosted = self.hosted.remove(&id)?;
-        hosted.tell_strays(round);
+        hosted.review_copies(round);
         hosted.refuse_all(ErrorCode::NotLeaderOrFollower, round);
         if let Some(coordinator) = self.coordinators.remove(&id) {
             coordinator.resign(round);
@@ -148,19 +154,19 @@ impl<D: Disk> Shard<D> {
     /// Handles this shard's part of the request in `frame`.
     pub fn take(&mut self, ticket: Ticket, work: Work, frame: &[u8], round: &mut Round<'_>) {
         match work {
-            Work::Produce(terms, parts) => self.produce(ticket, terms, parts, frame, round),
+            Work::Produce(options, parts) => self.produce(ticket, options, parts, frame, round),
             Work::Fetch(wait, parts) => {
                 self.fetches.begin(ticket, wait, round.now_ms);
-                for (id, place, wanted) in parts {
+                for (id, position, wanted) in parts {
                     self.touch(id);
                     let hosted = self.hosted.get_mut(&id).map(Box::as_mut);
-                    self.fetches.read_first((ticket, place), id, wanted, hosted, round);
+                    self.fetches.read_first((ticket, position), id, wanted, hosted, round);
                 }
             }
             Work::LookUp(parts) => {
-                for (id, place, lookup) in parts {
-                    if let Some(hosted) = self.serving(id, (ticket, place), round) {
-                        hosted.look_up(lookup, (ticket, place), round);
+                for (id, position, lookup) in parts {
+                    if let Some(hosted) = self.serving(id, (ticket, position), round) {
+                        hosted.look_up(lookup, (ticket, position), round);
                     }
                 }
             }
@@ -171,13 +177,13 @@ impl<D: Disk> Shard<D> {
     fn produce(
         &mut self,
         ticket: Ticket,
-        terms: Terms,
+        options: ProduceOptions,
         parts: Parts<(Batch, bool)>,
         frame: &[u8],
         round: &mut Round<'_>,
     ) {
-        for (id, place, (mut batch, follows_first)) in parts {
-            let slot = (ticket, place);
+        for (id, position, (mut batch, follows_first)) in parts {
+            let slot = (ticket, position);
             let Some(hosted) = self.serving(id, slot, round) else { continue };
             let bytes = match &mut batch {
                 Batch::InFrame(range) => &frame[range.clone()],
@@ -190,11 +196,11 @@ impl<D: Disk> Shard<D> {
 
             // The producer has sent an earlier batch here, which the partition does not know.
             // Appending this one would put it ahead of that batch.
-            if follows_first && hosted.partition.would_begin_with(bytes, terms.acks) {
+            if follows_first && hosted.partition.would_begin_with(bytes, options.acks) {
                 round.out.push(Output::Outcome(slot, ErrorCode::OutOfOrderSequenceNumber.into()));
                 continue;
             }
-            hosted.produce((Producer::Client(slot), terms), bytes, round);
+            hosted.produce(Producer::Client(slot), options, bytes, round);
         }
     }
 
@@ -236,15 +242,13 @@ impl<D: Disk> Shard<D> {
         let max_backoff_ms = self.config.fetch_backoff_ms;
         for answer in answers {
             if let Some(hosted) = self.touch(answer.id) {
-                hosted.fetched((from, answer, frame), max_backoff_ms, round);
+                hosted.fetched(from, answer, frame, max_backoff_ms, round);
             }
         }
     }
 
-    /// Handles a consumer group request. `asked` holds an id and the request, and the reply carries
-    /// the same id.
-    pub fn ask(&mut self, id: PartitionId, asked: (u64, Question), round: &mut Round<'_>) {
-        let (number, question) = asked;
+    /// Handles a consumer group request. The reply will carry `number`.
+    pub fn ask(&mut self, id: PartitionId, number: u64, question: Question, round: &mut Round<'_>) {
         match self.coordinator(id, round) {
             Ok((coordinator, hosted)) => coordinator.ask(hosted, number, question, round),
             Err(error) => round.out.push(Output::Reply(number, Box::new(Err(error)))),
@@ -257,6 +261,7 @@ impl<D: Disk> Shard<D> {
         let loader = self.loaders.remove(&id);
         let hosted = self.hosted.get_mut(&id).ok_or(ErrorCode::NotCoordinator)?;
 
+        // A coordinator lasts only while this broker can write in the epoch of its loading.
         let epoch = hosted.writable_epoch();
         let is_stale = self.coordinators.get(&id).is_some_and(|loaded| Ok(loaded.epoch) != epoch);
         if is_stale && let Some(coordinator) = self.coordinators.remove(&id) {
@@ -268,6 +273,7 @@ impl<D: Disk> Shard<D> {
         })?;
         self.touched.insert(id);
 
+        // Each call loads one more part of the log.
         if !self.coordinators.contains_key(&id) {
             let end = hosted.replica().loadable().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
             let mut loader = loader.unwrap_or_default();
@@ -317,12 +323,14 @@ impl<D: Disk> Shard<D> {
             }
         }
 
+        // Begin the cleaner's next pass over the partitions.
         if timers.uncleaned.is_empty()
             && is_due(&mut timers.cleaning_at, config.cleaner_backoff_ms, now_ms)
         {
             timers.uncleaned.extend(self.hosted.keys());
         }
 
+        // Run the timers of the groups that this shard coordinates.
         let Some(offsets_topic) = metadata.topic_named(OFFSETS_TOPIC) else { return };
         for id in offsets_topic.partition_ids() {
             if let Ok((coordinator, hosted)) = self.coordinator(id, round) {
@@ -332,7 +340,7 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Returns the cleaner's next job. The cleaner visits each partition once, and then backs off.
-    pub fn next_cleaning(&mut self, wall_ms: i64) -> Option<(PartitionId, Order<D>)>
+    pub fn next_cleaning(&mut self, wall_ms: i64) -> Option<(PartitionId, CleaningJob<D>)>
     where
         D: Clone,
     {
@@ -343,9 +351,9 @@ impl<D: Disk> Shard<D> {
                 self.timers.inquiries.insert(id, compacted_upto);
             }
             if let Some(hosted) = self.touch(id)
-                && let Some(order) = hosted.plan_cleaning(wall_ms, map_bytes)
+                && let Some(job) = hosted.plan_cleaning(wall_ms, map_bytes)
             {
-                return Some((id, order));
+                return Some((id, job));
             }
         }
         None
@@ -362,13 +370,13 @@ impl<D: Disk> Shard<D> {
     /// Returns the new fetch results. Results for a follower may be sent at once, so that the
     /// follower writes while this broker flushes. Results for a consumer must wait for the flushes,
     /// like all other output.
-    pub fn shares(&mut self, round: &Round<'_>) -> Vec<Share> {
+    pub fn fetch_updates(&mut self, round: &Round<'_>) -> Vec<FetchUpdate> {
         for id in &self.touched {
             if let Some(hosted) = self.hosted.get_mut(id) {
                 self.fetches.reread(*id, hosted, round);
             }
         }
-        self.fetches.shares(round.now_ms)
+        self.fetches.fetch_updates(round.now_ms)
     }
 
     /// Removes deleted segments, then returns the flushes that are due, each with its file.
@@ -388,7 +396,8 @@ impl<D: Disk> Shard<D> {
     /// Passes the result of a flush from [`Self::begin_flushes`] to its partition.
     pub fn end_flush(
         &mut self,
-        (id, flush): (PartitionId, Flush),
+        id: PartitionId,
+        flush: Flush,
         result: Result<(), String>,
         round: &Round<'_>,
     ) {
@@ -438,13 +447,13 @@ pub fn unless_overdue(
     sent_ms: i64,
     round: &mut Round<'_>,
 ) -> Option<Work> {
-    let Work::Produce(terms, parts) = &work else { return Some(work) };
-    if terms.acks == 0 || round.now_ms - sent_ms <= terms.timeout_ms.max(QUEUE_MS).into() {
+    let Work::Produce(options, parts) = &work else { return Some(work) };
+    if options.acks == 0 || round.now_ms - sent_ms <= options.timeout_ms.max(QUEUE_MS).into() {
         return Some(work);
     }
 
-    for (_, place, _) in parts {
-        round.out.push(Output::Outcome((ticket, *place), ErrorCode::RequestTimedOut.into()));
+    for (_, position, _) in parts {
+        round.out.push(Output::Outcome((ticket, *position), ErrorCode::RequestTimedOut.into()));
     }
     None
 }
@@ -468,7 +477,7 @@ mod tests {
         let is_refused = |(acks, timeout_ms, now_ms)| {
             let mut round = Round { now_ms, wall_ms: 0, witness: None, out: Vec::new() };
             let parts = vec![((TopicId([1; 16]), 0), 0, (Batch::InFrame(0..0), false))];
-            let work = Work::Produce(Terms { acks, timeout_ms }, parts);
+            let work = Work::Produce(ProduceOptions { acks, timeout_ms }, parts);
             let left = unless_overdue(Ticket { connection: 0, request: 0 }, work, 0, &mut round);
             assert_eq!(round.out.len(), usize::from(left.is_none()));
             left.is_none()

@@ -1,5 +1,10 @@
 //! Runs log cleaning, checkpoints and the flushes of closed segments in separate tasks, because
 //! they take too long for a round.
+//!
+//! `Worker` is the task of a shard, which serves a subset of the broker's partitions. A *round* is
+//! one pass of its loop, and the background tasks report back by `Mail`. A *cleaning* is one
+//! compaction. Its new segments replace the old ones in a *swap* of several steps, with flushes in
+//! between. A *closing* is the flushes that a log needs after it has rolled or deleted segments.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +18,7 @@ use crate::server::frames::lock;
 use crate::server::shared::Mail;
 use crate::server::steps::hosted::Hosted;
 use crate::server::steps::parts::Round;
-use crate::server::steps::retention::Successors;
+use crate::server::steps::retention::CleaningResult;
 use crate::storage::log::Closing;
 use crate::witness::PartitionId;
 
@@ -25,7 +30,7 @@ pub struct Cleaner {
     partition: PartitionId,
     is_cancelled: Arc<AtomicBool>,
     /// Has no segments if the task has only flushed a step of the swap.
-    done: oneshot::Receiver<Option<Successors>>,
+    done: oneshot::Receiver<Option<CleaningResult>>,
 }
 
 impl Worker {
@@ -34,15 +39,17 @@ impl Worker {
         if self.cleaner.is_some() || self.metadata.keeps_everything() {
             return Ok(());
         }
-        let Some((partition, order)) = self.shard.next_cleaning(wall_ms) else { return Ok(()) };
-        self.start_cleaner(partition, order.policy.is_cancelled.clone(), || Ok(Some(order.run())))
+        let Some((partition, job)) = self.shard.next_cleaning(wall_ms) else { return Ok(()) };
+        let is_cancelled = job.policy.is_cancelled.clone();
+        self.start_cleaner(partition, is_cancelled, || Ok(Some(job.run())))
     }
 
+    /// Runs `work` in the cleaner's task. The shard gets [`Mail::Cleaned`] unless it has cancelled.
     fn start_cleaner(
         &mut self,
         partition: PartitionId,
         is_cancelled: Arc<AtomicBool>,
-        work: impl FnOnce() -> Result<Option<Successors>, ServerError> + Send + 'static,
+        work: impl FnOnce() -> Result<Option<CleaningResult>, ServerError> + Send + 'static,
     ) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
         let shard_number = self.number;
@@ -50,12 +57,12 @@ impl Worker {
         self.cleaner = Some(Cleaner { partition, is_cancelled: is_cancelled.clone(), done });
 
         self.common.shared.spawn("cleaner", async move {
-            let successors = work()?;
+            let result = work()?;
             shared.host.settle().await;
             if !is_cancelled.load(Ordering::SeqCst) {
                 shared.send(shard_number, Mail::Cleaned(partition));
             }
-            drop(finish.send(successors));
+            drop(finish.send(result));
             Ok(())
         })
     }
@@ -74,11 +81,11 @@ impl Worker {
             return Ok(());
         };
 
-        if let Some(successors) = done {
-            hosted.cleaned(successors, round);
+        if let Some(result) = done {
+            hosted.cleaned(result, round);
         } else {
             let continued = hosted.partition.log.continue_swap();
-            hosted.check(continued);
+            hosted.or_note_failure(continued);
         }
 
         let Some(flushes) = hosted.log().swap_flushes() else { return Ok(()) };
@@ -97,6 +104,11 @@ impl Worker {
         let advanced = self.shard.all().filter(|hosted| hosted.log().has_unstored_start());
         let mut logs: Vec<_> = advanced.map(Hosted::for_checkpoint).collect();
         Ok(lock(&self.common.storage).dirs().store_starts(&mut logs)?)
+    }
+
+    /// Cancels the cleaning, whichever partition it is of.
+    pub(super) async fn cancel_any_cleaning(&mut self) {
+        self.cancel_cleaning(|_| true).await;
     }
 
     /// Cancels the cleaning if its partition satisfies `must_cancel`, and waits for the cleaner to
@@ -164,7 +176,7 @@ impl Worker {
             }
             if let Some(hosted) = self.shard.touch(*id) {
                 let finished = hosted.partition.log.finish_closing(closing);
-                hosted.check(finished);
+                hosted.or_note_failure(finished);
             }
         }
         self.replaced.clear();

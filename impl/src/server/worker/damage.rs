@@ -2,6 +2,11 @@
 //!
 //! If the damage is found later, the broker first restarts to get a new broker epoch. The ISR, the
 //! ELR and in-flight fetches all assume that a log is not lost within a broker epoch.
+//!
+//! `Worker` is the task of a shard, which serves a subset of the broker's partitions.
+//! `storage.damaged` has the closed logs that were found damaged at startup, and `self.damaged` the
+//! open ones that were found damaged since. To *set aside* records is to keep them in a stray
+//! directory for the operator, instead of deleting them.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,7 +48,7 @@ impl Damage {
 impl Worker {
     /// Returns true if this replica's log is damaged, and waits for its repair. A damaged log that
     /// is not needed is renamed to a stray directory, or deleted if its topic was deleted.
-    pub(super) fn stays_offline(
+    pub(super) fn awaits_repair(
         &mut self,
         id: PartitionId,
         topic: &Topic,
@@ -57,7 +62,7 @@ impl Worker {
         let Some(damaged) = storage.damaged.get(&name).cloned() else { return Ok(false) };
 
         // The log may also be that of an earlier topic with the same name.
-        let is_of_this_topic = damaged.topic_id.is_none_or(|own| own == topic_id);
+        let is_of_this_topic = damaged.topic_id.is_none_or(|stored_id| stored_id == topic_id);
         if is_of_this_topic {
             if controller.partition().replicas.contains(&shared.settings.node_id) {
                 return Ok(true);
@@ -126,6 +131,7 @@ impl Worker {
             shared.metrics.damaged_partitions.dec_by((count_before - self.damaged.len()) as i64);
         }
 
+        // Restart only if another replica can take over, and the quorum can elect it.
         let controllers = self.damaged.iter().filter_map(|id| self.metadata.controller(*id));
         let mut in_sync = controllers.flat_map(|controller| &controller.partition().isr);
         let has_other_in_sync = in_sync.any(|broker| *broker != shared.settings.node_id);

@@ -1,4 +1,10 @@
 //! Opens, updates and deletes a shard's replicas to match the metadata.
+//!
+//! `Worker` is the task of a shard, which serves a subset of the broker's partitions. To *host* a
+//! replica is to open its log and serve it. Each partition has its own `Controller`: the state
+//! machine in the metadata that decides its leader and ISR. A replica's `Keeping` is the metadata
+//! that tells whether its log may be the last copy of committed records. Such a log is *set aside*
+//! in a stray directory instead of being deleted.
 
 use std::sync::Arc;
 
@@ -11,7 +17,7 @@ use crate::partition::Partition;
 use crate::replica;
 use crate::server::error::ServerError;
 use crate::server::frames::lock;
-use crate::server::journal::last_copy;
+use crate::server::journal::last_copy_message;
 use crate::server::metadata::{Metadata, Topic};
 use crate::server::settings::Cleanup;
 use crate::server::steps::hosted::{Hosted, Keeping, Standing};
@@ -88,8 +94,8 @@ impl Worker {
     ) -> Result<(), ServerError> {
         for id @ (_, index) in topic.partition_ids() {
             if self.common.shared.shard_of(topic, index) == self.number {
-                let known = before.and_then(|before| before.partition(index));
-                self.apply_partition(known, id, topic, round).await?;
+                let previous = before.and_then(|before| before.partition(index));
+                self.apply_partition(previous, id, topic, round).await?;
             }
         }
         Ok(())
@@ -124,11 +130,11 @@ impl Worker {
         self.common.shared.settings.log_dirs.iter().any(|folder| files.room(folder) == Room::Enough)
     }
 
-    /// Opens, updates or removes this broker's replica of a partition, as `topic` requires. `known`
-    /// is the partition's state in the metadata that was applied before, if any.
+    /// Opens, updates or removes this broker's replica of a partition, as `topic` requires.
+    /// `previous` is the partition's state in the metadata that was applied before, if any.
     pub(super) async fn apply_partition(
         &mut self,
-        known: Option<&Controller>,
+        previous: Option<&Controller>,
         id: PartitionId,
         topic: &Topic,
         round: &mut Round<'_>,
@@ -139,40 +145,45 @@ impl Worker {
         let controller = &topic.partitions[index as usize];
         let is_assigned = controller.partition().replicas.contains(&me);
 
-        // A replica that was offline or had no log has not seen the state `known`.
+        // A replica that was offline or had no log has not seen the state `previous`.
         let was_offline = self.offline.ids.remove(&id);
         let was_uncreated = self.uncreated.remove(&id);
-        let known = if was_offline || was_uncreated { None } else { known };
+        let previous = if was_offline || was_uncreated { None } else { previous };
 
-        let may_have_log =
-            is_assigned || known.is_none_or(|known| known.partition().replicas.contains(&me));
+        // A log that was found damaged at startup stays closed until it is repaired.
+        let may_have_log = is_assigned
+            || previous.is_none_or(|previous| previous.partition().replicas.contains(&me));
         if may_have_log
             && self.shard.get(id).is_none()
-            && self.stays_offline(id, topic, controller, round)?
+            && self.awaits_repair(id, topic, controller, round)?
         {
             return Ok(());
         }
 
-        // A log is given up only once the leader has responded, because the leader may be dead and
-        // this log the last copy.
-        let keeping = self.keeping(id, known, controller);
+        // A log is given up for two reasons. The log of a compacted topic may have missed
+        // tombstones, and must then be copied again. Or a reassignment has removed the replica.
+        let keeping = self.keeping(id, previous, controller);
         let is_outdated = self.is_outdated(id, controller);
-        let copies_again = topic.config.cleanup != Cleanup::Delete
+        let must_copy_again = topic.config.cleanup != Cleanup::Delete
             && (is_outdated || controller.reassignment().adding.contains(&me))
-            && has_yet_to_fetch(me, known, controller);
+            && has_yet_to_fetch(me, previous, controller);
         let is_removed = may_have_log && !keeping.is_assigned && keeping.has_leader;
-        if (copies_again || is_removed)
+
+        // That must wait until the leader has responded to a probe, because the leader may be dead
+        // and this log the last copy. Meanwhile the replica is offline.
+        if (must_copy_again || is_removed)
             && self.has_log(id, topic)
             && !self.offline.is_served(id, controller)
         {
             self.offline.ids.insert(id);
             return Ok(());
         }
-        if copies_again {
+        if must_copy_again {
             let why = "may have missed tombstones, and copies the whole log again";
             self.unhost(id, topic, keeping, why, round).await?;
         }
 
+        // Open the replica. A round creates only a few logs, so a new one may have to wait.
         let is_new = is_assigned && self.shard.get(id).is_none();
         if is_new {
             if !self.has_log(id, topic) && !self.admit_creation(id, round) {
@@ -183,28 +194,47 @@ impl Worker {
             round.now_ms = shared.now_ms();
         }
 
-        if let Some(hosted) = self.shard.touch(id) {
-            hosted.configure(topic.config);
-            let forgotten = self.metadata.highest_forgotten_producer(topic, index);
-            hosted.partition.producers.may_have_forgotten(forgotten);
-            hosted.keeping = Some(keeping);
-            hosted.standing = Standing::of(me, controller.partition());
-
-            let image = controller.image();
-            let notice = controller.notice(me);
-            let differs = |known: &Controller| known.image() != image || known.notice(me) != notice;
-            if is_new || known.is_none_or(differs) {
-                hosted.apply(image, notice, round);
-            }
-            if let Some(known) = known {
-                shared.of_change(topic, index, known, controller);
-            }
-        }
-
+        self.update_replica(previous, id, topic, keeping, is_new, round);
         if !is_assigned && may_have_log {
             self.unhost(id, topic, keeping, REMOVED, round).await?;
         }
         Ok(())
+    }
+
+    /// Passes the topic's settings and the partition's state to the replica, if it is hosted.
+    /// `is_new` says that it has only just been opened.
+    fn update_replica(
+        &mut self,
+        previous: Option<&Controller>,
+        id: PartitionId,
+        topic: &Topic,
+        keeping: Keeping,
+        is_new: bool,
+        round: &mut Round<'_>,
+    ) {
+        let Some(hosted) = self.shard.touch(id) else { return };
+        let shared = &self.common.shared;
+        let me = shared.settings.node_id;
+        let (_, index) = id;
+        let controller = &topic.partitions[index as usize];
+
+        hosted.configure(topic.config);
+        let forgotten = self.metadata.highest_forgotten_producer(topic, index);
+        hosted.partition.producers.may_have_forgotten(forgotten);
+        hosted.keeping = Some(keeping);
+        hosted.standing = Standing::of(me, controller.partition());
+
+        // The image is the same for all replicas, and the notice is for this one alone.
+        let image = controller.image();
+        let notice = controller.notice(me);
+        let differs =
+            |previous: &Controller| previous.image() != image || previous.notice(me) != notice;
+        if is_new || previous.is_none_or(differs) {
+            hosted.apply(image, notice, round);
+        }
+        if let Some(previous) = previous {
+            shared.log_partition_change(topic, index, previous, controller);
+        }
     }
 
     /// Returns whether this round may create the partition's log, and if so, counts the creation.
@@ -246,7 +276,7 @@ impl Worker {
     fn keeping(
         &self,
         id: PartitionId,
-        known: Option<&Controller>,
+        previous: Option<&Controller>,
         controller: &Controller,
     ) -> Keeping {
         let me = self.common.shared.settings.node_id;
@@ -256,11 +286,12 @@ impl Worker {
 
         // An elected broker is in the ISR before it has truncated (rule EP2).
         let lacks_room = self.shard.get(id).is_some_and(Hosted::has_postponed_metadata);
-        let in_sync_epoch = known
-            .filter(|known| !known.awaits_start() && !lacks_room)
+        let in_sync_epoch = previous
+            .filter(|previous| !previous.awaits_start() && !lacks_room)
             .map(Controller::partition)
-            .filter(|known| known.isr.contains(&me))
-            .map(|known| known.leader_epoch);
+            .filter(|previous| previous.isr.contains(&me))
+            .map(|previous| previous.leader_epoch);
+        // The epoch of the last unclean election counts only if it is after `in_sync_epoch`.
         let unclean = self.metadata.last_unclean_epoch(id, me);
 
         Keeping {
@@ -316,12 +347,13 @@ impl Worker {
         }
         if may_be_last_copy || is_outdated {
             for stray in storage.dirs().set_aside(name, offsets)? {
-                shared.set_aside(name, &last_copy(&stray), &stray);
+                shared.set_aside(name, &last_copy_message(&stray), &stray);
             }
         } else {
             storage.dirs().remove(std::slice::from_ref(name))?;
         }
-        shared.of_partition(name, "replica-removed", json!({}), &format!("this broker {why}"));
+        let message = format!("this broker {why}");
+        shared.log_partition_event(name, "replica-removed", json!({}), &message);
         Ok(())
     }
 
@@ -365,7 +397,7 @@ impl Worker {
             fetch_max_bytes: settings.fetch_max_bytes,
         };
         let partition = Partition::new(settings.node_id, config, log, hw);
-        let mut hosted = Hosted::new((id, name), partition, round);
+        let mut hosted = Hosted::new(id, name, partition, round);
         hosted.has_lost_front = has_lost_front;
         hosted.inherit(copies);
         self.shard.host(id, hosted);
@@ -374,15 +406,16 @@ impl Worker {
 }
 
 /// Whether this replica is about to catch up with a leader from which it has not fetched since the
-/// state `known`. A replica of a compacted topic must then discard a log that may have missed
+/// state `previous`. A replica of a compacted topic must then discard a log that may have missed
 /// tombstones. That is so if it is being added, because it may have been removed before, and a
 /// removal always bumps the leader epoch.
 ///
 /// Discarding the log is safe, because no pending proposal can add this replica to the ISR. Such a
 /// proposal needs a fetch from the replica in the current leader epoch and broker epoch.
-fn has_yet_to_fetch(me: BrokerId, known: Option<&Controller>, now: &Controller) -> bool {
+fn has_yet_to_fetch(me: BrokerId, previous: Option<&Controller>, now: &Controller) -> bool {
     let now = now.partition();
     let is_eligible = now.isr.contains(&me) || now.elr.contains(&me);
-    let is_new_epoch = known.is_none_or(|known| known.partition().leader_epoch != now.leader_epoch);
+    let is_new_epoch =
+        previous.is_none_or(|previous| previous.partition().leader_epoch != now.leader_epoch);
     now.replicas.contains(&me) && !is_eligible && now.leader.is_some() && is_new_epoch
 }

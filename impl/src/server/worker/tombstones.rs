@@ -5,6 +5,10 @@
 //! loss. A replica with expired tombstones therefore asks all the other replicas. It then
 //! records the result in the metadata, where a replica that is later restored from a backup finds
 //! it.
+//!
+//! `Worker` is the task of a shard, which serves a subset of the broker's partitions. It starts an
+//! `Inquiry` in the background. A *purge* is the permission, recorded in the metadata, to remove a
+//! partition's tombstones below an offset.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,13 +38,13 @@ impl Worker {
         if self.is_inquiring {
             return Ok(());
         }
-        let own = self.shard.take_inquiries();
-        if own.is_empty() {
+        let compacted_here = self.shard.take_inquiries();
+        if compacted_here.is_empty() {
             return Ok(());
         }
 
         let mut epochs = BTreeMap::new();
-        for &id in own.keys() {
+        for &id in compacted_here.keys() {
             if let Some(hosted) = self.shard.get(id) {
                 epochs.insert(id, hosted.log().epochs().to_vec());
             }
@@ -51,7 +55,7 @@ impl Worker {
         let shard_number = self.number;
         self.is_inquiring = true;
         self.common.shared.spawn("cleaner", async move {
-            let everywhere = inquiry.ask_replicas(own).await;
+            let everywhere = inquiry.ask_replicas(compacted_here).await;
             let recorded = inquiry.record(everywhere).await;
             inquiry.shared.send(shard_number, Mail::Compacted(recorded));
             Ok(())

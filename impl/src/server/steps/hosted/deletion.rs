@@ -3,6 +3,12 @@
 //! The controller must allow a deletion before the log start advances, so that a follower can tell
 //! it from a leader whose disk is wrong (rule W2). Followers learn the new log start from their
 //! next fetch.
+//!
+//! `Hosted` is one replica on this broker, with its log and its pending requests. A *round* is one
+//! pass of the task that serves this partition's shard, a subset of the broker's partitions. It has
+//! the current time, and collects the outputs in `round.out`. A `Slot` identifies one partition of
+//! one request, and gets exactly one outcome. The replica's *checks* come with the metadata, and
+//! have `deletable`: the offset below which the controller has allowed deletions.
 
 use super::Hosted;
 use crate::controller::CheckInput;
@@ -38,7 +44,8 @@ impl<D: Disk> Hosted<D> {
     /// Starts a DeleteRecords of the records below `to`, where -1 means the high watermark.
     pub(super) fn delete_records(
         &mut self,
-        (to, timeout_ms): (i64, i32),
+        to: i64,
+        timeout_ms: i32,
         slot: Slot,
         round: &mut Round<'_>,
     ) {
@@ -94,6 +101,7 @@ impl<D: Disk> Hosted<D> {
         }
 
         let from = self.log().start();
+        // Below metadata version 3 there are no checks, and a deletion needs no permission.
         let to = match self.replica().checks() {
             Some(checks) => checks.deletable.unwrap_or_default().min(planned.start),
             None => planned.start,
@@ -124,6 +132,7 @@ impl<D: Disk> Hosted<D> {
 
     /// Returns the deletion that this leader needs the controller to allow, if any.
     pub fn wanted_deletion(&self) -> Option<CheckInput> {
+        // If no replica has the log's first records, their absence must be allowed too.
         let lost_front = self.has_lost_front.then(|| self.log().start());
         let below = self.planned.map(|planned| planned.start).max(lost_front)?;
         if self.replica().may_delete_below(below) {
@@ -150,6 +159,7 @@ impl<D: Disk> Hosted<D> {
             _ => return Some(ErrorCode::NotLeaderOrFollower.into()),
         };
 
+        // A follower's log start counts only if it was reported in this leader epoch.
         let has_deleted = |replica| {
             if replica == &leader.isr.leader {
                 return self.log().start() >= deletion.to;

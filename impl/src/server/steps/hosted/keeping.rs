@@ -5,6 +5,10 @@
 //!
 //! Any other truncation may be stale: its leader may have been deposed, and a later one may have
 //! committed the records (docs/recovery.md). Those get a *provisional* copy.
+//!
+//! A stray directory lies beside the log, and no replica serves it. A copy that is *set aside*
+//! stays there, and the operator is warned. A provisional copy is deleted silently once it is
+//! obsolete. It is set aside too if an unclean election comes first.
 
 use std::ops::Range;
 
@@ -46,9 +50,10 @@ impl Keeping {
     /// aside if this log may be the last copy of committed records, or if an assigned replica
     /// truncates below its high watermark. `hw` is the high watermark before the step, and `after`
     /// is the replica's state after the step.
-    pub(super) fn keep<D: Disk>(
+    pub(super) fn copy_truncated<D: Disk>(
         self,
-        (name, hw): (&TopicPartition, Offset),
+        name: &TopicPartition,
+        hw: Offset,
         after: &Replica,
         log: &Log<D>,
         from: Offset,
@@ -59,21 +64,26 @@ impl Keeping {
             log.check(from..from)?;
         }
 
+        // A log in memory has no directory beside which a copy could go.
         let Some(directory) = log.disk().directory() else { return Ok(None) };
-        let copy = |from, epochs| stray::copy(name, &log.over(directory.clone()), from, hw, epochs);
+        let directory_log = || log.over(directory.clone());
 
-        let is_committed = self.is_assigned && after.leo() < hw;
-        if from < log.leo() && (is_committed || self.may_be_last_copy(log)) {
-            return Ok(Some(Kept::SetAside(copy(from, None)?)));
+        let drops_committed = self.is_assigned && after.leo() < hw;
+        if from < log.leo() && (drops_committed || self.may_be_last_copy(log)) {
+            let provisional_epochs = None;
+            let stray = stray::copy(name, &directory_log(), from, hw, provisional_epochs)?;
+            return Ok(Some(Kept::SetAside(stray)));
         }
 
+        // Otherwise only the records that have diverged from the leader's get a provisional copy.
         let diverged = from.max(after.leo());
         if !self.is_assigned || diverged >= log.leo() {
             return Ok(None);
         }
         let first_epoch = epoch_at(log.epochs(), diverged);
         let truncated_in = after.registration().map(|partition| partition.leader_epoch);
-        let stray = copy(diverged, Some([first_epoch, truncated_in]))?;
+        let provisional_epochs = Some([first_epoch, truncated_in]);
+        let stray = stray::copy(name, &directory_log(), diverged, hw, provisional_epochs)?;
         let copy = Provisional { stray, first_epoch, truncated_in };
         Ok(Some(Kept::Provisional { copy, first_seen_ms: None }))
     }
@@ -110,14 +120,14 @@ impl Provisional {
 
 impl<D: Disk> Hosted<D> {
     /// Tells the operator of each copy that must stay, and deletes those that are obsolete.
-    pub fn tell_strays(&mut self, round: &mut Round<'_>) {
+    pub fn review_copies(&mut self, round: &mut Round<'_>) {
         for kept in std::mem::take(&mut self.kept) {
             let stray = match kept {
                 Kept::SetAside(stray) => stray,
                 Kept::Provisional { copy, .. } if copy.may_be_last_copy(self.keeping) => {
                     let Some(directory) = self.log().disk().directory() else { continue };
                     let handed_over = copy.hand_over(directory);
-                    let Some(stray) = self.check(handed_over) else { continue };
+                    let Some(stray) = self.or_note_failure(handed_over) else { continue };
                     stray
                 }
                 Kept::Provisional { copy, first_seen_ms } => {
@@ -151,6 +161,6 @@ impl<D: Disk> Hosted<D> {
     fn remove_copy(&mut self, copy: &Stray) {
         let Some(directory) = self.log().disk().directory() else { return };
         let removed = stray::remove(&self.name, directory, copy);
-        self.check(removed);
+        self.or_note_failure(removed);
     }
 }

@@ -1,4 +1,11 @@
 //! A leader's reads: fetches, and lookups of offsets.
+//!
+//! `Hosted` is one replica on this broker, with its log and its pending requests. The *core* is the
+//! partition's replication state machine, `Replica`. It decides which offsets a request may read,
+//! and leaves its response in `held`. This file then reads the records, as a `Piece`: bytes in
+//! memory, or a range of a file for a zero-copy send. A fetch is *parked* while it waits for
+//! records. The `witness`, if the broker has one, writes the process log: a record of every step,
+//! which `conform accept` checks against the model.
 
 use super::{FollowerStart, Hosted};
 use crate::partition::records::headers;
@@ -95,7 +102,7 @@ impl<D: Disk> Hosted<D> {
             let one_batch = FetchLimit { bytes: 0, ..limit };
             read = self.read_range(request, is_from_follower, range, one_batch, round);
         }
-        let Some(Records { piece, has_more }) = self.check_read(read) else {
+        let Some(Records { piece, has_more }) = self.or_note_damage(read) else {
             return self.error_of_failed_read(is_from_follower).into();
         };
 
@@ -138,7 +145,8 @@ impl<D: Disk> Hosted<D> {
         let has_more = extent.next < upto;
 
         let must_copy = is_from_follower || skips_empty_batches;
-        let (mut bytes, in_file) = self.read(from, extent, must_copy, round.witness.is_some())?;
+        let is_witnessed = round.witness.is_some();
+        let (mut bytes, in_file) = self.read(from, extent, must_copy, is_witnessed)?;
         if skips_empty_batches {
             bytes = without_empty_batches(&bytes);
         }
@@ -160,36 +168,38 @@ impl<D: Disk> Hosted<D> {
     ) -> Result<(Vec<u8>, Option<Piece>), LogError> {
         let length = extent.bytes.end - extent.bytes.start;
         let disk = self.partition.log.disk_mut();
-        let shared =
+        let open_file =
             if must_copy || length < COPIED_BYTES { None } else { disk.share(&extent.file)? };
         let mut records = Vec::new();
-        if length > 0 && (shared.is_none() || is_witnessed) {
+        if length > 0 && (open_file.is_none() || is_witnessed) {
             records = disk.read_at(&extent.file, extent.bytes.start, length)?.into_owned();
         }
 
         // Only a broker verifies what it reads. A standalone `Node` has no `keeping`.
         if self.keeping.is_some() {
-            match shared {
+            match open_file {
                 Some(_) => self.log().check_extent(from, &extent)?,
                 None => self.log().check_read(&records, from..extent.next)?,
             }
         }
-        Ok((records, shared.map(|file| Piece::InFile(Handle(file), extent.bytes))))
+        Ok((records, open_file.map(|file| Piece::InFile(Handle(file), extent.bytes))))
     }
 
     // ---- Lookups ----
 
-    /// Outputs the result of a lookup. That of a DeleteRecords follows when it completes.
+    /// Outputs the result of a lookup, which is a request for one offset. That of a DeleteRecords
+    /// follows when it completes. `slot` identifies the request, and the partition in it.
     pub fn look_up(&mut self, lookup: Lookup, slot: Slot, round: &mut Round<'_>) {
         let request = self.next_request();
-        let list =
+        let list_offset =
             |current_epoch, wanted| ReplicaInput::list_offset(request, current_epoch, wanted);
         let log_end = Outcome { offset: Some(self.log().leo()), ..ErrorCode::None.into() };
 
         let outcome = match lookup {
-            Lookup::Offset(epoch, wanted) => self.ask_core(list(epoch, wanted), round),
+            Lookup::Offset(epoch, wanted) => self.ask_core(list_offset(epoch, wanted), round),
+            // The latest offset is the high watermark, which bounds the search.
             Lookup::Time(epoch, ms) => {
-                match self.ask_core(list(epoch, OffsetSpec::Latest), round) {
+                match self.ask_core(list_offset(epoch, OffsetSpec::Latest), round) {
                     Outcome { offset: Some(hw), .. } => self.look_up_time(hw, ms),
                     refused => refused,
                 }
@@ -200,12 +210,14 @@ impl<D: Disk> Hosted<D> {
             // Look up the earliest offset and discard it, so that the replica state machine checks
             // the role and the epoch. That lookup does not depend on the high watermark.
             Lookup::LeaderEnd(epoch) => {
-                match self.ask_core(list(epoch, OffsetSpec::Earliest), round) {
+                match self.ask_core(list_offset(epoch, OffsetSpec::Earliest), round) {
                     refused @ Outcome { offset: None, .. } => refused,
                     _ => Outcome { epoch: self.replica().log().epochs.latest(), ..log_end },
                 }
             }
             Lookup::LogEnd => log_end,
+            // A broker asks this before a reassignment removes another replica. This one then
+            // flushes at the end of the round, before the outcome is sent.
             Lookup::FlushedEnd => {
                 self.expect_removal(round.now_ms);
                 log_end
@@ -218,7 +230,7 @@ impl<D: Disk> Hosted<D> {
                 _ => ErrorCode::FencedLeaderEpoch.into(),
             },
             Lookup::Delete { to, timeout_ms } => {
-                return self.delete_records((to, timeout_ms), slot, round);
+                return self.delete_records(to, timeout_ms, slot, round);
             }
         };
         round.out.push(Output::Outcome(slot, outcome));
@@ -249,7 +261,7 @@ impl<D: Disk> Hosted<D> {
             times.first_at(self.log(), hw, ms)
         };
 
-        match self.check_read(found) {
+        match self.or_note_damage(found) {
             Some(Some(record)) => Outcome {
                 offset: Some(record.offset),
                 epoch: Some(record.epoch),

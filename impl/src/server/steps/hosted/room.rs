@@ -1,4 +1,9 @@
 //! What a replica does on a full disk: it takes no more records, but goes on with everything else.
+//!
+//! `Hosted` is one replica on this broker, with its log and its pending requests. A disk's
+//! *reserve* is some files that only take up space, and that small writes may use up. Before a
+//! truncation, a replica copies the affected records to a stray directory, so even a truncation
+//! needs room. If there is none, the fetch response or the metadata that would cause it must wait.
 
 use klog_host::Room;
 
@@ -94,6 +99,7 @@ impl<D: Disk> Hosted<D> {
             return false;
         }
 
+        // `deletable` is the offset below which the controller has allowed deletions.
         let deletable = replica.checks().and_then(|checks| checks.deletable);
         let may_delete = deletable.is_none_or(|deletable| deletable > self.log().start());
         let is_needed = self.standing == Standing::Eligible
@@ -129,7 +135,10 @@ impl<D: Disk> Hosted<D> {
     /// Returns the lowest offset from which this response may make the replica copy its records.
     fn copied_from(&self, response: &FetchResponse) -> Option<Offset> {
         let log = self.replica().log();
-        let shared_end = response.diverging.map_or(log.leo, |(_, end)| end);
+        let shared_end = match response.diverging {
+            Some((_, end)) => end,
+            None => log.leo,
+        };
         // In these cases the follower may discard its whole log, and start over.
         let may_start_over =
             response.error == ErrorCode::OffsetOutOfRange || Some(shared_end) <= response.log_start;
@@ -140,6 +149,7 @@ impl<D: Disk> Hosted<D> {
     }
 
     /// Applies metadata, or postpones it until the records that it truncates can be copied.
+    /// `notice` has the controller's instructions for this replica.
     pub fn apply(&mut self, image: MetadataImage, notice: Notice, round: &mut Round<'_>) {
         self.postponed = None;
         let has_room = self.has_room_to_apply(&image.partition, notice);

@@ -1,5 +1,9 @@
 //! A log's summary: its producer state and time index. Both can be rebuilt from the batches. The
 //! broker stores them periodically, so that at startup it reads only the later batches.
+//!
+//! `Hosted` is one replica on this broker, with its log and its pending requests. Its time index is
+//! part of `retention`. Only a broker stores summaries. A standalone `Node` does not, and is
+//! recognised by having no `keeping`.
 
 use klog_host::Limit;
 
@@ -16,7 +20,7 @@ const SPACING: u64 = 16;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Summarized {
     bytes: u64,
-    since: u64,
+    appended_since: u64,
 }
 
 impl<D: Disk> Hosted<D> {
@@ -27,6 +31,7 @@ impl<D: Disk> Hosted<D> {
         let hw = replica.hw();
         let retention = &mut self.retention;
 
+        // Find the offsets from which the time index and the producer state must be rebuilt.
         let times_from;
         let producers_from;
         if let Some((summary_end, summary)) = log.summary() {
@@ -60,14 +65,14 @@ impl<D: Disk> Hosted<D> {
         }
 
         let log = self.log();
-        let Summarized { bytes, since } = self.summarized;
+        let Summarized { bytes, appended_since } = self.summarized;
         let has_rolled = log.segment_base(log.leo()) == log.leo();
         let is_due_after_flush = log.flushed() == log.leo()
-            && (has_rolled || Limit::SummaryBytes.is_exceeded_by(since as usize));
-        if since >= bytes * SPACING && (is_due_after_flush || log.would_roll(appended)) {
+            && (has_rolled || Limit::SummaryBytes.is_exceeded_by(appended_since as usize));
+        if appended_since >= bytes * SPACING && (is_due_after_flush || log.would_roll(appended)) {
             self.summarize();
         }
-        self.summarized.since += appended;
+        self.summarized.appended_since += appended;
     }
 
     /// Saves the producer state and the time index in the log's summary file. After corruption or a
@@ -80,7 +85,7 @@ impl<D: Disk> Hosted<D> {
             log.remove_summary().ok();
         } else if self.keeping.is_some() && has_room {
             let bytes = log.store_summary(&(producers, &self.retention)).unwrap_or(0);
-            self.summarized = Summarized { bytes, since: 0 };
+            self.summarized = Summarized { bytes, appended_since: 0 };
         }
     }
 }

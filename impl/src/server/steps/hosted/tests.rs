@@ -1,5 +1,9 @@
 //! Tests that every kind of truncation copies records to a stray directory if they may be the last
 //! copy.
+//!
+//! `Hosted` is one replica on this broker, with its log and its pending requests. A *stray
+//! directory* lies beside the log, and keeps truncated records for the operator. `Keeping` is the
+//! metadata that decides what goes there. Its `unclean` is the epoch of the last unclean election.
 
 use super::*;
 use crate::controller::{Controller, Elr};
@@ -13,17 +17,29 @@ use crate::wire::TopicId;
 
 const LEADER: BrokerId = BrokerId(1);
 
+/// The condition of the follower's log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    Sound,
+    Damaged,
+}
+
 /// Starts epoch 1 on a follower that has three records of epoch 0. The follower receives
 /// `response`, or is removed from the partition if `response` is `None`. Returns the record counts
 /// of its log and its stray directory.
-fn drops(response: Option<FetchResponse>, unclean: Option<Epoch>, is_damaged: bool) -> [u64; 2] {
-    drops_and_then(response, unclean, is_damaged, |_, _| ())
+fn drops(
+    response: Option<FetchResponse>,
+    unclean: Option<Epoch>,
+    condition: Condition,
+) -> [u64; 2] {
+    drops_and_then(response, unclean, condition, |_, _| ())
 }
 
+/// Like [`drops`], but calls `then` on the follower before the records are counted.
 fn drops_and_then(
     response: Option<FetchResponse>,
     unclean: Option<Epoch>,
-    is_damaged: bool,
+    condition: Condition,
     then: impl FnOnce(&mut Hosted<FsDisk>, &mut Round<'_>),
 ) -> [u64; 2] {
     let folder = tempfile::tempdir().unwrap();
@@ -37,7 +53,7 @@ fn drops_and_then(
     for offset in 0..3 {
         log.append_leader(&batch, Offset(offset), Epoch(0)).unwrap();
     }
-    if is_damaged {
+    if condition == Condition::Damaged {
         // Corrupt the log by changing the first batch's base offset from 0 to 2.
         let disk = log.disk_mut();
         let name = format!("{:020}.log", 0);
@@ -50,7 +66,7 @@ fn drops_and_then(
     let config = Config { broker_epoch: BrokerEpoch(2), lag_max_ms: 1, fetch_max_bytes: 1 };
     let id = (TopicId([1; 16]), 0);
     let partition = Partition::new(me, config, log, None);
-    let mut hosted = Hosted::new((id, ("t".to_owned(), 0)), partition, round);
+    let mut hosted = Hosted::new(id, ("t".to_owned(), 0), partition, round);
     hosted.keeping = Some(Keeping {
         unclean,
         has_leader: true,
@@ -65,13 +81,16 @@ fn drops_and_then(
     image.partition.replicas.retain(|replica| *replica == LEADER || response.is_some());
     hosted.step(ReplicaInput::metadata(0, image, Notice::NONE), round);
     if let Some(ReplicaEffect::SendFetch { fetch, .. }) = hosted.held.pop() {
-        hosted.fetched((LEADER, Answer { response, ..Answer::lost((id, fetch)) }, &[]), 0, round);
+        let answer = Answer { response, ..Answer::lost((id, fetch)) };
+        hosted.fetched(LEADER, answer, &[], 0, round);
     }
 
     then(&mut hosted, round);
     [hosted.log(), &open("t-0.1-stray")].map(|log| log.leo().0 - log.start().0)
 }
 
+/// Returns a fetch response from a leader whose log starts at `start`. If `end` is given, the
+/// response says that epoch 0 ends there.
 fn response(error: ErrorCode, start: u64, end: Option<u64>) -> FetchResponse {
     let log_start = Some(Offset(start));
     let diverging = end.map(|end| (Epoch(0), Offset(end)));
@@ -93,7 +112,7 @@ fn a_report_claims_no_epoch_for_a_gap_at_the_log_start() {
     let round = &mut Round { now_ms: 0, wall_ms: 0, witness: None, out: Vec::new() };
     let config = Config { broker_epoch: BrokerEpoch(1), lag_max_ms: 1, fetch_max_bytes: 1 };
     let partition = Partition::new(LEADER, config, log, None);
-    let mut hosted = Hosted::new(((TopicId([1; 16]), 0), ("t".to_owned(), 0)), partition, round);
+    let mut hosted = Hosted::new((TopicId([1; 16]), 0), ("t".to_owned(), 0), partition, round);
     let mut image = Controller::new(vec![LEADER], 1, Elr::On).image();
     image.partition.leader = None;
     image.partition.leader_epoch = Epoch(2);
@@ -104,20 +123,29 @@ fn a_report_claims_no_epoch_for_a_gap_at_the_log_start() {
 
 #[test]
 fn a_truncation_that_removes_no_record_needs_no_room() {
-    drops_and_then(Some(response(ErrorCode::None, 0, None)), None, false, |hosted, _| {
-        assert!(hosted.bytes_of_copy(Offset(2)).is_some());
-        assert_eq!(hosted.bytes_of_copy(Offset(3)), None);
-    });
+    drops_and_then(
+        Some(response(ErrorCode::None, 0, None)),
+        None,
+        Condition::Sound,
+        |hosted, _| {
+            assert!(hosted.bytes_of_copy(Offset(2)).is_some());
+            assert_eq!(hosted.bytes_of_copy(Offset(3)), None);
+        },
+    );
 }
 
 #[test]
 fn a_log_is_not_truncated_at_a_damaged_offset() {
-    assert_eq!(drops(Some(response(ErrorCode::None, 0, Some(1))), None, true), [3, 0]);
+    assert_eq!(
+        drops(Some(response(ErrorCode::None, 0, Some(1))), None, Condition::Damaged),
+        [3, 0]
+    );
 }
 
 #[test]
 fn what_is_dropped_after_an_unclean_election_is_set_aside_and_otherwise_only_what_diverged() {
     let response = |error, start, end| Some(response(error, start, end));
+    // Each case has the number of records that stay in the log, and the number that have diverged.
     let ways = [
         ("diverged", response(ErrorCode::None, 0, Some(1)), 1, 2),
         ("T9, diverged", response(ErrorCode::None, 2, Some(2)), 0, 1),
@@ -126,8 +154,12 @@ fn what_is_dropped_after_an_unclean_election_is_set_aside_and_otherwise_only_wha
         ("reassigned away", None, 0, 0),
     ];
     for (way, response, left, diverged) in ways {
-        assert_eq!(drops(response.clone(), Some(Epoch(1)), false), [left, 3 - left], "{way}");
-        assert_eq!(drops(response, Some(Epoch(0)), false), [left, diverged], "{way}");
+        assert_eq!(
+            drops(response.clone(), Some(Epoch(1)), Condition::Sound),
+            [left, 3 - left],
+            "{way}"
+        );
+        assert_eq!(drops(response, Some(Epoch(0)), Condition::Sound), [left, diverged], "{way}");
     }
 }
 
@@ -145,24 +177,25 @@ fn commit_another_record(hosted: &mut Hosted<FsDisk>, round: &mut Round<'_>) {
     let payload = Payload::Produced { bytes, records: 1 };
     let produce = ReplicaInput::produce(0, RequestId(0), 0, 1, 0);
     hosted.partition.step(produce, payload, None, &mut |_, _, _| Ok(()), &mut Vec::new());
-    hosted.tell_strays(round);
+    hosted.review_copies(round);
 }
 
 #[test]
 fn a_truncated_record_is_kept_until_it_cannot_be_the_last_copy_of_a_committed_one() {
     let diverged = || Some(response(ErrorCode::None, 0, Some(1)));
-    let undecided = drops_and_then(diverged(), None, false, |hosted, round| {
-        hosted.tell_strays(round);
+    let undecided = drops_and_then(diverged(), None, Condition::Sound, |hosted, round| {
+        hosted.review_copies(round);
         assert!(round.out.is_empty(), "most truncations are no cause for a warning");
     });
     assert_eq!(undecided, [1, 2]);
-    assert_eq!(drops_and_then(diverged(), None, false, commit_another_record), [2, 0]);
+    assert_eq!(drops_and_then(diverged(), None, Condition::Sound, commit_another_record), [2, 0]);
 
-    let after_an_election_by_logs = drops_and_then(diverged(), None, false, |hosted, round| {
-        hosted.keeping.as_mut().unwrap().unclean = Some(Epoch(2));
-        commit_another_record(hosted, round);
-        assert!(matches!(round.out[..], [Output::Event(Event::SetAside { .. })]));
-    });
+    let after_an_election_by_logs =
+        drops_and_then(diverged(), None, Condition::Sound, |hosted, round| {
+            hosted.keeping.as_mut().unwrap().unclean = Some(Epoch(2));
+            commit_another_record(hosted, round);
+            assert!(matches!(round.out[..], [Output::Event(Event::SetAside { .. })]));
+        });
     assert_eq!(after_an_election_by_logs, [2, 2]);
 }
 
@@ -176,7 +209,7 @@ fn a_replica_flushes_while_another_may_be_removed_for_it() {
     let config = Config { broker_epoch: BrokerEpoch(1), lag_max_ms: 1, fetch_max_bytes: 1 };
     let id = (TopicId([1; 16]), 0);
     let partition = Partition::new(LEADER, config, log, None);
-    let mut hosted = Hosted::new((id, ("t".to_owned(), 0)), partition, round);
+    let mut hosted = Hosted::new(id, ("t".to_owned(), 0), partition, round);
 
     assert!(!hosted.must_flush(0));
     hosted.expect_removal(0);

@@ -1,4 +1,11 @@
 //! A replica's log maintenance: flushes, rolls and compaction.
+//!
+//! `Hosted` is one replica on this broker, with its log and its pending requests. A *round* is one
+//! pass of the task that serves this partition's shard, a subset of the broker's partitions. It has
+//! the current time, and collects the outputs in `round.out`. A *cleaning* is one compaction of the
+//! log. It is planned here, runs in another task, and writes new segments, which are then swapped
+//! in. A tombstone is removed only below `clean_everywhere`, the offset up to which every replica
+//! has compacted.
 
 use super::Hosted;
 use crate::partition::Partition;
@@ -6,7 +13,7 @@ use crate::partition::records::headers;
 use crate::replica::io::ReplicaInput;
 use crate::server::settings::TopicConfig;
 use crate::server::steps::parts::{Event, Output, Round};
-use crate::server::steps::retention::{Order, Successors};
+use crate::server::steps::retention::{CleaningJob, CleaningResult};
 use crate::storage::disk::Disk;
 use crate::storage::log::Flush;
 use crate::storage::log::cleaner::Policy;
@@ -50,7 +57,7 @@ impl<D: Disk> Hosted<D> {
         }
         self.unflushed_since_ms = None;
         let begun = self.partition.log.start_flush();
-        self.check(begun)
+        self.or_note_failure(begun)
     }
 
     /// Reports a flush to the replica state machine. A failed flush counts as a failed write
@@ -75,7 +82,7 @@ impl<D: Disk> Hosted<D> {
         let Some(latest_ms) = timestamps.max() else { return };
         if self.retention.is_too_late(self.log(), self.config, latest_ms) {
             let rolled = self.partition.log.roll_now();
-            self.check(rolled);
+            self.or_note_failure(rolled);
         }
         self.summarize_if_due(bytes.len() as u64);
     }
@@ -86,7 +93,7 @@ impl<D: Disk> Hosted<D> {
             && self.has_room_for_upkeep()
         {
             let rolled = self.partition.log.roll_now();
-            self.check(rolled);
+            self.or_note_failure(rolled);
         }
     }
 
@@ -94,7 +101,7 @@ impl<D: Disk> Hosted<D> {
     pub fn delete_segments(&mut self) {
         if std::mem::take(&mut self.has_deleted) && self.partition.failure.is_none() {
             let deleted = self.partition.log.delete_segments();
-            self.check(deleted);
+            self.or_note_failure(deleted);
         }
     }
 
@@ -125,7 +132,7 @@ impl<D: Disk> Hosted<D> {
     }
 
     /// Returns a job for the cleaner, if a cleaning is due. `map_bytes` limits its map of keys.
-    pub fn plan_cleaning(&mut self, wall_ms: i64, map_bytes: usize) -> Option<Order<D>>
+    pub fn plan_cleaning(&mut self, wall_ms: i64, map_bytes: usize) -> Option<CleaningJob<D>>
     where
         D: Clone,
     {
@@ -135,23 +142,24 @@ impl<D: Disk> Hosted<D> {
         self.roll_if_due(wall_ms);
 
         let Partition { log, producers, replica, .. } = &self.partition;
-        let cleaning = self.retention.plan((log, replica.hw()), self.config, wall_ms)?;
+        let cleaning = self.retention.plan(log, replica.hw(), self.config, wall_ms)?;
         let policy = Policy {
             horizon_ms: wall_ms.saturating_add_unsigned(self.config.tombstone_ms),
             expires_ms: wall_ms,
             clean_everywhere: self.retention.clean_everywhere,
+            // The producer state is rebuilt from these batches, so their headers must stay.
             pinned: producers.bases().collect(),
             map_bytes,
             room: self.room_for_cleaning(),
             ..Policy::default()
         };
         let base = log.segment_base(log.start());
-        Some(Order { cleaning, policy, disk: log.disk().clone(), base, wall_ms })
+        Some(CleaningJob { cleaning, policy, disk: log.disk().clone(), base, wall_ms })
     }
 
     /// Applies the cleaner's result. A failed cleaning changes nothing, so the broker keeps
     /// running.
-    pub fn cleaned(&mut self, outcome: Successors, round: &mut Round<'_>) {
+    pub fn cleaned(&mut self, outcome: CleaningResult, round: &mut Round<'_>) {
         let name = self.name.clone();
         let bytes_before = self.log().bytes();
 
@@ -162,8 +170,10 @@ impl<D: Disk> Hosted<D> {
                 self.retention.finish(log, cleaned, watch)
             }
             Err((error, base)) => {
-                let discarded = log.discard_cleaned().map(|()| false);
-                if self.retention.fail(log, base, &error) {
+                let has_swapped = false;
+                let discarded = log.discard_cleaned().map(|()| has_swapped);
+                let is_uncleanable = self.retention.fail(log, base, &error);
+                if is_uncleanable {
                     if error.is_invalid_batch() {
                         self.note_damage(&error);
                     }
@@ -174,7 +184,7 @@ impl<D: Disk> Hosted<D> {
             }
         };
 
-        if self.check(swapped) == Some(true) {
+        if self.or_note_failure(swapped) == Some(true) {
             self.summarize();
             let bytes = self.log().bytes();
             round.out.push(Output::Event(Event::Compacted { name, bytes_before, bytes }));

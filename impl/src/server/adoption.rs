@@ -2,6 +2,10 @@
 //!
 //! klog uses Kafka's partition logs unchanged. It reads the topics and their settings once from
 //! Kafka's metadata log, and does not modify that log.
+//!
+//! A starting broker replays that log into an `Image`, and converts the image into an `Import`. The
+//! quorum then commits it: first `Legacy`, which has the topics, and then the settings that
+//! `Legacy` cannot hold.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -123,24 +127,23 @@ pub fn read(
                 Some(opened) if opened.topic_id == Some(id) && is_only_replica => &opened.log,
                 _ => {
                     let why = format!("{name}-{index} is not in log.dirs, or has other replicas");
-                    return Err(refused(format!(
-                        "{why}; klog needs all folders of a single broker"
-                    )));
+                    let remedy = "klog needs all folders of a single broker";
+                    return Err(refused(format!("{why}; {remedy}")));
                 }
             };
 
-            let has_open_transaction =
-                |producer: &[i64; 8]| producer[TRANSACTION_FIRST_OFFSET] >= 0;
             if log.has_aborted()? || log.newest_snapshot()?.iter().any(has_open_transaction) {
                 let why = format!("{name}-{index} has an aborted or open transaction");
                 let remedy = "klog would serve its records; delete the topic in Kafka";
                 return Err(refused(format!("{why}, and {remedy}")));
             }
 
+            // Find a leader epoch that neither Kafka's metadata nor the log exceeds.
             let epochs_in_log = log.epochs().iter().map(|start| start.epoch);
             epochs.push(epochs_in_log.fold(Epoch(partition.max_leader_epoch), Ord::max));
         }
 
+        // `config` holds only some of the settings. Each of the others needs an edit.
         let values = image.values_of(name, settings, &mut left_out);
         let (config, _) = resolve(&[&values]);
         let edits: Edits = values
@@ -160,6 +163,11 @@ pub fn read(
     let next_producer_id = image.next_producer_id;
     let legacy = Legacy { cluster_id: cluster_id.to_owned(), broker, next_producer_id, topics };
     Ok(Import { legacy, configure, left_out })
+}
+
+/// Whether an entry of Kafka's producer snapshot has an open transaction.
+fn has_open_transaction(producer: &[i64; 8]) -> bool {
+    producer[TRANSACTION_FIRST_OFFSET] >= 0
 }
 
 impl Image {
@@ -265,11 +273,11 @@ impl Image {
             let topic_setting = TopicSetting::with_default(name)?;
             Some((topic_setting.name, value))
         });
-        let own =
+        let of_topic =
             configs_of(wire::TOPIC_RESOURCE, topic).map(|(name, value)| (name.as_str(), value));
 
         let mut values = settings.defaults();
-        for (name, value) in inherited.chain(own) {
+        for (name, value) in inherited.chain(of_topic) {
             match checked(name, value) {
                 Ok(value) => drop(values.insert(name.to_owned(), value)),
                 Err(why) => left_out.push(format!("a setting of topic {topic}: {why}")),

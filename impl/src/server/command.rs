@@ -119,7 +119,8 @@ pub(crate) fn sources(config: Option<&Path>, reads_environment: bool) -> Result<
 
 impl Serve {
     fn settings(&self) -> Result<Settings, ServerError> {
-        let sources = sources(self.config.as_deref(), !self.supervised);
+        let reads_environment = !self.supervised;
+        let sources = sources(self.config.as_deref(), reads_environment);
         let mut sources = sources.map_err(ServerError::Refused)?;
         for setting in &self.overrides {
             sources.add_override(setting.clone());
@@ -153,6 +154,7 @@ impl Serve {
             if let Some(failure) = broker.failure() {
                 return Err(failure);
             }
+            // A broker repairs a damaged log only at startup, so it restarts within this process.
             if broker.must_restart() {
                 broker.shut_down()?;
                 let Some(next) = start(&settings, &stop)? else { return Ok(()) };
@@ -259,7 +261,10 @@ impl Cluster {
                 Ok(false) => {
                     return Err(refused("a broker could not start", "see its error above"));
                 }
-                Err(_) if still_starting == 0 => members.retain_mut(|member| member.runs(out)),
+                // The wait has timed out, so look for brokers that have exited.
+                Err(_) if still_starting == 0 => {
+                    members.retain_mut(|member| member.is_running(out));
+                }
                 Err(_) => {}
             }
         }
@@ -348,6 +353,7 @@ impl Cluster {
     fn ports(&self) -> Result<ClusterPorts, ServerError> {
         let mut ports = Vec::new();
         let mut reservations = Vec::new();
+        // Each broker has three ports: for clients, for the quorum and for metrics.
         for nth in 0..3 * self.nodes {
             if self.port == 0 {
                 let reserved =
@@ -390,13 +396,14 @@ impl Cluster {
             }
         }
 
-        let all = addresses.join(",");
+        let servers = addresses.join(",");
         let metrics = metrics_urls.join(" ");
         let dir = self.dir.display();
         text + &format!(
-            "bootstrap.servers={all}\nmetrics at {metrics}\n\nTry, in another terminal:\n  \
-             echo hello | kcat -b {all} -t demo -P\n  \
-             kcat -b {all} -t demo -C -e\n\nCtrl-C stops the cluster; its data stays in {dir}.\n"
+            "bootstrap.servers={servers}\nmetrics at {metrics}\n\nTry, in another terminal:\n  \
+             echo hello | kcat -b {servers} -t demo -P\n  \
+             kcat -b {servers} -t demo -C -e\n\n\
+             Ctrl-C stops the cluster; its data stays in {dir}.\n"
         )
     }
 }
@@ -437,7 +444,7 @@ impl Member {
 
     /// Returns whether the broker is running, and prints a line if it has exited. The other brokers
     /// keep running, so that the user can watch the failover.
-    fn runs(&mut self, out: &mut dyn Write) -> bool {
+    fn is_running(&mut self, out: &mut dyn Write) -> bool {
         let Ok(Some(status)) = self.process.try_wait() else { return true };
         self.wait();
 

@@ -2,6 +2,10 @@
 //!
 //! A partition that may have forgotten a producer accepts any sequence from it. If the first batch
 //! was refused, the second would then overtake it, and every retry would fail (KAFKA-15591).
+//!
+//! The connections note every batch of an idempotent producer here, before a partition sees it. A
+//! partition then rejects a later batch from a producer that it does not know, if the first one is
+//! known to have arrived.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,9 @@
 //! Compares the logs that a starting broker has found with the metadata.
+//!
+//! The broker does this after it has caught up with the metadata, and before it serves any log. A
+//! log is *intact* if it still has every record that the broker's previous incarnation
+//! acknowledged. A *damaged* log stays closed until it is repaired. Each partition has its own
+//! `Controller`: the state machine in the metadata that decides its leader and ISR.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,6 +76,7 @@ pub fn doubt_starts(
     let metadata = shared.metadata();
     logs.retain(|name, Opened { log, topic_id, high_watermark }| {
         let Some(controller) = metadata.controller_named(name) else { return true };
+        // The controller has allowed the deletion of the records below this offset.
         let Some(deletable) = controller.deletable() else { return true };
         let start = log.start();
         if start <= deletable {
@@ -135,9 +141,11 @@ pub fn outdated(
         // none of those offsets, or all of them.
         let Purged { below, epoch } = metadata.purged(id);
         let has_none_of_prefix = log.offsets().is_empty() || below <= log.start();
+        // An intact log has missed nothing, because every replica had compacted that prefix.
         if intact.has(name) || has_none_of_prefix {
             continue;
         }
+        // If the prefix's last record has the same leader epoch, the logs agree up to there.
         let has_whole_prefix =
             below <= log.leo() && epoch_at(log.epochs(), Offset(below.0 - 1)) == Some(epoch);
         if !has_whole_prefix {

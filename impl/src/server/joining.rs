@@ -1,4 +1,9 @@
 //! How a starting broker finds or founds its cluster, and raises the metadata version.
+//!
+//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. The
+//! *metadata version* selects the commands and rules in effect, and a `Begin` command raises it by
+//! one. An `Identity` is the cluster id and node id that the data folders store. `insist` proposes
+//! a command until its outcome is known.
 
 use std::num::NonZero;
 use std::sync::Arc;
@@ -9,7 +14,7 @@ use serde_json::json;
 
 use super::error::ServerError;
 use super::metadata::{Command, CommandV2, CommandV3, CommandV4, CommandV5, LATEST_VERSION};
-use super::session::{NO_MAJORITY, TICK, check_quorum, foreign, insist, random};
+use super::session::{NO_MAJORITY, TICK, check_quorum, foreign_cluster, insist, random};
 use super::shared::Shared;
 use crate::controller::KEPT_STARTS;
 use crate::storage::data::layout::Identity;
@@ -32,18 +37,19 @@ pub async fn join_cluster(
     await_admission(shared).await?;
 
     // Every broker proposes to found the cluster. Only the first such command has an effect.
-    let own_id = identity.map(|identity| identity.cluster_id).filter(|id| !id.is_empty());
+    let stored_id = identity.map(|identity| identity.cluster_id).filter(|id| !id.is_empty());
     let random_id = TopicId(random(shared)?).to_string();
-    let proposed_id = own_id.clone().unwrap_or(random_id);
+    let proposed_id = stored_id.clone().unwrap_or(random_id);
     let found = Command::Found { cluster_id: proposed_id, nonce: random(shared)? };
+    // The warnings never end, so the race only logs them while the proposal is pending.
     race(insist(shared, &found), warn_of_rejections(shared)).await?.ok();
 
     let cluster_id = shared.metadata().cluster_id.clone();
-    if let Some(own_id) = &own_id
-        && *own_id != cluster_id
+    if let Some(stored_id) = &stored_id
+        && *stored_id != cluster_id
         && !is_from_kafka
     {
-        return Err(foreign((own_id.clone(), cluster_id)));
+        return Err(foreign_cluster(stored_id, &cluster_id));
     }
 
     // Another voter may have detected meanwhile that this folder is a restored copy.
@@ -55,7 +61,7 @@ pub async fn join_cluster(
     if shared.metadata().version() < LATEST_VERSION {
         shared.spawn("upgrade", upgrade(shared.clone()))?;
     }
-    Ok(Identity { cluster_id: own_id.unwrap_or(cluster_id), node_id: shared.settings.node_id.0 })
+    Ok(Identity { cluster_id: stored_id.unwrap_or(cluster_id), node_id: shared.settings.node_id.0 })
 }
 
 /// Raises the metadata version, one step at a time, to the highest that all members support.
@@ -142,6 +148,8 @@ async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
     Ok(())
 }
 
+/// Returns the command that begins version 5. It says how many leader epoch starts each partition
+/// keeps, which the simulator may lower.
 fn begin_version_5() -> CommandV5 {
     let limit = u8::try_from(Limit::KeptStarts.value()).ok().and_then(NonZero::new);
     let kept_starts = match limit {

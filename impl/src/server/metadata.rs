@@ -3,6 +3,14 @@
 //! The quorum replicates [`Command`]s, and every broker applies the committed ones to its own copy.
 //! Applying is deterministic, so all copies agree. No change is visible before it is committed
 //! (rule K2).
+//!
+//! The *quorum* is a Raft group, as in KRaft. Each partition has its own `Controller`: the state
+//! machine in the metadata that decides its leader and ISR. The *registry* is a `Controller`
+//! without a partition, which only tracks the brokers. Every controller has its own copy of the
+//! brokers, so an input about a broker goes to all of them.
+//!
+//! The `witness`, if the broker has one, writes the process log: a record of every step, which
+//! `conform accept` checks against the model.
 
 mod configs;
 mod tombstones;
@@ -387,17 +395,17 @@ impl Metadata {
                 return self.register(broker, advertised, clean_shutdown, &not_intact, witness);
             }
             Command::Fence { broker, epoch } if self.is(broker, epoch, |state| state != FENCED) => {
-                self.step_all(&ControllerInput::SessionExpired { broker }, witness);
+                self.step_all_controllers(&ControllerInput::SessionExpired { broker }, witness);
             }
             Command::Unfence { broker, epoch }
                 if self.is(broker, epoch, |state| state == FENCED) =>
             {
-                self.step_all(&ControllerInput::Unfence { broker, epoch }, witness);
+                self.step_all_controllers(&ControllerInput::Unfence { broker, epoch }, witness);
             }
             Command::ShutDown { broker, epoch }
                 if self.is(broker, epoch, |state| state == ACTIVE) =>
             {
-                self.step_all(&ControllerInput::ShutDown { broker, epoch }, witness);
+                self.step_all_controllers(&ControllerInput::ShutDown { broker, epoch }, witness);
             }
             // A repeated or outdated command succeeds, and changes nothing.
             Command::Found { .. }
@@ -533,12 +541,13 @@ impl Metadata {
         if let Some(witness) = witness {
             witness.of(id).reassigned(index, target, &effects, controller);
         }
-        self.note_election(id, &eligible, true);
+        let may_lose_records = true;
+        self.note_election(id, &eligible, may_lose_records);
         Ok(())
     }
 
     /// Passes an input about a broker to the registry and to every partition's controller.
-    fn step_all(&mut self, input: &ControllerInput, witness: Option<&Witness>) {
+    fn step_all_controllers(&mut self, input: &ControllerInput, witness: Option<&Witness>) {
         self.registry.step(input.clone(), &mut Vec::new());
         for id in self.partition_ids() {
             self.step(id, input, witness);
@@ -572,7 +581,8 @@ impl Metadata {
         // An election by AlterPartition is always clean. It picks from the proposed ISR, whose new
         // members may be missing from `eligible`.
         if !matches!(input, ControllerInput::AlterPartition { .. }) {
-            self.note_election(id, &eligible, true);
+            let may_lose_records = true;
+            self.note_election(id, &eligible, may_lose_records);
         }
         effects.pop()
     }
@@ -704,6 +714,7 @@ impl Metadata {
         Ok(())
     }
 
+    /// Imports the topics of a Kafka broker, unless this cluster has ever had a topic.
     fn adopt(&mut self, legacy: Legacy, witness: Option<&Witness>) -> Result<(), Refusal> {
         let is_retry = self.legacy.cluster_id == legacy.cluster_id;
         if is_retry {
@@ -791,13 +802,13 @@ impl Metadata {
 
     /// Chooses or validates the replicas of each new partition.
     fn place(&self, placement: Placement) -> Result<Vec<Vec<BrokerId>>, Refusal> {
-        let present: usize = self.topics.values().map(|topic| topic.partitions.len()).sum();
+        let existing_count: usize = self.topics.values().map(|topic| topic.partitions.len()).sum();
         let count = match &placement {
             Placement::Spread { partitions, .. } => usize::try_from(*partitions).unwrap_or(0),
             Placement::Assigned(assignment) => assignment.len(),
         };
-        if count == 0 || present + count > MAX_PARTITIONS {
-            let room = MAX_PARTITIONS - present;
+        if count == 0 || existing_count + count > MAX_PARTITIONS {
+            let room = MAX_PARTITIONS - existing_count;
             let message = format!("ask for 1 to {room} partitions; a cluster has {MAX_PARTITIONS}");
             return refuse(ErrorCode::InvalidPartitions, message);
         }
@@ -813,7 +824,9 @@ impl Metadata {
                     );
                     return refuse(ErrorCode::InvalidReplicationFactor, message);
                 }
-                Ok((present..present + count).map(|nth| self.spread(nth, factor)).collect())
+                Ok((existing_count..existing_count + count)
+                    .map(|nth| self.spread(nth, factor))
+                    .collect())
             }
             Placement::Assigned(assignment) => {
                 let is_valid = |replicas: &Vec<BrokerId>| {
@@ -841,10 +854,12 @@ impl Metadata {
             self.brokers().keys().partition(|id| self.brokers()[id].state == ACTIVE);
         let count = up.len();
         if count >= 2 {
+            // The leader changes with each partition, and its followers with each full turn.
             up.rotate_left(nth % count);
             up[1..].rotate_left(nth / count % (count - 1));
         }
 
+        // Take the first candidate among those whose rack has the fewest replicas.
         let mut chosen = Vec::new();
         let mut replicas_in_rack = BTreeMap::new();
         for mut candidates in [up, down] {

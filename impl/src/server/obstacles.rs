@@ -49,9 +49,9 @@ impl<'a> Wait<'a> {
     }
 
     /// Backs off after a failure to listen, or gives up.
-    async fn for_port(
+    async fn retry_port(
         &mut self,
-        at: &Endpoint,
+        address: &Endpoint,
         setting: &str,
         error: io::Error,
     ) -> Result<(), String> {
@@ -63,11 +63,11 @@ impl<'a> Wait<'a> {
             _ => error.raw_os_error().is_none(),
         };
         if !may_pass {
-            return Err(format!("cannot listen on {at}: {error}; change {setting}"));
+            return Err(format!("cannot listen on {address}: {error}; change {setting}"));
         }
 
         let obstacle =
-            format!("cannot listen on {at} yet: {error}; if that lasts, change {setting}");
+            format!("cannot listen on {address} yet: {error}; if that lasts, change {setting}");
         self.back_off(&obstacle).await;
         Ok(())
     }
@@ -76,26 +76,26 @@ impl<'a> Wait<'a> {
 /// Listens on an address of the named setting.
 pub async fn listen(
     journal: Journal<'_>,
-    at: &Endpoint,
+    address: &Endpoint,
     setting: &str,
 ) -> Result<Arc<dyn Listener>, String> {
     let mut wait = Wait::new(journal);
     loop {
-        match journal.host.listen(&at.to_string()) {
+        match journal.host.listen(&address.to_string()) {
             Ok(port) => return Ok(port),
-            Err(error) => wait.for_port(at, setting, error).await?,
+            Err(error) => wait.retry_port(address, setting, error).await?,
         }
     }
 }
 
 /// Returns an address on which the voter can listen without another lookup.
 pub async fn await_quorum_port(journal: Journal<'_>, host: &dyn Host) -> Result<String, String> {
-    let at = &journal.settings.controller_listener.bound;
+    let address = &journal.settings.controller_listener.bound;
     let mut wait = Wait::new(journal);
     loop {
-        match host.resolve(&at.to_string()).await.and_then(|found| first_free(host, found)) {
-            Ok(address) => return Ok(address),
-            Err(error) => wait.for_port(at, "listeners", error).await?,
+        match host.resolve(&address.to_string()).await.and_then(|found| first_free(host, found)) {
+            Ok(free_address) => return Ok(free_address),
+            Err(error) => wait.retry_port(address, "listeners", error).await?,
         }
     }
 }

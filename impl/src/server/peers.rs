@@ -1,4 +1,7 @@
 //! Queries other brokers about their replicas.
+//!
+//! Each query is a ListOffsets request. klog gives some values of its replica id and timestamp a
+//! meaning of their own.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -44,6 +47,8 @@ pub async fn serves(shared: &Shared, broker: BrokerId, id: PartitionId, time: Du
     let ids = [id];
     let ask_until_served = async {
         loop {
+            // Any replica responds to the debugging replica id, not only the leader. With a leader
+            // epoch in the query, it also flushes first.
             let query = ListOffsetsQuery::End;
             let offsets =
                 list_offsets(BrokerId::DEBUGGER, shared, &metadata, &mut reader, &ids, query)
@@ -60,7 +65,8 @@ pub async fn serves(shared: &Shared, broker: BrokerId, id: PartitionId, time: Du
     matches!(outcome, Some(Ok(())))
 }
 
-/// Sends ListOffsets and returns the offsets, omitting partitions with an error.
+/// Sends ListOffsets and returns the offsets, omitting partitions with an error. `sender` is the
+/// request's replica id, and `reader` is the connection to the other broker.
 pub async fn list_offsets(
     sender: BrokerId,
     shared: &Shared,

@@ -150,6 +150,7 @@ impl Ports {
 }
 
 impl Gate {
+    /// Accepts connections until the broker ends. `listener` is `None` for the metrics port.
     async fn accept(
         self: Arc<Self>,
         listener: Option<Arc<Listener>>,
@@ -163,6 +164,7 @@ impl Gate {
             }
 
             let admitted = match (accepted, &listener) {
+                // Dropping the socket closes the connection.
                 (Ok(_), _) if !self.is_open.load(Ordering::SeqCst) => Ok(()),
                 (Ok(socket), Some(listener)) => self.admit(listener.clone(), socket),
                 // A failed scrape is not worth a warning.
@@ -180,7 +182,7 @@ impl Gate {
 
     /// Returns true if a connection slot is free for a client, and false if only slots reserved for
     /// brokers are free. Fails if this listener can use neither kind.
-    fn has_room(&self, listener: &Listener) -> io::Result<bool> {
+    fn has_client_slot(&self, listener: &Listener) -> io::Result<bool> {
         let Shared { settings, host, connections, .. } = &*self.shared;
         let open = lock(connections).len();
         let file_limit = host.file_limit();
@@ -216,7 +218,8 @@ impl Gate {
     /// Registers a new connection, and starts the task that serves its requests.
     fn admit(self: &Arc<Self>, listener: Arc<Listener>, socket: Arc<dyn Socket>) -> io::Result<()> {
         let Shared { host, metrics, connections, .. } = &*self.shared;
-        let is_on_trial = Arc::new(AtomicBool::new(!self.has_room(&listener)?));
+        let is_over_limit = !self.has_client_slot(&listener)?;
+        let is_on_trial = Arc::new(AtomicBool::new(is_over_limit));
         let peer = socket.peer();
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let responses = Arc::new(Responses::new(socket, host, metrics));

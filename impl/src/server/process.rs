@@ -1,4 +1,10 @@
 //! A running broker and its controlled shutdown, on a real or simulated host.
+//!
+//! A *shard* is a subset of the broker's partitions, served by one task. The *quorum* is the Raft
+//! group that replicates the cluster's metadata, as in KRaft. A broker *resigns* by having it
+//! commit a controlled shutdown, which hands the broker's partitions over. The `witness`, if the
+//! broker has one, writes the process log: a record of every step, which `conform accept` checks
+//! against the model.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -95,6 +101,7 @@ impl Process {
             dirs.shut_down(&mut logs, epoch).map_err(Into::into)
         };
 
+        // After a disk failure, the next startup must not trust the notes of what was acknowledged.
         if let Err(failure) = &closed {
             revoke_after(failure, &acknowledged);
         } else if !has_resigned {
@@ -106,6 +113,7 @@ impl Process {
             witness.stopped();
         }
 
+        // Close the logs, leave the quorum, and stop the remaining tasks.
         drop(hosted);
         shared.host.settle().await;
         if has_resigned {

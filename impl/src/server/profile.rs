@@ -1,5 +1,8 @@
 //! Announces a broker's profile (its topic defaults, inter-broker listener and identity) to the
 //! cluster, and warns when the brokers' defaults differ.
+//!
+//! The brokers must agree on a topic default before it takes effect. `runs_after` sleeps, and
+//! returns false once the broker has stopped.
 
 use std::sync::Arc;
 
@@ -14,7 +17,7 @@ use super::shared::Shared;
 /// Collects the settings that this broker announces to the cluster. Call this before the startup
 /// waits for the quorum. The certificate file may be renewed during that wait, and would then
 /// differ from the certificate in use.
-pub fn of(settings: &Settings) -> Profile {
+pub fn from_settings(settings: &Settings) -> Profile {
     // The first listener is the inter-broker listener.
     let listener = &settings.listeners[0];
     let (credentials, _) = settings.security_of(listener);
@@ -38,7 +41,7 @@ pub async fn announce(shared: &Shared, profile: &Profile) -> Result<(), ServerEr
 
 /// Announces this broker's settings again whenever the metadata lacks them. That happens after an
 /// upgrade to metadata version 2, or when an earlier incarnation's announcement is committed late.
-pub async fn keep(shared: Arc<Shared>, profile: Profile) -> Result<(), ServerError> {
+pub async fn keep_announced(shared: Arc<Shared>, profile: Profile) -> Result<(), ServerError> {
     let mut warned = Vec::new();
     let mut checked_index = 0;
     while shared.runs_after(shared.settings.heartbeat_interval).await {
@@ -47,6 +50,7 @@ pub async fn keep(shared: Arc<Shared>, profile: Profile) -> Result<(), ServerErr
         }
 
         let metadata = shared.metadata();
+        // After each change of the metadata, log the disagreements that are new.
         if checked_index < metadata.index {
             let warnings = disagreements(&metadata);
             for warning in &warnings {
@@ -80,12 +84,12 @@ fn disagreements(metadata: &Metadata) -> Vec<String> {
         if !setting.has_effect {
             continue;
         }
-        let opinions = metadata.opinions(setting);
-        if opinions.len() <= 1 {
+        let brokers_by_value = metadata.opinions(setting);
+        if brokers_by_value.len() <= 1 {
             continue;
         }
 
-        let examples: Vec<_> = opinions
+        let examples: Vec<_> = brokers_by_value
             .iter()
             .map(|(value, brokers)| format!("{value} on broker {}", brokers[0]))
             .collect();

@@ -1,6 +1,11 @@
 //! Reports this broker's log for each leaderless partition, so that the controller can elect a
 //! leader by comparing the logs (rule Y4). Also reports the logs that are flushed for a
 //! reassignment (rule J12), and warns about partitions that stay leaderless.
+//!
+//! One task on each broker watches the metadata for these cases. Each partition has its own
+//! `Controller`: the state machine in the metadata that decides its leader and ISR. A report
+//! reaches it as a command, which the metadata quorum commits. `shared.reports()` collects the
+//! status of every replica on this broker.
 
 pub mod checks;
 
@@ -84,6 +89,7 @@ async fn report_logs(shared: &Shared, metadata: &Metadata) {
     let mut inputs = Vec::new();
     let mut entries = 0;
     for replica in shared.reports().await {
+        // Only a replica of a leaderless partition describes its log.
         let Some((id, report)) = replica.holding else { continue };
         if !metadata.controller(id).is_some_and(|controller| controller.needs(&report)) {
             continue;
@@ -119,7 +125,8 @@ async fn report_flushes(shared: &Shared, metadata: &Metadata) {
 }
 
 /// On the quorum's leader, ends the disputes that must not wait for an operator, because their
-/// topics allow unclean elections.
+/// topics allow unclean elections. A *dispute* is the time without a leader that follows a
+/// replica's objection to its leader (rule W5).
 async fn force_elections(shared: &Shared, metadata: &Metadata) {
     if shared.quorum.leader() != Some(shared.settings.node_id.0 as u64) {
         return;

@@ -3,6 +3,11 @@
 //! A damaged log stays closed. A new one is built from its good batches, and the holes between them
 //! are filled from any replica that has those records, even from one that is damaged elsewhere.
 //! Records are given up only if the metadata or the leader explains their absence.
+//!
+//! A `Rebuild` is that new log, which grows in offset order. A *hole* is a range of damaged or
+//! missing offsets that a good batch follows. A log's *front* is its first records, and `deletable`
+//! is the offset below which the controller has allowed deletions. A damaged log is *believed* if
+//! it is known to belong to the topic, and its leader epochs can be read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,7 +20,7 @@ use serde_json::json;
 use super::error::ServerError;
 use super::frames::lock;
 use super::metadata::Topic;
-use super::salvage::{self, Held};
+use super::salvage::{self, SourceLog};
 use super::shared::Mail;
 use super::worker::Common;
 use crate::controller::Controller;
@@ -41,9 +46,11 @@ struct Repair {
     has_room: bool,
 }
 
+/// The result of one step of a repair.
 enum Progress {
     Advanced,
     Complete,
+    /// The repair cannot continue until some replica supplies the missing records.
     Waits,
 }
 
@@ -56,18 +63,20 @@ pub async fn run(common: Common) -> Result<(), ServerError> {
         let damaged = lock(&common.storage).damaged.clone();
         let mut unfinished = std::mem::take(&mut repairs);
         for (name, log) in &damaged {
-            let is_alone = replicas(&common, name).len() == 1;
-            if is_alone && hopeless.contains(name) {
+            let is_only_replica = replicas(&common, name).len() == 1;
+            if is_only_replica && hopeless.contains(name) {
                 continue;
             }
-            if follows_retention(&common, name, log)?
+            // A repair that began before the removal of segments must begin again.
+            if remove_deleted_segments(&common, name, log)?
                 && let Some(outdated) = unfinished.remove(name)
             {
                 outdated.rebuild.abandon()?;
             }
 
             match resume_or_begin(&common, name, log, unfinished.remove(name)).await {
-                Ok(Some(repair)) if is_alone && repair.has_room => {
+                // The repair waits for records that no other replica can supply.
+                Ok(Some(repair)) if is_only_replica && repair.has_room => {
                     hopeless.insert(name.clone());
                     repair.rebuild.abandon()?;
                 }
@@ -89,7 +98,7 @@ pub async fn run(common: Common) -> Result<(), ServerError> {
 
 /// Lets retention free a full disk, for which the repair would wait. Returns whether it has removed
 /// a segment. After an unclean election, the deleted offsets may be those of other records.
-fn follows_retention(
+fn remove_deleted_segments(
     common: &Common,
     name: &TopicPartition,
     log: &Damaged,
@@ -132,7 +141,7 @@ async fn resume_or_begin(
         None => begin(common, name, log)?,
     };
     let Some(repair) = repair else { return Ok(None) };
-    advance(common, name, repair).await
+    continue_repair(common, name, repair).await
 }
 
 /// Begins a repair, unless the disk is full. A log that is not needed, or is another topic's, is
@@ -163,13 +172,14 @@ fn begin(
 }
 
 /// Continues a repair as far as possible. Returns it if it must wait.
-async fn advance(
+async fn continue_repair(
     common: &Common,
     name: &TopicPartition,
     mut repair: Repair,
 ) -> Result<Option<Repair>, LogError> {
-    let is_alone = replicas(common, name).len() == 1;
+    let is_only_replica = replicas(common, name).len() == 1;
     loop {
+        // Take over whole segments with hard links. Between the steps, check for a shutdown.
         while repair.rebuild.link_own()? {
             if !common.shared.runs_after(Duration::ZERO).await {
                 return Ok(None);
@@ -182,10 +192,11 @@ async fn advance(
             return Ok(Some(repair));
         }
 
+        // Copy the good batches of a damaged segment, up to the next hole or the log's end.
         let progress = match repair.rebuild.copy_own()? {
             Salvaged::Batches(_) => Progress::Advanced,
-            Salvaged::Hole(hole) => fill(common, name, &mut repair, hole).await?,
-            Salvaged::End { is_damaged } if is_alone => {
+            Salvaged::Hole(hole) => fill_hole(common, name, &mut repair, hole).await?,
+            Salvaged::End { is_damaged } if is_only_replica => {
                 end_alone(common, name, &mut repair, is_damaged)?
             }
             // The replica is not intact, and fetches whatever it lacks like any follower.
@@ -229,7 +240,7 @@ fn end_alone(
 }
 
 /// Asks each other replica for the records of a hole, and decides what to do if none has them.
-async fn fill(
+async fn fill_hole(
     common: &Common,
     name: &TopicPartition,
     repair: &mut Repair,
@@ -246,19 +257,20 @@ async fn fill(
     let mut have_all_responded = true;
     let mut leader_log = None;
     for broker in others {
-        let Some((held, bytes)) = salvage::ask(shared, broker, id, hole.start).await else {
+        let Some((their_log, bytes)) = salvage::ask(shared, broker, id, hole.start).await else {
             have_all_responded = false;
             continue;
         };
-        if repair.rebuild.fill(&hole, (&bytes, &held.epochs()))? {
+        if repair.rebuild.fill(&hole, (&bytes, &their_log.epochs()))? {
             return Ok(Progress::Advanced);
         }
-        if held.leads_in == Some(controller.partition().leader_epoch) {
-            leader_log = Some(held);
+        if their_log.leads_in == Some(controller.partition().leader_epoch) {
+            leader_log = Some(their_log);
         }
     }
 
-    let progress = decide(repair, controller, leader_log.as_ref(), have_all_responded, &hole)?;
+    let progress =
+        decide_about_hole(repair, controller, leader_log.as_ref(), have_all_responded, &hole)?;
     if matches!(progress, Progress::Waits) && have_all_responded {
         warn_of_hole(common, name, repair, hole.start);
     }
@@ -293,10 +305,10 @@ fn warn_of_hole(
 }
 
 /// Decides about a hole that no replica has filled. `leader_log` is the leader's response, if any.
-fn decide(
+fn decide_about_hole(
     repair: &mut Repair,
     controller: &Controller,
-    leader_log: Option<&Held>,
+    leader_log: Option<&SourceLog>,
     have_all_responded: bool,
     hole: &Hole,
 ) -> Result<Progress, LogError> {

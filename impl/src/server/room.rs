@@ -2,6 +2,11 @@
 //!
 //! A replica steps back by having its broker fenced in that partition only. It then leaves the ISR
 //! and hands the partition over. The broker's other replicas, as on another disk, are not affected.
+//!
+//! The tasks that serve the partitions (the shards) note each replica that lacks room. The task in
+//! this file acts on those notes. A folder's *reserve* is some files that only take up space, and
+//! that are deleted to complete a write on a full disk. The folder counts as full until `refill`
+//! has created them again.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -29,7 +34,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The least time between two steps back.
 const STEP_BACK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the reserves of a broker's folders, and hosts whose writes draw on them.
+/// Returns the reserves of a broker's folders, and hosts whose writes draw on them. The first host
+/// runs the broker, and the second its voter.
 pub fn with_reserves(
     settings: &Settings,
     hosts: [Arc<dyn Host>; 2],
@@ -50,31 +56,34 @@ pub async fn watch(
     epoch: BrokerEpoch,
 ) -> Result<(), ServerError> {
     let broker = shared.settings.node_id;
-    let mut full = BTreeSet::new();
+    let mut full_folders = BTreeSet::new();
     let mut may_step_back_at = Duration::ZERO;
     // The folders that were full at the last step back.
-    let mut causes = BTreeSet::new();
+    let mut full_at_step_back = BTreeSet::new();
 
     while shared.runs_after(CHECK_INTERVAL).await {
-        update_full_folders(&shared, &reserves, &mut full);
-        if !full.is_empty() {
+        update_full_folders(&shared, &reserves, &mut full_folders);
+        if !full_folders.is_empty() {
             reserves.refill();
         }
 
-        let has_more_room = full.is_empty() || !full.is_superset(&causes);
-        let partitions = returning(&shared, epoch, has_more_room);
+        // Return to the ISR once a folder that has caused a step back has room again.
+        let has_more_room =
+            full_folders.is_empty() || !full_folders.is_superset(&full_at_step_back);
+        let partitions = partitions_to_rejoin(&shared, epoch, has_more_room);
         if !partitions.is_empty() {
             let replicas = Replicas { broker, epoch, partitions };
             shared.propose(&CommandV5::UnfenceReplicas(replicas)).await.ok();
         }
 
+        // Step back where this broker's disk holds the other replicas up.
         if shared.host.now() < may_step_back_at {
             continue;
         }
-        let partitions = in_the_way(&shared, !full.is_empty());
+        let partitions = partitions_to_leave(&shared, !full_folders.is_empty());
         if !partitions.is_empty() {
             step_back(&shared, Replicas { broker, epoch, partitions }).await;
-            causes.clone_from(&full);
+            full_at_step_back.clone_from(&full_folders);
             may_step_back_at = shared.host.now() + STEP_BACK_INTERVAL;
         }
     }
@@ -92,7 +101,7 @@ async fn step_back(shared: &Shared, replicas: Replicas) {
 }
 
 /// Returns the partitions that wait for this broker's disk, and would do better without it.
-fn in_the_way(shared: &Shared, is_full: bool) -> BTreeSet<PartitionId> {
+fn partitions_to_leave(shared: &Shared, is_full: bool) -> BTreeSet<PartitionId> {
     let metadata = shared.metadata();
     let me = shared.settings.node_id;
     let image = |id: &PartitionId| metadata.controller(*id).map(Controller::partition);
@@ -103,6 +112,7 @@ fn in_the_way(shared: &Shared, is_full: bool) -> BTreeSet<PartitionId> {
     let mut leaders = std::mem::take(&mut *lock(&shared.unable_to_lead));
     leaders.retain(|id| image(id).is_some_and(has_successor));
 
+    // A replica that turns records away leaves the ISR, if min ISR holds without it.
     let is_spare = |image: &PartitionImage| image.isr.contains(&me) && !needs(image, me);
     let mut members = std::mem::take(&mut *lock(&shared.lacking_room));
     members.retain(|id| is_full && image(id).is_some_and(is_spare));
@@ -111,18 +121,26 @@ fn in_the_way(shared: &Shared, is_full: bool) -> BTreeSet<PartitionId> {
 }
 
 /// Returns the partitions in which this broker has stepped back, and should no longer.
-fn returning(shared: &Shared, epoch: BrokerEpoch, has_more_room: bool) -> BTreeSet<PartitionId> {
+fn partitions_to_rejoin(
+    shared: &Shared,
+    epoch: BrokerEpoch,
+    has_more_room: bool,
+) -> BTreeSet<PartitionId> {
     let metadata = shared.metadata();
     let me = shared.settings.node_id;
     if !metadata.is(me, epoch, |state| state == BrokerState::Active) {
         return BTreeSet::new();
     }
 
-    let returns = |controller: &Controller| {
-        controller.brokers().get(&me).is_some_and(|own| own.state == BrokerState::Fenced)
-            && (has_more_room || needs(controller.partition(), me))
-    };
-    metadata.controllers().filter(|(_, controller)| returns(controller)).map(|(id, _)| id).collect()
+    let mut partitions = BTreeSet::new();
+    for (id, controller) in metadata.controllers() {
+        let has_stepped_back =
+            controller.brokers().get(&me).is_some_and(|broker| broker.state == BrokerState::Fenced);
+        if has_stepped_back && (has_more_room || needs(controller.partition(), me)) {
+            partitions.insert(id);
+        }
+    }
+    partitions
 }
 
 /// Whether a partition has fewer than min ISR replicas in sync without this broker.
@@ -133,20 +151,21 @@ fn needs(partition: &PartitionImage, broker: BrokerId) -> bool {
 
 /// Updates the `known` set of full folders. Logs each that has become full, or has room again.
 fn update_full_folders(shared: &Shared, reserves: &Reserves, known: &mut BTreeSet<String>) {
-    let full: BTreeSet<_> = reserves.full().iter().map(|path| path.display().to_string()).collect();
-    for path in full.difference(known) {
+    let full_folders: BTreeSet<_> =
+        reserves.full().iter().map(|path| path.display().to_string()).collect();
+    for path in full_folders.difference(known) {
         let message = format!(
             "the disk of {path} is full, so this broker appends no records there; delete a topic \
              or records, shorten the retention, or enlarge the disk"
         );
         shared.warn("disk-full", json!({"path": path}), &message);
     }
-    for path in known.difference(&full) {
+    for path in known.difference(&full_folders) {
         shared.info("disk-has-room", json!({"path": path}), &format!("{path} has room again"));
     }
 
-    shared.metrics.full_folders.set(full.len() as i64);
-    *known = full;
+    shared.metrics.full_folders.set(full_folders.len() as i64);
+    *known = full_folders;
 }
 
 /// A host with another file system.

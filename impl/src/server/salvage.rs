@@ -26,7 +26,7 @@ const KEY: [u8; 2] = 32_000_i16.to_be_bytes();
 
 /// A request for the batches of partition `id`, starting at offset `from`.
 #[derive(Serialize, Deserialize)]
-pub struct Wanted {
+pub struct SalvageRequest {
     pub asker: BrokerId,
     id: PartitionId,
     from: Offset,
@@ -34,7 +34,7 @@ pub struct Wanted {
 
 /// Describes the log that a response comes from.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Held {
+pub struct SourceLog {
     /// The offset below which the log has nothing that it can confirm.
     pub start: Offset,
     /// Whether the log may have had the wanted records, but cannot supply them.
@@ -44,7 +44,7 @@ pub struct Held {
     epochs: Vec<(Epoch, Offset)>,
 }
 
-impl Held {
+impl SourceLog {
     pub fn epochs(&self) -> Vec<EpochStart> {
         self.epochs.iter().map(|&(epoch, start)| EpochStart { epoch, start }).collect()
     }
@@ -56,12 +56,12 @@ pub async fn ask(
     broker: BrokerId,
     id: PartitionId,
     from: Offset,
-) -> Option<(Held, Vec<u8>)> {
+) -> Option<(SourceLog, Vec<u8>)> {
     let host = &shared.host;
     let timeout = shared.settings.fetch_timeout;
     let mut reader = link::connect(shared, broker).await.ok()?;
 
-    let wanted = serde_json::to_vec(&Wanted { asker: shared.settings.node_id, id, from });
+    let wanted = serde_json::to_vec(&SalvageRequest { asker: shared.settings.node_id, id, from });
     let request = frame(&[&KEY, &wanted.expect("plain data")]);
     let exchange = async {
         reader.socket.write_all(&request).await?;
@@ -72,44 +72,46 @@ pub async fn ask(
 
     let response = response?.ok()?;
     let mut parts = response[4..].splitn(2, |byte| *byte == b'\n');
-    let held = serde_json::from_slice(parts.next()?).ok()?;
+    let source = serde_json::from_slice(parts.next()?).ok()?;
     let batches = parts.next()?.to_vec();
-    Some((held, batches))
+    Some((source, batches))
 }
 
 /// Decodes a frame if it is this request.
-pub fn decode(frame: &[u8]) -> Option<io::Result<Wanted>> {
+pub fn decode(frame: &[u8]) -> Option<io::Result<SalvageRequest>> {
     let json = frame.get(4..)?.strip_prefix(&KEY)?;
     Some(serde_json::from_slice(json).map_err(|_| invalid("a malformed request for a repair")))
 }
 
 /// Returns the response frame. It has no batches if this broker cannot supply the wanted ones.
-pub fn respond(shared: &Shared, &Wanted { id, from, .. }: &Wanted) -> Vec<u8> {
+pub fn respond(shared: &Shared, &SalvageRequest { id, from, .. }: &SalvageRequest) -> Vec<u8> {
     let metadata = shared.metadata();
-    let mut held = Held { is_hole: true, ..Held::default() };
+    // Unless the files show otherwise, this log may have had the records and cannot supply them.
+    let mut source = SourceLog { is_hole: true, ..SourceLog::default() };
     if let Some(controller) = metadata.controller(id)
         && controller.partition().leader == Some(shared.settings.node_id)
     {
-        held.leads_in = Some(controller.partition().leader_epoch);
+        source.leads_in = Some(controller.partition().leader_epoch);
     }
 
+    // Read the good batches straight from the partition's files, which may be damaged.
     let mut bytes = Vec::new();
     if let Some(directory) = find_directory(shared, &metadata, id)
         && let Ok(salvage) = Salvage::of(&directory)
     {
-        held.epochs = salvage.epochs.iter().map(|entry| (entry.epoch, entry.start)).collect();
+        source.epochs = salvage.epochs.iter().map(|entry| (entry.epoch, entry.start)).collect();
         let first_epoch_start = salvage.epochs.first().map_or(Offset(0), |first| first.start);
-        held.start = salvage.first_base().max(first_epoch_start);
+        source.start = salvage.first_base().max(first_epoch_start);
         match salvage.read(from) {
-            Salvaged::Batches(batches) if held.start <= from => {
-                held.is_hole = false;
+            Salvaged::Batches(batches) if source.start <= from => {
+                source.is_hole = false;
                 bytes = batches;
             }
-            Salvaged::End { is_damaged } => held.is_hole = is_damaged,
+            Salvaged::End { is_damaged } => source.is_hole = is_damaged,
             _ => {}
         }
     }
-    frame(&[&serde_json::to_vec(&held).expect("plain data"), b"\n", &bytes])
+    frame(&[&serde_json::to_vec(&source).expect("plain data"), b"\n", &bytes])
 }
 
 /// Looks for a partition's directory in the data folders.

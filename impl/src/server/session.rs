@@ -1,4 +1,8 @@
 //! A broker's session with the quorum, from registration to shutdown (rules BR1 to BR5).
+//!
+//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. Every broker
+//! proposes commands to it, and its leader is the active controller. The *broker epoch* identifies
+//! one registration. `runs_after` sleeps, and returns false once the broker has stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,15 +31,15 @@ pub fn check_quorum(shared: &Shared) -> Result<(), ServerError> {
         return Err(failure);
     }
     match shared.quorum.foreign_majority() {
-        Some(cluster_ids) => Err(foreign(cluster_ids)),
+        Some((ours, theirs)) => Err(foreign_cluster(&ours, &theirs)),
         None => Ok(()),
     }
 }
 
 /// The error for a broker whose own cluster id differs from that of the voters.
-pub fn foreign((own, theirs): (String, String)) -> ServerError {
+pub fn foreign_cluster(ours: &str, theirs: &str) -> ServerError {
     ServerError::Refused(format!(
-        "this broker's folders belong to cluster {own:?}, and the voters to {theirs:?}; change \
+        "this broker's folders belong to cluster {ours:?}, and the voters to {theirs:?}; change \
          log.dirs and metadata.log.dir, or controller.quorum.voters"
     ))
 }
@@ -123,11 +127,11 @@ struct Heartbeat {
 
 /// Sends heartbeats, and asks to be unfenced whenever this broker is fenced against its will
 /// (rule BR4).
-pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerError> {
+pub async fn send_heartbeats(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerError> {
     let broker = shared.settings.node_id;
     let interval = shared.settings.heartbeat_interval;
     let age = |heartbeat: Heartbeat| shared.host.now().saturating_sub(heartbeat.acknowledged_at);
-    let mut last: Option<Heartbeat> = None;
+    let mut last_heartbeat: Option<Heartbeat> = None;
     let mut has_warned = false;
 
     loop {
@@ -136,8 +140,10 @@ pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerE
 
         let is_fenced = metadata.is(broker, epoch, |state| state == BrokerState::Fenced);
         let leader = shared.quorum.leader();
-        let is_new_leader = last.is_none_or(|last| last.leader != leader);
-        let is_due = is_fenced || last.is_none_or(|last| age(last) >= interval) || is_new_leader;
+        let is_new_leader = last_heartbeat.is_none_or(|last| last.leader != leader);
+        // Do not wait for the interval if this broker is fenced, or the quorum has a new leader.
+        let is_due =
+            is_fenced || last_heartbeat.is_none_or(|last| age(last) >= interval) || is_new_leader;
         let outcome = if is_due { Some(shared.quorum.heartbeat(interval).await) } else { None };
 
         if outcome == Some(Ok(())) {
@@ -146,14 +152,15 @@ pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerE
             if leads && is_new_leader {
                 shared.info("active-controller", json!({}), "is the active controller");
             }
-            last = Some(Heartbeat { acknowledged_at: shared.host.now(), leader });
+            last_heartbeat = Some(Heartbeat { acknowledged_at: shared.host.now(), leader });
             if is_fenced && !shared.is_leaving.load(Ordering::SeqCst) {
                 shared.propose(&Command::Unfence { broker, epoch }).await.ok();
             }
         }
 
         // Warn once for each loss of contact.
-        let has_lost_contact = last.is_some_and(|last| age(last) > shared.settings.session_timeout);
+        let has_lost_contact =
+            last_heartbeat.is_some_and(|last| age(last) > shared.settings.session_timeout);
         if !has_lost_contact {
             has_warned = false;
         } else if !has_warned && let Some(Err(why)) = outcome {
@@ -174,6 +181,7 @@ fn check_registered(
     broker: BrokerId,
     epoch: BrokerEpoch,
 ) -> Result<(), ServerError> {
+    // The broker may be in any state.
     if metadata.is(broker, epoch, |_| true) {
         return Ok(());
     }
@@ -291,6 +299,7 @@ pub async fn propose(
 ) -> Result<(), ServerError> {
     let mut rounds = Vec::new();
     while proposed.recv_many(&mut rounds, usize::MAX).await > 0 {
+        // Each proposal is paired with the shard that gets its response.
         let mut all = Vec::new();
         for Proposals { shard, proposals } in rounds.drain(..) {
             all.extend(proposals.into_iter().map(|proposal| (shard, proposal)));

@@ -1,6 +1,9 @@
 //! A broker's settings, under Kafka's names.
 //!
 //! `settings/sources.rs` reads them, and `settings/table.rs` says what each name means.
+//!
+//! The values are first collected in a `Draft`, which starts with the defaults. `Draft::finish`
+//! then derives the remaining settings, and checks them against each other.
 
 mod listeners;
 mod sources;
@@ -164,12 +167,12 @@ impl Settings {
     /// Returns the address at which other brokers reach this broker's quorum port. A wildcard host
     /// is replaced by the host of the inter-broker listener.
     pub(super) fn quorum_address(&self) -> Endpoint {
-        let mut own =
+        let mut address =
             self.voters.get(&self.node_id).unwrap_or(&self.controller_listener.advertised).clone();
-        if own.is_wildcard() {
-            own.host.clone_from(&self.listeners[0].advertised.host);
+        if address.is_wildcard() {
+            address.host.clone_from(&self.listeners[0].advertised.host);
         }
-        own
+        address
     }
 
     /// Reads a file of Java properties, such as Kafka's `server.properties`.
@@ -187,6 +190,7 @@ impl Settings {
     pub(crate) fn defaults(&self) -> Values {
         let (written, _) = resolve(&[&self.defaults]);
         let written = written.values();
+        // A value that differs from the written one was changed after parsing.
         let current = self.topic.values();
         let changed = current.into_iter().filter(|(name, value)| written[name] != *value);
         self.defaults.clone().into_iter().chain(changed).collect()
@@ -330,6 +334,7 @@ impl Draft {
         }
 
         (settings.topic, _) = resolve(&[&settings.defaults]);
+        // Requests may use only half of that memory, and the largest request must fit.
         let two_requests = 2 * settings.max_request_bytes as usize;
         settings.max_queued_bytes = settings.max_queued_bytes.max(two_requests);
         let parent = self.metadata_dir.as_ref().or(settings.log_dirs.first());

@@ -1,4 +1,9 @@
 //! The state that all tasks of a broker share: host, quorum, metadata and the shards' inboxes.
+//!
+//! The *host* is the real or simulated machine. The *quorum* is the Raft group that replicates the
+//! cluster's metadata, as in KRaft. A *shard* is a subset of the broker's partitions, served by one
+//! task. Other tasks reach it by `Mail`. The `witness`, if the broker has one, writes the process
+//! log: a record of every step, which `conform accept` checks against the model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -112,6 +117,8 @@ impl Shared {
     ) -> Result<(Arc<Self>, Vec<Inbox>), ServerError> {
         let (shards, inboxes): (Vec<UnboundedSender<Mail>>, _) =
             (0..settings.shards).map(|_| mpsc::unbounded_channel()).unzip();
+
+        // The voter tells every shard of each change of the metadata.
         let notified = shards.clone();
         let notify = move || {
             for shard in &notified {
@@ -189,18 +196,19 @@ impl Shared {
         command: &impl Versioned,
         time: Duration,
     ) -> Result<Reply, Refusal> {
-        let unknown = |why: &dyn std::fmt::Display| Refusal {
+        let unconfirmed = |why: &dyn std::fmt::Display| Refusal {
             error: ErrorCode::RequestTimedOut,
             message: format!("the quorum has not confirmed it, but may yet: {why}"),
         };
         self.metadata().require(command.needs())?;
 
         let command = command.to_entry();
-        let committed = self.quorum.propose(command, time).await.map_err(|why| unknown(&why))?;
+        let committed =
+            self.quorum.propose(command, time).await.map_err(|why| unconfirmed(&why))?;
         if !self.await_metadata(time, |metadata| metadata.index >= committed.index).await {
-            return Err(unknown(&"this broker is behind"));
+            return Err(unconfirmed(&"this broker is behind"));
         }
-        serde_json::from_slice(&committed.reply).map_err(|why| unknown(&why))?
+        serde_json::from_slice(&committed.reply).map_err(|why| unconfirmed(&why))?
     }
 
     /// Moves leaders, in one command if the metadata version allows. That saves work, because every

@@ -1,4 +1,10 @@
 //! A broker's start: it takes its ports, starts its voter, recovers its logs, and registers.
+//!
+//! The *voter* is the broker's member of the Raft quorum that replicates the metadata. A log is
+//! *intact* if it has every record that the previous incarnation acknowledged. To tell that after a
+//! crash, a broker keeps notes in shared memory (`Acknowledged`). A *shard* is a subset of the
+//! broker's partitions, served by one task. `host.settle()` waits out the latency of disk calls in
+//! the simulator, and does nothing on a real host.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -72,6 +78,7 @@ pub fn run(
     Box::pin(start(settings, hosts, witness, stop))
 }
 
+/// Takes the ports, starts the voter, and then recovers the logs and joins the cluster.
 async fn start(
     mut settings: Settings,
     hosts: [Arc<dyn Host>; 2],
@@ -82,6 +89,7 @@ async fn start(
     voter::find_folder(&mut settings, &*hosts[0].files()).map_err(ServerError::Refused)?;
     let (reserves, [host, voter_host]) = room::with_reserves(&settings, hosts);
 
+    // Wait for the ports and the folders, which a predecessor may still have.
     let journal = Journal { settings: &settings, host: &*host };
     let bind = async {
         let ports = Ports::bind(journal).await?;
@@ -89,7 +97,9 @@ async fn start(
         obstacles::await_folders(journal).await;
         Ok((Arc::new(ports), listen))
     };
-    let Some(bound) = unless(stopped(&*host, &stop), bind).await else { return Ok(None) };
+    let Some(bound) = unless_interrupted(stopped(&*host, &stop), bind).await else {
+        return Ok(None);
+    };
     let (ports, listen) = bound.map_err(ServerError::Refused)?;
 
     // The quorum's folder is created only beside logs that were accepted. Once it exists, the voter
@@ -109,9 +119,11 @@ async fn start(
         }
     }
 
-    let cluster = identity.as_ref().map(|identity| identity.cluster_id.clone());
-    let cluster = cluster.filter(|id| !id.is_empty() && kafka_log.is_none());
-    let config = voter::config(&settings, cluster).map_err(ServerError::Refused)?;
+    // Start the voter. Folders taken over from Kafka have Kafka's cluster id, which the quorum need
+    // not share.
+    let cluster_id = identity.as_ref().map(|identity| identity.cluster_id.clone());
+    let cluster_id = cluster_id.filter(|id| !id.is_empty() && kafka_log.is_none());
+    let config = voter::config(&settings, cluster_id).map_err(ServerError::Refused)?;
     let config = klog_quorum::Config { listen, ..config };
     let witness = match witness {
         Some(witness) => Some(witness),
@@ -143,6 +155,7 @@ impl Starting {
             Some(folders) => folders,
             None => open_logs(&shared.settings, &*shared.host, identity.clone())?,
         };
+        // Find out which logs are intact.
         let vouched = folders.dirs.vouch(&folders.started);
         let (intact, acknowledged) = vouched.map_err(|error| ServerError::disk(&error))?;
         reserves.refill();
@@ -162,15 +175,16 @@ impl Starting {
     ) -> Result<Option<Running>, ServerError> {
         let shared = &self.shared;
         let damage = Arc::<Damage>::default();
-        let profile = profile::of(&shared.settings);
+        let profile = profile::from_settings(&shared.settings);
         let catch_up = async {
             self.take_inventory(&mut folders, &damage).await?;
             profile::announce(shared, &profile).await
         };
-        if unless(self.stopped(), catch_up).await.transpose()?.is_none() {
+        if unless_interrupted(self.stopped(), catch_up).await.transpose()?.is_none() {
             return Ok(None);
         }
 
+        // Register. From here on the logs may change, so the clean shutdown marker must go.
         let Folders { mut dirs, started } = folders;
         let Some((epoch, intact)) = self.register(&started, intact).await? else { return Ok(None) };
         acknowledged.begin(epoch).map_err(|error| ServerError::disk(&error))?;
@@ -190,15 +204,18 @@ impl Starting {
             ports: self.ports.clone(),
         };
 
+        // Start the tasks, and then admit clients.
         running.start_shards(inboxes).await?;
-        shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
-        shared.spawn("profile", profile::keep(shared.clone(), profile))?;
+        shared.spawn("heartbeat", session::send_heartbeats(shared.clone(), epoch))?;
+        shared.spawn("profile", profile::keep_announced(shared.clone(), profile))?;
         shared.spawn("recovery", recovery::run(shared.clone()))?;
         shared.spawn("room", room::watch(shared.clone(), self.reserves.clone(), epoch))?;
         shared.spawn("memory", watch_memory(shared.clone(), acknowledged.clone()))?;
         self.ports.open();
 
-        unless(self.stopped(), session::await_active(shared, epoch)).await.transpose()?;
+        unless_interrupted(self.stopped(), session::await_active(shared, epoch))
+            .await
+            .transpose()?;
         Ok(Some(running))
     }
 
@@ -264,9 +281,11 @@ impl Starting {
             self.stopped().await;
             shared.host.sleep(REGISTRATION).await;
         };
-        let registration = unless(given_up, session::register(shared, intact.epoch, not_intact));
+        let registration =
+            unless_interrupted(given_up, session::register(shared, intact.epoch, not_intact));
         let Some(epoch) = registration.await.transpose()? else { return Ok(None) };
 
+        // The controllers must know of a backup, so that an election does not prefer it (rule W10).
         if is_backup && registered.is_some() {
             for report in recovery::checks::reports_of_backup(shared, epoch) {
                 session::insist(shared, &report).await?.ok();
@@ -340,7 +359,7 @@ async fn stopped(host: &dyn Host, stop: &AtomicBool) {
 }
 
 /// Returns the result of `work`, or `None` if `interruption` comes first.
-async fn unless<T>(
+async fn unless_interrupted<T>(
     interruption: impl Future<Output = ()>,
     work: impl Future<Output = T>,
 ) -> Option<T> {

@@ -1,6 +1,10 @@
 //! The host of a real broker: a thread for each task, blocking sockets, and the system's clocks.
 //!
 //! This host also handles TLS and the login to other brokers, so the tasks see only plain sockets.
+//!
+//! A `Host` is the broker's only access to its machine, so that the simulator can replace it. Here
+//! a `poll_` method may block, because its task has the thread to itself. It returns `Pending` only
+//! after a socket timeout or a similar interruption.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};

@@ -1,4 +1,9 @@
 //! Starts this broker's member of the quorum, and applies the committed commands to the metadata.
+//!
+//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. Its state
+//! machine is `Applier`, which publishes the metadata to the broker's other tasks. The `witness`,
+//! if the broker has one, writes the process log: a record of every step, which `conform accept`
+//! checks against the model.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -22,7 +27,7 @@ const OPENING: CommandV3 = CommandV3::DistrustHistory;
 /// Points the settings at the quorum's folder, wherever in `log.dirs` it is. With a second folder,
 /// a later change of the settings could bring back old metadata.
 pub fn find_folder(settings: &mut Settings, files: &dyn Files) -> Result<(), String> {
-    let is_named = settings.wording.given.contains_key("metadata.log.dir");
+    let has_metadata_dir = settings.wording.given.contains_key("metadata.log.dir");
 
     let folders = settings.log_dirs.iter().map(|folder| folder.join(QUORUM_DIRECTORY));
     let mut folders =
@@ -40,7 +45,7 @@ pub fn find_folder(settings: &mut Settings, files: &dyn Files) -> Result<(), Str
         ));
     }
 
-    if is_named && !files.exists(&settings.quorum_dir) {
+    if has_metadata_dir && !files.exists(&settings.quorum_dir) {
         let note = format!(
             "the metadata stays in {shown}; to use metadata.log.dir, stop this broker and move it"
         );
@@ -87,21 +92,21 @@ pub fn config(settings: &Settings, cluster: Option<String>) -> Result<Config, St
 }
 
 fn quorum_tls(settings: &Settings) -> Result<klog_quorum::Tls, String> {
-    let (own, _) = settings.security_of(&settings.controller_listener);
-    let server = own.server(ClientAuth::Required)?;
-    own.check_own(&settings.quorum_address().host)?;
+    let (credentials, _) = settings.security_of(&settings.controller_listener);
+    let server = credentials.server(ClientAuth::Required)?;
+    credentials.check_own(&settings.quorum_address().host)?;
 
     // If clients get their certificates from a CA that the quorum trusts, the CA alone does not
     // tell a member from a client. The certificate's host is then checked as well.
     let mut hosts = None;
     for listener in settings.client_listeners() {
-        let (theirs, auth) = settings.security_of(listener);
-        if auth != ClientAuth::None && own.shares_a_ca_with(theirs)? {
-            hosts = Some(own.host_verifier()? as _);
+        let (client_credentials, auth) = settings.security_of(listener);
+        if auth != ClientAuth::None && credentials.shares_a_ca_with(client_credentials)? {
+            hosts = Some(credentials.host_verifier()? as _);
         }
     }
 
-    Ok(klog_quorum::Tls { server, client: own.client()?, hosts })
+    Ok(klog_quorum::Tls { server, client: credentials.client()?, hosts })
 }
 
 /// The committed metadata.
@@ -168,6 +173,9 @@ impl StateMachine for Applier {
         self.published.metadata.borrow().version()
     }
 
+    /// Returns the snapshot with which a new history begins at `index`, after most voters were
+    /// lost. It includes `commands`, which follow the applied ones. The published metadata does not
+    /// change.
     fn fork(&self, commands: &[(u64, &[u8])], index: u64) -> io::Result<Vec<u8>> {
         let mut draft = self.draft();
         let witness = self.witness.as_deref();

@@ -3,6 +3,9 @@
 //!
 //! A log without that prefix may have values whose tombstones it can never get. That is
 //! possible only if the log has gone back, as a restored backup does.
+//!
+//! A replica removes tombstones only after the metadata has recorded such a prefix. A partition is
+//! *settled* in a partition epoch if that epoch is current, and every replica is in the ISR.
 
 use std::sync::Arc;
 

@@ -1,4 +1,9 @@
 //! The commands that exist from metadata version 2 on.
+//!
+//! Every broker applies the committed commands to its copy of the metadata. Each partition has its
+//! own `Controller`: the state machine in the metadata that decides its leader and ISR. The
+//! `witness`, if the broker has one, writes the process log: a record of every step, which
+//! `conform accept` checks against the model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,6 +87,7 @@ impl Metadata {
                 replaces,
             } => {
                 let advertised = (incarnation, listeners);
+                // A sender that does not know the current registration has been overtaken.
                 let is_late = self.brokers().get(&broker).map(|image| image.epoch) != replaces;
                 let is_retry = self.advertised.get(&broker) == Some(&advertised);
                 if is_late && !is_retry {

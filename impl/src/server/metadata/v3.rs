@@ -1,4 +1,13 @@
 //! The commands that exist from metadata version 3 on.
+//!
+//! Every broker applies the committed commands to its copy of the metadata. Each partition has its
+//! own `Controller`: the state machine in the metadata that decides its leader and ISR. Version 3
+//! enables its *safeguards*: replicas object to a leader that lacks committed records, a deletion
+//! must be allowed first, and a reassignment waits for flushes. The replicas' reports for the first
+//! two are called *checks*.
+//!
+//! The `witness`, if the broker has one, writes the process log: a record of every step, which
+//! `conform accept` checks against the model.
 
 use klog_host::Limit;
 use serde::{Deserialize, Serialize};
@@ -99,6 +108,7 @@ impl Metadata {
         }
     }
 
+    /// Passes a replica's report to the partition's controller, which ignores a stale one.
     fn check(&mut self, id: PartitionId, input: CheckInput, witness: Option<&Witness>) {
         let index = self.index;
         let Some(controller) = self.controller_mut(id) else { return };
@@ -107,6 +117,7 @@ impl Metadata {
             return;
         }
 
+        // The simulator counts how often the limit on epoch starts is reached.
         if matches!(input, CheckInput::BeginEpoch { .. }) {
             Limit::KeptStarts.count_if(controller.has_outgrown_kept_starts());
         }
@@ -115,6 +126,7 @@ impl Metadata {
         }
     }
 
+    /// Applies `DistrustHistory`. New ids derive from serial numbers, so those skip ahead.
     fn distrust_history(&mut self, witness: Option<&Witness>) {
         self.skipped += LOST_COMMANDS;
         self.keeps_everything = true;

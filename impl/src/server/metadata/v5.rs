@@ -1,5 +1,11 @@
 //! Metadata version 5, in which the controller forgets no epoch start that a replica needs, and a
 //! broker can be fenced in single partitions.
+//!
+//! An epoch's *start* is the offset of its first record. Each partition has its own `Controller`:
+//! the state machine in the metadata that decides its leader and ISR. It has its own copy of the
+//! brokers' states, so a broker with a full disk can be fenced there alone. The `witness`, if the
+//! broker has one, writes the process log: a record of every step, which `conform accept` checks
+//! against the model.
 
 use std::collections::BTreeSet;
 use std::num::NonZero;
@@ -131,11 +137,11 @@ mod tests {
         let mut leaders_after = |command| {
             metadata.apply_v5(command, None);
             let partitions = &metadata.topic(topic).unwrap().partitions;
-            let of = |index: usize| {
+            let leader_and_state = |index: usize| {
                 let controller: &Controller = &partitions[index];
                 (controller.partition().leader, controller.brokers()[&one].state)
             };
-            [0, 1].map(of)
+            [0, 1].map(leader_and_state)
         };
         let active = BrokerState::Active;
         let fenced = BrokerState::Fenced;

@@ -2,6 +2,10 @@
 //!
 //! Version 1 is plain JSON. Later versions wrap the JSON, as in `{"metadata-version-2":...}`. The
 //! wrapper makes a version 1 broker fail, where it would otherwise silently ignore the new fields.
+//!
+//! An *entry* is a command in the metadata log, and each metadata version has its own enum of
+//! commands. The `witness`, if the broker has one, writes the process log: a record of every step,
+//! which `conform accept` checks against the model.
 
 use std::io;
 
@@ -127,7 +131,8 @@ impl Metadata {
         refuse(ErrorCode::UnsupportedVersion, message)
     }
 
-    /// Decodes and applies an entry. Fails without any change if this release cannot decode it.
+    /// Decodes and applies an entry. The outer error means that this release cannot decode it, and
+    /// then nothing changes. The inner error is the refusal of a valid command.
     pub(crate) fn apply_entry(
         &mut self,
         index: u64,

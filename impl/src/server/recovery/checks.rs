@@ -1,5 +1,10 @@
 //! Passes what this broker's replicas have to say to the controller: objections, deletions that
 //! they plan, their first records, and where their logs end on election (rules W1 to W5, EP1).
+//!
+//! Such a message is a `CheckInput`. A replica *objects* if following its leader would cost it
+//! committed records, and the controller then deposes that leader. The tasks that serve the
+//! partitions (the shards) send their inputs to the one task in this file. It proposes them to the
+//! metadata quorum.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -27,16 +32,18 @@ pub async fn run(
     mut sent: UnboundedReceiver<CheckInputs>,
 ) -> Result<(), ServerError> {
     let mut pending = Pending::new();
-    let mut rounds = Vec::new();
+    let mut batches = Vec::new();
     loop {
         // Wait for the shards only if there is nothing to retry.
-        if pending.is_empty() && sent.recv_many(&mut rounds, usize::MAX).await == 0 {
+        if pending.is_empty() && sent.recv_many(&mut batches, usize::MAX).await == 0 {
             return Ok(());
         }
-        while let Ok(round) = sent.try_recv() {
-            rounds.push(round);
+        while let Ok(batch) = sent.try_recv() {
+            batches.push(batch);
         }
-        for (id, input) in rounds.drain(..).flatten() {
+
+        // A new input replaces the partition's earlier one of the same kind.
+        for (id, input) in batches.drain(..).flatten() {
             let inputs = pending.entry(id).or_default();
             inputs.retain(|earlier| discriminant(earlier) != discriminant(&input));
             inputs.push(input);
@@ -65,6 +72,7 @@ pub fn reports_of_backup(shared: &Shared, broker_epoch: BrokerEpoch) -> Vec<Comm
     inputs.chunks(COMMAND_ENTRIES).map(|inputs| CommandV3::Check(inputs.to_vec())).collect()
 }
 
+/// Drops the inputs that the controller has accepted, or would not accept.
 fn drop_needless(metadata: &Metadata, pending: &mut Pending) {
     pending.retain(|&id, inputs| {
         let controller = metadata.controller(id);

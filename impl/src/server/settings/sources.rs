@@ -1,4 +1,8 @@
 //! Reads settings from a file, the environment and the command line.
+//!
+//! Each source adds `Entry`s, and `Sources::settings` applies them to a `Draft` of the settings.
+//! The table in `table.rs` has a *row* for each setting, with its synonyms and its `Treatment`:
+//! whether klog honours it, ignores it, or accepts only some values.
 
 use std::collections::BTreeMap;
 
@@ -122,6 +126,7 @@ impl Sources {
         let mut ignored = Vec::new();
         for entry in &self.entries {
             let Entry { place, name, value } = entry;
+            // Skip an entry that a later one or a preferred synonym overrides.
             if let Some(winner) = self.entry(name)
                 && !std::ptr::eq(winner, entry)
             {
@@ -134,8 +139,11 @@ impl Sources {
             }
 
             match draft.set(name, value) {
-                Ok(true) => {}
-                Ok(false) => ignored.push(name.clone()),
+                Ok(has_effect) => {
+                    if !has_effect {
+                        ignored.push(name.clone());
+                    }
+                }
                 Err(_) if may_be_part_of_secret(name) => errors.push(format!(
                     "{place}: this is not a setting; write NAME=VALUE, and `\\` before a line break"
                 )),

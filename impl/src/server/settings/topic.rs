@@ -1,4 +1,8 @@
 //! A topic's settings.
+//!
+//! Settings are stored as validated text, by name (`Values`). `resolve` turns layers of them, such
+//! as a topic's overrides and the defaults, into the two structs that the broker uses:
+//! `TopicConfig` and `Intake`.
 
 use std::collections::BTreeMap;
 

@@ -129,9 +129,9 @@ pub fn at_most(text: &str, least: u64, most: u64) -> Result<u64, String> {
     if number(text, most..=NEVER).is_ok() { Ok(most) } else { number(text, least..=most) }
 }
 
-/// Parses a limit. For -1, which Kafka treats as unlimited, it returns `own`.
-pub fn unless_unlimited(text: &str, least: u64, own: u64) -> Result<u64, String> {
-    if text == "-1" { Ok(own) } else { at_most(text, least, 1 << 40) }
+/// Parses a limit. For -1, which Kafka treats as unlimited, it returns `if_unlimited`.
+pub fn unless_unlimited(text: &str, least: u64, if_unlimited: u64) -> Result<u64, String> {
+    if text == "-1" { Ok(if_unlimited) } else { at_most(text, least, 1 << 40) }
 }
 
 /// Parses a delay and raises it to at least 1 ms, so that no loop spins.

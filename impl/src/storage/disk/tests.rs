@@ -16,10 +16,12 @@ pub(crate) fn contents<D: Disk>(disk: &D) -> BTreeMap<String, Vec<u8>> {
     disk.list().unwrap().into_iter().map(read).collect()
 }
 
+/// Checks every operation of an empty disk.
 fn contract<D: Disk>(mut disk: D) {
     assert!(disk.list().unwrap().is_empty());
     assert_eq!(disk.len("a").unwrap(), None);
     assert!(disk.read_file("a").unwrap().is_none());
+
     disk.create("a").unwrap();
     assert_eq!(disk.create("a").unwrap_err().source.kind(), ErrorKind::AlreadyExists);
     disk.append("a", b"one").unwrap();
@@ -31,6 +33,7 @@ fn contract<D: Disk>(mut disk: D) {
         let error = disk.read_at("a", pos, len).unwrap_err();
         assert_eq!(error.source.kind(), ErrorKind::UnexpectedEof, "{pos} {len}");
     }
+
     disk.truncate("a", 4).unwrap();
     disk.append("a", b"X").unwrap();
     assert_eq!(*disk.read_file("a").unwrap().unwrap(), *b"onetX");
@@ -46,10 +49,12 @@ fn contract<D: Disk>(mut disk: D) {
     disk.replace("b", b"third").unwrap();
     assert_eq!(disk.list().unwrap(), ["a", "b"]);
     assert_eq!(*disk.read_file("b").unwrap().unwrap(), *b"third");
+
     disk.append("b", b"+").unwrap();
     disk.rename("b", "a").unwrap();
     disk.append("a", b"+").unwrap();
     assert_eq!(contents(&disk), BTreeMap::from([("a".to_owned(), b"third++".to_vec())]));
+
     disk.remove("a").unwrap();
     assert!(disk.list().unwrap().is_empty());
     missing_files_are_named(&mut disk);
@@ -122,39 +127,41 @@ struct Oracle {
 }
 
 impl Oracle {
+    /// The content of each file, given one version of the directory and of the files.
     fn after(names: &BTreeMap<String, usize>, data: &[Vec<u8>]) -> BTreeMap<String, Vec<u8>> {
         names.iter().map(|(name, file)| (name.clone(), data[*file].clone())).collect()
     }
 }
 
+/// The number of operations in [`step`]. All but the flush of the directory act on the file "a".
 const OPS: usize = 8;
 
 /// Applies one operation to the disk and the oracle. Returns false if the operation is not enabled.
 fn step(op: usize, disk: &mut MemDisk, oracle: &mut Oracle) -> bool {
-    let a = oracle.names.get("a").copied();
-    let done = match (op, a) {
+    let file = oracle.names.get("a").copied();
+    let done = match (op, file) {
         (0, None) => {
             oracle.names.insert("a".into(), oracle.written.len());
             oracle.written.push(Vec::new());
             oracle.flushed.push(Vec::new());
             disk.create("a")
         }
-        (1, Some(a)) => {
+        (1, Some(file)) => {
             let byte = oracle.written.iter().map(Vec::len).sum::<usize>() as u8 + 1;
-            oracle.written[a].extend([byte, byte]);
+            oracle.written[file].extend([byte, byte]);
             disk.append("a", &[byte, byte])
         }
-        (2, Some(a)) if oracle.written[a].len() > 1 => {
-            oracle.written[a].truncate(1);
+        (2, Some(file)) if oracle.written[file].len() > 1 => {
+            oracle.written[file].truncate(1);
             disk.truncate("a", 1)
         }
-        (3, Some(a)) => {
-            oracle.flushed[a] = oracle.written[a].clone();
+        (3, Some(file)) => {
+            oracle.flushed[file] = oracle.written[file].clone();
             disk.sync_file("a")
         }
-        (4, Some(a)) => {
+        (4, Some(file)) => {
             oracle.names.remove("a");
-            oracle.names.insert("b".into(), a);
+            oracle.names.insert("b".into(), file);
             disk.rename("a", "b")
         }
         (5, Some(_)) => {
@@ -165,8 +172,8 @@ fn step(op: usize, disk: &mut MemDisk, oracle: &mut Oracle) -> bool {
             oracle.durable_names = oracle.names.clone();
             disk.sync_dir()
         }
-        (7, Some(a)) if !oracle.written[a].is_empty() => {
-            oracle.written[a].clear();
+        (7, Some(file)) if !oracle.written[file].is_empty() => {
+            oracle.written[file].clear();
             disk.truncate("a", 0)
         }
         _ => return false,
@@ -175,8 +182,12 @@ fn step(op: usize, disk: &mut MemDisk, oracle: &mut Oracle) -> bool {
     true
 }
 
+/// Tries every sequence of `depth` further operations, and returns the number of states visited. In
+/// each state, a power loss that keeps nothing unflushed must leave the oracle's durable version,
+/// and one that keeps everything must change nothing.
 fn explore(depth: usize, disk: &MemDisk, oracle: &Oracle) -> usize {
     assert_eq!(contents(disk), Oracle::after(&oracle.names, &oracle.written));
+
     let mut lost = disk.clone();
     lost.power_loss(|_| Survival::FLUSHED);
     assert_eq!(contents(&lost), Oracle::after(&oracle.durable_names, &oracle.flushed));
@@ -186,9 +197,11 @@ fn explore(depth: usize, disk: &MemDisk, oracle: &Oracle) -> usize {
         Survival::FLUSHED
     });
     assert_eq!(again, lost, "after a power loss everything is durable");
+
     let mut kept = disk.clone();
     kept.power_loss(|_| Survival::ALL);
     assert_eq!(contents(&kept), contents(disk));
+
     if depth == 0 {
         return 1;
     }
@@ -220,6 +233,7 @@ fn a_power_loss_leaves_any_prefix_of_the_unflushed_bytes() {
     disk.append("a", b"xyz").unwrap();
     let file = disk.unflushed("a").unwrap();
     assert_eq!((file.durable, file.written, file.cut), (4, 3, 6));
+
     let after = |data| {
         let mut disk = disk.clone();
         disk.power_loss(|_| Survival { data, entry: EntryFate::AsFlushed });
@@ -235,7 +249,7 @@ fn a_power_loss_leaves_any_prefix_of_the_unflushed_bytes() {
 
 #[test]
 fn replace_is_atomic_at_every_failure_point() {
-    let breaks = |after, survives| {
+    let replace_with_fault = |after, survives| {
         let mut disk = FaultyDisk::new(MemDisk::new());
         disk.replace("a", b"old").unwrap();
         disk.arm(Fault { on: FaultOn::Change, after, tear: 1, then: AfterFault::StaysBroken });
@@ -245,15 +259,16 @@ fn replace_is_atomic_at_every_failure_point() {
         disk.power_loss(|_| survives);
         (done.is_ok(), contents(&disk).remove("a").expect("old or new"))
     };
+
     let old = b"old".to_vec();
     let new = b"new".to_vec();
     for survives in [Survival::FLUSHED, Survival::ALL, Survival::bytes(0)] {
         // There are five calls: create, append, flush the file, rename, and flush the directory.
         for after in 0..5 {
-            let (done, left) = breaks(after, survives);
+            let (done, left) = replace_with_fault(after, survives);
             assert!(!done && (left == old || left == new), "{after}: {left:?}");
         }
-        assert_eq!(breaks(5, survives), (true, new.clone()));
+        assert_eq!(replace_with_fault(5, survives), (true, new.clone()));
     }
 }
 
@@ -278,6 +293,7 @@ fn a_fault_is_transient_or_permanent_and_tears_at_the_given_byte() {
     assert!(disk.append("a", b"d").is_err());
     assert!(disk.sync_dir().is_err());
     assert_eq!(disk.inner().unflushed("a").unwrap().durable, 0);
+
     disk.heal();
     disk.sync_file("a").unwrap();
     assert_eq!(disk.inner().unflushed("a").unwrap().durable, 3);

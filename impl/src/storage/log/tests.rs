@@ -6,6 +6,9 @@
 //! - `faults`: a disk that fails at every call in turn
 //! - `cleaner`: compaction, with a crash at each of its steps
 //! - `files`: the checkpoint files
+//! - `kafka`: logs as Kafka leaves them
+//! - `roll`: the flushes that a broker leaves to the background
+//! - `salvage`: the good batches of a damaged log
 
 mod cleaner;
 mod faults;

@@ -1,5 +1,9 @@
 //! Tests the batch format with a known vector, with the `kafka-protocol` crate, and on corrupt
 //! data.
+//!
+//! The *oracle* is that crate's implementation of the format. In a batch, bytes 0 to 7 are the base
+//! offset, 8 to 11 the length, 12 to 15 the leader epoch, and 17 to 20 the checksum of all that
+//! follows.
 
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
@@ -84,14 +88,19 @@ fn built_batches_round_trip() {
         assert_eq!(header.bytes, bytes.len() as u64);
         assert_eq!((header.base_offset, header.leader_epoch), (Offset(40), Some(Epoch(3))));
         assert_eq!(header.next_offset(), Offset(40 + batch.len() as u64));
+
         let read: Vec<_> = records(&bytes).unwrap().map(Result::unwrap).collect();
         assert_eq!(read.len(), batch.len());
         for (offset, (read, put)) in (40..).zip(read.iter().zip(&batch)) {
             assert_eq!(read.offset, Offset(offset));
             assert_eq!((read.key, read.value), (put.key, put.value));
             assert_eq!(read.timestamp, put.timestamp);
-            let headers: Vec<_> = read.headers.clone().map(|h| (h.key, h.value)).collect();
-            assert_eq!(headers, put.headers.iter().map(|h| (h.key, h.value)).collect::<Vec<_>>());
+            let headers: Vec<_> =
+                read.headers.clone().map(|header| (header.key, header.value)).collect();
+            assert_eq!(
+                headers,
+                put.headers.iter().map(|header| (header.key, header.value)).collect::<Vec<_>>()
+            );
         }
     }
 }
@@ -110,14 +119,17 @@ fn the_oracle_reads_what_is_built() {
             assert_eq!((read.key.as_deref(), read.value.as_deref()), (put.key, put.value));
             assert_eq!(read.timestamp, put.timestamp);
             let headers = read.headers.iter().map(|(k, v)| (k.as_bytes(), v.as_deref()));
-            assert!(headers.eq(put.headers.iter().map(|h| (h.key, h.value))));
+            assert!(headers.eq(put.headers.iter().map(|header| (header.key, header.value))));
         }
     }
 }
 
 fn oracle_record(offset: i64, put: &NewRecord<'_>) -> oracle::Record {
     let text = |key: &[u8]| StrBytes::from_string(String::from_utf8(key.to_vec()).unwrap());
-    let headers = put.headers.iter().map(|h| (text(h.key), h.value.map(|v| v.to_vec().into())));
+    let headers = put
+        .headers
+        .iter()
+        .map(|header| (text(header.key), header.value.map(|v| v.to_vec().into())));
     oracle::Record {
         transactional: false,
         control: false,
@@ -139,24 +151,28 @@ fn oracle_record(offset: i64, put: &NewRecord<'_>) -> oracle::Record {
 fn the_oracles_batches_decode() {
     let mut seen = 0;
     for batch in batches().into_iter().filter(|batch| fits_oracle(batch)) {
-        let put: Vec<_> = (0..).zip(&batch).map(|(o, r)| oracle_record(o, r)).collect();
+        let put: Vec<_> =
+            (0..).zip(&batch).map(|(offset, record)| oracle_record(offset, record)).collect();
         let options =
             oracle::RecordEncodeOptions { version: 2, compression: oracle::Compression::None };
         let mut bytes = Vec::new();
         oracle::RecordBatchEncoder::encode(&mut bytes, &put, &options).unwrap();
+
         let header = verify(&bytes).unwrap();
         assert_eq!(header.leader_epoch, Some(Epoch(9)));
         assert_eq!((header.producer_id, header.producer_epoch), (1234, 5));
         assert_eq!(header.base_sequence, 70);
+
         let read: Vec<_> = records(&bytes).unwrap().map(Result::unwrap).collect();
         assert_eq!(read.len(), batch.len());
         for (read, put) in read.iter().zip(&batch) {
             assert_eq!((read.key, read.value), (put.key, put.value));
             assert_eq!(read.timestamp, put.timestamp);
             assert!(
-                read.headers
-                    .clone()
-                    .eq(put.headers.iter().map(|h| super::Header { key: h.key, value: h.value }))
+                read.headers.clone().eq(put
+                    .headers
+                    .iter()
+                    .map(|header| super::Header { key: header.key, value: header.value }))
             );
         }
         seen += 1;
@@ -194,7 +210,9 @@ fn every_flipped_bit_under_the_checksum_and_every_truncation_is_detected() {
             // The checksum does not cover the base offset or the leader epoch. The log checks them,
             // because it knows which values to expect.
             0..8 | 12..16 => {
-                let same = |h: BatchHeader| h.base_offset == Offset(0) && h.leader_epoch.is_none();
+                let same = |header: BatchHeader| {
+                    header.base_offset == Offset(0) && header.leader_epoch.is_none()
+                };
                 let detected = header.map_or(true, |header| !same(header));
                 // Every negative epoch decodes as "no epoch", so a flip in epoch −1 is detected
                 // only in the sign bit.
@@ -203,6 +221,7 @@ fn every_flipped_bit_under_the_checksum_and_every_truncation_is_detected() {
             _ => assert!(header.is_err(), "bit {bit}"),
         }
     }
+
     for cut in 0..good.len() {
         let need = if cut < HEADER_BYTES { HEADER_BYTES } else { good.len() } as u64;
         assert_eq!(verify(&good[..cut]), Err(BatchError::Short { have: cut as u64, need }));
@@ -223,13 +242,14 @@ fn batch_around(records: &[u8], count: i32, last_delta: i32) -> Vec<u8> {
     bytes
 }
 
-fn all(bytes: &[u8]) -> Result<usize, BatchError> {
+/// Decodes every record of a batch, and returns their number or the first error.
+fn count_records(bytes: &[u8]) -> Result<usize, BatchError> {
     records(bytes)?.try_fold(0, |n, record| record.map(|_| n + 1))
 }
 
-fn numbers(all: &[i64]) -> Vec<u8> {
+fn varints(numbers: &[i64]) -> Vec<u8> {
     let mut out = Vec::new();
-    for number in all {
+    for number in numbers {
         put_varint(&mut out, *number);
     }
     out
@@ -245,7 +265,7 @@ const ONE: [i64; 7] = [6, 0, 0, 0, -1, -1, 0];
 #[test]
 fn a_good_checksum_does_not_make_a_bad_record_good() {
     const MANY: i64 = i32::MAX as i64;
-    assert_eq!(all(&batch_around(&numbers(&ONE), 1, 0)), Ok(1));
+    assert_eq!(count_records(&batch_around(&varints(&ONE), 1, 0)), Ok(1));
     let cases: [(&[i64], _); 11] = [
         (&[1 << 30], bad(0, "length")),
         (&[-1], bad(0, "length")),
@@ -260,32 +280,34 @@ fn a_good_checksum_does_not_make_a_bad_record_good() {
         (&[8, 0, 0, 0, -1, -1, 1, -1, -1], bad(0, "header key")),
     ];
     for (bytes, expected) in cases {
-        assert_eq!(all(&batch_around(&numbers(bytes), 1, 0)), expected, "{bytes:?}");
+        assert_eq!(count_records(&batch_around(&varints(bytes), 1, 0)), expected, "{bytes:?}");
     }
 }
 
 #[test]
 fn counts_are_checked_against_the_bytes_and_the_offsets() {
-    let one = numbers(&ONE);
+    let one = varints(&ONE);
     // Compaction leaves fewer records than offsets.
-    assert_eq!(all(&batch_around(&one, 1, 5)), Ok(1));
-    assert_eq!(all(&batch_around(&one, 1, i32::MAX)), Ok(1));
+    assert_eq!(count_records(&batch_around(&one, 1, 5)), Ok(1));
+    assert_eq!(count_records(&batch_around(&one, 1, i32::MAX)), Ok(1));
+
     let twice = [one.clone(), one.clone()].concat();
-    assert_eq!(all(&batch_around(&twice, 2, 1)), bad(1, "offset"));
+    assert_eq!(count_records(&batch_around(&twice, 2, 1)), bad(1, "offset"));
     let trailing = Err(BatchError::Trailing(one.len() as u64));
-    assert_eq!(all(&batch_around(&twice, 1, 1)), trailing);
-    assert_eq!(all(&batch_around(&one, 2, 1)), bad(1, "length"));
+    assert_eq!(count_records(&batch_around(&twice, 1, 1)), trailing);
+    assert_eq!(count_records(&batch_around(&one, 2, 1)), bad(1, "length"));
     let many = batch_around(&one, i32::MAX, i32::MAX - 1);
-    assert_eq!(all(&many), bad(1, "length"));
+    assert_eq!(count_records(&many), bad(1, "length"));
+
     let count = |records, offsets| Err(BatchError::Count { records, offsets });
-    assert_eq!(all(&batch_around(&one, 2, 0)), count(2, 1));
-    assert_eq!(all(&batch_around(&one, 0, 0)), trailing);
-    assert_eq!(all(&batch_around(&[], 0, 4)), Ok(0), "as the cleaner leaves it");
-    assert_eq!(all(&batch_around(&one, -1, 0)), count(-1, 1));
+    assert_eq!(count_records(&batch_around(&one, 2, 0)), count(2, 1));
+    assert_eq!(count_records(&batch_around(&one, 0, 0)), trailing);
+    assert_eq!(count_records(&batch_around(&[], 0, 4)), Ok(0), "as the cleaner leaves it");
+    assert_eq!(count_records(&batch_around(&one, -1, 0)), count(-1, 1));
     let base = 0;
     let last_delta = -1;
     let offsets = Err(BatchError::Offsets { base, last_delta });
-    assert_eq!(all(&batch_around(&one, 1, -1)), offsets);
+    assert_eq!(count_records(&batch_around(&one, 1, -1)), offsets);
 }
 
 #[test]
@@ -303,9 +325,9 @@ proptest::proptest! {
         count in proptest::num::i32::ANY,
     ) {
         let _ = verify(&noise);
-        let _ = all(&noise);
-        let _ = all(&batch_around(&noise, count, i32::MAX));
-        let _ = all(&batch_around(&noise, 3, 2));
+        let _ = count_records(&noise);
+        let _ = count_records(&batch_around(&noise, count, i32::MAX));
+        let _ = count_records(&batch_around(&noise, 3, 2));
     }
 }
 

@@ -1,4 +1,8 @@
 //! Compares compaction with an oracle on every short log, and injects a crash at each disk call.
+//!
+//! `SMALL` gives segments of two batches. A power loss keeps either a file's flushed state
+//! (`Survival::FLUSHED`) or all its changes (`Survival::ALL`). An armed `Fault` lets `after`
+//! changing calls succeed, and then fails them all, like a crash.
 
 use std::collections::BTreeMap;
 
@@ -27,10 +31,10 @@ fn log_of<D: Disk>(disk: D, config: LogConfig, text: &str) -> Log<D> {
         for letters in batches.split_whitespace() {
             let keys = letters.to_lowercase();
             let leo = log.leo();
-            let record = |(at, letter): (usize, char)| NewRecord {
-                key: Some(&keys.as_bytes()[at..=at]),
+            let record = |(index, letter): (usize, char)| NewRecord {
+                key: Some(&keys.as_bytes()[index..=index]),
                 value: letter.is_lowercase().then_some(b"value"),
-                timestamp: 100 + leo.0 as i64 - at as i64,
+                timestamp: 100 + leo.0 as i64 - index as i64,
                 headers: &[NewHeader { key: b"h", value: None }],
             };
             let records: Vec<_> = letters.char_indices().map(record).collect();
@@ -69,7 +73,7 @@ fn live(all: &[Seen]) -> Vec<Seen> {
 }
 
 /// The policy of a cleaning at this time, with tombstones that stay for 10 ms.
-fn at(wall_ms: i64) -> Policy {
+fn policy_at(wall_ms: i64) -> Policy {
     Policy {
         horizon_ms: wall_ms + 10,
         expires_ms: wall_ms,
@@ -111,7 +115,7 @@ fn of_every_log_of_five_records_the_latest_stay_and_a_follower_can_copy_them() {
         let all = seen(&log);
         let epochs = log.epochs().to_vec();
         for (wall_ms, expected) in [(0, latest(&all)), (9, latest(&all)), (10, live(&all))] {
-            clean(&mut log, if wall_ms == 0 { 0 } else { 5 }, &at(wall_ms)).unwrap();
+            clean(&mut log, if wall_ms == 0 { 0 } else { 5 }, &policy_at(wall_ms)).unwrap();
             log = reopened(log.into_disk(), SMALL);
             assert_eq!((seen(&log), log.leo()), (expected, Offset(5)), "{text} at {wall_ms}");
         }
@@ -132,7 +136,7 @@ fn a_compacted_log_that_loses_its_start_has_its_former_epochs() {
         let epochs = log.epochs().to_vec();
         log.advance_start(Offset(start)).unwrap();
         let mut log = open(log.into_disk(), LogConfig::default()).0;
-        clean(&mut log, 0, &at(0)).unwrap();
+        clean(&mut log, 0, &policy_at(0)).unwrap();
 
         let mut disk = log.into_disk();
         disk.remove(START_FILE).unwrap();
@@ -170,23 +174,27 @@ fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
         // Each power loss singles out one file: either only that file keeps its unflushed changes,
         // or only that file loses them. A rename is atomic, so the file's `.cleaned` and `.swap`
         // names are treated in the same way as the file.
-        let odd: Vec<_> = names.into_iter().chain(["compacted".into(), "none".into()]).collect();
+        let singled_out: Vec<_> =
+            names.into_iter().chain(["compacted".into(), "none".into()]).collect();
+        // The first cleaning keeps the tombstones, and the second removes them.
         'calls: for after in 0.. {
             let mut log = before.over(FaultyDisk::new(before.disk().clone()));
             let fault =
                 Fault { on: FaultOn::Change, after, tear: 70, then: AfterFault::StaysBroken };
             log.disk_mut().arm(fault);
-            if clean(&mut log, 0, &at(wall_ms)).is_ok() {
+            if clean(&mut log, 0, &policy_at(wall_ms)).is_ok() {
                 before = log.over(log.disk().inner().clone());
                 break 'calls;
             }
 
             calls += 1;
             assert_eq!(misleading_index(log.disk().inner()), None, "call {after} at {wall_ms}");
-            for (odd, others) in odd.iter().flat_map(|name| [(name, true), (name, false)]) {
+            for (singled_out, others_survive) in
+                singled_out.iter().flat_map(|name| [(name, true), (name, false)])
+            {
                 let mut disk = log.disk().inner().clone();
                 disk.power_loss(|file| {
-                    if file.name.starts_with(odd) == others {
+                    if file.name.starts_with(singled_out) == others_survive {
                         Survival::FLUSHED
                     } else {
                         Survival::ALL
@@ -195,14 +203,16 @@ fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
 
                 let mut log = reopened(open(disk, large).0.into_disk(), large);
                 let found = seen(&log);
-                let place = format!("call {after} at {wall_ms}, {odd} {others}");
+                let place = format!("call {after} at {wall_ms}, {singled_out} {others_survive}");
                 assert!(found.iter().all(|record| all.contains(record)), "{place}");
                 assert_eq!((live(&found), log.leo()), (live(&all), Offset(16)), "{place}");
                 if wall_ms == 0 && found != all && found != latest(&all) {
                     half_compacted += 1;
                 }
 
-                clean(&mut log, 0, &at(20)).and_then(|_| clean(&mut log, 0, &at(30))).unwrap();
+                clean(&mut log, 0, &policy_at(20))
+                    .and_then(|_| clean(&mut log, 0, &policy_at(30)))
+                    .unwrap();
                 assert_eq!(seen(&log), live(&all), "{place}");
             }
         }
@@ -222,7 +232,7 @@ fn a_small_map_takes_several_turns() {
     while let Some(&from) = turns.last()
         && from < 11
     {
-        turns.push(clean(&mut log, from, &Policy { map_bytes: 100, ..at(0) }).unwrap());
+        turns.push(clean(&mut log, from, &Policy { map_bytes: 100, ..policy_at(0) }).unwrap());
         assert_eq!(latest(&seen(&log)), latest(&all));
     }
     assert_eq!((turns, seen(&log)), (vec![0, 2, 4, 6, 8, 10, 11], latest(&all)));
@@ -231,8 +241,11 @@ fn a_small_map_takes_several_turns() {
 #[test]
 fn tombstones_and_pinned_headers_stay_if_the_policy_says_so() {
     let mut log = log_of(MemDisk::new(), LogConfig::default(), "a a a A b");
-    let policy =
-        |wall_ms| Policy { clean_everywhere: Offset(0), pinned: [Offset(2)].into(), ..at(wall_ms) };
+    let policy = |wall_ms| Policy {
+        clean_everywhere: Offset(0),
+        pinned: [Offset(2)].into(),
+        ..policy_at(wall_ms)
+    };
     clean(&mut log, 0, &policy(0)).and_then(|_| clean(&mut log, 0, &policy(99))).unwrap();
 
     let headers = log.layout().unwrap().into_iter().map(|batch| batch.header);
@@ -270,11 +283,11 @@ fn a_damaged_segment_is_not_cleaned_and_a_deleted_one_not_brought_back() {
     for (field, byte) in [("base offset", 7), ("leader epoch", 15), ("records", 70)] {
         let mut damaged = old.clone();
         damaged.flip(super::FIRST_LOG, byte, 1);
-        let failed = cleaning.run((&damaged, &mut old.clone()), &at(0), |_, _| {});
+        let failed = cleaning.run((&damaged, &mut old.clone()), &policy_at(0), |_, _| {});
         assert!(failed.is_err_and(|error| error.is_invalid_batch()), "{field}");
     }
 
-    let cleaned = cleaning.run((&old, log.disk_mut()), &at(0), |_, _| {}).unwrap();
+    let cleaned = cleaning.run((&old, log.disk_mut()), &policy_at(0), |_, _| {}).unwrap();
     log.advance_start(Offset(2)).and_then(|()| log.delete_segments()).unwrap();
     assert!(!log.swap_in(cleaned).unwrap());
     log.discard_cleaned().unwrap();
@@ -285,9 +298,9 @@ fn a_damaged_segment_is_not_cleaned_and_a_deleted_one_not_brought_back() {
 #[test]
 fn a_damaged_record_of_the_gaps_is_replaced() {
     let mut log = log_of(MemDisk::new(), SMALL, "a a b b c");
-    clean(&mut log, 0, &at(0)).unwrap();
+    clean(&mut log, 0, &policy_at(0)).unwrap();
     log.disk_mut().flip("compacted", 4, 1);
-    clean(&mut log, 0, &at(0)).unwrap();
+    clean(&mut log, 0, &policy_at(0)).unwrap();
     assert_eq!(seen(&reopened(log.into_disk(), SMALL)).len(), 3);
 }
 
@@ -314,7 +327,7 @@ fn a_log_is_read_and_truncated_at_each_step_of_a_swap() {
         let kept = latest(&seen(&log));
         let old = log.disk().clone();
         let cleaning = log.plan_cleaning(Offset(0), log.leo()).unwrap();
-        let cleaned = cleaning.run((&old, log.disk_mut()), &at(0), |_, _| {}).unwrap();
+        let cleaned = cleaning.run((&old, log.disk_mut()), &policy_at(0), |_, _| {}).unwrap();
         assert!(log.swap_in(cleaned).unwrap());
 
         for name in log.disk().list().unwrap() {
@@ -334,7 +347,7 @@ fn a_log_is_read_and_truncated_at_each_step_of_a_swap() {
 #[test]
 fn the_first_batch_from_any_offset_on_has_the_epoch_of_that_offset() {
     let mut log = log_of(MemDisk::new(), LogConfig::default(), "a a a/a a a/a a a");
-    clean(&mut log, 0, &at(0)).unwrap();
+    clean(&mut log, 0, &policy_at(0)).unwrap();
     for start in 0..9 {
         assert_eq!(
             log.batches(Offset(start), log.leo()).unwrap()[0].epoch,
@@ -348,7 +361,7 @@ fn a_cleaning_takes_no_room_if_it_changes_nothing_and_never_more_than_it_may() {
     let mut log = log_of(MemDisk::new(), LogConfig::default(), "a b c");
     let files = log.disk().list().unwrap();
     let bytes = log.bytes();
-    let within = |room| Policy { room: Some(room), ..at(0) };
+    let within = |room| Policy { room: Some(room), ..policy_at(0) };
     assert!(clean(&mut log, 0, &within(bytes - 1)).unwrap_err().is_disk_full());
     clean(&mut log, 0, &within(bytes)).unwrap();
     assert_eq!(log.disk().list().unwrap(), files);

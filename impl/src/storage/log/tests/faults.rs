@@ -1,4 +1,8 @@
 //! Disk failures: the log reports the error, rejects further writes, and recovers when reopened.
+//!
+//! An armed `Fault` lets `after` calls succeed and fails the next one. If that is an append, `tear`
+//! bytes of it are still written. `put(log, epoch, values)` appends one batch as the leader, and
+//! `values` reads each record back as its epoch and value. `SMALL` gives segments of two batches.
 
 use super::{
     Disk, Epoch, FIRST_LOG, FsDisk, Log, LogConfig, LogError, MemDisk, Offset, SMALL, TestDisk,
@@ -45,8 +49,8 @@ fn crashes() -> Vec<Crash> {
         "00000000000000000004.log",
         "00000000000000000020.log",
     ];
-    let alike = [Survival::ALL, Survival::FLUSHED, Survival::bytes(0), Survival::bytes(80)];
-    let mut crashes = alike.map(Crash::Uniform).to_vec();
+    let uniform = [Survival::ALL, Survival::FLUSHED, Survival::bytes(0), Survival::bytes(80)];
+    let mut crashes = uniform.map(Crash::Uniform).to_vec();
     crashes.extend(names.map(Crash::Only));
     crashes.extend(names.map(Crash::AllBut));
     crashes
@@ -78,10 +82,13 @@ fn fail_each_call(change: Change, check: impl Fn(&Log<MemDisk>, u32)) -> u32 {
                     Err(error) => assert!(matches!(error, LogError::Disk(_)), "{error}"),
                 }
                 rejects_every_write(&mut log);
+
                 let mut disk = log.into_disk().into_inner();
                 disk.power_loss(|file| crash.survives(file.name));
                 let (log, _) = open(disk, SMALL);
                 check(&log, after);
+
+                // A second recovery has nothing left to repair.
                 let disk = log.clone().into_disk();
                 let (mut again, recovery) = open(disk, SMALL);
                 assert_eq!(recovery, super::Recovery::default(), "call {after}");
@@ -132,8 +139,8 @@ fn a_multi_segment_truncation_is_atomic_at_every_failure_point() {
             let whole = left == all || left == all[..to as usize];
             assert!(whole, "to {to}, call {after}: {left:?}");
         });
-        let several = if to < 4 { 10 } else { 3 };
-        assert!(calls >= several, "to {to}: {calls} calls");
+        let min_calls = if to < 4 { 10 } else { 3 };
+        assert!(calls >= min_calls, "to {to}: {calls} calls");
     }
 }
 
@@ -188,11 +195,13 @@ fn a_full_disk_leaves_no_hole() {
         let (mut log, _) = open(FaultyDisk::new(MemDisk::new()), LogConfig::default());
         put(&mut log, 0, &[5]);
         log.disk_mut().arm(Fault { on: FaultOn::Write, after: 0, tear, then: AfterFault::Works });
+
         let leo = log.leo();
         let error = log.append_leader(&produced(&[6]), leo, Epoch(0)).unwrap_err();
         assert!(error.to_string().starts_with("cannot append to memory/"), "{error}");
         assert_eq!((log.leo(), values(&log, 0)), (leo, vec![(0, 5)]), "what was there is read");
         rejects_every_write(&mut log);
+
         let (mut log, recovery) = open(log.into_disk(), LogConfig::default());
         let whole = tear == produced(&[6]).len() as u64;
         assert_eq!(recovery.cut.is_some(), tear > 0 && !whole);
@@ -208,10 +217,12 @@ fn a_failed_flush_does_not_advance_the_flushed_offset() {
     put(&mut log, 0, &[1]);
     log.flush().unwrap();
     put(&mut log, 0, &[2]);
+
     log.disk_mut().arm(fault(FaultOn::Sync, 0, 0));
     assert!(matches!(log.flush(), Err(LogError::Disk(_))));
     assert_eq!(log.flushed(), Offset(1));
     rejects_every_write(&mut log);
+
     let mut disk = log.into_disk().into_inner();
     disk.power_loss(|_| Survival::FLUSHED);
     assert_eq!(values(&open(disk, LogConfig::default()).0, 0), [(0, 1)]);
@@ -222,6 +233,7 @@ fn an_interrupted_recovery_can_be_repeated() {
     let mut torn = six().into_disk().into_inner();
     torn.append("00000000000000000004.log", &[1; 30]).unwrap();
     torn.remove("00000000000000000002.index").unwrap();
+
     for after in 0.. {
         for crash in crashes() {
             let mut disk = FaultyDisk::new(torn.clone());
@@ -233,6 +245,7 @@ fn an_interrupted_recovery_can_be_repeated() {
                 assert!(after > 5, "{after} calls");
                 return;
             }
+
             let mut disk = disk.into_inner();
             disk.power_loss(|file| crash.survives(file.name));
             assert_eq!(values(&open(disk, SMALL).0, 0), six_values(), "call {after}");
@@ -248,6 +261,7 @@ fn a_real_directory_is_fenced_as_well() {
     log.disk_mut().arm(Fault { on: FaultOn::Write, after: 0, tear: 30, then: AfterFault::Works });
     assert!(log.append_leader(&produced(&[2]), Offset(1), Epoch(0)).is_err());
     rejects_every_write(&mut log);
+
     let (mut log, recovery) = open(log.into_disk(), SMALL);
     assert_eq!(recovery.cut.expect("a torn tail").bytes, 30);
     put(&mut log, 0, &[3]);

@@ -1,4 +1,7 @@
 //! The checkpoint files: Kafka's layout, and the errors for corrupt files.
+//!
+//! A checkpoint has a version line, a line with the number of entries, and one line for each entry.
+//! klog adds a checksum as blanks at the end, which the tests trim.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +10,13 @@ use crate::storage::disk::{AfterFault, Disk, Fault, FaultOn, FaultyDisk, MemDisk
 use crate::storage::log::checkpoint;
 use crate::types::BrokerEpoch;
 
-fn with(name: &str, text: &[u8]) -> MemDisk {
+fn disk_with(name: &str, text: &[u8]) -> MemDisk {
     let mut disk = MemDisk::new();
     disk.replace(name, text).unwrap();
     disk
 }
 
+/// Returns the line that an error about this corrupt file names.
 fn line_of(error: &LogError, file: &str) -> u64 {
     let LogError::CorruptText { file: path, line, remedy, .. } = error else { panic!("{error}") };
     assert!(path.ends_with(file), "{path}");
@@ -29,6 +33,7 @@ fn epochs_are_written_as_kafka_writes_them() {
         checkpoint::write_epochs(&mut disk, &entries[..count]).unwrap();
         assert_eq!(checkpoint::read_epochs(&disk).unwrap(), entries[..count]);
     }
+
     let text = disk.read_file(checkpoint::EPOCHS_FILE).unwrap().unwrap();
     let expected = "0\n4\n0 0\n1 5\n3 6\n2147483647 9223372036854775807\n";
     assert_eq!(std::str::from_utf8(&text).unwrap().trim_end(), expected.trim_end());
@@ -56,13 +61,15 @@ fn a_damaged_epoch_file_is_an_error_that_names_the_line() {
         (b"0\n1\n0 0\n1 5\n", 4),
         (b"0\n1\n0 \xff\n", 3),
     ];
+
     for (text, line) in cases {
-        let disk = with(checkpoint::EPOCHS_FILE, text);
+        let disk = disk_with(checkpoint::EPOCHS_FILE, text);
         let error = checkpoint::read_epochs(&disk).unwrap_err();
         let shown = String::from_utf8_lossy(text);
         assert_eq!(line_of(&error, checkpoint::EPOCHS_FILE), line, "{shown:?}: {error}");
     }
-    let disk = with(checkpoint::EPOCHS_FILE, b"0\n1\nfive 0\n");
+
+    let disk = disk_with(checkpoint::EPOCHS_FILE, b"0\n1\nfive 0\n");
     let text = checkpoint::read_epochs(&disk).unwrap_err().to_string();
     let start = "memory/leader-epoch-checkpoint: in line 3 expected an epoch and an offset, \
                  found \"five 0\"; ";
@@ -78,12 +85,14 @@ fn high_watermarks_are_written_as_kafka_writes_them() {
         (("orders".to_owned(), 2), Offset(17)),
         (("a.b_c-d".to_owned(), 0), Offset(0)),
     ]);
+
     for name in [checkpoint::HW_FILE, checkpoint::RECOVERY_POINT_FILE] {
         checkpoint::write_offsets(&mut disk, name, &offsets).unwrap();
         assert_eq!(checkpoint::read_offsets(&disk, name).unwrap(), offsets);
         let text = disk.read_file(name).unwrap().unwrap();
         assert_eq!(text.trim_ascii_end(), b"0\n3\na.b_c-d 0 0\norders 2 17\norders 10 5");
     }
+
     for topic in ["", "a b", "a\nb"] {
         let bad = BTreeMap::from([((topic.to_owned(), 0), Offset(0))]);
         let error = checkpoint::write_offsets(&mut disk, checkpoint::HW_FILE, &bad).unwrap_err();
@@ -102,7 +111,7 @@ fn a_damaged_high_watermark_file_is_an_error_that_names_the_line() {
         (b"0\n2\norders 0 1\n", 4),
     ];
     for (text, line) in cases {
-        let disk = with(checkpoint::HW_FILE, text);
+        let disk = disk_with(checkpoint::HW_FILE, text);
         let error = checkpoint::read_offsets(&disk, checkpoint::HW_FILE).unwrap_err();
         assert_eq!(line_of(&error, checkpoint::HW_FILE), line, "{error}");
     }
@@ -111,7 +120,7 @@ fn a_damaged_high_watermark_file_is_an_error_that_names_the_line() {
 #[test]
 fn a_corrupt_truncation_intent_fails_recovery() {
     for text in ["0\n1\nto\n", "0\n1\nto -1\n", "0\n1\nfrom 3\n", "0\n1\n"] {
-        let disk = with(checkpoint::INTENT_FILE, text.as_bytes());
+        let disk = disk_with(checkpoint::INTENT_FILE, text.as_bytes());
         let before = disk.clone();
         let mut disk = disk;
         let error = super::Log::open(&mut disk, super::SMALL).unwrap_err();
@@ -154,15 +163,17 @@ fn a_corrupt_clean_shutdown_marker_is_ignored_and_removed() {
         b"{\"version\":0,\"brokerEpoch\":5,\"brokerEpoch\":6}",
         b"\xff\0\0",
     ];
+
     for text in cases {
-        let mut disk = with(checkpoint::SHUTDOWN_FILE, text);
+        let mut disk = disk_with(checkpoint::SHUTDOWN_FILE, text);
         let shown = String::from_utf8_lossy(text);
         assert_eq!(checkpoint::take_clean_shutdown(&mut disk).unwrap(), None, "{shown}");
         assert_eq!(disk.list().unwrap(), [""; 0], "{shown}");
     }
+
     // Whitespace and field order do not matter.
     let spaced = b" { \"brokerEpoch\" : 7,\n \"version\" : 0 }\n";
-    let mut disk = with(checkpoint::SHUTDOWN_FILE, spaced);
+    let mut disk = disk_with(checkpoint::SHUTDOWN_FILE, spaced);
     assert_eq!(checkpoint::take_clean_shutdown(&mut disk).unwrap(), Some(BrokerEpoch(7)));
 }
 
@@ -184,11 +195,11 @@ proptest::proptest! {
     ) {
         let counted = [format!("0\n{count}\n").as_bytes(), &text].concat();
         for text in [text, counted] {
-            let disk = with("f", &text);
+            let disk = disk_with("f", &text);
             let _ = checkpoint::read_offsets(&disk, "f");
-            let _ = checkpoint::read_epochs(&with(checkpoint::EPOCHS_FILE, &text));
-            let _ = checkpoint::read_intent(&with(checkpoint::INTENT_FILE, &text));
-            let mut disk = with(checkpoint::SHUTDOWN_FILE, &text);
+            let _ = checkpoint::read_epochs(&disk_with(checkpoint::EPOCHS_FILE, &text));
+            let _ = checkpoint::read_intent(&disk_with(checkpoint::INTENT_FILE, &text));
+            let mut disk = disk_with(checkpoint::SHUTDOWN_FILE, &text);
             assert_eq!(checkpoint::take_clean_shutdown(&mut disk).unwrap(), None);
         }
     }
@@ -196,7 +207,8 @@ proptest::proptest! {
 
 #[test]
 fn a_checkpoint_reads_the_same_however_it_was_saved() {
-    let read = |text: &[u8]| checkpoint::read_epochs(&with(checkpoint::EPOCHS_FILE, text)).unwrap();
+    let read =
+        |text: &[u8]| checkpoint::read_epochs(&disk_with(checkpoint::EPOCHS_FILE, text)).unwrap();
     for text in ["0\r\n1\r\n3 5\r\n", "\u{feff}0\n1\n3 5", "0\n1\n3\t 5 \n\n"] {
         assert_eq!(read(text.as_bytes()), read(b"0\n1\n3 5\n"), "{text:?}");
     }

@@ -1,4 +1,7 @@
 //! Every short history of operations, compared with a naive oracle.
+//!
+//! `put` appends a batch as the leader, `replicated` encodes one as a leader sends it, and `values`
+//! reads each record back as its epoch and value. `SMALL` gives segments of two batches.
 
 use super::{
     Disk, FsDisk, Log, LogConfig, MemDisk, Offset, Recovery, SMALL, TestDisk, epochs, open, put,
@@ -13,6 +16,7 @@ enum Op {
     Follow,
     /// Truncates this many records.
     Truncate(u64),
+    /// Empties the log, and starts it again at this offset.
     Restart(u64),
     Flush,
     /// The process dies.
@@ -72,6 +76,7 @@ fn check<D: Disk>(log: &Log<D>, oracle: &Oracle, history: &[Op]) {
     assert!(log.flushed() <= log.leo(), "{history:?}");
     assert_eq!(values(log, oracle.start), oracle.values(), "{history:?}");
     assert_eq!(log.epochs(), epochs(&oracle.epochs()), "{history:?}");
+
     let shapes = log.batches(log.start(), log.leo()).unwrap();
     let each = |(base, epoch, values): &(u64, i32, Vec<u8>)| {
         shape(*base, base + values.len() as u64, *epoch)
@@ -105,7 +110,8 @@ fn apply<D: Disk>(op: Op, log: &mut Log<D>, oracle: &mut Oracle) -> bool {
         }
         Op::Restart(start) => {
             oracle.batches.clear();
-            (oracle.start, oracle.flushed) = (start, start);
+            oracle.start = start;
+            oracle.flushed = start;
             log.truncate_fully(Offset(start)).unwrap();
         }
         Op::Flush => {
@@ -118,6 +124,8 @@ fn apply<D: Disk>(op: Op, log: &mut Log<D>, oracle: &mut Oracle) -> bool {
     true
 }
 
+/// Checks the log, and then tries every sequence of `depth` further operations. Returns the number
+/// of histories visited.
 fn explore(
     depth: usize,
     ops: &[Op],
@@ -127,12 +135,14 @@ fn explore(
     history: &mut Vec<Op>,
 ) -> u64 {
     check(log, oracle, history);
+
     // Recovery always finds the same log and has nothing to repair.
     let (again, recovery) = open(log.clone().process_crash(), config);
     assert_eq!(recovery, Recovery::default(), "{history:?}");
     check(&again, oracle, history);
     let durable = log.durable().unwrap();
     assert!(log.flushed() <= durable && durable <= log.leo(), "{history:?}");
+
     if depth == 0 {
         return 1;
     }
@@ -158,13 +168,14 @@ fn explore(
                 assert_eq!(log.durable().unwrap(), log.leo(), "{history:?}");
             }
         }
+
         visited += explore(depth - 1, ops, config, &log, &oracle, history);
         history.pop();
     }
     visited
 }
 
-const ALL: [Op; 12] = [
+const ALL_OPS: [Op; 12] = [
     Op::Lead(1),
     Op::Lead(2),
     Op::Follow,
@@ -179,12 +190,12 @@ const ALL: [Op; 12] = [
     Op::PowerLoss(3),
 ];
 
-const BIG: LogConfig = LogConfig { segment_bytes: 1 << 20, ..SMALL };
+const ONE_SEGMENT: LogConfig = LogConfig { segment_bytes: 1 << 20, ..SMALL };
 
 const MANY_SEGMENTS: [LogConfig; 2] =
     [LogConfig { segment_bytes: 1, ..SMALL }, LogConfig { segment_bytes: 150, ..SMALL }];
 
-const FEW: [Op; 5] = [Op::Lead(2), Op::Follow, Op::Truncate(3), Op::Flush, Op::PowerLoss(1)];
+const FEW_OPS: [Op; 5] = [Op::Lead(2), Op::Follow, Op::Truncate(3), Op::Flush, Op::PowerLoss(1)];
 
 fn every_history_matches_the_oracle(steps: u32, ops: &[Op], configs: &[LogConfig]) {
     let histories: u64 = (0..=steps).map(|length| (ops.len() as u64).pow(length)).sum();
@@ -197,47 +208,49 @@ fn every_history_matches_the_oracle(steps: u32, ops: &[Op], configs: &[LogConfig
 
 #[test]
 fn every_four_step_history_matches_the_oracle_in_one_segment() {
-    every_history_matches_the_oracle(4, &ALL, &[BIG]);
+    every_history_matches_the_oracle(4, &ALL_OPS, &[ONE_SEGMENT]);
 }
 
 #[test]
 fn every_three_step_history_matches_the_oracle_in_many_segments() {
-    every_history_matches_the_oracle(3, &ALL, &MANY_SEGMENTS);
+    every_history_matches_the_oracle(3, &ALL_OPS, &MANY_SEGMENTS);
 }
 
 #[test]
 #[ignore = "slow"]
 fn every_four_step_history_matches_the_oracle_in_many_segments() {
-    every_history_matches_the_oracle(4, &ALL, &MANY_SEGMENTS);
+    every_history_matches_the_oracle(4, &ALL_OPS, &MANY_SEGMENTS);
 }
 
 #[test]
 fn every_five_step_history_of_few_operations_matches_the_oracle() {
-    every_history_matches_the_oracle(5, &FEW, &[BIG, SMALL]);
+    every_history_matches_the_oracle(5, &FEW_OPS, &[ONE_SEGMENT, SMALL]);
 }
 
 #[test]
 #[ignore = "slow"]
 fn every_six_step_history_of_few_operations_matches_the_oracle() {
-    every_history_matches_the_oracle(6, &FEW, &[BIG, SMALL]);
+    every_history_matches_the_oracle(6, &FEW_OPS, &[ONE_SEGMENT, SMALL]);
 }
 
 #[test]
 fn nothing_flushed_is_lost_and_nothing_truncated_comes_back() {
     // With one segment, the flushed offset is exact.
-    let (mut log, _) = open(MemDisk::new(), BIG);
+    let (mut log, _) = open(MemDisk::new(), ONE_SEGMENT);
     put(&mut log, 0, &[1, 2]);
     log.flush().unwrap();
     put(&mut log, 0, &[3]);
     put(&mut log, 0, &[4]);
     assert_eq!((log.flushed(), log.durable().unwrap()), (Offset(2), Offset(2)));
+
     for (keep, left) in [(0, 2), (2, 2), (3, 3), (4, 4), (9, 4)] {
-        let (lost, _) = open(log.clone().power_loss(Offset(keep)).unwrap(), BIG);
+        let (lost, _) = open(log.clone().power_loss(Offset(keep)).unwrap(), ONE_SEGMENT);
         assert_eq!(lost.leo(), Offset(left), "keep {keep}");
     }
+
     // A truncation is durable at once, so the tail cannot come back (bug B77).
     log.truncate_to(Offset(2)).unwrap();
-    let (log, _) = open(log.power_loss(Offset(9)).unwrap(), BIG);
+    let (log, _) = open(log.power_loss(Offset(9)).unwrap(), ONE_SEGMENT);
     assert_eq!(values(&log, 0), [(0, 1), (0, 2)]);
 }
 
@@ -245,18 +258,21 @@ fn nothing_flushed_is_lost_and_nothing_truncated_comes_back() {
 /// as flushed (rules D2, T6).
 #[test]
 fn a_background_flush_covers_only_earlier_records_that_were_not_truncated() {
-    let (mut log, _) = open(MemDisk::new(), BIG);
+    let (mut log, _) = open(MemDisk::new(), ONE_SEGMENT);
     put(&mut log, 0, &[1]);
     put(&mut log, 0, &[2]);
     let file = log.begin_flush().unwrap();
     put(&mut log, 0, &[3]);
     assert_eq!((log.flushed(), log.flushing()), (Offset(0), Some(Offset(2))));
+
     let mut untruncated = log.clone();
     assert_eq!((untruncated.end_flush(), untruncated.flushing()), (Offset(2), None));
+
     log.truncate_to(Offset(1)).unwrap();
     put(&mut log, 1, &[4]);
     assert_eq!((log.end_flush(), log.leo()), (Offset(1), Offset(2)));
     assert_eq!(log.end_flush(), Offset(1), "it has ended");
+
     log.begin_flush().unwrap();
     log.truncate_fully(Offset(7)).unwrap();
     assert_eq!((log.end_flush(), log.leo()), (Offset(7), Offset(7)));
@@ -268,11 +284,13 @@ fn a_background_flush_covers_only_earlier_records_that_were_not_truncated() {
 fn every_three_step_history_matches_the_oracle_in_a_directory() {
     let ops = [Op::Lead(2), Op::Follow, Op::Truncate(1), Op::Restart(4), Op::Flush, Op::Crash];
     for number in 0..ops.len().pow(3) {
+        // The three digits of `number` in base 6 choose the operations.
         let history: Vec<Op> =
             [1, 6, 36].map(|weight| ops[number / weight % ops.len()]).into_iter().collect();
         let (disk, _guard) = FsDisk::fresh();
         let (mut log, _) = open(disk, SMALL);
         let mut oracle = Oracle::default();
+
         for op in &history {
             if !apply(*op, &mut log, &mut oracle) {
                 let (again, recovery) = open(log.into_disk(), SMALL);
@@ -281,6 +299,7 @@ fn every_three_step_history_matches_the_oracle_in_a_directory() {
             }
             check(&log, &oracle, &history);
         }
+
         let (log, recovery) = open(log.into_disk(), SMALL);
         assert_eq!(recovery, Recovery::default(), "{history:?}");
         check(&log, &oracle, &history);

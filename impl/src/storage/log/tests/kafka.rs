@@ -1,4 +1,8 @@
 //! Logs as Kafka leaves them: with gaps, old formats, preallocated ends and half-done swaps.
+//!
+//! `replicated(base, epoch, values)` encodes a batch as a leader sends it, and `put` appends one as
+//! the leader. `SMALL` gives segments of two batches. An armed `Fault` lets `after` changing calls
+//! succeed, and then fails them all, like a crash.
 
 use std::io::Write as _;
 
@@ -12,7 +16,7 @@ fn name(base: u64, suffix: &str) -> String {
     format!("{base:020}{suffix}")
 }
 
-fn with(files: &[(String, Vec<u8>)]) -> MemDisk {
+fn disk_with(files: &[(String, Vec<u8>)]) -> MemDisk {
     let mut disk = MemDisk::new();
     for (name, bytes) in files {
         disk.replace(name, bytes).unwrap();
@@ -40,20 +44,24 @@ fn offsets<D: Disk>(log: &Log<D>) -> Vec<u64> {
 fn a_gap_is_kept_if_something_says_that_the_log_is_compacted() {
     let logs =
         |first: &[u64]| vec![(name(0, ".log"), segment(first)), (name(9, ".log"), segment(&[9]))];
-    assert_eq!(offsets(&open(with(&logs(&[2, 5])), SMALL).0), [2, 5, 9], "a gap within a segment");
+    assert_eq!(
+        offsets(&open(disk_with(&logs(&[2, 5])), SMALL).0),
+        [2, 5, 9],
+        "a gap within a segment"
+    );
 
     let mut lone = logs(&[0, 1]);
-    let error = Log::open(with(&lone), SMALL).unwrap_err().to_string();
+    let error = Log::open(disk_with(&lone), SMALL).unwrap_err().to_string();
     assert!(error.contains("create an empty file `compacted`"), "{error}");
     lone.push(("compacted".into(), Vec::new()));
-    assert_eq!(offsets(&open(with(&lone), SMALL).0), [0, 1, 9]);
+    assert_eq!(offsets(&open(disk_with(&lone), SMALL).0), [0, 1, 9]);
 
     // An orphaned index proves that its segment was lost, unless the cleaner was deleting the
     // segment.
     lone.push((name(4, ".index"), Vec::new()));
-    assert!(matches!(Log::open(with(&lone), SMALL), Err(LogError::Corrupt { .. })));
+    assert!(matches!(Log::open(disk_with(&lone), SMALL), Err(LogError::Corrupt { .. })));
     lone.push((name(4, ".log.deleted"), segment(&[4])));
-    assert_eq!(offsets(&open(with(&lone), SMALL).0), [0, 1, 9]);
+    assert_eq!(offsets(&open(disk_with(&lone), SMALL).0), [0, 1, 9]);
 }
 
 #[test]
@@ -76,7 +84,7 @@ fn a_truncation_to_any_offset_of_a_compacted_log_ends_there_also_after_a_restart
 fn batches_below_a_trimmed_epoch_checkpoint_are_no_damage() {
     let trimmed = (String::from("leader-epoch-checkpoint"), b"0\n1\n2 5\n".to_vec());
     let bytes = [replicated(0, 1, &[0, 1, 2]), replicated(3, 2, &[3, 4, 5, 6])].concat();
-    let (log, recovery) = open(with(&[(name(0, ".log"), bytes), trimmed]), SMALL);
+    let (log, recovery) = open(disk_with(&[(name(0, ".log"), bytes), trimmed]), SMALL);
     assert_eq!((offsets(&log).len(), recovery.cut), (7, None));
     assert_eq!(log.epochs()[0], epochs(&[(1, 0)])[0]);
 }
@@ -96,9 +104,9 @@ fn message(magic: u8, offset: u64, codec: u8, value: &[u8]) -> Vec<u8> {
 fn upgraded() -> Vec<u8> {
     let wrapper = |magic: u8, first: u8| {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        for at in 0..3 {
-            let offset = if magic == 0 { first + at } else { at };
-            encoder.write_all(&message(magic, offset.into(), 0, &[first + at])).unwrap();
+        for delta in 0..3 {
+            let offset = if magic == 0 { first + delta } else { delta };
+            encoder.write_all(&message(magic, offset.into(), 0, &[first + delta])).unwrap();
         }
         message(magic, u64::from(first) + 2, 1, &encoder.finish().unwrap())
     };
@@ -116,8 +124,8 @@ fn upgraded() -> Vec<u8> {
 fn old_formats_are_read_kept_and_replicated() {
     let checkpoint = (String::from("leader-epoch-checkpoint"), b"0\n1\n4 8\n".to_vec());
     let (log, recovery) =
-        open(with(&[(name(0, ".log"), upgraded()), checkpoint]), LogConfig::default());
-    let all: Vec<(u64, u8)> = (0..9).map(|at| (at.into(), at)).collect();
+        open(disk_with(&[(name(0, ".log"), upgraded()), checkpoint]), LogConfig::default());
+    let all: Vec<(u64, u8)> = (0..9).map(|offset| (offset.into(), offset)).collect();
     assert_eq!((records(&log), recovery.cut), (all.clone(), None));
     assert_eq!(log.epochs(), epochs(&[(0, 0), (4, 8)]));
     assert_eq!(log.batches(Offset(6), Offset(8)).unwrap(), [super::shape(5, 8, 0)]);
@@ -130,12 +138,12 @@ fn old_formats_are_read_kept_and_replicated() {
 #[test]
 fn no_flipped_bit_of_an_old_format_changes_a_record_unnoticed() {
     let good = upgraded();
-    let (log, _) = open(with(&[(name(0, ".log"), good.clone())]), SMALL);
+    let (log, _) = open(disk_with(&[(name(0, ".log"), good.clone())]), SMALL);
     let last = log.layout().unwrap().pop().unwrap().position as usize;
     for bit in 0..8 * last {
         let mut bad = good.clone();
         bad[bit / 8] ^= 1 << (bit % 8);
-        assert!(Log::open(with(&[(name(0, ".log"), bad)]), SMALL).is_err(), "bit {bit}");
+        assert!(Log::open(disk_with(&[(name(0, ".log"), bad)]), SMALL).is_err(), "bit {bit}");
     }
 }
 
@@ -144,15 +152,16 @@ fn preallocated_segments_and_indexes_are_trimmed() {
     let padded = |offsets| [segment(offsets), vec![0; 3_000_000]].concat();
     let index = (name(2, ".index"), vec![0; 80_000]);
     let (log, _) = open(
-        with(&[(name(0, ".log"), padded(&[0, 1])), (name(2, ".log"), padded(&[2])), index]),
+        disk_with(&[(name(0, ".log"), padded(&[0, 1])), (name(2, ".log"), padded(&[2])), index]),
         SMALL,
     );
     assert_eq!(offsets(&log), [0, 1, 2]);
     assert_eq!(log.disk().len(FIRST_LOG).unwrap(), Some(segment(&[0, 1]).len() as u64));
 }
 
-/// The directory after each step of the cleaner, which merges the segments at 0 and 2. Once the
-/// last `.cleaned` file is gone, recovery must use the cleaned log.
+/// The directory after each step of Kafka's cleaner, which merges the segments at 0 and 2, with the
+/// offsets that recovery must find there. Once the last `.cleaned` file is gone, recovery must use
+/// the cleaned log.
 fn cleaning() -> Vec<(MemDisk, Vec<u64>)> {
     const KINDS: [&str; 3] = [".log", ".index", ".timeindex"];
     let files = |base, suffix: &str, offsets: &[u64]| {
@@ -169,7 +178,7 @@ fn cleaning() -> Vec<(MemDisk, Vec<u64>)> {
         files(4, "", &[4]),
         files(0, ".cleaned", &[1, 3]),
     ];
-    let mut disk = with(&all.concat());
+    let mut disk = disk_with(&all.concat());
     let mut states = vec![(disk.clone(), vec![0, 1, 2, 3, 4])];
 
     for (base, from, to) in
@@ -212,33 +221,40 @@ fn a_swap_is_finished_or_undone_from_any_step_even_if_the_start_fails_at_any_cal
 
 #[test]
 fn kafkas_own_files_stay_until_they_would_mislead_it() {
-    let aborted = |last: i64| [&[0; 18][..], &last.to_be_bytes(), &[0; 8]].concat();
+    // An entry of a transaction index has 34 bytes. Only its last offset matters here.
+    let aborted_entry = |last: i64| [&[0; 18][..], &last.to_be_bytes(), &[0; 8]].concat();
     let mut files = vec![(name(0, ".log"), segment(&[0, 1, 2])), (name(3, ".log"), segment(&[3]))];
     files.extend(
         [".timeindex", ".snapshot"]
             .into_iter()
             .flat_map(|kind| [0, 3].map(|base| (name(base, kind), vec![1]))),
     );
-    files.push((name(0, ".txnindex"), [aborted(0), aborted(2)].concat()));
+    files.push((name(0, ".txnindex"), [aborted_entry(0), aborted_entry(2)].concat()));
 
-    let (mut log, _) = open(with(&files), LogConfig::default());
-    let has = |log: &Log<MemDisk>, base, kind| log.disk().len(&name(base, kind)).unwrap();
+    let (mut log, _) = open(disk_with(&files), LogConfig::default());
+    let length_of = |log: &Log<MemDisk>, base, kind| log.disk().len(&name(base, kind)).unwrap();
     assert!(
         files.iter().all(|file| contents(log.disk()).into_iter().any(|stored| stored == *file))
     );
 
     put(&mut log, 0, &[4]);
-    assert_eq!((has(&log, 0, ".timeindex"), has(&log, 3, ".timeindex")), (Some(1), None));
+    assert_eq!(
+        (length_of(&log, 0, ".timeindex"), length_of(&log, 3, ".timeindex")),
+        (Some(1), None)
+    );
 
     log.truncate_to(Offset(2)).unwrap();
-    assert_eq!((has(&log, 0, ".snapshot"), has(&log, 3, ".snapshot")), (Some(1), None));
-    assert_eq!((has(&log, 0, ".txnindex"), has(&log, 0, ".timeindex")), (Some(34), None));
+    assert_eq!((length_of(&log, 0, ".snapshot"), length_of(&log, 3, ".snapshot")), (Some(1), None));
+    assert_eq!(
+        (length_of(&log, 0, ".txnindex"), length_of(&log, 0, ".timeindex")),
+        (Some(34), None)
+    );
 }
 
 #[test]
 fn epochs_that_were_trimmed_to_a_start_which_was_never_checkpointed_are_rebuilt() {
     let batches = [replicated(0, 2, &[0, 1]), replicated(2, 4, &[2]), replicated(3, 4, &[3])];
     let trimmed = ("leader-epoch-checkpoint".into(), b"0\n1\n4 3\n".to_vec());
-    let (log, _) = open(with(&[(name(0, ".log"), batches.concat()), trimmed]), SMALL);
+    let (log, _) = open(disk_with(&[(name(0, ".log"), batches.concat()), trimmed]), SMALL);
     assert_eq!(open(log.into_disk(), SMALL).0.epochs(), epochs(&[(2, 0), (4, 2)]));
 }

@@ -1,4 +1,7 @@
 //! Tests recovery by truncating a file, or flipping a bit in it, at each byte position in turn.
+//!
+//! `put(log, epoch, values)` appends one batch as the leader, and `values` reads each record back
+//! as its epoch and value. `open` returns the log and its `Recovery`, whose `cut` is the torn tail.
 
 use super::{
     FIRST_INDEX, FIRST_LOG, Log, LogConfig, LogError, Offset, Recovery, TestDisk, contents, epochs,
@@ -10,28 +13,38 @@ use crate::storage::disk::{Disk, FsDisk, MemDisk, Survival};
 const ONE_SEGMENT: LogConfig =
     LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 1, recovery_point: Offset(0) };
 
-/// Writes four batches to one segment. Also returns each batch boundary as (offset, byte position).
-fn four<D: TestDisk>() -> (D, D::Guard, Vec<(u64, u64)>) {
+/// Where a batch begins, or where the last one ends.
+#[derive(Clone, Copy)]
+struct Bound {
+    offset: u64,
+    position: u64,
+}
+
+/// Writes four batches to one segment. Also returns their five bounds.
+fn four_batches<D: TestDisk>() -> (D, D::Guard, Vec<Bound>) {
     let (disk, guard) = D::fresh();
     let (mut log, _) = open(disk, ONE_SEGMENT);
-    let mut bounds = vec![(0, 0)];
+    let mut bounds = vec![Bound { offset: 0, position: 0 }];
     for (epoch, batch) in [(1, [1].as_slice()), (1, &[2, 3]), (3, &[4]), (3, &[5, 6])] {
         let leo = put(&mut log, epoch, batch);
         let bytes = log.disk().len(FIRST_LOG).unwrap().unwrap();
-        bounds.push((leo.0, bytes));
+        bounds.push(Bound { offset: leo.0, position: bytes });
     }
     (log.into_disk(), guard, bounds)
 }
 
+/// The epoch and value of each record of [`four_batches`].
 const ALL: [(i32, u8); 6] = [(1, 1), (1, 2), (1, 3), (3, 4), (3, 5), (3, 6)];
 
 fn a_tail_torn_at_any_byte_is_truncated<D: TestDisk>() {
-    let (_, _guard, bounds) = four::<D>();
-    let [.., (kept, from), (_, to)] = bounds[..] else { unreachable!() };
+    let (_, _guard, bounds) = four_batches::<D>();
+    let Bound { offset: kept, position: from } = bounds[3];
+    let to = bounds[4].position;
     for end in from..=to {
-        let (mut disk, _guard, _) = four::<D>();
+        let (mut disk, _guard, _) = four_batches::<D>();
         disk.truncate(FIRST_LOG, end).unwrap();
         let (log, recovery) = open(disk, ONE_SEGMENT);
+
         let left = if end == to { 6 } else { kept };
         assert_eq!(log.leo(), Offset(left));
         assert_eq!(values(&log, 0), ALL[..left as usize], "file of {end} bytes");
@@ -44,6 +57,7 @@ fn a_tail_torn_at_any_byte_is_truncated<D: TestDisk>() {
             assert!(cut.file.ends_with(FIRST_LOG));
             assert_eq!(log.flushed(), log.leo(), "the truncation was flushed");
         }
+
         let before = contents(log.disk());
         let (mut log, recovery) = open(log.into_disk(), ONE_SEGMENT);
         assert_eq!(recovery, Recovery::default(), "a second start changes nothing");
@@ -67,11 +81,11 @@ fn a_tail_torn_at_any_byte_is_truncated_in_a_directory() {
 fn a_torn_tail_of_zeros_or_noise_is_truncated() {
     for noise in [0_u8, 2, 0x5a, 0xff] {
         for length in [1, 11, 12, 60, 61, 62, 500] {
-            let (mut disk, (), bounds) = four::<MemDisk>();
+            let (mut disk, (), bounds) = four_batches::<MemDisk>();
             disk.append(FIRST_LOG, &vec![noise; length]).unwrap();
             let (log, recovery) = open(disk, ONE_SEGMENT);
             let cut = recovery.cut.unwrap();
-            assert_eq!((cut.position, cut.bytes), (bounds[4].1, length as u64));
+            assert_eq!((cut.position, cut.bytes), (bounds[4].position, length as u64));
             assert_eq!(values(&log, 0), ALL);
         }
     }
@@ -79,13 +93,15 @@ fn a_torn_tail_of_zeros_or_noise_is_truncated() {
 
 #[test]
 fn a_truncated_tail_does_not_come_back_after_a_power_loss() {
-    let (mut disk, (), bounds) = four::<MemDisk>();
+    let (mut disk, (), bounds) = four_batches::<MemDisk>();
     disk.append(FIRST_LOG, &[7; 30]).unwrap();
     // Make the torn tail durable.
     disk.power_loss(|_| Survival::ALL);
+
     let (log, recovery) = open(disk, ONE_SEGMENT);
-    assert_eq!(recovery.cut.map(|cut| cut.position), Some(bounds[4].1));
+    assert_eq!(recovery.cut.map(|cut| cut.position), Some(bounds[4].position));
     assert_eq!(log.durable().unwrap(), log.leo());
+
     let mut disk = log.into_disk();
     disk.power_loss(|_| Survival::FLUSHED);
     let (log, recovery) = open(disk, ONE_SEGMENT);
@@ -120,10 +136,10 @@ fn flip_each<D: TestDisk>(
 }
 
 fn a_flipped_bit_in_the_middle_is_an_error_and_changes_nothing<D: TestDisk>(bits: &[u8]) {
-    let (mut disk, _guard, bounds) = four::<D>();
+    let (mut disk, _guard, bounds) = four_batches::<D>();
     for batch in 0..3 {
-        let (_, from) = bounds[batch];
-        let (_, to) = bounds[batch + 1];
+        let from = bounds[batch].position;
+        let to = bounds[batch + 1].position;
         flip_each(&mut disk, from..to, bits, |disk, byte| {
             let before = contents(disk);
             let error = Log::open(&mut *disk, ONE_SEGMENT).unwrap_err();
@@ -149,41 +165,45 @@ fn a_flipped_bit_at_every_byte_in_the_middle_is_an_error_in_a_directory() {
 
 #[test]
 fn a_flipped_bit_in_the_last_batch_is_a_torn_tail_or_an_error() {
-    let (mut disk, (), bounds) = four::<MemDisk>();
+    let (mut disk, (), bounds) = four_batches::<MemDisk>();
     let all = [0, 1, 2, 3, 4, 5, 6, 7];
-    flip_each(&mut disk, bounds[3].1..bounds[4].1, &all, |disk, byte| {
+    flip_each(&mut disk, bounds[3].position..bounds[4].position, &all, |disk, byte| {
         // A flip in the base offset or the epoch leaves the checksum valid, so recovery reports
         // corruption instead of truncating the batch. The exception is a negative base offset,
         // which makes the header invalid and so counts as a torn tail.
-        let negative = disk.read_at(FIRST_LOG, bounds[3].1, 1).unwrap()[0] >= 0x80;
-        if matches!(byte - bounds[3].1, 0..8 | 12..16) && !negative {
+        let negative = disk.read_at(FIRST_LOG, bounds[3].position, 1).unwrap()[0] >= 0x80;
+        if matches!(byte - bounds[3].position, 0..8 | 12..16) && !negative {
             let error = Log::open(disk.clone(), ONE_SEGMENT).unwrap_err();
-            assert_eq!(corrupt_at(&error), bounds[3].1, "{error}");
+            assert_eq!(corrupt_at(&error), bounds[3].position, "{error}");
             return;
         }
+
         let (log, recovery) = open(disk.clone(), ONE_SEGMENT);
         let cut = recovery.cut.unwrap_or_else(|| panic!("byte {byte}"));
-        assert_eq!((cut.offset, cut.position), (Offset(bounds[3].0), bounds[3].1));
+        assert_eq!((cut.offset, cut.position), (Offset(bounds[3].offset), bounds[3].position));
         assert_eq!(values(&log, 0), ALL[..4]);
+
         // Data below the recovery point was flushed, so it cannot be a torn tail.
         let recovery_point = Offset(5);
         let config = LogConfig { recovery_point, ..ONE_SEGMENT };
         let error = Log::open(disk.clone(), config).unwrap_err();
-        assert_eq!(corrupt_at(&error), bounds[3].1, "{error}");
+        assert_eq!(corrupt_at(&error), bounds[3].position, "{error}");
     });
 }
 
 #[test]
 fn a_lost_epoch_file_leaves_only_the_epoch_of_the_last_batches_unchecked() {
-    let (mut disk, (), bounds) = four::<MemDisk>();
+    let (mut disk, (), bounds) = four_batches::<MemDisk>();
     disk.remove("leader-epoch-checkpoint").unwrap();
     let all = [0, 1, 2, 3, 4, 5, 6, 7];
-    flip_each(&mut disk, bounds[0].1..bounds[1].1, &all, |disk, byte| {
+    flip_each(&mut disk, bounds[0].position..bounds[1].position, &all, |disk, byte| {
         match Log::open(disk.clone(), ONE_SEGMENT) {
             // No checksum covers the epoch. An epoch that is too high is detected at the next
             // batch.
-            Err(error) if corrupt_at(&error) == bounds[1].1 => assert!((12..16).contains(&byte)),
-            Err(error) => assert_eq!(corrupt_at(&error), bounds[0].1),
+            Err(error) if corrupt_at(&error) == bounds[1].position => {
+                assert!((12..16).contains(&byte));
+            }
+            Err(error) => assert_eq!(corrupt_at(&error), bounds[0].position),
             // The flip turned epoch 1 into 0, which is undetectable without the epoch file.
             Ok(_) => assert_eq!(byte, 15),
         }
@@ -200,6 +220,7 @@ fn damage_below_the_last_segment_is_never_a_torn_tail() {
     let whole = log.into_disk();
     let logs: Vec<_> = whole.list().unwrap().into_iter().filter(|n| is_segment(n)).collect();
     assert_eq!(logs.len(), 3);
+
     for name in &logs[..2] {
         let bytes = whole.len(name).unwrap().unwrap();
         for end in 0..bytes {
@@ -233,20 +254,21 @@ fn damage_below_the_last_segment_is_never_a_torn_tail() {
 
 #[test]
 fn a_corruption_error_names_file_position_and_remedy() {
-    let (mut disk, (), bounds) = four::<MemDisk>();
-    disk.flip(FIRST_LOG, bounds[1].1 + 64, 1);
+    let (mut disk, (), bounds) = four_batches::<MemDisk>();
+    disk.flip(FIRST_LOG, bounds[1].position + 64, 1);
     let text = Log::open(disk, ONE_SEGMENT).unwrap_err().to_string();
-    let start = format!("memory/{FIRST_LOG}: at byte {} expected CRC-32C 0x", bounds[1].1);
+    let start = format!("memory/{FIRST_LOG}: at byte {} expected CRC-32C 0x", bounds[1].position);
     assert!(text.starts_with(&start), "{text}");
-    assert!(text.contains(&format!("(and a valid batch after it at byte {})", bounds[2].1)));
+    assert!(text.contains(&format!("(and a valid batch after it at byte {})", bounds[2].position)));
     assert!(text.ends_with("or restore the file from a backup"), "{text}");
 }
 
 #[test]
 fn any_wrong_index_is_rebuilt() {
-    let (disk, (), _) = four::<MemDisk>();
+    let (disk, (), _) = four_batches::<MemDisk>();
     let good = disk.read_file(FIRST_INDEX).unwrap().unwrap().into_owned();
     assert_eq!(good.len(), 24);
+
     let mut bad: Vec<Vec<u8>> = (0..24).map(|cut| good[..cut].to_vec()).collect();
     bad.push([good.as_slice(), &[0; 8]].concat());
     bad.push(vec![0; 4096]);
@@ -256,6 +278,7 @@ fn any_wrong_index_is_rebuilt() {
         flipped[byte] ^= 4;
         bad.push(flipped);
     }
+
     for bad in bad {
         for recovery_point in [0, 1, 4, 6] {
             let mut disk = disk.clone();

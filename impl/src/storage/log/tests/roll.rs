@@ -1,4 +1,8 @@
 //! A roll and a new epoch wait for no flush, and a power loss afterwards still leaves a prefix.
+//!
+//! After `defer_flushes`, a log leaves the flushes of its closed segments to a broker, which calls
+//! `begin_closing`, flushes the files, and calls `finish_closing`. The same step removes deleted
+//! segments, once their producer snapshot is durable. `put(log, epoch, values)` appends one batch.
 
 use std::ops::ControlFlow;
 
@@ -26,6 +30,7 @@ fn a_roll_flushes_nothing_until_its_segment_is_closed() {
     let mut log = rolled();
     assert_eq!((log.flushed(), log.durable().unwrap()), (Offset(1), Offset(1)));
     assert!(log.plan_cleaning(Offset(0), log.leo()).is_none());
+
     let closing = log.begin_closing(&[]).unwrap();
     for name in log.disk().list().unwrap() {
         log.disk_mut().sync_file(&name).unwrap();
@@ -34,6 +39,7 @@ fn a_roll_flushes_nothing_until_its_segment_is_closed() {
     log.finish_closing(&closing).unwrap();
     assert_eq!(log.flushed(), Offset(3), "the later roll needs a flush of its own");
     assert!(log.needs_closing());
+
     put(&mut log, 1, &[4]);
     log.flush().unwrap();
     assert_eq!(log.durable().unwrap(), Offset(5));
@@ -44,9 +50,12 @@ fn a_closed_segment_that_a_power_loss_has_shortened_ends_the_log() {
     let mut disk = rolled().into_disk();
     disk.sync_dir().unwrap();
     disk.power_loss(|file| Survival::bytes(if file.name == FIRST_LOG { 0 } else { 1000 }));
-    let unseen = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
-    let survey = Survey::of(&disk, &LogConfig::default(), Checkpoints::default(), unseen).unwrap();
+
+    let no_visitor = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
+    let survey =
+        Survey::of(&disk, &LogConfig::default(), Checkpoints::default(), no_visitor).unwrap();
     assert!(survey.is_hole && survey.damage.is_some());
+
     let (log, _) = Log::recover(disk, LogConfig::default(), survey).unwrap();
     assert_eq!(values(&log, 0), [(1, 0)]);
     assert!(!log.needs_closing());
@@ -70,9 +79,12 @@ fn a_deletion_changes_no_file_and_its_segments_wait_for_the_producer_snapshot() 
     log.set_epochs(&epochs(&[(1, 3)])).unwrap();
     assert!(*log.disk() == before && log.has_unstored_start());
     assert_eq!(log.snapshot().unwrap(), (Offset(0), Vec::new()), "the segments have the producers");
+
+    // This is a snapshot entry for producer 7, whose last batch has sequence 2 and offset 2.
     let producers = vec![[7, 0, 2, 2, 0, 0, -1, -1]];
     let closing = log.begin_closing(&producers).unwrap();
     assert!(log.disk().len(FIRST_LOG).unwrap().is_some());
+
     log.finish_closing(&closing).unwrap();
     assert!(log.disk().len(FIRST_LOG).unwrap().is_none() && !log.needs_closing());
     assert_eq!(log.snapshot().unwrap(), (Offset(3), producers));

@@ -1,4 +1,9 @@
 //! No flipped bit makes a checkpoint say something else, or a damaged log yield a wrong batch.
+//!
+//! A `Salvage` reads the *good* batches of a damaged log: those whose checksum, epoch and offset
+//! can be confirmed. The checksum does not cover the base offset, which is a batch's first 8 bytes.
+//! The file `compacted` says which gaps in the offsets are due to compaction. If it was found
+//! damaged, it holds `COMPACTED_ANYWHERE`.
 
 use super::*;
 use crate::storage::log::batch;
@@ -46,6 +51,7 @@ fn a_flipped_bit_in_a_segment_costs_only_its_own_batch() {
     let layout = log.layout().unwrap();
     let mut names: Vec<_> = layout.iter().map(|batch| batch.file.clone()).collect();
     names.dedup();
+
     for name in names {
         with_each_bit_flipped(log.disk(), &name, |flipped, byte| {
             let sound = layout.iter().filter(|batch| {
@@ -122,6 +128,7 @@ fn a_log_that_ends_below_its_recovery_point_does_not_end_within_a_batch() {
     assert!(opened.ok().is_none_or(|(log, _)| log.leo() == Offset(4)));
 }
 
+/// Returns all good batches of a log, and skips the holes between them.
 fn good_batches(disk: &MemDisk) -> Vec<u8> {
     let salvage = Salvage::of(disk).unwrap();
     let mut from = Offset(0);

@@ -1,4 +1,10 @@
 //! Tests the log's operations and file layout, both in memory and on the file system.
+//!
+//! `put(log, epoch, values)` appends one batch as the leader, `produced` encodes one as a producer
+//! does, and `replicated(base, epoch, values)` as a leader sends it. `values` reads each record
+//! back as its epoch and value. `filled` returns a log of five batches, which begin and end at
+//! `BOUNDS`: 0, 1, 3, 6, 7 and 8. It uses `SMALL`, which gives segments of two batches. `open`
+//! returns the log and its `Recovery`, which is the default if nothing was repaired.
 
 use super::{
     BOUNDS, Epoch, FIRST_INDEX, FIRST_LOG, FsDisk, Log, LogConfig, LogError, MemDisk, Offset,
@@ -60,6 +66,7 @@ fn what_is_appended_is_read_by_offset<D: TestDisk>() {
         let first = BOUNDS.into_iter().rev().find(|base| *base <= from).unwrap();
         assert_eq!(values(&log, from), all[first as usize..], "from {from}");
     }
+
     let shapes = [shape(0, 1, 0), shape(1, 3, 0), shape(3, 6, 2), shape(6, 7, 2), shape(7, 8, 2)];
     assert_eq!(log.batches(Offset(0), Offset(8)).unwrap(), shapes);
     assert_eq!(log.batches(Offset(2), Offset(6)).unwrap(), shapes[1..3]);
@@ -67,6 +74,7 @@ fn what_is_appended_is_read_by_offset<D: TestDisk>() {
         let error = log.read(Offset(bad), Offset(8), 1).unwrap_err();
         assert!(matches!(error, LogError::OutOfRange { offset, .. } if offset == Offset(bad)));
     }
+
     let (again, recovery) = open(log.into_disk(), SMALL);
     assert_eq!(recovery, Recovery::default());
     assert_eq!(values(&again, 0), all);
@@ -75,16 +83,18 @@ fn what_is_appended_is_read_by_offset<D: TestDisk>() {
 fn a_read_ends_before_its_limit_and_holds_whole_batches<D: TestDisk>() {
     let (log, _guard) = filled::<D>();
     let whole = log.read(Offset(0), Offset(8), u32::MAX).unwrap();
+    // These are the byte positions that correspond to `BOUNDS`.
     let mut starts = vec![0];
     while starts[starts.len() - 1] < whole.len() {
-        let at = starts[starts.len() - 1];
-        starts.push(at + batch::verify(&whole[at..]).unwrap().bytes as usize);
+        let position = starts[starts.len() - 1];
+        starts.push(position + batch::verify(&whole[position..]).unwrap().bytes as usize);
     }
     assert_eq!(starts.len(), BOUNDS.len());
+
     for from in 0..=8 {
         for upto in 0..=10 {
-            let first = BOUNDS.into_iter().rposition(|b| b <= from).unwrap();
-            let end = BOUNDS.into_iter().rposition(|b| b <= upto).unwrap();
+            let first = BOUNDS.into_iter().rposition(|bound| bound <= from).unwrap();
+            let end = BOUNDS.into_iter().rposition(|bound| bound <= upto).unwrap();
             for max in [0, 1, 68, 69, 70, 139, 140, 141, 200, 1000] {
                 // The expected result has the first batch, and as many more as fit in `max` bytes.
                 let mut last = first;
@@ -108,10 +118,12 @@ fn a_follower_appends_the_leaders_bytes_unchanged<D: TestDisk>() {
     let bytes = leader.read(Offset(0), Offset(8), u32::MAX).unwrap();
     let (disk, _guard) = D::fresh();
     let (mut follower, _) = open(disk, SMALL);
+
     assert_eq!(follower.append_follower(&[]).unwrap(), Offset(0));
     assert_eq!(follower.append_follower(&bytes).unwrap(), Offset(8));
     assert_eq!(follower.epochs(), leader.epochs());
     assert_eq!(contents(follower.disk()), contents(leader.disk()));
+
     let (disk, _guard) = D::fresh();
     let (mut slow, _) = open(disk, SMALL);
     while slow.leo() < leader.leo() {
@@ -126,64 +138,71 @@ fn a_rejected_batch_writes_nothing<D: TestDisk>() {
     let before = contents(log.disk());
     let mut rejected = |bytes: &[u8]| log.append_follower(bytes).unwrap_err();
     let good = replicated(8, 2, &[9]);
-    let two = |second: &[u8]| [good.as_slice(), second].concat();
+    let after_good = |second: &[u8]| [good.as_slice(), second].concat();
+
     for base in [0, 7] {
         let error = rejected(&replicated(base, 2, &[9]));
         assert!(
             matches!(error, LogError::NotNext { expected: Offset(8), found } if found.0 == base)
         );
     }
-    let overlap = rejected(&two(&replicated(8, 2, &[9])));
+    let overlap = rejected(&after_good(&replicated(8, 2, &[9])));
     assert!(matches!(overlap, LogError::NotNext { expected: Offset(9), .. }));
+
     for older in [1, -1] {
         let error = rejected(&replicated(8, older, &[9]));
         assert!(matches!(error, LogError::EpochWentBack { .. }), "{error}");
-        let error = rejected(&two(&replicated(9, older, &[9])));
+        let error = rejected(&after_good(&replicated(9, older, &[9])));
         assert!(matches!(error, LogError::EpochWentBack { .. }), "{error}");
     }
+
     for byte in 16..good.len() {
-        let mut bad = two(&replicated(9, 2, &[9]));
+        let mut bad = after_good(&replicated(9, 2, &[9]));
         bad[good.len() + byte] ^= 0x10;
         let error = rejected(&bad);
-        let at = good.len() as u64;
-        assert!(matches!(error, LogError::BadBatch { position, .. } if position == at));
+        let second_at = good.len() as u64;
+        assert!(matches!(error, LogError::BadBatch { position, .. } if position == second_at));
     }
     for cut in 1..good.len() {
         assert!(matches!(rejected(&good[..cut]), LogError::BadBatch { position: 0, .. }));
     }
+
     let leo = log.leo();
     let epoch = Epoch(2);
     let mut produce = |bytes: &[u8], base| log.append_leader(bytes, base, epoch).unwrap_err();
     assert!(matches!(produce(&good, Offset(7)), LogError::NotNext { .. }));
-    let error = produce(&two(&good), leo);
+    let error = produce(&after_good(&good), leo);
     let trailing = BatchError::Trailing(good.len() as u64);
     assert!(matches!(error, LogError::BadBatch { error, .. } if error == trailing));
     let error = log.append_leader(&good, leo, Epoch(1)).unwrap_err();
     assert!(matches!(error, LogError::EpochWentBack { .. }));
+
     assert_eq!(contents(log.disk()), before);
     put(&mut log, 2, &[9]);
 }
 
 fn truncation_works_at_every_offset<D: TestDisk>() {
     for to in 0..10_u64 {
-        for then in [1, 4] {
+        for new_records in [1, 4] {
             let (mut log, _guard) = filled::<D>();
             let all = values(&log, 0);
-            let end = BOUNDS.into_iter().rev().find(|b| *b <= to).unwrap();
+            let end = BOUNDS.into_iter().rev().find(|bound| *bound <= to).unwrap();
             assert_eq!(log.truncate_to(Offset(to)).unwrap(), Offset(end));
             assert_eq!(values(&log, 0), all[..end as usize], "to {to}");
             let kept = epochs(&[(0, 0), (2, 3)]);
-            let kept = kept.into_iter().filter(|e| e.start.0 < end);
+            let kept = kept.into_iter().filter(|entry| entry.start.0 < end);
             assert_eq!(log.epochs(), kept.collect::<Vec<_>>());
+
             let (mut again, recovery) = open(log.into_disk(), SMALL);
             assert_eq!(recovery, Recovery::default(), "to {to}");
             assert_eq!(values(&again, 0), all[..end as usize], "to {to}");
+
             // New records take the offsets of the truncated records, even in an empty segment (bug
             // B87).
-            for i in 0..then {
+            for i in 0..new_records {
                 put(&mut again, 5, &[100 + i]);
             }
-            let new: Vec<_> = (0..then).map(|i| (5, 100 + i)).collect();
+            let new: Vec<_> = (0..new_records).map(|i| (5, 100 + i)).collect();
             let expected = [&all[..end as usize], &new].concat();
             let (last, recovery) = open(again.into_disk(), SMALL);
             assert_eq!(recovery, Recovery::default(), "to {to}");
@@ -197,18 +216,20 @@ fn a_full_truncation_restarts_the_log_at_the_given_offset<D: TestDisk>() {
         let (mut log, _guard) = filled::<D>();
         assert_eq!(log.truncate_fully(Offset(start)).unwrap(), Offset(start));
         let check = |log: &Log<D>| {
-            let at = Offset(start);
-            assert_eq!((log.start(), log.leo(), log.flushed()), (at, at, at));
+            let offset = Offset(start);
+            assert_eq!((log.start(), log.leo(), log.flushed()), (offset, offset, offset));
             assert!(log.epochs().is_empty());
         };
         check(&log);
         let (mut log, recovery) = open(log.into_disk(), SMALL);
         assert_eq!(recovery, Recovery::default());
         check(&log);
+
         put(&mut log, 7, &[1]);
         put(&mut log, 7, &[2]);
         assert_eq!(values(&log, start), [(7, 1), (7, 2)]);
         assert!(log.read(Offset(start.wrapping_sub(1)), log.leo(), 1).is_err());
+
         // Truncating below the log start acts like `truncate_fully`.
         if start > 0 {
             assert_eq!(log.truncate_to(Offset(start - 1)).unwrap(), Offset(start - 1));
@@ -228,6 +249,7 @@ fn epochs_are_stored_before_records_and_truncated_with_them<D: TestDisk>() {
     put(&mut log, 2, &[1]);
     log.assign_epoch(Epoch(4), Offset(1)).unwrap();
     assert_eq!(log.epochs(), epochs(&[(2, 0), (4, 1)]));
+
     // An entry without records survives neither a truncation to its offset (KAFKA-10706) ...
     log.truncate_to(Offset(1)).unwrap();
     assert_eq!(log.epochs(), epochs(&[(2, 0)]));
@@ -236,9 +258,11 @@ fn epochs_are_stored_before_records_and_truncated_with_them<D: TestDisk>() {
     let (mut log, recovery) = open(log.into_disk(), SMALL);
     assert_eq!(recovery.stale_epochs, epochs(&[(4, 1)]));
     assert_eq!(log.epochs(), epochs(&[(2, 0)]));
+
     log.append_follower(&[replicated(1, 3, &[2]), replicated(2, 5, &[3])].concat()).unwrap();
     assert_eq!(log.epochs(), epochs(&[(2, 0), (3, 1), (5, 2)]));
     log.store_epochs(&epochs(&[(2, 0), (3, 1), (5, 2), (8, 3)])).unwrap();
+
     let mut disk = log.into_disk();
     // Without the file, the epochs are rebuilt from the batches, including epoch 0 (bug B21).
     disk.remove("leader-epoch-checkpoint").unwrap();
@@ -247,6 +271,7 @@ fn epochs_are_stored_before_records_and_truncated_with_them<D: TestDisk>() {
     let (log, recovery) = open(log.into_disk(), SMALL);
     assert_eq!(recovery, Recovery::default());
     assert_eq!(log.epochs(), epochs(&[(2, 0), (3, 1), (5, 2)]));
+
     let (disk, _guard) = D::fresh();
     let (mut zero, _) = open(disk, SMALL);
     put(&mut zero, 0, &[1]);
@@ -299,10 +324,12 @@ fn a_deleted_record_is_not_read_again<D: TestDisk>() {
             assert!(all.ends_with(&values(&log, start)));
             log = open(log.into_disk(), SMALL).0;
         }
+
         let (mut log, recovery) = open(log.into_disk(), SMALL);
         assert_eq!(recovery, Recovery::default(), "start {start}");
         put(&mut log, 9, &[1]);
         assert_eq!(values(&log, 8), [(9, 1)]);
+
         // A full truncation removes the log start file.
         log.truncate_fully(Offset(1)).unwrap();
         assert_eq!(log.disk().read_file(START_FILE).unwrap(), None);
@@ -317,11 +344,13 @@ fn a_log_that_ends_below_its_start_is_recovered_empty<D: TestDisk>() {
         put(&mut log, 0, &[value]);
     }
     log.advance_start(Offset(2)).unwrap();
+
     let kept = log.bytes_below(Offset(1)).unwrap();
     let mut disk = log.into_disk();
     for (name, bytes) in kept {
         disk.truncate(&name, bytes).unwrap();
     }
+
     let (log, _) = open(disk, SMALL);
     assert_eq!((log.start(), log.leo()), (Offset(2), Offset(2)));
     assert!(log.epochs().is_empty());
@@ -338,10 +367,12 @@ fn an_older_epoch_may_follow_deleted_records<D: TestDisk>() {
     log.store_epochs(&[]).unwrap();
     put(&mut log, 9, &[3]);
     put(&mut log, 11, &[4]);
+
     let (mut log, recovery) = open(log.into_disk(), LogConfig::default());
     assert_eq!(recovery, Recovery::default());
     assert_eq!(values(&log, 2), [(9, 3), (11, 4)]);
     assert_eq!(log.epochs(), epochs(&[(9, 2), (11, 3)]));
+
     log.disk_mut().remove("leader-epoch-checkpoint").unwrap();
     let log = open(log.into_disk(), LogConfig::default()).0;
     assert_eq!(log.epochs(), epochs(&[(9, 2), (11, 3)]));
@@ -366,10 +397,12 @@ fn segments_and_indexes_have_kafkas_format<D: TestDisk>() {
     let files = contents(log.disk());
     let bytes = log.read(Offset(0), Offset(8), u32::MAX).unwrap();
     let name = |base: u64, kind: &str| format!("{base:020}.{kind}");
+
     let logs: Vec<_> = files.keys().filter(|n| is_segment(n)).collect();
     assert_eq!(logs, [&name(0, "log"), &name(3, "log"), &name(6, "log")]);
     let joined: Vec<u8> = logs.iter().flat_map(|n| files[*n].clone()).collect();
     assert_eq!(joined, bytes, "nothing but batches, in the order of their offsets");
+
     // The second batch of a segment has an index entry, which holds the batch's last offset
     // relative to the segment, and its byte position.
     let first = batch::verify(&bytes).unwrap().bytes as u8;
@@ -386,6 +419,7 @@ fn recovery_skips_segments_below_the_recovery_point<D: TestDisk>() {
         let mut disk = log.into_disk();
         // Corrupt the first record's value, which only the checksum can detect.
         disk.flip(FIRST_LOG, 67, 1);
+
         let config = LogConfig { recovery_point, ..SMALL };
         let opened = Log::open(&mut disk, config);
         // The batches end at offsets 1 and 3. A recovery point inside a batch is not trusted.
@@ -397,6 +431,7 @@ fn recovery_skips_segments_below_the_recovery_point<D: TestDisk>() {
             assert_eq!(log.flushed(), recovery_point.max(Offset(6)));
             assert_eq!(values(&log, 3), all[3..]);
         }
+
         // An intact log opens with any recovery point.
         disk.flip(FIRST_LOG, 67, 1);
         let (log, recovery) = open(disk, config);
@@ -417,12 +452,14 @@ fn left_over_files_are_removed_and_others_are_kept<D: TestDisk>() {
     let offsets = checkpoint::Offsets::from([(("orders".to_owned(), 0), Offset(4))]);
     checkpoint::write_offsets(&mut disk, checkpoint::HW_FILE, &offsets).unwrap();
     disk.remove("00000000000000000006.index").unwrap();
+
     let (log, recovery) = open(disk, SMALL);
     let mut removed = recovery.removed;
     removed.sort();
     assert_eq!(removed, left_over);
     assert_eq!(recovery.indexes, [Offset(6)]);
     assert_eq!(values(&log, 0), all);
+
     let names = log.disk().list().unwrap();
     assert!(others.iter().all(|name| names.contains(&(*name).to_owned())));
     assert!(!left_over.iter().any(|name| names.contains(&(*name).to_owned())));

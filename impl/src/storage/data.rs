@@ -1,7 +1,13 @@
 //! A broker's data folders (`log.dirs`) in Kafka's layout: startup, checkpoints and clean shutdown.
 //!
-//! [`layout`] reads a data folder. Every log is scanned (`folder.rs`) before any is changed, so a
-//! startup that rejects a log leaves all logs untouched.
+//! Startup has two phases. First every log is *surveyed*: it is scanned, and nothing is repaired
+//! (`folder.rs`). Only then is each log recovered, so a startup that rejects a log leaves all logs
+//! untouched. [`layout`] reads the files at the root of a data folder.
+//!
+//! Startup also finds out whether records may have been lost. A clean shutdown leaves a marker file
+//! in each folder, which counts only if every log is *whole*, with nothing to truncate and no sign
+//! of a loss. After a crash, the *evidence* is what the broker's previous run noted about the
+//! records that it acknowledged (`acknowledged.rs`, `intact.rs`).
 
 pub(crate) mod acknowledged;
 mod folder;
@@ -89,6 +95,7 @@ pub struct Started {
     pub(crate) damaged: BTreeMap<TopicPartition, Damaged>,
     /// The broker epoch of the run that these folders are from, unless that ended cleanly.
     pub(crate) crashed_in: Option<BrokerEpoch>,
+    /// What the previous run acknowledged in each log, read before recovery changed any file.
     evidence: Evidence,
 }
 
@@ -159,55 +166,63 @@ impl LogDirs {
         Self::open_on(files, paths, options, Starter::Tool)
     }
 
+    /// Surveys the logs of all folders, decides whether the last shutdown was clean, and then
+    /// recovers the logs.
     pub(crate) fn open_on(
         files: &Arc<dyn Files>,
         paths: &[PathBuf],
         options: &Options,
-        who: Starter<'_>,
+        program: Starter<'_>,
     ) -> Result<(Self, Started), DataError> {
         if let Some(path) = named_twice(&**files, paths) {
             let path = path.display();
             return Err(DataError::Mismatch(format!("{path} is named twice; name it once")));
         }
-        let named = match who {
+        // Each folder of a broker lists the others, which reveals a disk that is not mounted.
+        let folder_list = match program {
             Starter::Broker { lost, metadata } => {
                 Some(Folders::check(broker_roots(files, paths, metadata), lost)?)
             }
             Starter::Tool => None,
         };
 
+        // Lock the folders, and read their checkpoints. A damaged checkpoint or a failed flush in
+        // any folder is a reason to distrust the evidence for every log.
         let mut dirs = Self { folders: Vec::new(), config: options.log };
         let mut started = Started::empty();
         let mut identity = options.identity.clone();
-        let mut doubt = None;
+        let mut distrust_reason = None;
         for path in paths {
             let mut folder = Folder::open(FsDisk::open_on(files, path)?, &mut identity)?;
-            doubt = doubt.or(folder.prepare(who, &mut started.notes)?);
+            distrust_reason = distrust_reason.or(folder.prepare(program, &mut started.notes)?);
             dirs.folders.push(folder);
         }
 
+        // A run that did not end cleanly leaves its broker epoch in a folder. The highest epoch is
+        // that of the previous run.
         let roots = dirs.folders.iter().map(|folder| &folder.root);
         let last_used = roots.max_by_key(|root| Former::epoch_in(root));
         started.crashed_in = last_used.and_then(Former::epoch_in);
-        let former = last_used.map(Former::read);
-        let trusted_former = former.as_ref().and_then(|former| former.as_ref().ok());
+        let previous_run = last_used.map(Former::read);
+        let trusted_run = previous_run.as_ref().and_then(|read| read.as_ref().ok());
 
         let mut surveyed = BTreeMap::new();
         let mut markers = Vec::new();
         for folder in &mut dirs.folders {
             let marker =
-                folder.survey(options, who, trusted_former, &mut surveyed, &mut started)?;
+                folder.survey(options, program, trusted_run, &mut surveyed, &mut started)?;
             // A broker compares its logs with the metadata, and so notices any that were in there.
-            if who == Starter::Tool || !folder.is_new()? {
+            if program == Starter::Tool || !folder.is_new()? {
                 markers.push(marker);
             }
         }
 
-        let is_whole =
-            doubt.is_none() && surveyed.values().all(|log: &Surveyed| log.survey.is_whole());
+        // The shutdown was clean if all folders have the same marker, and no log contradicts it.
+        let are_whole = distrust_reason.is_none()
+            && surveyed.values().all(|log: &Surveyed| log.survey.is_whole());
         let marker = markers.first().copied().flatten();
         let markers_agree = markers.iter().all(|other| *other == marker);
-        if is_whole && markers_agree {
+        if are_whole && markers_agree {
             started.clean_shutdown = marker;
         }
         if marker.is_some() && started.clean_shutdown.is_none() {
@@ -215,16 +230,16 @@ impl LogDirs {
             started.notes.push(note.to_owned());
         }
 
-        if let Some(former) = former {
-            started.evidence = Evidence::gather(former, &surveyed);
+        if let Some(previous_run) = previous_run {
+            started.evidence = Evidence::gather(previous_run, &surveyed);
         }
-        if let Some(doubt) = doubt {
-            started.evidence.distrust(doubt);
+        if let Some(reason) = distrust_reason {
+            started.evidence.distrust(reason);
         }
 
         // No log has been changed so far, and the markers must go before one is (KAFKA-10471).
         // A broker whose logs are whole changes none until it has registered.
-        let kept_marker = started.clean_shutdown.filter(|_| who != Starter::Tool);
+        let kept_marker = started.clean_shutdown.filter(|_| program != Starter::Tool);
         for folder in &mut dirs.folders {
             match kept_marker {
                 Some(epoch) => folder.keep_clean(epoch)?,
@@ -233,9 +248,11 @@ impl LogDirs {
             folder.remove_acknowledged()?;
             folder.identify(options.identity.as_ref())?;
         }
-        if let Some(named) = named {
-            named.record()?;
+        // Only now that the start is accepted do the folders get the current list.
+        if let Some(folder_list) = folder_list {
+            folder_list.record()?;
         }
+        // A standalone node keeps its marker in the log's own directory.
         for log in surveyed.values_mut() {
             checkpoint::take_clean_shutdown(&mut log.disk)?;
         }
@@ -421,11 +438,11 @@ fn directory_name((topic, index): &TopicPartition) -> String {
 
 /// A broker's data folders, and its metadata folder unless that is one of them.
 fn broker_roots(files: &Arc<dyn Files>, paths: &[PathBuf], metadata: &Path) -> Vec<FsDisk> {
-    let mut all = [paths, &[metadata.to_owned()]].concat();
-    if paths.iter().any(|path| path == metadata) || named_twice(&**files, &all).is_some() {
-        all.pop();
+    let mut roots = [paths, &[metadata.to_owned()]].concat();
+    if paths.iter().any(|path| path == metadata) || named_twice(&**files, &roots).is_some() {
+        roots.pop();
     }
-    all.iter().map(|path| FsDisk::existing_on(files, path)).collect()
+    roots.iter().map(|path| FsDisk::existing_on(files, path)).collect()
 }
 
 impl Started {

@@ -8,6 +8,11 @@
 //! them (`survey.rs`) and repairs them (`recovery.rs`); the formats are in [`batch`], `segment.rs`,
 //! [`checkpoint`] and `snapshot.rs`. Rolls are in `roll.rs`, deletion in `deletion.rs`, and
 //! compaction in `cleaner.rs` and `swap.rs`. `salvage.rs` reads a log that is too damaged to open.
+//!
+//! A log is either *standalone*, and makes each change durable by itself, or belongs to a broker,
+//! which does the flushes of rolls and deletions in the background. A broker also checkpoints the
+//! offsets of all logs of a data folder together, from time to time. A change that cannot wait for
+//! that checkpoint is written to a small file in the log's directory, which overrides it.
 
 pub mod batch;
 mod check;
@@ -62,13 +67,15 @@ pub struct Log<D> {
     /// The background flushes in progress, oldest first: the sequence number of each, and the
     /// offset that it will make durable.
     flushes: Vec<(u64, Offset)>,
+    /// The last sequence number that a background flush or a roll was given.
     flush_count: u64,
     /// Set if a broker does the flushes of rolls and deletions. The segments below this offset have
     /// been removed.
     swept: Option<Offset>,
     /// Whether the log start waits for the data folder's checkpoint.
     has_unstored_start: bool,
-    /// What is left to do for the last cleaning, with the next step last.
+    /// The steps that remain to put compacted segments in place of the old ones, with the next step
+    /// last.
     swap: Vec<swap::Step>,
     /// The closed segments that may be incomplete after a power loss, oldest first.
     rolled: Vec<Rolled>,
@@ -400,7 +407,9 @@ impl<D: Disk> Log<D> {
         self.write(bytes, &batches)
     }
 
-    /// Checks that these batches continue the log, and notes any gap before them.
+    /// Checks that these batches continue the log, and returns their offsets, epochs and sizes. If
+    /// compaction has left a gap before one of them, that is recorded on disk first, so that
+    /// recovery does not mistake it for a loss.
     fn admit(
         &mut self,
         bytes: &[u8],
@@ -410,22 +419,22 @@ impl<D: Disk> Log<D> {
 
         let mut batches = Vec::new();
         let mut gap_end = None;
-        let mut next = self.leo;
+        let mut next_offset = self.leo;
         let mut last_epoch = self.last_epoch();
-        let mut at = 0;
-        while at < bytes.len() {
-            let position = at as u64;
-            let header =
-                header_of(&bytes[at..]).map_err(|error| LogError::BadBatch { position, error })?;
+        let mut consumed = 0;
+        while consumed < bytes.len() {
+            let position = consumed as u64;
+            let header = header_of(&bytes[consumed..])
+                .map_err(|error| LogError::BadBatch { position, error })?;
             let base = header.base_offset;
-            if base < next {
-                return Err(LogError::NotNext { expected: next, found: base });
+            if base < next_offset {
+                return Err(LogError::NotNext { expected: next_offset, found: base });
             }
-            if base > next {
+            if base > next_offset {
                 gap_end = Some(base);
             }
 
-            let epoch = if batch::is_legacy(&bytes[at..]) {
+            let epoch = if batch::is_legacy(&bytes[consumed..]) {
                 // A batch with magic 0 or 1 stores no epoch, so it belongs to the preceding one.
                 let covering = self.epochs.iter().rfind(|entry| entry.start <= base);
                 covering.map(|entry| entry.epoch).max(last_epoch).unwrap_or_default()
@@ -435,8 +444,8 @@ impl<D: Disk> Log<D> {
 
             let shape = BatchShape { base, next: header.next_offset(), epoch };
             batches.push(PendingBatch { shape, bytes: header.bytes as usize });
-            at += header.bytes as usize;
-            next = shape.next;
+            consumed += header.bytes as usize;
+            next_offset = shape.next;
             last_epoch = Some(epoch);
         }
 
@@ -484,8 +493,9 @@ impl<D: Disk> Log<D> {
             return Ok(());
         }
 
-        let with_records = |all: &[EpochStart]| all.partition_point(|entry| entry.start < self.leo);
-        if epochs[..with_records(epochs)] != self.epochs[..with_records(&self.epochs)] {
+        let count_with_records =
+            |entries: &[EpochStart]| entries.partition_point(|entry| entry.start < self.leo);
+        if epochs[..count_with_records(epochs)] != self.epochs[..count_with_records(&self.epochs)] {
             return self.store_epochs(epochs);
         }
 
@@ -538,7 +548,8 @@ impl<D: Disk> Log<D> {
         self.store_epochs(&epochs)
     }
 
-    /// Writes as many batches at a time as fit in the segment.
+    /// Writes the batches in runs. A *run* is as many batches as fit in the active segment, and
+    /// takes one write.
     fn write_runs(
         &mut self,
         mut bytes: &[u8],
@@ -550,10 +561,11 @@ impl<D: Disk> Log<D> {
                 self.roll_now()?;
             }
             if !self.fits(self.active().bytes, first) {
-                // If the batch follows an offset gap, start the new segment before the gap where
-                // possible. A gap between segments could be mistaken for a lost file.
-                let is_near = i32::try_from(first.shape.next.0 - self.leo.0 - 1).is_ok();
-                let new_base = if is_near { self.leo } else { first.shape.base };
+                // If the batch follows an offset gap, start the new segment before the gap, because
+                // a gap between segments could be mistaken for a lost file. That needs the batch's
+                // last offset to be within 31 bits of the segment's base.
+                let fits_index = i32::try_from(first.shape.next.0 - self.leo.0 - 1).is_ok();
+                let new_base = if fits_index { self.leo } else { first.shape.base };
                 self.roll(new_base)?;
             }
             self.drop_time_index()?;
@@ -579,9 +591,9 @@ impl<D: Disk> Log<D> {
         count
     }
 
-    /// Whether the batch fits at byte `at` of the active segment. Any batch at the segment's base
-    /// fits, since rolling would create another segment with the same base (bug B87).
-    fn fits(&self, at: u64, batch: &PendingBatch) -> bool {
+    /// Whether the batch fits at byte `position` of the active segment. Any batch at the segment's
+    /// base fits, since rolling would create another segment with the same base (bug B87).
+    fn fits(&self, position: u64, batch: &PendingBatch) -> bool {
         let base = self.active().base;
         if batch.shape.base == base {
             return true;
@@ -589,7 +601,7 @@ impl<D: Disk> Log<D> {
 
         // The offset index stores positions and relative offsets in 32 bits.
         let limit = self.config.segment_bytes.min(i32::MAX as u32);
-        let has_room = at == 0 || at + batch.bytes as u64 <= u64::from(limit);
+        let has_room = position == 0 || position + batch.bytes as u64 <= u64::from(limit);
         has_room && i32::try_from(batch.shape.next.0 - base.0 - 1).is_ok()
     }
 
@@ -662,8 +674,8 @@ impl<D: Disk> Log<D> {
     /// the flush began are now durable, unless they have been truncated.
     #[expect(clippy::needless_pass_by_value, reason = "a flush ends once")]
     pub fn finish_flush(&mut self, flush: Flush) -> Offset {
-        if let Some(at) = self.flushes.iter().position(|&(number, _)| number == flush.number) {
-            let (_, durable_end) = self.flushes.remove(at);
+        if let Some(index) = self.flushes.iter().position(|&(number, _)| number == flush.number) {
+            let (_, durable_end) = self.flushes.remove(index);
             self.flushed = self.flushed.max(durable_end);
         }
         self.flushed
@@ -718,18 +730,21 @@ impl<D: Disk> Log<D> {
         max_bytes: u64,
         at_least_one: bool,
     ) -> Result<Extent, LogError> {
-        let nothing = |next| Ok(Extent { file: self.active().log_name.clone(), bytes: 0..0, next });
+        let empty_extent =
+            |next| Ok(Extent { file: self.active().log_name.clone(), bytes: 0..0, next });
         for number in self.segment_of(from)..self.segments.len() {
             let segment = &self.segments[number];
             let (start, first) = self.locate(number, from)?;
+            // Compaction can leave a segment without a batch that ends above `from`.
             let Some(first) = first else { continue };
             if first.next_offset() > upto {
                 break;
             }
             if first.bytes > max_bytes && !at_least_one {
-                return nothing(from);
+                return empty_extent(from);
             }
 
+            // The extent ends at `upto` or with the segment, unless the size limit comes first.
             let is_last = number + 1 == self.segments.len();
             let mut end = if upto < self.leo || !is_last {
                 self.boundary(number, upto)?
@@ -744,7 +759,7 @@ impl<D: Disk> Log<D> {
             let file = segment.log_name.clone();
             return Ok(Extent { file, bytes: start..end.position, next: end.offset });
         }
-        nothing(upto)
+        empty_extent(upto)
     }
 
     /// Finds the beginning of the batch that contains byte `limit`. `start` must be the position of
@@ -757,12 +772,12 @@ impl<D: Disk> Log<D> {
     ) -> Result<Boundary, LogError> {
         let mut reader = SegmentReader::seeking(&self.disk, segment);
         let entries = segment.index.partition_point(|entry| u64::from(entry.position) <= limit);
-        let hint = match segment.index[..entries].last() {
+        let indexed_offset = match segment.index[..entries].last() {
             Some(entry) => Offset(segment.base.0 + u64::from(entry.last)),
             None => segment.base,
         };
 
-        let mut pos = first_byte(&mut reader, segment, hint)?.max(start);
+        let mut pos = first_byte(&mut reader, segment, indexed_offset)?.max(start);
         loop {
             let header = self.header(&mut reader, segment, pos)?;
             if pos + header.bytes > limit {
@@ -832,8 +847,8 @@ impl<D: Disk> Log<D> {
 
     /// The base offset of the first batch that ends above the log start.
     pub(crate) fn first_base(&self) -> Result<Option<Offset>, LogError> {
-        for (at, segment) in self.segments.iter().enumerate() {
-            if let (_, Some(header)) = self.locate(at, self.start().max(segment.base))? {
+        for (number, segment) in self.segments.iter().enumerate() {
+            if let (_, Some(header)) = self.locate(number, self.start().max(segment.base))? {
                 // A corrupt base offset looks like a gap that compaction has left.
                 if header.base_offset > self.start() {
                     self.check(self.start()..header.next_offset())?;
@@ -1078,11 +1093,15 @@ impl<D: Disk> Log<D> {
         Ok(self.leo)
     }
 
-    /// Replaces the segments with one empty segment.
+    /// Replaces the segments with one empty segment. The intent file lets recovery finish the job,
+    /// and the caller removes it.
     fn restart(&mut self, start_at: Offset) -> Result<(), LogError> {
         self.finish_swap()?;
         checkpoint::write_intent(&mut self.disk, Intent::StartAt(start_at))?;
-        self.swept = self.swept.and(Some(start_at));
+        if self.swept.is_some() {
+            self.swept = Some(start_at);
+        }
+        // No closed segment will be left, so none needs its `.unflushed` marker.
         self.unmark(self.rolled.len())?;
         self.note_truncation(start_at)?;
         self.note_restart(start_at)?;
@@ -1109,9 +1128,13 @@ impl<D: Disk> Log<D> {
         if offset >= self.leo {
             return Ok(());
         }
+
+        // Complete the work that a broker has left to the background: the swap of compacted
+        // segments, and the flushes of closed ones.
         self.finish_swap()?;
         self.close_now()?;
 
+        // The segment with this index becomes the last one.
         let keep = self.segment_of(offset);
         let Boundary { position, offset: first_removed } = self.boundary(keep, offset)?;
         let leo = first_removed.min(offset);
@@ -1239,8 +1262,8 @@ impl<D: Disk> Log<D> {
     /// mislead Kafka.
     fn drop_time_index(&mut self) -> Result<(), LogError> {
         let stale = Some((self.active().base, files::TIME_INDEX));
-        if let Some(at) = self.companions.iter().position(|name| split_name(name) == stale) {
-            self.disk.remove(&self.companions.remove(at))?;
+        if let Some(index) = self.companions.iter().position(|name| split_name(name) == stale) {
+            self.disk.remove(&self.companions.remove(index))?;
         }
         Ok(())
     }
@@ -1326,7 +1349,8 @@ pub fn holds_records(name: &str) -> bool {
 
 /// Whether a file of this name is a producer snapshot at one of these offsets.
 pub(crate) fn is_snapshot_in(name: &str, offsets: RangeInclusive<Offset>) -> bool {
-    split_name(name).is_some_and(|(at, suffix)| suffix == files::SNAPSHOT && offsets.contains(&at))
+    split_name(name)
+        .is_some_and(|(offset, suffix)| suffix == files::SNAPSHOT && offsets.contains(&offset))
 }
 
 /// Whether a file of this name is a segment of a log.
@@ -1354,8 +1378,8 @@ pub fn is_own_file(name: &str) -> bool {
 
 /// Whether the epoch entry that covers the batch's base offset has the batch's epoch.
 fn covers(epochs: &[EpochStart], batch: BatchShape) -> bool {
-    let upto = epochs.partition_point(|entry| entry.start <= batch.base);
-    upto.checked_sub(1).is_some_and(|at| epochs[at].epoch == batch.epoch)
+    let above = epochs.partition_point(|entry| entry.start <= batch.base);
+    above.checked_sub(1).is_some_and(|index| epochs[index].epoch == batch.epoch)
 }
 
 /// Adds a leader epoch entry and removes those that conflict with it (rule G2). Returns false if

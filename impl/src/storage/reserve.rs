@@ -4,6 +4,9 @@
 //! deletes one of them and continues, so no write is left half done. The folder then counts as
 //! full, and the broker appends no more records there until it has been able to create that file
 //! again.
+//!
+//! These files are the folder's *reserve*, and each is a *piece* of it. `Protected` wraps a file
+//! system, so that the rest of the broker need not know of them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,7 +24,7 @@ use super::log::SUMMARY_FILE;
 const PIECES: u32 = 16;
 
 /// Copies and compaction may use up this many. The rest are for the metadata and the checkpoints.
-const LENT: u32 = 12;
+const LENDABLE_PIECES: u32 = 12;
 /// The size of each file, unless the reserve would then take more than a sixteenth of the disk.
 const PIECE_BYTES: u64 = 2 << 20;
 
@@ -102,7 +105,8 @@ impl Reserves {
         self.files.open(path, how)?.allocate(bytes)
     }
 
-    fn of(&self, path: &Path) -> Option<&Reserve> {
+    /// The reserve of the folder that contains `path`.
+    fn containing(&self, path: &Path) -> Option<&Reserve> {
         self.folders.iter().find(|reserve| path.starts_with(&reserve.folder))
     }
 
@@ -116,19 +120,20 @@ impl Reserves {
         }
     }
 
-    /// A cache never draws on the reserve. A copy does if the folder is full already, because it
-    /// may be what frees the disk.
+    /// Whether a write to `path` may use up a piece. A log's summary file never does, because it is
+    /// only a cache. A copy does if the folder is full already, because it may be what frees the
+    /// disk.
     fn may_draw(&self, path: &Path) -> bool {
-        let used = self.of(path).map_or(0, |reserve| reserve.used.load(Ordering::SeqCst));
+        let used = self.containing(path).map_or(0, |reserve| reserve.used.load(Ordering::SeqCst));
         if path.ends_with(SUMMARY_FILE) {
             return false;
         }
-        !is_copy(path) || (1..LENT).contains(&used)
+        !is_copy(path) || (1..LENDABLE_PIECES).contains(&used)
     }
 
     /// Deletes one piece of the reserve on the disk of `path`. Returns false if none is left.
     fn release(&self, path: &Path) -> bool {
-        let Some(reserve) = self.of(path) else { return false };
+        let Some(reserve) = self.containing(path) else { return false };
         reserve.used.fetch_add(1, Ordering::SeqCst);
         (0..PIECES).any(|number| self.files.remove(&reserve.piece(number)).is_ok())
     }
@@ -173,12 +178,13 @@ impl Files for Protected {
         self.reserves.retry(path, || self.inner.lock(path))
     }
 
-    /// Gives up nothing unless that is enough.
+    /// Deletes as many pieces as it takes for `bytes` to fit, but none if too few may be lent.
     fn make_room(&self, directory: &Path, bytes: u64) -> bool {
         let Ok([total, usable]) = self.inner.space(directory) else { return true };
         let pieces = bytes.saturating_sub(usable).div_ceil(piece_bytes(total).max(1));
         let used = |reserve: &Reserve| reserve.used.load(Ordering::SeqCst);
-        let spare = LENT.saturating_sub(self.reserves.of(directory).map_or(PIECES, used));
+        let spare = LENDABLE_PIECES
+            .saturating_sub(self.reserves.containing(directory).map_or(PIECES, used));
         if pieces >= spare.into() {
             return false;
         }
@@ -196,7 +202,7 @@ impl Files for Protected {
         if self.reserves.folders.iter().all(|reserve| used(reserve) == 0) {
             return Room::Enough;
         }
-        match self.reserves.of(directory).map_or(0, used) {
+        match self.reserves.containing(directory).map_or(0, used) {
             0 => Room::Enough,
             used if used < PIECES / 2 => Room::Reserve,
             _ => Room::None,

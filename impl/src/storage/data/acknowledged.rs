@@ -1,9 +1,12 @@
 //! How far a running broker has acknowledged each log. The next startup uses this to decide which
 //! logs are intact, meaning that they still have every acknowledged record (rule Y1).
 //!
-//! A log's entry is updated before the acknowledgement is sent. The entries are in a file in
-//! memory, which survives a crash, and which does not go back when the disk does. On the disk,
-//! `.klog_acknowledged` only has the same header, which names the broker's run.
+//! There are two files. The *entries file* is in a directory in memory, so it survives a crash of
+//! the process, and is not affected if the disk is restored to an older state. It consists of
+//! blocks of a fixed size: a header that names the broker's run, and one *entry* for each log, with
+//! the log's end offset, last epoch and size. An entry is updated before the acknowledgement is
+//! sent. The file `.klog_acknowledged` on the disk only has the same header, which ties the folder
+//! to the entries.
 //!
 //! This module writes the files, `acknowledged/former.rs` evaluates them at startup, and
 //! `acknowledged/format.rs` defines the format.
@@ -41,8 +44,10 @@ pub struct Acknowledged {
 /// Allocates the blocks for entries. They are numbered from 1, because block 0 is the header.
 #[derive(Debug, Default)]
 struct Blocks {
+    /// The highest block that has been given out.
     last: u64,
-    /// The blocks of removed logs. A log that returns gets its own, so that it has only one entry.
+    /// The blocks of removed logs, by the `Place` that identifies the log: its topic, partition and
+    /// topic id. A log that returns gets its old block, so that it has only one entry.
     free: BTreeMap<Place, u64>,
     /// The entries written at startup for logs that do not have a `Slot` yet.
     inherited: BTreeMap<TopicPartition, (u64, Entry)>,
@@ -54,13 +59,14 @@ pub struct Slot {
     file: Arc<Acknowledged>,
     block: u64,
     place: Place,
+    /// What the block holds, which saves writing the same entry again.
     written: Option<Entry>,
     /// Whether this process has flushed the changes that an earlier process may have left
     /// unflushed.
     is_settled: bool,
 }
 
-/// Where the entries are, if this folder has `.klog_acknowledged`.
+/// The path of this folder's entries file. Its name has the folder's device and inode.
 pub(super) fn entries_path(root: &FsDisk) -> Option<PathBuf> {
     let folder = root.system().stamp(root.root()).ok()?;
     let [device, _] = folder.mount?;
@@ -80,16 +86,16 @@ impl Acknowledged {
         intact: BTreeMap<TopicPartition, Entry>,
     ) -> Result<Arc<Self>, DiskError> {
         let entries = entries_path(root).and_then(|path| create_file(root, &path).ok());
-        let this =
+        let acknowledged =
             Self { root: root.clone(), file: OnceLock::new(), entries, blocks: Mutex::default() };
 
         for (block, (name, entry)) in (1..).zip(intact) {
-            this.write(block, entry.words())?;
-            let mut blocks = this.blocks();
+            acknowledged.write(block, entry.words())?;
+            let mut blocks = acknowledged.blocks();
             blocks.last = block;
             blocks.inherited.insert(name, (block, entry));
         }
-        Ok(Arc::new(this))
+        Ok(Arc::new(acknowledged))
     }
 
     /// Writes the header, which attributes all entries to the incarnation `epoch`.
@@ -179,7 +185,8 @@ impl Acknowledged {
 }
 
 impl Slot {
-    /// Records the log's current state.
+    /// Records the log's current state. `always_flushes` says whether the topic's settings require
+    /// a flush after every write.
     pub fn note(&mut self, log: &mut Log<FsDisk>, always_flushes: bool) -> Result<(), LogError> {
         if always_flushes && !self.is_settled {
             self.is_settled = true;

@@ -1,4 +1,11 @@
 //! One data folder: its lock, its identity, its checkpoints, and the scan of its logs at startup.
+//!
+//! A *survey* is a scan of a log that repairs nothing. Who starts (`Starter`) decides what happens
+//! on damage. A tool fails. A broker resets a damaged checkpoint file, and lists a damaged log in
+//! `Started::damaged`, to be repaired later from other replicas.
+//!
+//! A *provisional copy* is a `-stray` directory with records that were truncated from a log, and
+//! that the broker keeps for a while (`provisional.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -37,7 +44,7 @@ pub struct Folder {
     pub root: FsDisk,
     _lock: Lock,
     pub checkpoints: BTreeMap<TopicPartition, Checkpoints>,
-    /// The copies that were found at startup, until their logs are opened.
+    /// The provisional copies that were found at startup, until their logs are opened.
     pub copies: BTreeMap<TopicPartition, Vec<Provisional>>,
 }
 
@@ -57,19 +64,20 @@ impl Folder {
             _ => error.into(),
         })?;
 
-        if let Some(own) = Identity::read(&root)? {
-            let expected = identity.get_or_insert_with(|| own.clone());
+        if let Some(stored) = Identity::read(&root)? {
+            let expected = identity.get_or_insert_with(|| stored.clone());
+            // Under ZooKeeper, a folder has no cluster id until its broker has connected.
             let is_same_cluster =
-                own.cluster_id.is_empty() || own.cluster_id == expected.cluster_id;
-            if own.node_id != expected.node_id || !is_same_cluster {
+                stored.cluster_id.is_empty() || stored.cluster_id == expected.cluster_id;
+            if stored.node_id != expected.node_id || !is_same_cluster {
                 let show = |identity: &Identity| {
                     format!("node {} of cluster {:?}", identity.node_id, identity.cluster_id)
                 };
                 let file = root.path(layout::META_FILE);
-                let own = show(&own);
+                let stored = show(&stored);
                 let expected = show(expected);
                 return Err(DataError::Mismatch(format!(
-                    "{}: it belongs to {own}, not to {expected}; name the folders of one broker",
+                    "{}: it belongs to {stored}, not to {expected}; name the folders of one broker",
                     file.display()
                 )));
             }
@@ -92,13 +100,13 @@ impl Folder {
     /// reason why no log can count as intact, if there is one.
     pub fn prepare(
         &mut self,
-        who: Starter<'_>,
+        starter: Starter<'_>,
         notes: &mut Vec<String>,
     ) -> Result<Option<&'static str>, LogError> {
         let mut doubt = None;
         self.checkpoints = loop {
             match layout::read_checkpoints(&self.root) {
-                Err(error) if who != Starter::Tool => {
+                Err(error) if starter != Starter::Tool => {
                     let note = checkpoint::reset_damaged(&mut self.root, &error)?.ok_or(error)?;
                     notes.push(note);
                     doubt = Some("a checkpoint is damaged");
@@ -107,7 +115,7 @@ impl Folder {
             }
         };
 
-        if who != Starter::Tool {
+        if starter != Starter::Tool {
             notes.extend(super::rebuild::finish_interrupted(&self.root)?);
         }
 
@@ -138,9 +146,11 @@ impl Folder {
 
             let mut segments = disk.list().unwrap_or_default();
             segments.retain(|name| is_segment(name));
-            let is_below =
+            let starts_by_recovery_point =
                 |name: &String| split_name(name).is_some_and(|(base, _)| base <= recovery_point);
-            let first_unflushed = segments.partition_point(is_below).saturating_sub(1);
+            // The last segment that starts by the recovery point may extend beyond it.
+            let first_unflushed =
+                segments.partition_point(starts_by_recovery_point).saturating_sub(1);
             for name in &segments[first_unflushed..] {
                 // The scan reports a file that cannot be opened.
                 system.evict(&disk.path(name)).ok();
@@ -149,12 +159,13 @@ impl Folder {
         flushed
     }
 
-    /// Scans the folder's logs. Returns the broker epoch in its clean shutdown marker, unless a
-    /// whole log is missing or the marker is stale.
+    /// Scans the folder's logs, and adds each to `surveyed` or to the damaged ones. Returns the
+    /// broker epoch in the folder's clean shutdown marker, unless a whole log is missing or the
+    /// marker is stale. `former` is what the broker's previous run acknowledged.
     pub fn survey(
         &mut self,
         options: &Options,
-        who: Starter<'_>,
+        starter: Starter<'_>,
         former: Option<&Former>,
         surveyed: &mut BTreeMap<TopicPartition, Surveyed>,
         Started { notes, has_losses, damaged, .. }: &mut Started,
@@ -165,13 +176,14 @@ impl Folder {
             let path = self.root.path(name);
             let Some((partition, Purpose::Current)) = parse_directory(name) else {
                 if name != layout::QUORUM_DIRECTORY
-                    && (who == Starter::Tool || !self.adopt_copy(name)?)
+                    && (starter == Starter::Tool || !self.adopt_copy(name)?)
                 {
                     notes.push(format!("{} is left alone", path.display()));
                 }
                 continue;
             };
 
+            // An earlier folder may have a log of the same partition.
             let other = surveyed.get(&partition).map(|log| log.disk.root());
             if let Some(other) = other.or(damaged.get(&partition).map(|log| log.disk.root())) {
                 let one = path.display();
@@ -187,9 +199,9 @@ impl Folder {
             let notes_before = notes.len();
             let mut resets = Vec::new();
             let scanned = loop {
-                let scanned = self.survey_log(&partition, &disk, options, who, former, notes);
+                let scanned = self.survey_log(&partition, &disk, options, starter, former, notes);
                 let error = match &scanned {
-                    Err(error) if who != Starter::Tool => error,
+                    Err(error) if starter != Starter::Tool => error,
                     _ => break scanned,
                 };
                 let Some(note) = checkpoint::reset_damaged(&mut disk, error)? else {
@@ -202,7 +214,7 @@ impl Folder {
 
             let checkpoints = self.checkpoints.get(&partition).copied().unwrap_or_default();
             match scanned {
-                Ok(log) if who != Starter::Tool && log.survey.has_lost_front() => {
+                Ok(log) if starter != Starter::Tool && log.survey.has_lost_front() => {
                     // The repair makes the scan's advice needless.
                     notes.truncate(notes_before);
                     let error = format!("{}: its first segment is gone", disk.root().display());
@@ -210,10 +222,11 @@ impl Folder {
                     damaged.insert(partition, Damaged { topic_id, checkpoints, disk, error });
                 }
                 Ok(mut log) => {
+                    // A reset checkpoint could hide a loss, so it counts as one.
                     log.survey.losses.append(&mut resets);
                     surveyed.insert(partition, log);
                 }
-                Err(error) if who == Starter::Tool => return Err(error.into()),
+                Err(error) if starter == Starter::Tool => return Err(error.into()),
                 Err(error) => {
                     damaged.insert(partition, Damaged::of(disk, checkpoints, error)?);
                 }
@@ -221,19 +234,23 @@ impl Folder {
         }
 
         // In klog's first storage layout each partition directory has its own clean shutdown
-        // marker.
+        // marker. Those count if they all agree.
         let inner = inner_markers.first().copied().flatten();
         let inner = inner.filter(|_| inner_markers.iter().all(|other| *other == inner));
         let (marker, log_ends) = checkpoint::read_clean_shutdown_at(&self.root)?.unzip();
+
+        // The marker lists where each log ended, so it is stale if one ends elsewhere now.
         let moved = self.moved_ends(&log_ends.unwrap_or_default(), surveyed);
-        let marker = marker.or(inner).filter(|_| moved.is_empty());
+        let has_moved_end = !moved.is_empty();
         notes.extend(moved);
 
+        // These lines describe the logs that have a checkpoint, but no directory.
         let gone = layout::gone(&self.root, &self.checkpoints, &names);
         // Ignore the marker if `.klog_acknowledged` exists, because a clean shutdown removes that
         // file. Both can exist if a backup of a running broker was restored over this folder.
         let has_run = self.root.len(layout::ACKNOWLEDGED_FILE)?.is_some();
-        let marker = marker.filter(|_| gone.is_empty() && !has_run);
+        let is_stale = has_moved_end || !gone.is_empty() || has_run;
+        let marker = if is_stale { None } else { marker.or(inner) };
 
         let is_shorter =
             |log: &Surveyed| log.survey.damage.is_some() || !log.survey.losses.is_empty();
@@ -242,6 +259,7 @@ impl Folder {
         }
         notes.extend(gone);
 
+        // Forget the checkpoints of partitions that have no directory any more.
         let parsed = names.iter().filter_map(|name| parse_directory(name));
         let present: BTreeSet<_> = parsed.map(|(partition, _)| partition).collect();
         self.checkpoints.retain(|partition, _| present.contains(partition));
@@ -312,14 +330,14 @@ impl Folder {
         partition: &TopicPartition,
         disk: &FsDisk,
         options: &Options,
-        who: Starter<'_>,
+        starter: Starter<'_>,
         former: Option<&Former>,
         notes: &mut Vec<String>,
     ) -> Result<Surveyed, LogError> {
         let outer = self.checkpoints.get(partition).map(|known| (partition.clone(), *known));
         let notes_before = notes.len();
         let directory = Directory::on(disk.listed()?, outer)?;
-        let is_trusted = who != Starter::Tool && trust::is_trusted(&self.root, &directory);
+        let is_trusted = starter != Starter::Tool && trust::is_trusted(&self.root, &directory);
         let surveyed = Surveyed::of(directory, options, is_trusted, notes)?;
 
         if surveyed.survey.torn.is_some()

@@ -1,5 +1,8 @@
 //! If a broker has several folders, each one names all of them. A start thus notices a disk that is
 //! not mounted, or that was taken out of the settings.
+//!
+//! Each folder gets a number, and has a file `klog-folders` with its own number and the numbers and
+//! paths of all folders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,34 +14,37 @@ use crate::storage::log::{LogError, checkpoint};
 /// Has a line `self NUMBER`, a line `next NUMBER`, and a line `folder NUMBER PATH` for each folder.
 pub const FOLDERS_FILE: &str = "klog-folders";
 
-/// What one folder knows of all. A number identifies a folder wherever it is mounted.
+/// The content of one folder's file. A number identifies a folder wherever it is mounted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Known {
-    own: Option<u32>,
+struct FolderList {
+    /// The number of this folder, or `None` if it has no valid file.
+    own_number: Option<u32>,
     /// No number from here on has been given out.
     next: u32,
+    /// The paths of all folders, by number.
     paths: BTreeMap<u32, String>,
 }
 
 struct Folder {
     root: FsDisk,
-    known: Known,
+    list: FolderList,
 }
 
 impl Folder {
     /// Whether this is the folder that another one lists with this number and path.
     fn is(&self, number: u32, path: &str) -> bool {
-        if let Some(own) = self.known.own {
-            return own == number;
+        if let Some(own_number) = self.list.own_number {
+            return own_number == number;
         }
         // A folder that has lost only its list of folders is recognised by its path.
         let has = |name| self.root.system().exists(&self.root.path(name));
-        shown(&self.root) == path && (has(META_FILE) || has(QUORUM_DIRECTORY))
+        path_text(&self.root) == path && (has(META_FILE) || has(QUORUM_DIRECTORY))
     }
 
     /// Whether this folder is at `path`, but has another number than the one that belongs there.
     fn has_replaced(&self, number: u32, path: &str) -> bool {
-        self.known.own.is_some_and(|own| own != number) && shown(&self.root) == path
+        self.list.own_number.is_some_and(|own_number| own_number != number)
+            && path_text(&self.root) == path
     }
 }
 
@@ -50,9 +56,9 @@ impl Folders {
     /// Changes nothing.
     pub fn check(roots: Vec<FsDisk>, lost: &BTreeSet<u32>) -> Result<Self, DataError> {
         let folders: Vec<_> =
-            roots.into_iter().map(|root| Folder { known: read(&root), root }).collect();
-        for Folder { root, known } in &folders {
-            for (number, path) in &known.paths {
+            roots.into_iter().map(|root| Folder { list: read(&root), root }).collect();
+        for Folder { root, list } in &folders {
+            for (number, path) in &list.paths {
                 let is_there = folders.iter().any(|folder| folder.is(*number, path));
                 if is_there || lost.contains(number) {
                     continue;
@@ -77,26 +83,27 @@ impl Folders {
     /// Makes every folder name all present folders, and no others. A single folder needs no file.
     pub fn record(self) -> Result<(), LogError> {
         let Self(mut folders) = self;
-        if matches!(&folders[..], [only] if only.known.own.is_none()) {
+        if matches!(&folders[..], [only] if only.list.own_number.is_none()) {
             return Ok(());
         }
 
         // A folder gets its number before any other names it, in case of a crash in between.
-        let mut next = folders.iter().map(|folder| folder.known.next).max().unwrap_or(0).max(1);
-        for Folder { root, known } in folders.iter_mut().filter(|folder| folder.known.own.is_none())
+        let mut next = folders.iter().map(|folder| folder.list.next).max().unwrap_or(0).max(1);
+        for Folder { root, list } in
+            folders.iter_mut().filter(|folder| folder.list.own_number.is_none())
         {
-            *known = Known { own: Some(next), next: next + 1, paths: BTreeMap::new() };
+            *list = FolderList { own_number: Some(next), next: next + 1, paths: BTreeMap::new() };
             next += 1;
             *root = FsDisk::open_on(root.system(), root.root().to_owned())?;
-            write(root, known)?;
+            write(root, list)?;
         }
 
-        let numbered = |folder: &Folder| Some((folder.known.own?, shown(&folder.root)));
+        let numbered = |folder: &Folder| Some((folder.list.own_number?, path_text(&folder.root)));
         let paths: BTreeMap<_, _> = folders.iter().filter_map(numbered).collect();
-        for Folder { root, known } in &mut folders {
-            let all = Known { own: known.own, next, paths: paths.clone() };
-            if *known != all {
-                write(root, &all)?;
+        for Folder { root, list } in &mut folders {
+            let current = FolderList { own_number: list.own_number, next, paths: paths.clone() };
+            if *list != current {
+                write(root, &current)?;
             }
         }
         Ok(())
@@ -104,28 +111,32 @@ impl Folders {
 }
 
 /// Returns a folder's path as one line, whose words are separated by single spaces.
-fn shown(root: &FsDisk) -> String {
+fn path_text(root: &FsDisk) -> String {
     root.root().to_string_lossy().split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// A damaged file counts as missing. The other folders have the same list.
-fn read(root: &FsDisk) -> Known {
-    let mut known = Known::default();
+fn read(root: &FsDisk) -> FolderList {
+    let mut list = FolderList::default();
     let read = checkpoint::read_lines(root, FOLDERS_FILE, "", |words| {
         let number = words.get(1).and_then(|word| word.parse().ok()).ok_or("a number")?;
         match words {
-            ["self", _] => known.own = Some(number),
-            ["next", _] => known.next = number,
-            ["folder", _, path @ ..] => _ = known.paths.insert(number, path.join(" ")),
+            ["self", _] => list.own_number = Some(number),
+            ["next", _] => list.next = number,
+            ["folder", _, path @ ..] => _ = list.paths.insert(number, path.join(" ")),
             _ => return Err("self, next or folder"),
         }
         Ok(())
     });
-    if read.is_ok() { known } else { Known::default() }
+    if read.is_ok() { list } else { FolderList::default() }
 }
 
-fn write(root: &mut FsDisk, Known { own, next, paths }: &Known) -> Result<(), LogError> {
-    let mut lines = vec![format!("self {}", own.unwrap_or_default()), format!("next {next}")];
+fn write(
+    root: &mut FsDisk,
+    FolderList { own_number, next, paths }: &FolderList,
+) -> Result<(), LogError> {
+    let mut lines =
+        vec![format!("self {}", own_number.unwrap_or_default()), format!("next {next}")];
     lines.extend(paths.iter().map(|(number, path)| format!("folder {number} {path}")));
     checkpoint::write(root, FOLDERS_FILE, &lines)
 }

@@ -65,19 +65,19 @@ pub fn is_topic(name: &str) -> bool {
 
 /// The checkpoints at the root of a data folder, by partition.
 pub fn read_checkpoints(root: &FsDisk) -> Result<BTreeMap<TopicPartition, Checkpoints>, LogError> {
-    let mut all = BTreeMap::<_, Checkpoints>::new();
-    let mut read = |name, set: fn(&mut Checkpoints, Offset)| {
+    let mut by_partition = BTreeMap::<_, Checkpoints>::new();
+    let mut read_file = |name, set: fn(&mut Checkpoints, Offset)| {
         for (partition, offset) in checkpoint::read_offsets(root, name)? {
-            set(all.entry(partition).or_default(), offset);
+            set(by_partition.entry(partition).or_default(), offset);
         }
         Ok::<_, LogError>(())
     };
 
-    read(checkpoint::LOG_START_FILE, |known, offset| known.start = offset)?;
-    read(checkpoint::RECOVERY_POINT_FILE, |known, offset| known.recovery_point = offset)?;
-    read(checkpoint::HW_FILE, |known, offset| known.high_watermark = offset)?;
-    read(checkpoint::CLEANER_FILE, |known, offset| known.cleaned = Some(offset))?;
-    Ok(all)
+    read_file(checkpoint::LOG_START_FILE, |known, offset| known.start = offset)?;
+    read_file(checkpoint::RECOVERY_POINT_FILE, |known, offset| known.recovery_point = offset)?;
+    read_file(checkpoint::HW_FILE, |known, offset| known.high_watermark = offset)?;
+    read_file(checkpoint::CLEANER_FILE, |known, offset| known.cleaned = Some(offset))?;
+    Ok(by_partition)
 }
 
 /// Returns a warning for each partition that had flushed records but is missing from `directories`.
@@ -123,12 +123,12 @@ impl Directory {
     pub fn find(path: &Path) -> Result<Self, LogError> {
         // Try the path as given first, since a partition's directory may be a symlink to another
         // disk.
-        let typed = Self::beside(path, path)?;
+        let as_given = Self::beside(path, path)?;
         match path.canonicalize() {
-            Ok(real) if typed.high_watermarks.is_empty() && typed.unknown.is_none() => {
+            Ok(real) if as_given.high_watermarks.is_empty() && as_given.unknown.is_none() => {
                 Self::beside(path, &real)
             }
-            _ => Ok(typed),
+            _ => Ok(as_given),
         }
     }
 
@@ -139,7 +139,7 @@ impl Directory {
             return Self::with(path.into(), None);
         };
         match read_checkpoints(&FsDisk::existing(named.parent().unwrap_or(named))) {
-            Ok(mut all) => Self::with(path.into(), all.remove_entry(&partition)),
+            Ok(mut by_partition) => Self::with(path.into(), by_partition.remove_entry(&partition)),
             Err(error) => Ok(Self { unknown: Some(error), ..Self::with(path.into(), None)? }),
         }
     }

@@ -1,5 +1,10 @@
-//! A stray directory with a marker file is *provisional*. It belongs to its partition's log, and
-//! the broker deletes it without telling anyone. Removing the marker hands it over to the operator.
+//! Provisional copies of truncated records.
+//!
+//! Before a follower truncates its log after an ordinary leader change, it copies the records to a
+//! *stray* directory: one next to the log's, whose name ends in `-stray`, and that no broker
+//! serves. A marker file makes that copy *provisional*. It then belongs to its partition's log, and
+//! the broker deletes it without telling anyone once it is obsolete. Removing the marker hands it
+//! over to the operator.
 
 use super::LogDirs;
 use super::layout::TopicPartition;
@@ -17,6 +22,7 @@ pub struct Provisional {
     pub stray: Stray,
     /// The leader epoch of the first truncated record.
     pub first_epoch: Option<Epoch>,
+    /// The partition's leader epoch at the time of the truncation.
     pub truncated_in: Option<Epoch>,
 }
 
@@ -33,7 +39,8 @@ impl Provisional {
         Ok(copies.collect())
     }
 
-    /// Marks a copy that is being made.
+    /// Writes the marker into a copy that is being made. `epochs` are `first_epoch` and
+    /// `truncated_in`.
     pub fn mark(
         copy: &mut FsDisk,
         (topic, index): &TopicPartition,
@@ -52,18 +59,22 @@ impl Provisional {
         }
 
         let disk = FsDisk::existing_on(root.system(), root.path(directory));
-        let epoch = |word: &str| word.parse().ok().filter(|epoch| *epoch >= 0).map(Epoch);
-        let parse = |words: &[&str]| {
+        let parse_epoch = |word: &str| word.parse().ok().filter(|epoch| *epoch >= 0).map(Epoch);
+        let parse_line = |words: &[&str]| {
             let [topic, index, start, end, first_epoch, truncated_in] = *words else { return None };
             let offsets = Offset(start.parse().ok()?)..Offset(end.parse().ok()?);
             let stray = Stray { path: disk.root().to_owned(), offsets };
-            let copy =
-                Self { stray, first_epoch: epoch(first_epoch), truncated_in: epoch(truncated_in) };
+            let copy = Self {
+                stray,
+                first_epoch: parse_epoch(first_epoch),
+                truncated_in: parse_epoch(truncated_in),
+            };
             Some(((topic.to_owned(), index.parse().ok()?), copy))
         };
 
         // No error is shown, so the remedy and the expected text are empty.
-        let entries = checkpoint::read_lines(&disk, MARKER, "", |words| parse(words).ok_or(""));
+        let entries =
+            checkpoint::read_lines(&disk, MARKER, "", |words| parse_line(words).ok_or(""));
         entries.ok()?.pop()
     }
 

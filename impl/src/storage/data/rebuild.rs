@@ -1,8 +1,16 @@
 //! Builds a sound log beside a damaged one, from its good batches and those of other replicas, and
-//! then puts it in its place. Whole segments are linked, so only a damaged one takes room.
+//! then puts it in its place.
 //!
-//! The new log is built under a name that ends in `-delete`. Once complete, it is renamed to one
-//! that ends in [`COMPLETE`]. From then on a starting broker finishes the exchange.
+//! The broker advances a cursor through the offsets. At each step it links the damaged log's
+//! segment if that is whole, which takes no room, or else copies its good batches, which a
+//! [`Salvage`] reads. A *hole* is a range of damaged or missing offsets before the next good batch,
+//! and is filled from another replica. The damaged log is *believed* if it belongs to the topic and
+//! its leader epochs can be read. Otherwise nothing is taken from it.
+//!
+//! The new log is built in a *scratch* directory, whose name ends in `-delete`. Once complete, it
+//! is renamed to one that ends in [`COMPLETE`]. From then on a starting broker finishes the
+//! exchange. A damaged log that may still matter is kept as a *stray*, in a directory that no
+//! broker serves.
 
 use std::ops::Range;
 use std::path::Path;
@@ -53,9 +61,12 @@ struct CurrentSegment {
 }
 
 impl Rebuild {
-    /// Begins an empty log. It starts at the damaged log's start, or at `deletable` if that is
-    /// lower, because nothing explains the absence of the records in between. If `deletable` is
-    /// unknown, the checkpointed log start stands in for it.
+    /// Begins an empty log. `outer` has the damaged log's entries in the data folder's checkpoints,
+    /// and `deletable` is the offset below which the controller has allowed records to be deleted.
+    ///
+    /// The new log starts at the damaged log's start, or at `deletable` if that is lower, because
+    /// nothing explains the absence of the records in between. If `deletable` is unknown, the
+    /// checkpointed log start stands in for it.
     pub fn begin(
         (name, id): (&TopicPartition, TopicId),
         (mut damaged, outer): (FsDisk, Checkpoints),
@@ -69,15 +80,16 @@ impl Rebuild {
 
         let known = outer.as_amended_in(&damaged).unwrap_or_default();
         let salvage = Salvage::of(&damaged).ok().filter(|_| layout::is_of_topic(&damaged, id));
-        let own_start = salvage.as_ref().map_or(Offset(0), |own| own.first_base().max(known.start));
-        let start = own_start.min(deletable.unwrap_or(known.start));
+        let damaged_start =
+            salvage.as_ref().map_or(Offset(0), |salvage| salvage.first_base().max(known.start));
+        let start = damaged_start.min(deletable.unwrap_or(known.start));
 
         let mut disk = stray::begin_scratch(name, &damaged)?;
         disk.replace(PARTITION_FILE, layout::partition_file(id).as_bytes())?;
         let (mut log, _) = Log::open(disk, config)?;
         log.truncate_fully(start)?;
 
-        let epochs = salvage.map(|own| own.epochs);
+        let epochs = salvage.map(|salvage| salvage.epochs);
         let has_given_up = epochs.is_none();
         Ok(Self {
             name: name.clone(),
@@ -150,30 +162,31 @@ impl Rebuild {
         Ok(salvaged)
     }
 
-    /// Fills the front of a hole with another replica's good batches from there on. `theirs` are
-    /// that replica's epochs. Returns false if its records are not the ones that this log had.
+    /// Fills the front of a hole with another replica's good batches from there on. `their_epochs`
+    /// are that replica's epochs. Returns false if its records are not the ones that this log had.
     pub fn fill(
         &mut self,
         hole: &Hole,
-        (bytes, theirs): (&[u8], &[EpochStart]),
+        (bytes, their_epochs): (&[u8], &[EpochStart]),
     ) -> Result<bool, LogError> {
-        let Some(own) = &self.epochs else { return Ok(false) };
+        let Some(own_epochs) = &self.epochs else { return Ok(false) };
         // That replica may have lost its epoch checkpoint.
-        let theirs = &if theirs.is_empty() { epochs_in(bytes) } else { theirs.to_vec() };
+        let their_epochs =
+            &if their_epochs.is_empty() { epochs_in(bytes) } else { their_epochs.to_vec() };
 
         // Two logs with the same epoch at an offset have the same records up to that offset.
-        let agrees_after =
-            hole.next_epoch.is_some() && hole.next_epoch == epoch_at(theirs, hole.end);
-        let agrees = |header: &BatchHeader| {
+        let agrees_after_hole =
+            hole.next_epoch.is_some() && hole.next_epoch == epoch_at(their_epochs, hole.end);
+        let has_same_records = |header: &BatchHeader| {
             let last = Offset(header.next_offset().0 - 1).min(hole.end);
-            let epoch = epoch_at(theirs, last);
-            epoch.is_some() && (agrees_after || epoch == epoch_at(own, last))
+            let epoch = epoch_at(their_epochs, last);
+            epoch.is_some() && (agrees_after_hole || epoch == epoch_at(own_epochs, last))
         };
 
         // Take the batches up to the first one that reaches past the hole.
         let mut length = 0;
         let mut is_filled = false;
-        while let Some(header) = batch::verify(&bytes[length..]).ok().filter(agrees) {
+        while let Some(header) = batch::verify(&bytes[length..]).ok().filter(has_same_records) {
             if header.next_offset() > hole.end {
                 is_filled = true;
                 break;
@@ -223,7 +236,7 @@ impl Rebuild {
 
     /// The base offset of the damaged log's first segment.
     pub fn first_base(&self) -> Offset {
-        Salvage::of(&self.damaged).map_or(Offset(0), |own| own.first_base())
+        Salvage::of(&self.damaged).map_or(Offset(0), |salvage| salvage.first_base())
     }
 
     /// Whether this offset is missing because the damaged log has lost its first segments.
@@ -294,6 +307,7 @@ impl Rebuild {
         checkpoint::write_truncation(disk, committed)?;
         stray::note_committed(disk, &self.name, committed)?;
 
+        // This rename commits the repair.
         let built = disk.root().to_owned();
         let root = stray::folder_of(&self.damaged);
         let [scratch, _] = stray::scratch_names(&self.name);
@@ -313,9 +327,9 @@ pub fn remove_deleted(mut damaged: FsDisk, deletable: Offset) -> Result<bool, Lo
     let segments = names.iter().filter(|name| is_segment(name));
     let bases = segments.filter_map(|name| split_name(name)).map(|(base, _)| base);
     let first_kept = bases.filter(|base| *base <= deletable).max();
-    let is_below =
+    let is_deleted =
         |name: &&String| split_name(name).is_some_and(|(base, _)| Some(base) < first_kept);
-    let deleted: Vec<_> = names.iter().filter(is_below).collect();
+    let deleted: Vec<_> = names.iter().filter(is_deleted).collect();
 
     // The segment of an unfinished swap may reach beyond the next base offset.
     if deleted.iter().any(|name| holds_records(name) && !is_segment(name)) {

@@ -1,5 +1,9 @@
 //! Preserves records that a broker stops serving but must not destroy. They go into a directory
 //! next to the partition's. It has Kafka's `-stray` suffix, so no broker reads or deletes it.
+//!
+//! A copy is made in a *scratch* directory, whose name ends in `-delete`, and is renamed once it is
+//! complete. Startup deletes the scratch directories that a crash has left. A *provisional* copy is
+//! one that the broker may delete again by itself (`provisional.rs`).
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -60,8 +64,9 @@ impl LogDirs {
     }
 }
 
-/// Durably copies the batches that end above `from` into a new stray directory. With `epochs`,
-/// which are those of a [`Provisional`], it is marked as one.
+/// Durably copies the batches that end above `from` into a new stray directory. With `epochs` the
+/// copy is provisional. They are the leader epochs of the first copied record and of the
+/// truncation.
 pub fn copy(
     partition: &TopicPartition,
     log: &Log<FsDisk>,
@@ -69,45 +74,59 @@ pub fn copy(
     high_watermark: Offset,
     epochs: Option<[Option<Epoch>; 2]>,
 ) -> Result<Stray, LogError> {
-    let own = log.disk();
+    let log_disk = log.disk();
     let fill = |mut disk: FsDisk| {
         log.copy_from(from, &mut disk)?;
         if let Some(epochs) = epochs {
             Provisional::mark(&mut disk, partition, [from, log.leo()], epochs)?;
         }
-        disk.replace(PARTITION_FILE, &own.read_file(PARTITION_FILE)?.unwrap_or_default())?;
+        disk.replace(PARTITION_FILE, &log_disk.read_file(PARTITION_FILE)?.unwrap_or_default())?;
         note_committed(&mut disk, partition, high_watermark)
     };
 
-    if let Err(error) = fill(begin_scratch(partition, own)?) {
+    if let Err(error) = fill(begin_scratch(partition, log_disk)?) {
         // An unfinished copy could leave the disk too full for the next start.
-        remove_scratch(partition, own).ok();
+        remove_scratch(partition, log_disk).ok();
         return Err(error);
     }
 
     let [unfinished, _] = scratch_names(partition);
-    Ok(Stray { path: rename(&folder_of(own), &unfinished, partition)?, offsets: from..log.leo() })
+    Ok(Stray {
+        path: rename(&folder_of(log_disk), &unfinished, partition)?,
+        offsets: from..log.leo(),
+    })
 }
 
-/// Creates an empty directory for a copy of the log on `own`, in the same data folder.
-pub(super) fn begin_scratch(partition: &TopicPartition, own: &FsDisk) -> Result<FsDisk, LogError> {
-    remove_scratch(partition, own)?;
+/// Creates an empty directory for a copy of the log on `log_disk`, in the same data folder.
+pub(super) fn begin_scratch(
+    partition: &TopicPartition,
+    log_disk: &FsDisk,
+) -> Result<FsDisk, LogError> {
+    remove_scratch(partition, log_disk)?;
     let [unfinished, _] = scratch_names(partition);
-    Ok(FsDisk::open_on(own.system(), folder_of(own).path(&unfinished))?)
+    Ok(FsDisk::open_on(log_disk.system(), folder_of(log_disk).path(&unfinished))?)
 }
 
-pub(super) fn remove_scratch(partition: &TopicPartition, own: &FsDisk) -> Result<(), LogError> {
+pub(super) fn remove_scratch(
+    partition: &TopicPartition,
+    log_disk: &FsDisk,
+) -> Result<(), LogError> {
     let [unfinished, discarded] = scratch_names(partition);
-    Ok(folder_of(own).remove_directory(&unfinished, &discarded)?)
+    Ok(folder_of(log_disk).remove_directory(&unfinished, &discarded)?)
 }
 
-/// Deletes a stray directory that [`copy`] has made of the log on `own`.
-pub fn remove(partition: &TopicPartition, own: &FsDisk, stray: &Stray) -> Result<(), LogError> {
+/// Deletes a stray directory that [`copy`] has made of the log on `log_disk`.
+pub fn remove(
+    partition: &TopicPartition,
+    log_disk: &FsDisk,
+    stray: &Stray,
+) -> Result<(), LogError> {
     let directory = stray.path.file_name().unwrap_or_default().to_string_lossy();
     let [_, discarded] = scratch_names(partition);
-    Ok(folder_of(own).remove_directory(&directory, &discarded)?)
+    Ok(folder_of(log_disk).remove_directory(&directory, &discarded)?)
 }
 
+/// The data folder that contains a log's directory.
 pub(super) fn folder_of(log: &FsDisk) -> FsDisk {
     FsDisk::existing_on(log.system(), log.root().parent().unwrap_or(log.root()))
 }
@@ -132,12 +151,17 @@ pub(super) fn is_scratch(name: &str) -> bool {
 /// cover.
 pub(super) fn note_committed(
     disk: &mut FsDisk,
-    of: &TopicPartition,
-    upto: Offset,
+    partition: &TopicPartition,
+    high_watermark: Offset,
 ) -> Result<(), LogError> {
-    checkpoint::write_offsets(disk, checkpoint::HW_FILE, &Offsets::from([(of.clone(), upto)]))
+    checkpoint::write_offsets(
+        disk,
+        checkpoint::HW_FILE,
+        &Offsets::from([(partition.clone(), high_watermark)]),
+    )
 }
 
+/// A directory name in Kafka's pattern, such as `orders-0.1-stray`.
 fn name((topic, index): &TopicPartition, number: u64, purpose: &str) -> String {
     format!("{topic:.TOPIC_BYTES$}-{index}.{number}-{purpose}")
 }
@@ -146,17 +170,17 @@ fn name((topic, index): &TopicPartition, number: u64, purpose: &str) -> String {
 pub(super) fn rename(
     root: &FsDisk,
     directory: &str,
-    of: &TopicPartition,
+    partition: &TopicPartition,
 ) -> Result<PathBuf, DiskError> {
     let system = root.system();
     let from = root.path(directory);
-    let mut paths = (1..u64::MAX).map(|number| root.path(&name(of, number, "stray")));
+    let mut paths = (1..u64::MAX).map(|number| root.path(&name(partition, number, "stray")));
     let to = paths.find(|path| !system.exists(path)).expect("a folder has fewer entries");
 
     let renamed = system.rename(&from, &to);
     if renamed.is_err() && system.exists(&to) && system.exists(&from) {
         // Another shard has just taken the name.
-        return rename(root, directory, of);
+        return rename(root, directory, partition);
     }
     let renamed = renamed.and_then(|()| system.sync_directory(root.root()));
     renamed.map(|()| to).map_err(|error| DiskError::new(DiskOp::Rename, from, error))

@@ -111,6 +111,7 @@ impl<D: Disk> FaultyDisk<D> {
         }
     }
 
+    /// Counts one call other than an append, and fails if the fault strikes it.
     fn guard(&mut self, on: FaultOn, op: DiskOp, name: &str) -> Result<(), DiskError> {
         self.count_call(on).map_err(|_| self.error(op, name))
     }

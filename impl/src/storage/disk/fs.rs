@@ -43,10 +43,18 @@ pub(crate) fn named_twice<'a>(files: &dyn Files, paths: &'a [PathBuf]) -> Option
 pub struct FsDisk {
     system: Arc<dyn Files>,
     root: PathBuf,
-    /// The cached handles, by file name.
+    /// The cached handles, by file name. The host closes one if it needs the descriptor for another
+    /// file, and the file is then opened again.
     files: BTreeMap<String, Kept>,
     /// The sorted names of the files, if this is a [listed](Self::listed) view.
     listing: Option<Vec<String>>,
+}
+
+/// Which entries of a directory to list.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Listed {
+    Files,
+    Directories,
 }
 
 /// The clone shares the directory, but has its own file handles.
@@ -101,10 +109,11 @@ impl FsDisk {
 
     /// The sorted names of the subdirectories.
     pub fn directories(&self) -> Result<Vec<String>, DiskError> {
-        self.names(true)
+        self.names(Listed::Directories)
     }
 
-    fn names(&self, of_directories: bool) -> Result<Vec<String>, DiskError> {
+    fn names(&self, listed: Listed) -> Result<Vec<String>, DiskError> {
+        let of_directories = listed == Listed::Directories;
         let fail = |e| DiskError::new(DiskOp::List, self.root.clone(), e);
         let entries = self.system.list(&self.root).map_err(fail)?;
         let wanted =
@@ -165,6 +174,7 @@ impl FsDisk {
         &self.root
     }
 
+    /// Returns a function that adds the operation and the file's path to an error.
     fn fail(&self, op: DiskOp, name: &str) -> impl FnOnce(io::Error) -> DiskError {
         move |e| DiskError::new(op, self.path(name), e)
     }
@@ -215,8 +225,8 @@ impl Disk for FsDisk {
             };
 
             // Never allocate more than the file's size, whatever `len` is.
-            let have = file.len()?;
-            if pos.checked_add(len).is_none_or(|end| end > have) {
+            let file_length = file.len()?;
+            if pos.checked_add(len).is_none_or(|end| end > file_length) {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             let mut bytes = vec![0; len as usize];
@@ -275,7 +285,7 @@ impl Disk for FsDisk {
     fn list(&self) -> Result<Vec<String>, DiskError> {
         match &self.listing {
             Some(names) => Ok(names.clone()),
-            None => self.names(false),
+            None => self.names(Listed::Files),
         }
     }
 

@@ -156,25 +156,27 @@ impl MemDisk {
     /// for each file with a current or a durable directory entry. If a file has replaced another of
     /// the same name, the new file is kept only if its directory entry survives.
     pub fn power_loss(&mut self, mut keep: impl FnMut(&UnflushedFile<'_>) -> Survival) {
-        let mut left = BTreeMap::new();
+        let mut survivors = BTreeMap::new();
+        // A removed file comes back if the removal of its name is lost.
         for (name, file) in std::mem::take(&mut self.unlinked) {
-            let survives = keep(&file.unflushed(&name, EntryChange::Taken));
-            if survives.entry == EntryFate::AsFlushed {
-                left.insert(name, file.after_power_loss(survives.data));
+            let survival = keep(&file.unflushed(&name, EntryChange::Taken));
+            if survival.entry == EntryFate::AsFlushed {
+                survivors.insert(name, file.after_power_loss(survival.data));
             }
         }
 
+        // A current file stays if its name was durable, or if the new name survives.
         for (name, file) in std::mem::take(&mut self.files) {
             let change = match file.entry {
                 Entry::New => EntryChange::Given,
                 Entry::Durable => EntryChange::None,
             };
-            let survives = keep(&file.unflushed(&name, change));
-            if change == EntryChange::None || survives.entry == EntryFate::Changed {
-                left.insert(name, file.after_power_loss(survives.data));
+            let survival = keep(&file.unflushed(&name, change));
+            if change == EntryChange::None || survival.entry == EntryFate::Changed {
+                survivors.insert(name, file.after_power_loss(survival.data));
             }
         }
-        self.files = left;
+        self.files = survivors;
     }
 
     /// Simulates a process crash, which keeps everything written. A no-op that documents intent.

@@ -539,8 +539,8 @@ impl<'a> Records<'a> {
 
         let key = take_blob(&mut body, "key")?;
         let value = take_blob(&mut body, "value")?;
-        let left = take_varint(&mut body).and_then(|left| u32::try_from(left).ok());
-        let headers = Headers { left: left.ok_or("header count")?, bytes: body };
+        let count = take_varint(&mut body).and_then(|count| u32::try_from(count).ok());
+        let headers = Headers { left: count.ok_or("header count")?, bytes: body };
         check_headers(headers.clone())?;
 
         Ok(Record {
@@ -725,6 +725,8 @@ fn put_record(out: &mut Vec<u8>, offset_delta: i64, time_delta: i64, record: &Ne
 /// An upper bound on a record's encoded size.
 fn max_size(record: &NewRecord<'_>) -> usize {
     let headers = record.headers.iter().map(header_size).sum::<usize>();
+    // The attributes take one byte. The length, the offset delta and the header count are 32-bit
+    // varints, and the timestamp delta is a 64-bit one.
     27 + blob_size(record.key) + blob_size(record.value) + headers
 }
 
@@ -779,6 +781,8 @@ fn take_varint(bytes: &mut &[u8]) -> Option<i32> {
     Some((zigzag >> 1) as i32 ^ -((zigzag & 1) as i32))
 }
 
+/// Consumes an unsigned varint of at most `bits` bits: seven bits a byte, the lowest first, with
+/// the top bit set in every byte but the last.
 fn take_unsigned(bytes: &mut &[u8], bits: u32) -> Option<u64> {
     let mut value = 0_u64;
     let mut shift = 0;

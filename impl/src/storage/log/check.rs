@@ -1,5 +1,8 @@
 //! Detects corruption in an open log. The checks are no stricter than those at startup, so a
 //! restart finds the same corruption.
+//!
+//! A batch's checksum covers neither its base offset nor its leader epoch. So the offset is checked
+//! against the neighbouring batches, and the epoch against the log's epoch checkpoint.
 
 use std::ops::Range;
 
@@ -22,7 +25,7 @@ impl<D: Disk> Log<D> {
         while !bytes.is_empty()
             && let Ok(header) = batch::verify(bytes)
             && header.base_offset == next
-            && other_epoch(&self.epochs, &header, bytes).is_none()
+            && expected_epoch_if_wrong(&self.epochs, &header, bytes).is_none()
         {
             next = header.next_offset();
             bytes = &bytes[header.bytes as usize..];
@@ -43,7 +46,8 @@ impl<D: Disk> Log<D> {
         while position < extent.bytes.end
             && let Ok(header) = reader.verified(position)?
             && header.base_offset == next
-            && other_epoch(&self.epochs, &header, reader.bytes(position, header.bytes)?).is_none()
+            && expected_epoch_if_wrong(&self.epochs, &header, reader.bytes(position, header.bytes)?)
+                .is_none()
         {
             position += header.bytes;
             next = header.next_offset();
@@ -65,18 +69,24 @@ impl<D: Disk> Log<D> {
             let end = self.segment_end(number);
             let mut reader = SegmentReader::new(&self.disk, &segment.log_name, segment.bytes);
 
-            let mut at = first_byte(&mut reader, segment, offsets.start)?;
+            let mut position = first_byte(&mut reader, segment, offsets.start)?;
             let mut next = segment.base;
-            while at < segment.bytes {
-                let header =
-                    read_checked(&self.disk, segment, &mut reader, at, next..end, &self.epochs)?;
+            while position < segment.bytes {
+                let header = read_checked(
+                    &self.disk,
+                    segment,
+                    &mut reader,
+                    position,
+                    next..end,
+                    &self.epochs,
+                )?;
                 if header.base_offset >= offsets.end {
                     batches_beyond += 1;
                 }
                 if batches_beyond == 2 {
                     return Ok(());
                 }
-                at += header.bytes;
+                position += header.bytes;
                 next = header.next_offset();
             }
         }
@@ -84,34 +94,41 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// Reads the batch at byte `at`, and checks its checksum and the two fields that the checksum does
-/// not cover: it must lie within `offsets`, and have the leader epoch that `epochs` gives it.
+/// Reads the batch at byte `position`, and checks its checksum and the two fields that the checksum
+/// does not cover: it must lie within `offsets`, and have the leader epoch that `epochs` gives it.
 pub(super) fn read_checked<D: Disk>(
     disk: &D,
     segment: &Segment,
     reader: &mut SegmentReader<'_, D>,
-    at: u64,
+    position: u64,
     offsets: Range<Offset>,
     epochs: &[EpochStart],
 ) -> Result<BatchHeader, LogError> {
-    let header = reader.verified(at)?.map_err(|error| segment.invalid(disk, at, &error))?;
+    let header =
+        reader.verified(position)?.map_err(|error| segment.invalid(disk, position, &error))?;
 
     let base = header.base_offset;
     let Range { start, end } = offsets;
     if base < start || header.next_offset() > end {
         let expected = format!("{BATCH} between offsets {start} and {end}");
-        return Err(segment.corrupt(disk, at, expected, format!("offset {base}")));
+        return Err(segment.corrupt(disk, position, expected, format!("offset {base}")));
     }
 
-    if let Some(epoch) = other_epoch(epochs, &header, reader.bytes(at, header.bytes)?) {
+    if let Some(epoch) =
+        expected_epoch_if_wrong(epochs, &header, reader.bytes(position, header.bytes)?)
+    {
         let expected = format!("{BATCH} of leader epoch {epoch}");
-        return Err(segment.corrupt(disk, at, expected, "another".to_owned()));
+        return Err(segment.corrupt(disk, position, expected, "another".to_owned()));
     }
     Ok(header)
 }
 
 /// Returns the epoch that the batch should have, if its header has a different one.
-fn other_epoch(epochs: &[EpochStart], header: &BatchHeader, bytes: &[u8]) -> Option<Epoch> {
+fn expected_epoch_if_wrong(
+    epochs: &[EpochStart],
+    header: &BatchHeader,
+    bytes: &[u8],
+) -> Option<Epoch> {
     let after = epochs.partition_point(|entry| entry.start <= header.base_offset);
     let known = epochs[after.checked_sub(1)?].epoch;
     (header.leader_epoch != Some(known) && !batch::is_legacy(bytes)).then_some(known)

@@ -156,18 +156,18 @@ impl Checkpoints {
     /// Returns these offsets as overridden by the marker files in the log's directory. Marker files
     /// hold the changes that cannot wait for the data folder's next periodic checkpoint.
     pub(crate) fn as_amended_in<D: Disk>(self, disk: &D) -> Result<Self, LogError> {
-        let mut end =
+        let mut truncated_to =
             read_offset(disk, TRUNCATED_FILE, OFFSETS_REMEDY)?.unwrap_or(Offset(u64::MAX));
         if let Some(Intent::To(offset)) = read_intent(disk)? {
-            end = end.min(offset);
+            truncated_to = truncated_to.min(offset);
         }
 
-        let is_any_gap = disk.len(COMPACTED_FILE)? == Some(0);
+        let allows_any_gap = disk.len(COMPACTED_FILE)? == Some(0);
         Ok(Self {
             start: read_offset(disk, START_FILE, START_REMEDY)?.unwrap_or(self.start),
-            recovery_point: self.recovery_point.min(end),
-            high_watermark: self.high_watermark.min(end),
-            cleaned: if is_any_gap { Some(Offset(u64::MAX)) } else { self.cleaned },
+            recovery_point: self.recovery_point.min(truncated_to),
+            high_watermark: self.high_watermark.min(truncated_to),
+            cleaned: if allows_any_gap { Some(Offset(u64::MAX)) } else { self.cleaned },
         })
     }
 }
@@ -254,7 +254,7 @@ pub(super) fn note_gap<D: Disk>(disk: &mut D, end: Offset, leo: Offset) -> Resul
     }
 }
 
-/// Returns the offset that [`note_gap`] would write, if any.
+/// Returns the offset that [`note_gap`] would write, or `None` if the file allows the gap already.
 pub(super) fn raised_gap<D: Disk>(
     disk: &D,
     end: Offset,
@@ -404,16 +404,18 @@ pub(crate) fn reset_damaged<D: Disk>(
     error: &LogError,
 ) -> Result<Option<String>, LogError> {
     let LogError::CorruptText { file, line, expected, found, .. } = error else { return Ok(None) };
-    let is_file = |name: &&str| disk.path(name).display().to_string() == *file;
-    let lists =
+    let is_damaged_file = |name: &&str| disk.path(name).display().to_string() == *file;
+    let removable =
         [HW_FILE, RECOVERY_POINT_FILE, LOG_START_FILE, CLEANER_FILE, EPOCHS_FILE, INTENT_FILE];
 
-    if let Some(name) = lists.into_iter().find(is_file) {
+    // A file that overrides a checkpoint cannot simply go, because the checkpoint would then apply
+    // again. It gets the weakest content instead.
+    if let Some(name) = removable.into_iter().find(is_damaged_file) {
         disk.remove(name)?;
         disk.sync_dir()?;
-    } else if let Some(name) = [START_FILE, TRUNCATED_FILE].into_iter().find(is_file) {
+    } else if let Some(name) = [START_FILE, TRUNCATED_FILE].into_iter().find(is_damaged_file) {
         write_offset(disk, name, Offset(0))?;
-    } else if is_file(&COMPACTED_FILE) {
+    } else if is_damaged_file(&COMPACTED_FILE) {
         write_offset(disk, COMPACTED_FILE, COMPACTED_ANYWHERE)?;
     } else {
         return Ok(None);

@@ -9,6 +9,9 @@
 //! of a segment stays, so that there are no gaps between segments. The first and the last batch
 //! of a leader epoch stay, so that a follower gets the same epochs wherever the log starts. A batch
 //! that a producer may still retry also stays. Consumer fetches skip ahead over such empty batches.
+//!
+//! As in Kafka, the *dirty* offsets are those that no cleaning has covered yet. A tombstone's
+//! *delete horizon* is the time from which it may be removed (KIP-534).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -87,8 +90,9 @@ pub struct Cleaned {
 }
 
 impl Cleaning {
-    /// Writes the replacement segments. `kept` is called with the header of each surviving batch
-    /// and the base offset of its new segment. An error leaves the log's segments unchanged.
+    /// Writes the replacement segments. It reads the old ones through `from`, and writes through
+    /// `to`. `kept` is called with the header of each surviving batch and the base offset of its
+    /// new segment. An error leaves the log's segments unchanged.
     pub fn run<D: Disk>(
         &self,
         (from, to): (&D, &mut D),
@@ -100,15 +104,17 @@ impl Cleaning {
         let mut sieve =
             Sieve { start: self.start, epoch_starts, policy, latest, clean, next_expiry: None };
 
-        let mapped = self.segments.partition_point(|segment| segment.base < clean);
-        let mut rest = &self.segments[..mapped];
+        // Only the segments whose keys are in the map are cleaned. Adjacent ones that fit into one
+        // segment form a group, and each group gets one replacement.
+        let mapped_count = self.segments.partition_point(|segment| segment.base < clean);
+        let mut remaining = &self.segments[..mapped_count];
         let mut groups = Vec::new();
         let mut end = self.start;
         let mut room = policy.room.unwrap_or(u64::MAX);
-        while !rest.is_empty() {
-            let first = segment_count(&groups);
-            let (group, later) = rest.split_at(self.group_size(rest, first));
-            let group_end = self.end_of(first + group.len() - 1);
+        while !remaining.is_empty() {
+            let first_index = segment_count(&groups);
+            let (group, later) = remaining.split_at(self.group_size(remaining, first_index));
+            let group_end = self.end_of(first_index + group.len() - 1);
 
             let mut replacement = Replacement::create(to, group[0].base, self.config)?;
             for segment in group {
@@ -120,6 +126,7 @@ impl Cleaning {
                     if sifted.as_deref() != Some(bytes) {
                         replacement.is_changed = true;
                     }
+                    // A dropped batch is not copied. `true` asks for the next batch.
                     let Some(bytes) = sifted else { return Ok(true) };
 
                     let header = batch::verify(&bytes).map_err(unreadable(from, segment))?;
@@ -142,7 +149,7 @@ impl Cleaning {
                 room -= replacement.segment.bytes;
             }
             groups.push(Group { old: group.to_vec(), new: replacement.finish(to)? });
-            rest = later;
+            remaining = later;
         }
         Ok(Cleaned { groups, clean, end, next_expiry: sieve.next_expiry })
     }
@@ -234,19 +241,21 @@ impl Cleaning {
         Ok(())
     }
 
+    /// The offset at which the selected segment with this index ends.
     fn end_of(&self, segment: usize) -> Offset {
         self.segments.get(segment + 1).map_or(self.dirty.end, |next| next.base)
     }
 
-    /// How many leading segments of `rest` fit into one segment. `first` is the index of `rest[0]`.
-    fn group_size(&self, rest: &[Segment], first: usize) -> usize {
+    /// How many leading segments of `remaining` fit into one segment. `first` is the index of
+    /// `remaining[0]`.
+    fn group_size(&self, remaining: &[Segment], first: usize) -> usize {
         let mut bytes = 0;
-        let fits = |(nth, segment): &(usize, &Segment)| {
+        let fits = |(index, segment): &(usize, &Segment)| {
             bytes += segment.bytes;
-            let offsets = self.end_of(first + nth).0 - rest[0].base.0;
+            let offsets = self.end_of(first + index).0 - remaining[0].base.0;
             bytes <= self.config.segment_bytes.into() && i32::try_from(offsets).is_ok()
         };
-        rest.iter().enumerate().take_while(fits).count().max(1)
+        remaining.iter().enumerate().take_while(fits).count().max(1)
     }
 }
 
@@ -275,7 +284,7 @@ struct Sieve<'a> {
 
 impl Sieve<'_> {
     /// Returns the cleaned batch, or `None` to drop it. Records without a key, control batches and
-    /// batches with magic 0 or 1 are kept.
+    /// batches with magic 0 or 1 are kept. `is_last` says whether the batch ends its new segment.
     fn sift(
         &mut self,
         header: &BatchHeader,
@@ -310,6 +319,7 @@ impl Sieve<'_> {
             return Ok(None);
         }
 
+        // A batch gets its delete horizon when its tombstones are first cleaned, and then keeps it.
         let horizon = if records.iter().any(is_tombstone) {
             Some(header.delete_horizon().unwrap_or(policy.horizon_ms))
         } else {

@@ -1,4 +1,10 @@
 //! Gives one log the bytes of another: a copy of its tail, or a link to a whole segment.
+//!
+//! The copy preserves records that are about to be truncated. The link serves the repair of a
+//! damaged log, which builds a new log beside it. A [`Salvage`] reads that log's good batches.
+//!
+//! A copy gets two small files that recovery reads: an empty `compacted` file, which allows any gap
+//! in the offsets, and `log-start`, which hides the records below an offset.
 
 use klog_host::Limit;
 
@@ -26,10 +32,10 @@ impl<D: Disk> Log<D> {
 
             let name = Segment::at(base).log_name;
             to.create(&name)?;
-            let piece = Limit::BufferBytes.value();
-            for at in (start..segment.bytes).step_by(piece) {
-                let length = (piece as u64).min(segment.bytes - at);
-                to.append(&name, &self.disk.read_at(&segment.log_name, at, length)?)?;
+            let piece_bytes = Limit::BufferBytes.value();
+            for position in (start..segment.bytes).step_by(piece_bytes) {
+                let length = (piece_bytes as u64).min(segment.bytes - position);
+                to.append(&name, &self.disk.read_at(&segment.log_name, position, length)?)?;
             }
             to.sync_file(&name)?;
         }
@@ -50,12 +56,14 @@ impl Log<FsDisk> {
         base: Offset,
     ) -> Result<bool, LogError> {
         const LINK: &str = "link.tmp";
+        // Only an empty log can begin again at another offset.
         if base != self.leo && self.start < self.leo {
             return Ok(false);
         }
 
         let salvage = Salvage::of(damaged)?;
         let name = Segment::at(base).log_name;
+        // If compaction was about to replace the segment, the good batches are in another file.
         let is_swapped = damaged.len(&format!("{name}{}", super::files::SWAP))?.is_some();
         let Some(end) = salvage.end_if_whole(base, self.last_epoch()) else { return Ok(false) };
         if end <= self.leo || is_swapped {
@@ -65,12 +73,14 @@ impl Log<FsDisk> {
             return Ok(false);
         }
 
+        // The link takes the place of the file of a new, empty segment.
         if base != self.leo {
             self.truncate_fully(base)?;
         }
         self.roll_now()?;
         self.disk.rename(LINK, &name)?;
 
+        // The batches are in the file already, so only their epochs and index entries are added.
         while self.leo < end {
             let Salvaged::Batches(bytes) = salvage.read(self.leo) else {
                 let expected = "the batches that were just read".to_owned();

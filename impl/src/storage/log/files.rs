@@ -4,6 +4,10 @@
 //! A log cleaner writes `.cleaned` files, renames them to `.swap`, removes the segments that they
 //! replace, and drops the `.swap` suffix. Kafka renames a segment to `.deleted` before removing it.
 //! A crash can interrupt any of these steps.
+//!
+//! Recovery therefore removes every `.cleaned` and `.deleted` file, and finishes the swap of each
+//! usable `.swap` file. An *intent* is the stored target of a truncation that a crash interrupted.
+//! *Companions* are the files beside a segment other than its log file and its offset index.
 
 use super::LogError;
 use super::checkpoint::Intent;
@@ -67,24 +71,24 @@ impl Files {
     /// obsolete.
     pub fn list<D: Disk>(disk: &D, intent: Option<Intent>) -> Result<Self, LogError> {
         let names = disk.list()?;
-        let ending_in = |suffix: &'static str| {
+        let files_ending_in = |suffix: &'static str| {
             names.iter().filter_map(move |name| {
-                let (base, rest) = split_name(name)?;
-                rest.ends_with(suffix).then(|| NumberedFile { name: name.clone(), base })
+                let (base, suffixes) = split_name(name)?;
+                suffixes.ends_with(suffix).then(|| NumberedFile { name: name.clone(), base })
             })
         };
 
         // A `.swap` file is usable only if no `.cleaned` file is left at or below its base offset.
-        let first_cleaned = ending_in(CLEANED).map(|file| file.base).min();
-        let (swaps, unusable_swaps): (Vec<_>, Vec<_>) =
-            ending_in(SWAP).partition(|file| first_cleaned.is_none_or(|base| file.base < base));
+        let first_cleaned = files_ending_in(CLEANED).map(|file| file.base).min();
+        let (swaps, unusable_swaps): (Vec<_>, Vec<_>) = files_ending_in(SWAP)
+            .partition(|file| first_cleaned.is_none_or(|base| file.base < base));
 
         let mut files = Self::default();
         files.obsolete.extend(unusable_swaps.into_iter().map(|file| file.name));
-        files.obsolete.extend(ending_in(CLEANED).map(|file| file.name));
-        files.obsolete.extend(ending_in(DELETED).map(|file| file.name));
+        files.obsolete.extend(files_ending_in(CLEANED).map(|file| file.name));
+        files.obsolete.extend(files_ending_in(DELETED).map(|file| file.name));
         files.obsolete.extend(names.iter().filter(|name| name.ends_with(TMP_SUFFIX)).cloned());
-        files.unflushed = ending_in(UNFLUSHED).map(|file| file.base).collect();
+        files.unflushed = files_ending_in(UNFLUSHED).map(|file| file.base).collect();
         let replaced = files.take_swaps(disk, swaps)?;
 
         let is_truncated = |base: Offset| match intent {
@@ -108,6 +112,7 @@ impl Files {
             } else if is_log {
                 files.segments.push(Segment::found(disk, base, "")?);
             } else if suffix == SNAPSHOT || names.binary_search(&log_name(base)).is_ok() {
+                // A snapshot stands alone, while an index needs the log file of its segment.
                 if is_companion {
                     files.companions.push(name.clone());
                 }
@@ -136,20 +141,20 @@ impl Files {
     ) -> Result<Vec<std::ops::Range<Offset>>, LogError> {
         let mut replaced = Vec::new();
         for NumberedFile { name, base } in swaps {
-            let plain = name[..name.len() - SWAP.len()].to_owned();
-            if base_of_log(&plain).is_some() {
+            let final_name = name[..name.len() - SWAP.len()].to_owned();
+            if base_of_log(&final_name).is_some() {
                 let segment = Segment::found(disk, base, SWAP)?;
                 let mut batches = Batches::of(disk, vec![segment.clone()]);
-                let mut next = base.0 + 1;
+                let mut end = base.0 + 1;
                 while let Some(batch) = batches.next_batch()? {
-                    next = next.max(batch.header.next_offset().0);
+                    end = end.max(batch.header.next_offset().0);
                 }
-                replaced.push(base..Offset(next));
+                replaced.push(base..Offset(end));
                 self.segments.push(segment);
-            } else if base_of_index(&plain).is_none() {
-                self.companions.push(plain.clone());
+            } else if base_of_index(&final_name).is_none() {
+                self.companions.push(final_name.clone());
             }
-            self.swaps.push(Rename { from: name, to: plain });
+            self.swaps.push(Rename { from: name, to: final_name });
         }
 
         // Rename log files last, so that recovery after a second crash finds the same swap.
@@ -171,6 +176,6 @@ pub(crate) fn aborted(index: &[u8]) -> impl Iterator<Item = [i64; 4]> {
     index.as_chunks::<ABORTED_BYTES>().0.iter().map(|entry| {
         // Skip the entry's 2-byte version.
         let fields = entry[2..].as_chunks().0;
-        std::array::from_fn(|at| i64::from_be_bytes(fields[at]))
+        std::array::from_fn(|field| i64::from_be_bytes(fields[field]))
     })
 }

@@ -2,6 +2,11 @@
 //!
 //! A [`Survey`] validates everything first, so damage is an error that leaves the files untouched.
 //! This file makes the repairs that the survey calls for.
+//!
+//! The survey says where the valid batches end, and why. A *torn tail* is an incomplete write at
+//! the end of the log, and *damage* is any other invalid data. An *intent* is the stored target of
+//! a truncation that a crash interrupted, which recovery finishes. The survey's `outer` offsets are
+//! the log's entries in the checkpoints of its data folder, and are all 0 if it has none.
 
 use std::ops::ControlFlow;
 
@@ -81,17 +86,19 @@ impl<D: Disk> Log<D> {
         let mut recovery =
             Recovery { cut: survey.torn.clone(), finished: survey.intent, ..Recovery::default() };
         tidy(&mut disk, &mut survey, &mut recovery)?;
-        let is_cut = survey.damage.is_some() || survey.intent.is_some() || survey.torn.is_some();
+        let is_truncated =
+            survey.damage.is_some() || survey.intent.is_some() || survey.torn.is_some();
         let segments = repair(&mut disk, &mut survey, &mut recovery)?;
 
         let Survey { start, leo, checkpoints, .. } = survey;
         let active_base = segments.last().expect("a log has a segment").base;
         // A closed segment is durable unless it has an `.unflushed` marker.
-        let marked = std::mem::take(&mut survey.files.unflushed);
-        let first_unflushed = match marked.first() {
+        let unflushed_bases = std::mem::take(&mut survey.files.unflushed);
+        let first_unflushed = match unflushed_bases.first() {
             Some(&base) => base.min(active_base).max(segments[0].base),
             None => active_base,
         };
+
         let mut log = Self {
             disk,
             config,
@@ -104,7 +111,7 @@ impl<D: Disk> Log<D> {
             swept: None,
             has_unstored_start: false,
             swap: Vec::new(),
-            rolled: marked.into_iter().map(|base| Rolled { base, number: 0 }).collect(),
+            rolled: unflushed_bases.into_iter().map(|base| Rolled { base, number: 0 }).collect(),
             epochs: survey.epochs.clone(),
             has_unstored_epochs: false,
             checkpointed_start: survey.outer.start,
@@ -117,19 +124,24 @@ impl<D: Disk> Log<D> {
             health: Health::Healthy,
         };
 
-        if is_cut || log.rolled.last().is_some_and(|rolled| rolled.base >= active_base) {
+        // Flush the closed segments and remove their markers, if the log has become shorter or a
+        // marker no longer belongs to a closed segment.
+        let has_stale_marker = log.rolled.last().is_some_and(|rolled| rolled.base >= active_base);
+        if is_truncated || has_stale_marker {
             log.close_now()?;
         }
-        if is_cut {
+        if is_truncated {
             log.flushed = leo;
         }
         if survey.intent.is_some() {
+            // The data folder's checkpoints must not apply to the truncated offsets.
             log.note_truncation(leo)?;
         }
 
         // Read the snapshot now, because the truncations below remove it.
         let producers = if leo < start { log.snapshot_at(start)? } else { None };
-        if is_cut {
+        if is_truncated {
+            // Kafka's further indexes and the producer snapshots may describe removed records.
             log.truncate_companions()?;
         }
         if let Some(Intent::StartAt(_)) = survey.intent {
@@ -239,8 +251,8 @@ fn repair<D: Disk>(
         }
 
         let is_last = segments.len() + 1 == survey.files.segments.len();
-        let is_cut_after = segments.len() + 1 == kept_count && !is_last;
-        if has_invalid_tail || is_cut_after || (is_last && survey.intent.is_some()) {
+        let has_become_last = segments.len() + 1 == kept_count && !is_last;
+        if has_invalid_tail || has_become_last || (is_last && survey.intent.is_some()) {
             disk.sync_file(&segment.log_name)?;
         }
 

@@ -3,6 +3,9 @@
 //! By default the previous segment is flushed first, so only the last segment can have a torn tail.
 //! A broker cannot wait for that, and flushes it in the background. Until then a marker file says
 //! that the segment may be incomplete, so that recovery can tell a power loss from damage.
+//!
+//! That background flush is called *closing*. It also serves a *sweep*, which removes the segments
+//! below the log start once the producer snapshot at that offset is durable (`deletion.rs`).
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -90,6 +93,7 @@ impl<D: Disk> Log<D> {
 
     /// Starts a new segment at `base`, the new LEO.
     pub(super) fn roll(&mut self, base: Offset) -> Result<(), LogError> {
+        // A roll across an offset gap is never left to the background.
         if base > self.leo || !self.defers_flushes() {
             return self.flush_and_roll(base);
         }
@@ -157,19 +161,20 @@ impl<D: Disk> Log<D> {
         Ok(Closing { flushes, number: self.flush_count, sweep })
     }
 
-    /// Removes the markers, segments and snapshots that these flushes have made needless.
+    /// Removes the markers, segments and snapshots that these flushes have made needless. Segments
+    /// that were closed after the flushes began keep their markers.
     pub(crate) fn finish_closing(&mut self, closing: &Closing) -> Result<(), LogError> {
         self.check_writable()?;
-        let count = self.rolled.partition_point(|rolled| rolled.number <= closing.number);
-        if count > 0 {
-            let end = self.rolled.get(count).map_or(self.active().base, |rolled| rolled.base);
+        let covered = self.rolled.partition_point(|rolled| rolled.number <= closing.number);
+        if covered > 0 {
+            let end = self.rolled.get(covered).map_or(self.active().base, |rolled| rolled.base);
             self.flushed = self.flushed.max(end);
         }
-        let unmarked = self.unmark(count);
+        let unmarked = self.unmark(covered);
         self.fence_on_error(unmarked)?;
 
         let Some(Sweep { from, to }) = closing.sweep else { return Ok(()) };
-        // The log may have started from scratch, or have begun a swap.
+        // Meanwhile the log may have been emptied, or may have begun to swap in compacted segments.
         if self.swept != Some(from) || to > self.start || self.is_swapping() {
             return Ok(());
         }

@@ -2,6 +2,11 @@
 //!
 //! A batch's checksum covers neither its base offset nor its leader epoch. So a batch is good only
 //! if the epoch checkpoint confirms its epoch, and its neighbours confirm its offset.
+//!
+//! Compaction leaves gaps in the offsets too. The log's `compacted` file says where: it holds the
+//! offset below which gaps within a segment are expected. If it is empty, any gap is expected. If
+//! it was found damaged, it holds `COMPACTED_ANYWHERE`, which explains any gap except one before
+//! the log's last batch.
 
 use klog_host::Limit;
 
@@ -46,7 +51,7 @@ pub struct Salvage<'a, D> {
 }
 
 /// The state of one read.
-struct Run {
+struct ReadState {
     /// The offset that was asked for.
     from: Offset,
     /// The good batches so far.
@@ -57,8 +62,8 @@ struct Run {
     is_broken: bool,
     /// Whether the last batch overlaps the next one. Either of them may have the wrong offset.
     is_overlapped: bool,
-    /// Where the segment's batches so far end, by their counts of offsets. The checksums cover
-    /// those, so this is known until one fails.
+    /// Where the segment's batches so far would end if they had no gaps, going by the number of
+    /// offsets in each. The checksums cover those numbers, so this is known until one fails.
     counted_end: Option<Offset>,
 }
 
@@ -96,17 +101,17 @@ impl<'a, D: Disk> Salvage<'a, D> {
             let Salvaged::Batches(bytes) = self.read(next) else { return None };
             bytes_left = bytes_left.checked_sub(bytes.len() as u64)?;
 
-            let mut rest = &bytes[..];
-            while !rest.is_empty() {
-                let header = BatchHeader::decode(rest).ok()?;
+            let mut unread = &bytes[..];
+            while !unread.is_empty() {
+                let header = BatchHeader::decode(unread).ok()?;
                 let batch_epoch = header.leader_epoch?;
                 let (segment_base, _) = self.segment_at(header.base_offset)?;
-                if batch::is_legacy(rest) || segment_base != base || Some(batch_epoch) < epoch {
+                if batch::is_legacy(unread) || segment_base != base || Some(batch_epoch) < epoch {
                     return None;
                 }
                 epoch = Some(batch_epoch);
                 next = header.next_offset();
-                rest = &rest[header.bytes as usize..];
+                unread = &unread[header.bytes as usize..];
             }
         }
         Some(next)
@@ -116,7 +121,7 @@ impl<'a, D: Disk> Salvage<'a, D> {
     pub fn read(&self, from: Offset) -> Salvaged {
         let first = self.segments.partition_point(|segment| segment.base <= from).saturating_sub(1);
         let next = from.min(self.segments.get(first).map_or(from, |segment| segment.base));
-        let mut run = Run {
+        let mut state = ReadState {
             from,
             bytes: Vec::new(),
             next,
@@ -126,72 +131,81 @@ impl<'a, D: Disk> Salvage<'a, D> {
         };
 
         for number in first..self.segments.len() {
-            if !run.bytes.is_empty() {
+            if !state.bytes.is_empty() {
                 break;
             }
             let base = self.segments[number].base;
-            if base != run.next && (number == first || !self.has_any_gap) {
-                run.is_broken = true;
+            // The first segment may begin above `from`, and a later one may not begin where its
+            // predecessor ends. Only the latter can be due to compaction.
+            if base != state.next && (number == first || !self.has_any_gap) {
+                state.is_broken = true;
             }
-            run.next = base;
-            match self.read_segment(number, &mut run) {
+            state.next = base;
+            match self.read_segment(number, &mut state) {
                 Ok(Some(found)) => return found,
                 Ok(None) => {}
                 // An unreadable sector takes the rest of its segment with it.
-                Err(_) => run.is_broken = true,
+                Err(_) => state.is_broken = true,
             }
         }
 
-        if run.bytes.is_empty() {
-            Salvaged::End { is_damaged: run.is_broken }
+        if state.bytes.is_empty() {
+            Salvaged::End { is_damaged: state.is_broken }
         } else {
-            Salvaged::Batches(run.bytes)
+            Salvaged::Batches(state.bytes)
         }
     }
 
     /// Continues a read in this segment. Returns the result if the read ends there.
-    fn read_segment(&self, number: usize, run: &mut Run) -> Result<Option<Salvaged>, DiskError> {
+    fn read_segment(
+        &self,
+        number: usize,
+        state: &mut ReadState,
+    ) -> Result<Option<Salvaged>, DiskError> {
         let mut segment = self.segments[number].clone();
-        if segment.base <= run.from {
+        if segment.base <= state.from {
             segment.index = segment.read_index(self.disk).ok().flatten().unwrap_or_default();
         }
         let mut reader = SegmentReader::sequential(self.disk, &segment);
 
         // Begin below `from`, because an index entry confirms only the end of its batch.
-        let mut position = first_byte(&mut reader, &segment, Offset(run.from.0.saturating_sub(1)))?;
+        let mut position =
+            first_byte(&mut reader, &segment, Offset(state.from.0.saturating_sub(1)))?;
         if position > 0
             && let Ok(indexed) = reader.header(position)?
         {
-            run.next = indexed.base_offset.min(run.from);
+            state.next = indexed.base_offset.min(state.from);
         }
-        run.counted_end = Some(run.next);
+        state.counted_end = Some(state.next);
 
         while position < segment.bytes {
-            let good = self.good_batch(&mut reader, number, position, run)?;
+            let good = self.good_batch(&mut reader, number, position, state)?;
             let Some(header) = good else {
-                run.is_broken = true;
-                position = self.position_after_damage(&mut reader, number, position, run.next)?;
+                state.is_broken = true;
+                position = self.position_after_damage(&mut reader, number, position, state.next)?;
                 continue;
             };
 
             let base = header.base_offset;
             let next = header.next_offset();
-            if next > run.from {
-                let is_full = Limit::BufferBytes.is_exceeded_by(run.bytes.len());
-                if (run.is_broken && !run.bytes.is_empty()) || is_full {
-                    return Ok(Some(Salvaged::Batches(std::mem::take(&mut run.bytes))));
+            // Batches that end by `from` only confirm offsets. A result never spans damage.
+            if next > state.from {
+                let is_full = Limit::BufferBytes.is_exceeded_by(state.bytes.len());
+                if (state.is_broken && !state.bytes.is_empty()) || is_full {
+                    return Ok(Some(Salvaged::Batches(std::mem::take(&mut state.bytes))));
                 }
-                if run.is_broken && base > run.from {
-                    let hole = Hole { start: run.from, end: base, next_epoch: header.leader_epoch };
+                if state.is_broken && base > state.from {
+                    let hole =
+                        Hole { start: state.from, end: base, next_epoch: header.leader_epoch };
                     return Ok(Some(Salvaged::Hole(hole)));
                 }
-                run.bytes.extend_from_slice(reader.bytes(position, header.bytes)?);
+                state.bytes.extend_from_slice(reader.bytes(position, header.bytes)?);
             }
 
             position += header.bytes;
-            run.next = next;
-            run.is_broken = false;
-            run.counted_end = Some(next);
+            state.next = next;
+            state.is_broken = false;
+            state.counted_end = Some(next);
         }
         Ok(None)
     }
@@ -200,28 +214,29 @@ impl<'a, D: Disk> Salvage<'a, D> {
         self.has_any_gap || offset <= self.compacted
     }
 
-    /// Returns the header of the batch at a position of a segment, if that batch is good.
+    /// Returns the header of the batch at a position of the segment with index `number`, if that
+    /// batch is good.
     fn good_batch(
         &self,
         reader: &mut SegmentReader<'_, D>,
         number: usize,
         position: u64,
-        run: &mut Run,
+        state: &mut ReadState,
     ) -> Result<Option<BatchHeader>, DiskError> {
-        let is_overlapped = std::mem::take(&mut run.is_overlapped);
-        let counted_base = run.counted_end.take();
+        let is_overlapped = std::mem::take(&mut state.is_overlapped);
+        let counted_base = state.counted_end.take();
         let Ok(header) = reader.verified(position)? else { return Ok(None) };
         let base = header.base_offset;
         let next = header.next_offset();
-        run.counted_end = counted_base.map(|counted| Offset(counted.0 + (next.0 - base.0)));
+        state.counted_end = counted_base.map(|counted| Offset(counted.0 + (next.0 - base.0)));
 
         let is_legacy = batch::is_legacy(reader.bytes(position, header.bytes)?);
         let epoch = epoch_at(&self.epochs, Offset(next.0 - 1));
         let has_wrong_epoch = !is_legacy && epoch.is_some() && epoch != header.leader_epoch;
-        if base < run.next || has_wrong_epoch {
+        if base < state.next || has_wrong_epoch {
             return Ok(None);
         }
-        if base == run.next && !is_overlapped {
+        if base == state.next && !is_overlapped {
             return Ok(Some(header));
         }
 
@@ -240,16 +255,18 @@ impl<'a, D: Disk> Salvage<'a, D> {
         }
         if following.is_some_and(|following| following < next) {
             // Without compaction, the gap before this batch shows that it is the wrong one.
-            let may_be_right = run.is_broken || self.is_compacted_below(base);
-            run.is_overlapped = may_be_right && !is_last_in_segment;
+            let may_be_right = state.is_broken || self.is_compacted_below(base);
+            state.is_overlapped = may_be_right && !is_last_in_segment;
             return Ok(None);
         }
 
         // Nothing confirms or contradicts the offset, so it is enough that the gap has a reason.
+        // Damage before the batch is one, unless counting the offsets shows that the batch should
+        // begin elsewhere. Compaction is another.
         let is_unbounded = following.is_none() && self.compacted == checkpoint::COMPACTED_ANYWHERE;
         let is_miscounted = counted_base
             .is_some_and(|counted| counted != base && !self.is_compacted_below(counted));
-        let is_due_to_damage = run.is_broken && !is_miscounted;
+        let is_due_to_damage = state.is_broken && !is_miscounted;
         let is_due_to_compaction = self.is_compacted_below(base) && !is_unbounded;
         let is_good = (is_due_to_damage || is_due_to_compaction) && !is_overlapped;
         Ok(is_good.then_some(header))

@@ -87,14 +87,15 @@ impl Segment {
         offset: Offset,
     ) -> Result<bool, LogError> {
         let time_index = self.index_name.replace(INDEX_SUFFIX, super::files::TIME_INDEX);
+        // Each index is given with the size of an entry, and the position of the offset within it.
         let indexes = [(&*self.index_name, ENTRY_BYTES, 0), (&time_index, TIME_ENTRY_BYTES, 8)];
         for (name, entry_bytes, offset_at) in indexes {
             let bytes = disk.read_file(name)?.unwrap_or_default();
             // Kafka preallocates an index with zeros.
             let is_used = |entry: &&[u8]| entry.iter().any(|byte| *byte != 0);
-            let Some(last) = bytes.chunks_exact(entry_bytes).rfind(is_used) else { continue };
+            let Some(last_entry) = bytes.chunks_exact(entry_bytes).rfind(is_used) else { continue };
 
-            let relative = last[offset_at..].first_chunk().copied().map(u32::from_be_bytes);
+            let relative = last_entry[offset_at..].first_chunk().copied().map(u32::from_be_bytes);
             if relative.is_some_and(|relative| self.base.0 + u64::from(relative) >= offset.0) {
                 return Ok(true);
             }
@@ -335,15 +336,15 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
 
     /// Returns exactly `len` bytes at `pos`. The caller must not read past `self.end`.
     pub(super) fn bytes(&mut self, pos: u64, len: u64) -> Result<&[u8], DiskError> {
-        let inside =
+        let is_loaded =
             pos >= self.window_at && pos + len <= self.window_at + self.window.len() as u64;
-        if !inside {
-            let want = len.max(self.window_bytes).min(self.end - pos);
+        if !is_loaded {
+            let read_size = len.max(self.window_bytes).min(self.end - pos);
             // Free the old buffer first, so that the allocator can reuse its memory.
             self.window = Cow::Borrowed(&[]);
-            self.window = match self.disk.read_at(&self.name, pos, want) {
+            self.window = match self.disk.read_at(&self.name, pos, read_size) {
                 // A bad sector after the wanted bytes must not make them unreadable.
-                Err(_) if want > len => self.disk.read_at(&self.name, pos, len)?,
+                Err(_) if read_size > len => self.disk.read_at(&self.name, pos, len)?,
                 read => read?,
             };
             self.window_at = pos;
@@ -357,7 +358,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
     }
 
     /// Calls `each` with the bytes in `from..upto`, piece by piece, as long as it returns true.
-    fn all(
+    fn all_pieces(
         &mut self,
         from: u64,
         upto: u64,
@@ -372,15 +373,15 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
     }
 
     pub(super) fn is_zero_from(&mut self, pos: u64) -> Result<bool, DiskError> {
-        self.all(pos, self.end, |bytes| bytes.iter().fold(0, |sum, byte| sum | byte) == 0)
+        self.all_pieces(pos, self.end, |bytes| bytes.iter().fold(0, |sum, byte| sum | byte) == 0)
     }
 
-    /// Whether a disk sector in the byte range `bad..upto` is all zeros, as if it was never
-    /// written. `bad` is the position of an invalid batch, and earlier bytes of its sector are
-    /// ignored. `expected` is the base offset that the batch should have.
+    /// Whether a disk sector in the byte range `invalid_at..upto` is all zeros, as if it was never
+    /// written. `invalid_at` is the position of an invalid batch, and earlier bytes of its sector
+    /// are ignored. `expected` is the base offset that the batch should have.
     pub(super) fn has_unwritten_sector(
         &mut self,
-        bad: u64,
+        invalid_at: u64,
         upto: u64,
         expected: Offset,
     ) -> Result<bool, DiskError> {
@@ -389,37 +390,38 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         let leading_zeros = u64::from(expected.0.leading_zeros() / 8);
         let is_zero = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
 
-        for sector in bad / SECTOR..upto.div_ceil(SECTOR) {
-            let from = bad.max(sector * SECTOR);
+        for sector in invalid_at / SECTOR..upto.div_ceil(SECTOR) {
+            let from = invalid_at.max(sector * SECTOR);
             let end = self.end.min((sector + 1) * SECTOR);
-            if end > bad + leading_zeros && self.all(from, end, is_zero)? {
+            if end > invalid_at + leading_zeros && self.all_pieces(from, end, is_zero)? {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Whether a power loss explains the defect at byte `bad`: no valid batch follows it, or a
-    /// sector before the next valid batch was never written.
+    /// Whether a power loss explains the defect at byte `invalid_at`: no valid batch follows it, or
+    /// a sector before the next valid batch was never written.
     pub(super) fn ends_as_after_power_loss(
         &mut self,
-        bad: u64,
+        invalid_at: u64,
         expected: Offset,
     ) -> Result<bool, DiskError> {
-        match self.valid_batch_after(bad, expected)? {
-            Some(valid) => self.has_unwritten_sector(bad, valid, expected),
+        match self.valid_batch_after(invalid_at, expected)? {
+            Some(valid) => self.has_unwritten_sector(invalid_at, valid, expected),
             None => Ok(true),
         }
     }
 
-    /// Searches for a valid batch after the invalid batch at byte `bad`. Finding one means
-    /// corruption rather than a torn tail. `expected` is the base offset that belongs at `bad`.
+    /// Searches for a valid batch after the invalid batch at byte `invalid_at`. Finding one means
+    /// corruption rather than a torn tail. `expected` is the base offset that belongs at
+    /// `invalid_at`.
     pub(super) fn valid_batch_after(
         &mut self,
-        bad: u64,
+        invalid_at: u64,
         expected: Offset,
     ) -> Result<Option<u64>, DiskError> {
-        let mut pos = bad + 1;
+        let mut pos = invalid_at + 1;
         while pos < self.end {
             // Skip runs of zeros, such as a preallocated tail. A batch cannot start with 12 zero
             // bytes, because those bytes include its length.
@@ -462,13 +464,13 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
 
     /// Decodes the header without reading the records. Also returns whether the magic is 0 or 1.
     fn head(&mut self, pos: u64) -> Result<Result<(BatchHeader, bool), BatchError>, DiskError> {
-        let have = self.end - pos;
-        let head = self.bytes(pos, have.min(HEADER_BYTES as u64))?;
+        let bytes_left = self.end - pos;
+        let head = self.bytes(pos, bytes_left.min(HEADER_BYTES as u64))?;
         Ok(BatchHeader::decode(head).and_then(|header| {
-            if header.bytes <= have {
+            if header.bytes <= bytes_left {
                 Ok((header, batch::is_legacy(head)))
             } else {
-                Err(BatchError::Short { have, need: header.bytes })
+                Err(BatchError::Short { have: bytes_left, need: header.bytes })
             }
         }))
     }
@@ -487,7 +489,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         // loaded whole.
         if Limit::TrustedBatchBytes.is_exceeded_by(header.bytes as usize) {
             let mut digest = batch::Digest::new(is_legacy);
-            self.all(pos + digest.from, pos + header.bytes, |bytes| {
+            self.all_pieces(pos + digest.from, pos + header.bytes, |bytes| {
                 digest.update(bytes);
                 true
             })?;

@@ -3,6 +3,8 @@
 //!
 //! Kafka writes one entry per producer. klog writes one entry for each batch that it remembers for
 //! deduplication, oldest first. Kafka can read such a file, and uses each producer's last entry.
+//!
+//! A log keeps the names of its snapshot files in `companions`, among those of Kafka's indexes.
 
 use super::files::SNAPSHOT;
 use super::{Log, LogError, checkpoint, split_name};
@@ -45,11 +47,11 @@ pub fn take_number(bytes: &mut &[u8], width: usize) -> i64 {
 }
 
 fn encode(entries: &[Entry]) -> Vec<u8> {
-    let mut rest = (entries.len() as i32).to_be_bytes().to_vec();
+    let mut checksummed = (entries.len() as i32).to_be_bytes().to_vec();
     for (value, width) in entries.iter().flat_map(|entry| entry.iter().zip(WIDTHS)) {
-        rest.extend_from_slice(&value.to_be_bytes()[8 - width..]);
+        checksummed.extend_from_slice(&value.to_be_bytes()[8 - width..]);
     }
-    [&VERSION[..], &crc_fast::crc32_iscsi(&rest).to_be_bytes(), &rest].concat()
+    [&VERSION[..], &crc_fast::crc32_iscsi(&checksummed).to_be_bytes(), &checksummed].concat()
 }
 
 fn offset_of(name: &str) -> Option<Offset> {
@@ -65,13 +67,15 @@ impl<D: Disk> Log<D> {
         let snapshots = self.companions.iter().filter_map(|name| Some((offset_of(name)?, name)));
         let mut snapshots: Vec<_> = snapshots.filter(|(offset, _)| *offset <= self.leo).collect();
 
-        let mut first = self.segments[0].base;
-        for (number, next) in self.segments[1..=self.segment_of(self.start)].iter().enumerate() {
-            let (_, last_batch) = self.locate(number, Offset(next.base.0 - 1))?;
+        // Segments below the log start may still exist, and the replay can begin in them.
+        let mut replay_from = self.segments[0].base;
+        for (number, successor) in self.segments[1..=self.segment_of(self.start)].iter().enumerate()
+        {
+            let (_, last_batch) = self.locate(number, Offset(successor.base.0 - 1))?;
             // A power loss has shortened this deleted segment, so any earlier state is outdated.
             if last_batch.is_none() {
-                first = next.base;
-                snapshots.retain(|(offset, _)| *offset >= first);
+                replay_from = successor.base;
+                snapshots.retain(|(offset, _)| *offset >= replay_from);
             }
         }
 
@@ -81,15 +85,15 @@ impl<D: Disk> Log<D> {
         });
         for (offset, name) in snapshots {
             if let Ok(entries) = decode(&self.disk.read_file(name)?.unwrap_or_default()) {
-                return Ok((offset.max(first), entries));
+                return Ok((offset.max(replay_from), entries));
             }
         }
-        Ok((first, Vec::new()))
+        Ok((replay_from, Vec::new()))
     }
 
     /// The entries of the snapshot at this offset, if there is a valid one.
-    pub(super) fn snapshot_at(&self, at: Offset) -> Result<Option<Vec<Entry>>, LogError> {
-        let Some(name) = self.companions.iter().find(|name| offset_of(name) == Some(at)) else {
+    pub(super) fn snapshot_at(&self, offset: Offset) -> Result<Option<Vec<Entry>>, LogError> {
+        let Some(name) = self.companions.iter().find(|name| offset_of(name) == Some(offset)) else {
             return Ok(None);
         };
         Ok(decode(&self.disk.read_file(name)?.unwrap_or_default()).ok())
@@ -133,9 +137,13 @@ impl<D: Disk> Log<D> {
     }
 
     /// Durably writes a snapshot.
-    pub(super) fn store_snapshot(&mut self, at: Offset, entries: &[Entry]) -> Result<(), LogError> {
+    pub(super) fn store_snapshot(
+        &mut self,
+        offset: Offset,
+        entries: &[Entry],
+    ) -> Result<(), LogError> {
         self.check_writable()?;
-        let name = format!("{:020}{SNAPSHOT}", at.0);
+        let name = format!("{:020}{SNAPSHOT}", offset.0);
         let replaced = self.disk.replace(&name, &encode(entries)).map_err(LogError::from);
         self.companions.retain(|other| *other != name);
         self.companions.push(name);
@@ -145,11 +153,11 @@ impl<D: Disk> Log<D> {
     /// Writes a snapshot without a flush, unless there is a valid one. Returns its name.
     pub(super) fn write_snapshot(
         &mut self,
-        at: Offset,
+        offset: Offset,
         entries: &[Entry],
     ) -> Result<String, LogError> {
-        let name = format!("{:020}{SNAPSHOT}", at.0);
-        if self.snapshot_at(at)?.is_none() {
+        let name = format!("{:020}{SNAPSHOT}", offset.0);
+        if self.snapshot_at(offset)?.is_none() {
             checkpoint::remove_if_there(&mut self.disk, &name)?;
             self.disk.create(&name)?;
             self.disk.append(&name, &encode(entries))?;
@@ -159,8 +167,8 @@ impl<D: Disk> Log<D> {
         Ok(name)
     }
 
-    pub(super) fn remove_snapshots_below(&mut self, at: Offset) -> Result<(), LogError> {
-        let is_older = |name: &mut String| offset_of(name).is_some_and(|offset| offset < at);
+    pub(super) fn remove_snapshots_below(&mut self, offset: Offset) -> Result<(), LogError> {
+        let is_older = |name: &mut String| offset_of(name).is_some_and(|other| other < offset);
         for name in self.companions.extract_if(.., is_older) {
             self.disk.remove(&name)?;
         }

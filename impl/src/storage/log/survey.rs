@@ -2,6 +2,16 @@
 //!
 //! Log recovery (`recovery.rs`), `klog dump-log` and `klog compare` all use this scan, so they
 //! agree.
+//!
+//! The scan ends at the first *defect*. That is a *torn tail* if a crash explains it: invalid bytes
+//! at the end of the last segment, with no valid batch after them. Anything else is *damage*. An
+//! *intent* is the stored target of a truncation that a crash interrupted, and the scan reads the
+//! log as if that truncation had finished. An *orphan* is an index whose segment is missing.
+//!
+//! A gap in the offsets is a defect unless compaction explains it. Kafka's cleaner checkpoint and
+//! klog's `compacted` file each give an offset below which gaps are expected. If the latter was
+//! found damaged, it holds `COMPACTED_ANYWHERE`, which explains any gap but one before the last
+//! batch.
 
 use std::ops::ControlFlow;
 
@@ -104,8 +114,9 @@ impl Mismatch {
 }
 
 impl Survey {
-    /// Scans the log. Fails if a file cannot be read or a checkpoint is malformed. Keeps each
-    /// segment's offset index in memory, but not its records.
+    /// Scans the log. `outer` has its entries in the checkpoints of its data folder. Fails if a
+    /// file cannot be read or a checkpoint is malformed. Keeps each segment's offset index in
+    /// memory, but not its records.
     pub fn of<D: Disk>(
         disk: &D,
         config: &LogConfig,
@@ -230,6 +241,7 @@ impl Survey {
         let mut reader = SegmentReader::sequential(disk, segment);
 
         let is_last = defect.segment + 1 == self.files.segments.len();
+        // A defect with a remedy is an intact batch in the wrong place, or a gap.
         let is_zero = remedy.is_none() && reader.is_zero_from(position)?;
         let is_cut_short = !is_last
             && self.files.unflushed.contains(&segment.base)
@@ -244,9 +256,9 @@ impl Survey {
             String::new()
         } else if !is_last {
             " (and later segments)".to_owned()
-        } else if !is_zero && let Some(at) = reader.valid_batch_after(position, next)? {
-            self.is_hole = reader.has_unwritten_sector(position, at, next)?;
-            format!(" (and a valid batch after it at byte {at})")
+        } else if !is_zero && let Some(valid_at) = reader.valid_batch_after(position, next)? {
+            self.is_hole = reader.has_unwritten_sector(position, valid_at, next)?;
+            format!(" (and a valid batch after it at byte {valid_at})")
         } else {
             let bytes = segment.bytes - position;
             let reason = format!("expected {expected}, found {found}");
@@ -359,7 +371,7 @@ struct Gaps {
     /// The offset stored in klog's `compacted` file. Below this offset, gaps within a segment are
     /// expected: klog compacted the log, or replicated a compacted log. These gaps do not count as
     /// evidence of compaction elsewhere in the log.
-    followed: Option<Offset>,
+    compacted: Option<Offset>,
     /// A gap that begins below this offset is attributed to compaction.
     explained: Offset,
     /// The first gap that cannot be attributed to compaction.
@@ -370,9 +382,9 @@ struct Gaps {
 }
 
 impl Gaps {
-    fn new(cleaned: Option<Offset>, followed: Option<Offset>) -> Self {
+    fn new(cleaned: Option<Offset>, compacted: Option<Offset>) -> Self {
         let explained = cleaned.unwrap_or_default();
-        Self { cleaned, followed, explained, suspect: None, is_unconfirmed: false }
+        Self { cleaned, compacted, explained, suspect: None, is_unconfirmed: false }
     }
 
     /// Notes a gap that begins at `from`. Only the first unexplained gap is kept.
@@ -386,7 +398,7 @@ impl Gaps {
     /// stopped, later gaps are accepted too. A Kafka follower or a copied directory may lack such a
     /// checkpoint.
     fn explain_up_to(&mut self, end: Offset) {
-        let has_checkpoint = self.cleaned.is_some() || self.followed.is_some();
+        let has_checkpoint = self.cleaned.is_some() || self.compacted.is_some();
         self.explained = if has_checkpoint { self.explained.max(end) } else { Offset(u64::MAX) };
         self.suspect = None;
     }
@@ -420,8 +432,8 @@ impl<D: Disk> Scanner<'_, D> {
         let mut defect = None;
         while scans.len() < segments.len() && defect.is_none() {
             let number = scans.len();
-            let (scan, bad) = self.scan_segment(number, visit)?;
-            defect = self.check_segment_end(number, &scan, bad)?;
+            let (scan, segment_defect) = self.scan_segment(number, visit)?;
+            defect = self.check_segment_end(number, &scan, segment_defect)?;
             scans.push(scan);
         }
 
@@ -445,45 +457,45 @@ impl<D: Disk> Scanner<'_, D> {
         Ok((scans, Some(first)))
     }
 
-    /// Checks that the next segment starts where this one ends. `bad` is the defect found in this
-    /// segment, if any.
+    /// Checks that the next segment starts where this one ends. `defect` is the defect found in
+    /// this segment, if any.
     fn check_segment_end(
         &mut self,
         number: usize,
         scan: &Scan,
-        bad: Option<Defect>,
+        defect: Option<Defect>,
     ) -> Result<Option<Defect>, LogError> {
         let segment = &self.files.segments[number];
-        let Some(next) = self.files.segments.get(number + 1) else { return Ok(bad) };
-        if scan.next == next.base {
+        let Some(successor) = self.files.segments.get(number + 1) else { return Ok(defect) };
+        if scan.next == successor.base {
             // Kafka trims a preallocated segment when it rolls, but may crash before doing so.
             let is_zero = SegmentReader::sequential(self.disk, segment).is_zero_from(scan.bytes)?;
-            return Ok(bad.filter(|_| !is_zero));
+            return Ok(defect.filter(|_| !is_zero));
         }
 
-        let gap = |remedy| Defect {
+        let gap_defect = |remedy| Defect {
             segment: number,
             position: scan.bytes,
             next: scan.next,
             expected: format!("a batch at offset {}", scan.next),
-            found: format!("the end, and the next segment at offset {}", next.base),
+            found: format!("the end, and the next segment at offset {}", successor.base),
             remedy: Some(remedy),
         };
-        if bad.is_some() || scan.next > next.base {
-            return Ok(bad.or(Some(gap(CORRUPT))));
+        if defect.is_some() || scan.next > successor.base {
+            return Ok(defect.or(Some(gap_defect(CORRUPT))));
         }
-        if next.base <= self.start {
+        if successor.base <= self.start {
             return Ok(None);
         }
 
         // An index that covers the missing offsets proves a loss, even if the topic is compacted.
-        let missing = scan.next..next.base;
+        let missing = scan.next..successor.base;
         let is_missing = self.files.orphans.iter().any(|orphan| missing.contains(&orphan.base));
         let may_be_short = self.files.unflushed.contains(&segment.base);
         if is_missing || may_be_short || segment.is_indexed_from(self.disk, scan.next)? {
-            return Ok(Some(gap(CORRUPT)));
+            return Ok(Some(gap_defect(CORRUPT)));
         }
-        self.gaps.note_gap(|| gap(GAP), scan.next);
+        self.gaps.note_gap(|| gap_defect(GAP), scan.next);
         Ok(None)
     }
 
@@ -495,13 +507,15 @@ impl<D: Disk> Scanner<'_, D> {
         visit: &mut Visitor<'_>,
     ) -> Result<(Scan, Option<Defect>), LogError> {
         let segment = &self.files.segments[number];
-        let end = self.files.segments.get(number + 1).map(|next| Offset(next.base.0 + 1));
+        // Every gap of this segment begins below this offset. The last segment has no such limit.
+        let segment_limit = self.files.segments.get(number + 1).map(|next| Offset(next.base.0 + 1));
         let mut reader = SegmentReader::sequential(self.disk, segment);
-        let (mut built, mut next) = self.trusted_prefix(segment)?;
+        // `valid` describes the segment up to the last valid batch, and `next` is that batch's end.
+        let (mut valid, mut next) = self.trusted_prefix(segment)?;
         let mut defect = None;
 
-        while built.bytes < segment.bytes && next < self.end {
-            let position = built.bytes;
+        while valid.bytes < segment.bytes && next < self.end {
+            let position = valid.bytes;
             let defect_here = |Mismatch { expected, found }, remedy| Defect {
                 segment: number,
                 position,
@@ -534,33 +548,36 @@ impl<D: Disk> Scanner<'_, D> {
                 break;
             }
 
+            // Where a `compacted` file exists, it alone says how far the log is compacted.
             let is_thinned =
-                header.records <= header.last_offset_delta && self.gaps.followed.is_none();
+                header.records <= header.last_offset_delta && self.gaps.compacted.is_none();
             if self.gaps.is_unconfirmed || is_thinned {
                 // This batch is evidence of compaction. Either it confirms the gap before the
                 // previous batch, or it has fewer records than offsets. Accept all gaps in this
                 // segment, because the cleaner compacts only whole segments.
-                self.gaps.explain_up_to(end.unwrap_or(base));
+                self.gaps.explain_up_to(segment_limit.unwrap_or(base));
             }
 
-            let is_last = end.is_none() && position + header.bytes == segment.bytes;
+            // An unexpected gap before this batch may be a corrupt base offset. It stays suspect
+            // until the next batch confirms the offset.
+            let is_last = segment_limit.is_none() && position + header.bytes == segment.bytes;
             let is_unbounded =
-                is_last && self.gaps.followed == Some(checkpoint::COMPACTED_ANYWHERE);
+                is_last && self.gaps.compacted == Some(checkpoint::COMPACTED_ANYWHERE);
             self.gaps.is_unconfirmed =
-                base > next && (Some(base) > self.gaps.followed || is_unbounded);
+                base > next && (Some(base) > self.gaps.compacted || is_unbounded);
             if self.gaps.is_unconfirmed && base > self.start {
                 self.gaps.note_gap(|| defect_here(wrong_offset(), Some(GAP)), next);
             }
 
             next = header.next_offset();
-            built.index.extend(built.entry_for(position, next, self.config.index_interval_bytes));
-            built.bytes += header.bytes;
+            valid.index.extend(valid.entry_for(position, next, self.config.index_interval_bytes));
+            valid.bytes += header.bytes;
             if visit(&StoredBatch { file: &segment.log_name, position, header, bytes }).is_break() {
                 // The visitor has seen enough, and this ends the scan of every segment.
                 self.end = Offset(0);
             }
         }
-        Ok((Scan { next, bytes: built.bytes, index: built.index }, defect))
+        Ok((Scan { next, bytes: valid.bytes, index: valid.index }, defect))
     }
 
     /// Checks a batch's leader epoch, which the checksum does not cover. The epoch must match the
@@ -599,59 +616,59 @@ impl<D: Disk> Scanner<'_, D> {
 
     fn checkpointed_epoch(&self, offset: Offset) -> Option<Epoch> {
         let after = self.epochs.partition_point(|entry| entry.start <= offset);
-        after.checked_sub(1).map(|at| self.epochs[at].epoch)
+        after.checked_sub(1).map(|index| self.epochs[index].epoch)
     }
 
     /// Returns the prefix of a segment that needs no validation because it is below the configured
     /// recovery point. Also returns the prefix's end offset. Reads only the index and the last few
     /// headers. The prefix is empty if anything looks wrong, such as missing epoch entries.
     fn trusted_prefix(&self, segment: &Segment) -> Result<(Segment, Offset), LogError> {
-        let nothing = || Ok((Segment::at(segment.base), segment.base));
+        let empty_prefix = || Ok((Segment::at(segment.base), segment.base));
         let recovery_point = self.config.recovery_point.min(self.end);
         let has_all_epochs = self.epochs.first().is_some_and(|first| first.start <= self.start);
         if segment.base >= recovery_point || !has_all_epochs {
-            return nothing();
+            return empty_prefix();
         }
-        let Some(mut index) = segment.read_index(self.disk)? else { return nothing() };
+        let Some(mut index) = segment.read_index(self.disk)? else { return empty_prefix() };
 
         // Jump to the last indexed batch below the recovery point, and read headers from there.
         let end_of = |entry: &IndexEntry| Offset(segment.base.0 + u64::from(entry.last) + 1);
         index.retain(|entry| end_of(entry) <= recovery_point);
         let mut indexed_end = index.last().map(end_of);
         let bytes = index.last().map_or(0, |entry| entry.position.into());
-        let mut built = Segment { bytes, index, ..Segment::at(segment.base) };
+        let mut prefix = Segment { bytes, index, ..Segment::at(segment.base) };
         let mut next = segment.base;
 
         let mut reader = SegmentReader::seeking(self.disk, segment);
-        while built.bytes < segment.bytes && next < recovery_point {
-            let Ok(header) = reader.header(built.bytes)? else { return nothing() };
+        while prefix.bytes < segment.bytes && next < recovery_point {
+            let Ok(header) = reader.header(prefix.bytes)? else { return empty_prefix() };
             let base = header.base_offset;
             let epochs = header.leader_epoch.zip(self.checkpointed_epoch(base));
-            if epochs.is_some_and(|(own, checkpointed)| own != checkpointed) {
-                return nothing();
+            if epochs.is_some_and(|(in_header, checkpointed)| in_header != checkpointed) {
+                return empty_prefix();
             }
 
             // The first batch must match its index entry. Each other must follow its predecessor.
-            let may_follow_gap = Some(base) <= self.gaps.followed.max(self.gaps.cleaned);
+            let may_follow_gap = Some(base) <= self.gaps.compacted.max(self.gaps.cleaned);
             let is_in_place = match indexed_end.take() {
                 Some(end) => end == header.next_offset(),
                 None => base == next || (base > next && may_follow_gap),
             };
             next = header.next_offset();
             if next > recovery_point || !is_in_place {
-                return nothing();
+                return empty_prefix();
             }
 
-            let entry = built.entry_for(built.bytes, next, self.config.index_interval_bytes);
-            built.index.extend(entry);
-            built.bytes += reader.skip(&header);
+            let entry = prefix.entry_for(prefix.bytes, next, self.config.index_interval_bytes);
+            prefix.index.extend(entry);
+            prefix.bytes += reader.skip(&header);
         }
 
         // A log that ends below its recovery point was not flushed after all.
         let is_last = self.files.segments.last().is_some_and(|last| last.base == segment.base);
         if is_last && next < recovery_point {
-            return nothing();
+            return empty_prefix();
         }
-        Ok((built, next))
+        Ok((prefix, next))
     }
 }

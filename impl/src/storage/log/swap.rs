@@ -2,6 +2,11 @@
 //!
 //! The log reads the new segments at once, under their temporary names. The files follow in steps,
 //! each of which must be durable before the next. A broker does those flushes in the background.
+//!
+//! A new segment is first named `.cleaned`, then `.swap` once recovery may rely on it, and at last
+//! gets its plain name. Before that, the log's `compacted` file must allow the gaps in its offsets:
+//! it holds the offset below which gaps are due to compaction. A *group* is a run of adjacent old
+//! segments with their one replacement, which is `None` if nothing changed.
 
 use super::cleaner::{Cleaned, Group, segment_count};
 use super::files::{CLEANED, SNAPSHOT, SWAP};
@@ -41,6 +46,7 @@ impl<D: Disk> Log<D> {
         self.fence_on_error(begun).map(|()| true)
     }
 
+    /// Makes the log read the new segments, and plans the steps that change the files.
     fn begin_swap(&mut self, cleaned: Cleaned) -> Result<(), LogError> {
         if cleaned.groups.iter().all(|group| group.new.is_none()) {
             return Ok(());
@@ -59,9 +65,9 @@ impl<D: Disk> Log<D> {
             installed.push(new.base);
             self.swap.push(Step::Commit(new.base));
 
-            let at = self.segment_of(new.base);
+            let first = self.segment_of(new.base);
             let log_name = format!("{}{CLEANED}", new.log_name).into();
-            self.segments.splice(at..at + old.len(), [Segment { log_name, ..new }]);
+            self.segments.splice(first..first + old.len(), [Segment { log_name, ..new }]);
         }
 
         self.swap.extend([Step::Remove(replaced), Step::Install(installed), Step::End]);
@@ -118,6 +124,7 @@ impl<D: Disk> Log<D> {
             },
             Step::Commit(base) => self.rename_segment(base, SWAP)?,
             Step::Remove(bases) => {
+                // Kafka's further indexes go with their segments. Producer snapshots stay valid.
                 let is_stale = |name: &mut String| {
                     split_name(name)
                         .is_some_and(|(base, kind)| bases.contains(&base) && kind != SNAPSHOT)
@@ -145,11 +152,11 @@ impl<D: Disk> Log<D> {
     }
 
     fn rename_segment(&mut self, base: Offset, suffix: &str) -> Result<(), LogError> {
-        let at = self.segment_of(base);
+        let index = self.segment_of(base);
         let name = format!("{}{suffix}", Segment::at(base).log_name);
-        self.disk.rename(&self.segments[at].log_name, &name)?;
+        self.disk.rename(&self.segments[index].log_name, &name)?;
         self.disk.open(&name)?;
-        self.segments[at].log_name = name.into();
+        self.segments[index].log_name = name.into();
         Ok(())
     }
 }

@@ -1,7 +1,12 @@
 //! The format of what a broker has acknowledged: a header block, and one block for each log.
 //!
-//! A block has 16 big-endian 64-bit numbers: its content, an unused number, and a checksum. It
-//! lies within one sector, so it reaches the disk whole or not at all.
+//! A block has 16 big-endian 64-bit numbers: 14 *words* of content, an unused number, and a
+//! checksum. It lies within one sector, so it reaches the disk whole or not at all.
+//!
+//! ```text
+//! header: version, broker epoch, boot id (high half), boot id (low half)
+//! entry:  topic name's CRC, partition, topic id's CRC, 0, 0, end offset, leader epoch, bytes
+//! ```
 
 use crate::storage::data::layout::{PARTITION_FILE, TopicPartition};
 use crate::storage::disk::{Disk as _, DiskError, FsDisk};
@@ -25,15 +30,17 @@ pub fn encode(words: Words) -> [u8; BLOCK] {
     bytes
 }
 
+/// Returns the content of a block, unless its checksum is wrong.
 pub fn decode(bytes: &[u8; BLOCK]) -> Option<Words> {
     let (content, checksum) = bytes.split_at(BLOCK - 4);
     let (chunks, _) = content.as_chunks();
-    let words = std::array::from_fn(|at| u64::from_be_bytes(chunks[at]));
+    let words = std::array::from_fn(|index| u64::from_be_bytes(chunks[index]));
     (checksum == crc_fast::crc32_iscsi(content).to_be_bytes()).then_some(words)
 }
 
-fn padded(some: &[u64]) -> Words {
-    std::array::from_fn(|at| some.get(at).copied().unwrap_or(0))
+/// Fills up the given words with zeros.
+fn padded(leading: &[u64]) -> Words {
+    std::array::from_fn(|index| leading.get(index).copied().unwrap_or(0))
 }
 
 /// Block 0, which names the run of the broker that wrote the other blocks.
@@ -93,8 +100,10 @@ impl Entry {
 
     /// Whether `log` contains all the records that this entry describes.
     pub fn is_in(&self, log: &Log<FsDisk>) -> bool {
-        let agrees = self.end <= log.start() || epoch_below(log, self.end) == self.epoch;
-        self.end <= log.leo() && self.bytes <= log.bytes() && agrees
+        // The same epoch at the same offset means the same records. Deleted records cannot be
+        // compared.
+        let has_same_epoch = self.end <= log.start() || epoch_below(log, self.end) == self.epoch;
+        self.end <= log.leo() && self.bytes <= log.bytes() && has_same_epoch
     }
 
     pub(super) fn words(&self) -> Words {

@@ -1,4 +1,9 @@
 //! Decides whether a starting broker can trust what its previous incarnation noted as acknowledged.
+//!
+//! A running broker keeps one *entry* for each log, with the end offset and size that it has
+//! acknowledged, in a file in memory. That file begins with a header that names the broker epoch
+//! and the machine's boot. The data folder has a copy of the header in `.klog_acknowledged`. The
+//! entries count only if the two headers are equal and the machine has not restarted.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +31,7 @@ const UNSUPPORTED: Doubt = "this system cannot distinguish a crash from a power 
 /// What the broker's previous incarnation acknowledged.
 pub struct Former {
     pub epoch: BrokerEpoch,
+    /// The entries, by the topic, partition and topic id of their logs.
     entries: BTreeMap<Place, Entry>,
 }
 
@@ -52,6 +58,7 @@ impl Former {
         }
 
         let mut entries = BTreeMap::new();
+        // A block with a wrong checksum is skipped, so its log has no entry.
         for words in blocks.flatten() {
             let entry = Entry::from_words(words);
             if entries.insert(entry.place, entry).is_some() {

@@ -76,6 +76,7 @@ pub(super) fn compress_again(codec: u8, bytes: &[u8], before: usize) -> Option<(
     let (stronger, level) = match codec {
         GZIP if usual.len() > before => (GZIP, 9),
         ZSTD if usual.len() > before => (ZSTD, 19),
+        // These have no levels, and the codec is changed only if the batch has grown markedly.
         SNAPPY | LZ4 if usual.len() > before + before / 8 + 64 => (GZIP, 9),
         _ => return Some((codec, usual)),
     };
@@ -87,6 +88,8 @@ pub(super) fn compress_again(codec: u8, bytes: &[u8], before: usize) -> Option<(
 /// Fixes the header checksum of an lz4 frame. With magic 0, Kafka computed it over the wrong bytes
 /// (KIP-57).
 pub(super) fn with_lz4_checksum(frame: &[u8]) -> Option<Vec<u8>> {
+    // A frame begins with 4 magic bytes, 2 bytes of flags, and an optional size of 8 bytes. Then
+    // follows the checksum: the second byte of the hash of the flags and the size.
     let has_content_size = frame.get(4)? & 0x08 != 0;
     let checksum_at = if has_content_size { 14 } else { 6 };
     let hash = twox_hash::XxHash32::oneshot(0, frame.get(4..checksum_at)?);

@@ -37,12 +37,12 @@ pub fn read<D: Disk, T>(
     })?;
 
     let mut entries = Vec::new();
-    let mut all_words = Vec::new();
+    let mut entry_texts = Vec::new();
     for _ in 0..count {
         let line = lines.take("as many entries as the count line gives")?;
         let words = lines.words(line, "text")?;
         entries.push(parse(&words).map_err(|want| lines.error(want, line))?);
-        all_words.push(words.join(" "));
+        entry_texts.push(words.join(" "));
     }
     if let Some(line) = lines.rest.next() {
         lines.line += 1;
@@ -51,7 +51,7 @@ pub fn read<D: Disk, T>(
 
     // A few blanks may be an editor's, but a long run is a checksum, even if it is incomplete.
     let blanks = &bytes[bytes.trim_ascii_end().len()..];
-    if blanks.len() >= CHECKSUM_BITS / 2 && !blanks.starts_with(checksum(&all_words).as_bytes()) {
+    if blanks.len() >= CHECKSUM_BITS / 2 && !blanks.starts_with(checksum(&entry_texts).as_bytes()) {
         let expected = "blanks at its end that encode the checksum of all entries";
         return Err(lines.failed(expected, "those of other entries".to_owned()));
     }
@@ -95,6 +95,7 @@ struct Lines<'a> {
 }
 
 impl<'a> Lines<'a> {
+    /// Takes the next line, and parses its words.
     fn next<T>(
         &mut self,
         expected: &'static str,
@@ -105,6 +106,7 @@ impl<'a> Lines<'a> {
         parse(&words).ok_or_else(|| self.error(expected, line))
     }
 
+    /// Takes the next line. `expected` is what an error says should have come.
     fn take(&mut self, expected: &'static str) -> Result<&'a [u8], LogError> {
         self.line += 1;
         self.rest.next().ok_or_else(|| self.failed(expected, "the end of the file".to_owned()))

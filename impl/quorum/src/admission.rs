@@ -1,13 +1,15 @@
 //! Decides when a member may take part in Raft, if its folder is empty or restored from a copy.
 //!
-//! Such a member may have forgotten votes that it cast and entries that it acknowledged. It stays
-//! out of Raft until it has learned the voters' highest term and entry (`joining.rs`). It then acts
-//! as if it had voted in that term and acknowledged that entry. Once it has really reached both,
-//! the member is "admitted" and may become a candidate.
+//! Such a folder is *in doubt*: the member may have forgotten votes that it cast and entries that
+//! it acknowledged. It stays out of Raft until it has learned the voters' highest term and entry
+//! (`joining.rs`). These two are its *bound*. It then acts as if it had voted in that term and
+//! acknowledged that entry. Once it has really reached both, the member is *admitted* and may
+//! become a candidate. The file `catching-up` exists until then.
 //!
-//! A member without a note (`note.rs`) is "unverified": its disk may have gone back unnoticed. It
-//! obeys the same rules, but needs fewer responses. Following a leader is no shortcut, because the
-//! member may have forgotten that it has elected that leader's successor.
+//! A running member keeps a *note* of its term and last entry in the machine's memory (`note.rs`).
+//! One that starts without a note, as after a reboot, is *unverified*: its disk may have gone back
+//! unnoticed. It obeys the same rules, but needs fewer responses. Following a leader is no
+//! shortcut, because the member may have forgotten that it has elected that leader's successor.
 
 use std::io;
 use std::sync::Mutex;
@@ -25,6 +27,7 @@ use crate::writer::Write;
 
 pub struct Admission {
     pub log: LogStore,
+    /// The content of the file `folder-ids`: this folder's id, and what the members have reported.
     pub memory: Memory,
     /// Whether the operator has accepted the loss of most voters, until this member has caught up.
     pub accepts_loss: AtomicBool,
@@ -89,7 +92,7 @@ impl Admission {
 
     /// Whether the member has caught up on any votes and entries that it may have lost, and so may
     /// become a candidate.
-    pub fn is_complete(&self) -> bool {
+    pub fn is_admitted(&self) -> bool {
         lock(&self.state).is_none()
     }
 
@@ -115,15 +118,16 @@ impl Admission {
 
     /// Returns this member's folder id, term and entry count, unless its folder is in doubt.
     pub fn mark(&self) -> Option<Mark> {
-        let own = self.log.position();
+        let position = self.log.position();
         let folder = self.memory.folder();
         if self.doubt().is_some() {
             return None;
         }
-        Some(Mark { folder, term: own.term, entries: own.entries() })
+        Some(Mark { folder, term: position.term, entries: position.entries() })
     }
 
-    /// Marks the folder as restored, because another member has seen a later state of it.
+    /// Marks the folder as restored, because another member has seen a later state of it. The
+    /// folder gets a new id, and the note is erased.
     pub fn doubt_folder(&self) -> io::Result<()> {
         if self.doubt().is_some() {
             return Ok(());
@@ -154,8 +158,8 @@ impl Admission {
 
     /// Records the highest term in which this member may have voted, and the highest entry that it
     /// may have acknowledged.
-    pub fn bound(&self, most: Position) {
-        self.advance(Stage::Behind(most));
+    pub fn set_bound(&self, bound: Position) {
+        self.advance(Stage::Behind(bound));
     }
 
     /// Drops the bound, so that the member asks the voters again.
@@ -173,17 +177,18 @@ impl Admission {
         }
     }
 
-    /// Returns the position that the member is catching up to, once [`Self::bound`] has set it.
-    pub fn most(&self) -> Option<Position> {
+    /// Returns the position that the member is catching up to, once [`Self::set_bound`] has set it.
+    pub fn bound(&self) -> Option<Position> {
         match *lock(&self.state) {
-            Some((_, Stage::Behind(most))) => Some(most),
+            Some((_, Stage::Behind(bound))) => Some(bound),
             _ => None,
         }
     }
 
     /// Durably records that the member has caught up.
-    pub async fn complete(&self) -> io::Result<()> {
+    pub async fn finish_catching_up(&self) -> io::Result<()> {
         if self.is_unverified() {
+            // No entry is awaited, so this only waits until the earlier writes are durable.
             self.log.reach(None).await?;
             // Another member may have revealed a restore meanwhile.
             return if self.is_unverified() { self.admit() } else { Ok(()) };
@@ -205,21 +210,21 @@ impl Admission {
     /// Rejects a request that could make this member contradict a vote or an acknowledgement that
     /// it has sent but no longer has on disk.
     pub fn check(&self, request: &Request) -> Result<(), Failed> {
-        if self.is_complete() {
+        if self.is_admitted() {
             return Ok(());
         }
 
-        let most = self.most();
+        let bound = self.bound();
         let is_safe = match request {
             Request::Append { vote, .. } | Request::Snapshot(vote, _) => {
-                most.is_some_and(|most| vote.choice.term >= most.term)
+                bound.is_some_and(|bound| vote.choice.term >= bound.term)
             }
-            // The sender only wants this member's term and last entry; see `ask` in `survey.rs`.
+            // A sender with an empty log only wants to learn this member's term and last entry.
             Request::PreVote(candidacy) if candidacy.last.is_none() => true,
-            // This vote only raises the term; see `majority.rs`.
+            // A vote for an id that no member has only raises the term.
             Request::Vote(candidacy) if candidacy.vote.choice.voted_for == NOBODY => true,
-            Request::PreVote(candidacy) | Request::Vote(candidacy) => most.is_some_and(|most| {
-                candidacy.vote.choice.term > most.term && candidacy.last >= most.last
+            Request::PreVote(candidacy) | Request::Vote(candidacy) => bound.is_some_and(|bound| {
+                candidacy.vote.choice.term > bound.term && candidacy.last >= bound.last
             }),
             Request::Transfer { .. } => false,
             Request::Propose

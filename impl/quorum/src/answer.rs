@@ -1,4 +1,9 @@
 //! Responds to the requests of members.
+//!
+//! Raft's requests go to openraft, and the others to the module that handles them. Before that, the
+//! *admission* (`admission.rs`) rejects what this member may not do yet, because its folder may
+//! have lost votes or entries. An [`Answer`] is a response with a payload of raw bytes, or a
+//! failure. `unknown` turns an error into a failure after which the request may have taken effect.
 
 use std::io;
 use std::sync::Arc;
@@ -13,16 +18,17 @@ use crate::types::{Entry, LogId, Snapshot, SnapshotMeta};
 use crate::voter::{Voter, unknown};
 use crate::{election, members, recovery};
 
-/// Responds to a request from a member, which may be this one.
+/// Responds to a request from the member `from`, which may be this one. `bytes` is the request's
+/// payload.
 pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u8]) -> Answer {
     let raft = &voter.raft;
     let admission = &voter.network.admission;
     if let &Request::Append { vote, acknowledged, .. } = request {
-        let own = admission.log.position();
+        let position = admission.log.position();
         // Detect whether this member has lost entries that it acknowledged. Applied entries count
         // as present, because a newly installed snapshot can be ahead of the log.
-        let last = own.last.max(voter.machine.applied().map(Into::into));
-        if vote.choice.term >= own.term && last < acknowledged {
+        let last = position.last.max(voter.machine.applied().map(Into::into));
+        if vote.choice.term >= position.term && last < acknowledged {
             admission.doubt_folder().map_err(unknown)?;
         }
     }
@@ -41,7 +47,7 @@ pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u
             let appended = match raft.append_entries(append).await.map_err(unknown)? {
                 Ok(_) => Appended::Success,
                 Err(AppendError::Conflict { .. }) => Appended::Conflict,
-                Err(AppendError::HigherVote(own)) => Appended::HigherVote(own.into()),
+                Err(AppendError::HigherVote(higher)) => Appended::HigherVote(higher.into()),
             };
             Response::Append(appended)
         }
@@ -55,12 +61,13 @@ pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u
         &Request::Vote(candidacy) => Response::Vote(election::vote(voter, candidacy).await?.into()),
         Request::Snapshot(vote, head) => {
             let mut meta = SnapshotMeta::try_from(head.clone()).map_err(unknown)?;
-            meta.last_membership = voter.machine.or_first(Some(meta.last_membership));
+            meta.last_membership = voter.machine.or_initial(Some(meta.last_membership));
             let snapshot = Snapshot { meta, snapshot: bytes.into() };
 
             let installed = raft.install_full_snapshot((*vote).into(), snapshot).await;
             let own_vote = installed.map_err(unknown)?.vote;
             if own_vote == (*vote).into() {
+                // The snapshot was accepted. Respond only once the log's file shows that too.
                 admission.log.reach(head.last).await.map_err(unknown)?;
             }
             Response::Snapshot { vote: own_vote.into() }
@@ -85,6 +92,8 @@ pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u
         }
         Request::Describe => Response::Described(members::describe(voter)?),
         Request::Change(id, change) => {
+            // A member that joins sends how many entries were committed when its id was added, if
+            // it knows.
             let since = Reader(bytes).number().ok();
             Box::pin(members::change(voter, *id, change, since)).await?
         }

@@ -31,7 +31,8 @@ pub struct Config {
     pub folder: PathBuf,
     /// A follower starts an election if the leader is silent for one to two of these timeouts.
     pub election_timeout: Duration,
-    /// Whether a member that cannot verify its disk needs a majority of the *other* voters.
+    /// Whether a member that cannot verify its disk, as after a reboot, needs responses from a
+    /// majority of the *other* voters before it takes part in Raft.
     pub is_strict: bool,
     /// The TLS settings. Without TLS, anyone who can reach the port can act as a voter.
     pub tls: Option<Tls>,

@@ -1,4 +1,7 @@
 //! Converts between klog's messages and openraft's types.
+//!
+//! The messages have types of their own, so that an upgrade of openraft cannot change what members
+//! send and store. Each conversion copies the same fields under other names.
 
 use std::io;
 

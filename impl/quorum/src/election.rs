@@ -3,6 +3,11 @@
 //!
 //! This module decides only when a voter becomes a candidate. Raft decides who wins, and openraft's
 //! election timer remains as the fallback.
+//!
+//! To *stand* is to become a candidate. Voters stand in the order of their ids, one `TURN` of 15 ms
+//! apart, which avoids split votes. A voter that *refuses* connections is known to have no running
+//! process. In openraft a vote is *committed* once its candidate has won, so a committed vote names
+//! the leader.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -44,14 +49,14 @@ pub async fn stand_early(voter: Arc<Voter>) -> Result<(), Fatal<Types>> {
 /// exceeds half an election timeout.
 async fn campaign(voter: &Voter, is_due: impl Fn() -> bool) -> Result<(), Fatal<Types>> {
     let mut patience = 10 * TURN;
-    let mut last = contact(voter).await?;
+    let mut last_contact = contact(voter).await?;
     loop {
-        stand(voter, last, &is_due).await?;
+        stand(voter, last_contact, &is_due).await?;
 
         let deadline = Instant::now() + patience;
         loop {
-            last = contact(voter).await?;
-            let has_leader = last.vote.committed;
+            last_contact = contact(voter).await?;
+            let has_leader = last_contact.vote.committed;
             if has_leader || patience > voter.network.election_timeout / 2 {
                 return Ok(());
             }
@@ -86,23 +91,26 @@ async fn contact(voter: &Voter) -> Result<Contact, Fatal<Types>> {
 /// depose a healthy leader.
 async fn stand(
     voter: &Voter,
-    last: Contact,
+    last_contact: Contact,
     is_due: impl Fn() -> bool,
 ) -> Result<(), Fatal<Types>> {
-    let rank = voter.voters().range(..voter.id).filter(|&&id| !voter.is_refused(id)).count();
+    let voters_ahead =
+        voter.voters().range(..voter.id).filter(|&&id| !voter.is_refused(id)).count();
     // Even the first voter waits briefly, so that the others also notice that the leader is gone.
-    sleep(TURN / 5 + TURN * rank as u32).await;
+    sleep(TURN / 5 + TURN * voters_ahead as u32).await;
 
     // Each round of pre-votes cancels the previous one, so the pause between rounds must grow until
     // a response can arrive in time.
     let mut pause = TURN * voter.voters().len() as u32;
-    while is_due() && contact(voter).await? == last {
-        // The only voter needs no pre-vote, so nothing else would keep it from being elected.
-        if !voter.network.admission.is_complete() {
+    while is_due() && contact(voter).await? == last_contact {
+        // A voter that may have forgotten votes or entries must catch up first. The only voter
+        // needs no pre-vote, so nothing else would keep it from being elected.
+        if !voter.network.admission.is_admitted() {
             sleep(TURN).await;
             continue;
         }
-        voter.raft.trigger().elect(true).await?;
+        let with_pre_vote = true;
+        voter.raft.trigger().elect(with_pre_vote).await?;
         sleep(pause).await;
         pause = (pause * 2).min(voter.network.election_timeout);
     }
@@ -121,9 +129,9 @@ async fn end_lease(voter: &Voter, leader: Vote) -> Result<(), Fatal<Types>> {
 pub async fn vote(voter: &Voter, candidacy: Candidacy) -> Result<VoteResponse<Types>, Failed> {
     let mut request = VoteRequest::from(candidacy);
     if candidacy.is_transfer {
-        let own = contact(voter).await.map_err(unknown)?.vote;
-        let is_next_term = own.leader_id.term + 1 == candidacy.vote.choice.term;
-        request.leadership_transfer_from = is_next_term.then_some(own);
+        let own_vote = contact(voter).await.map_err(unknown)?.vote;
+        let is_next_term = own_vote.leader_id.term + 1 == candidacy.vote.choice.term;
+        request.leadership_transfer_from = is_next_term.then_some(own_vote);
     }
     voter.raft.vote(request).await.map_err(unknown)
 }
@@ -142,9 +150,11 @@ pub async fn pre_vote(
     }
 
     let mut response = voter.raft.pre_vote(request).await.map_err(unknown)?;
+    // A voter that has just voted lets that election finish before it supports another.
     if !voter.network.truce.may_grant() {
         response.vote_granted = false;
     }
+    // If both stand at once, the one with the lower id goes first.
     if response.vote_granted && from < voter.id {
         voter.network.precedence.give(term);
     }
@@ -167,17 +177,18 @@ pub async fn resign_if_unreachable(voter: Arc<Voter>) {
         let voters = voter.voters();
         peers.retain(|id, _| voters.contains(id));
         let is_majority = |count: usize| count * 2 > voters.len();
-        let answers = |id: u64| voter.progress(id).answered.is_some_and(|at| at.elapsed() < period);
-        let followers = peers.keys().filter(|&&id| answers(id)).count();
+        let has_answered =
+            |id: u64| voter.progress(id).answered.is_some_and(|time| time.elapsed() < period);
+        let follower_count = peers.keys().filter(|&&id| has_answered(id)).count();
 
         let mut callers = peers;
         callers.retain(|_, peer| peer.has_called.swap(false, Relaxed));
-        let is_unreached = is_majority(followers) && !is_majority(callers.len() + 1);
+        let is_unreached = is_majority(follower_count) && !is_majority(callers.len() + 1);
         unreached = if is_unreached { unreached + 1 } else { 0 };
 
         // A voter that does get through is behind the same cut, and would hand the lead back.
         if unreached >= UNREACHED {
-            hand_over_among(&voter, |id| answers(id) && !callers.contains_key(&id)).await;
+            hand_over_among(&voter, |id| has_answered(id) && !callers.contains_key(&id)).await;
         }
     }
 }

@@ -1,4 +1,8 @@
 //! The binary encoding of numbers and log entries, on disk and on the wire.
+//!
+//! A number is 8 big-endian bytes. Bytes, JSON and lists of ids are preceded by their length. An
+//! entry is its term and index, a tag for its kind, and its content. Entry 0 holds the initial
+//! membership, which has only the voters' ids. Later memberships have addresses too.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -2,6 +2,9 @@
 //!
 //! A file is the line [`FORMAT`] followed by records. It is created atomically with its first
 //! record, so that one is never torn.
+//!
+//! A record is a header of `HEADER` bytes, with the body's length and two checksums, and then the
+//! body (`record.rs`). Only `log` is appended to. The other files are replaced as a whole.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -81,11 +84,11 @@ impl Folder {
     }
 
     /// Passes each record's body to `take`, cuts a torn tail, and repairs a flipped bit in the
-    /// last record. Both are noted. Returns whether the file exists.
+    /// last record. Both add a warning. Returns whether the file exists.
     pub fn recover(
         &self,
         name: &str,
-        notes: &mut Vec<String>,
+        warnings: &mut Vec<String>,
         mut take: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<bool> {
         if !self.has(name)? {
@@ -113,17 +116,21 @@ impl Folder {
                 })?;
                 position += HEADER + body.len();
             }
+            // An unreadable sector is acceptable only in the last record, which then counts as
+            // torn.
             if bytes.len() < length && !record::is_last(&bytes, position, length) {
                 return Err(self.damage(name, &format!("unreadable from byte {}", bytes.len())));
             }
 
+            // No valid record begins here. The end of the file also counts as torn, with nothing to
+            // cut. A flaw in the first record is always damage.
             match record::flaw(&bytes, position) {
                 Flaw::Torn if position > FORMAT.len() => break,
-                Flaw::Flipped { position: place, byte } if position > FORMAT.len() => {
-                    bytes[place] = byte;
-                    self.overwrite(&path, place, byte).map_err(with_path(&path))?;
-                    notes.push(format!(
-                        "{}: repaired a flipped bit at byte {place}",
+                Flaw::Flipped { position: flipped_at, byte } if position > FORMAT.len() => {
+                    bytes[flipped_at] = byte;
+                    self.overwrite(&path, flipped_at, byte).map_err(with_path(&path))?;
+                    warnings.push(format!(
+                        "{}: repaired a flipped bit at byte {flipped_at}",
                         path.display()
                     ));
                 }
@@ -137,7 +144,8 @@ impl Folder {
         if position < length {
             let file = self.files.open(&path, Open::Append).map_err(with_path(&path))?;
             file.truncate(position as u64).and_then(|()| file.sync()).map_err(with_path(&path))?;
-            notes.push(format!("{}: cut an unfinished write at byte {position}", path.display()));
+            warnings
+                .push(format!("{}: cut an unfinished write at byte {position}", path.display()));
         }
         Ok(true)
     }

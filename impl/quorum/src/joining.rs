@@ -1,21 +1,24 @@
 //! The tasks that join the quorum as an observer, and rejoin it after a folder was lost.
 //!
-//! A member with an empty or restored folder may have forgotten votes and acknowledgements that it
-//! sent. Only the other voters can rely on those messages. The member therefore asks each voter for
-//! its term and last entry, and catches up to the highest ones. A majority of responses is not
+//! A member with an empty or restored folder is *in doubt*: it may have forgotten votes and
+//! acknowledgements that it sent. Only the other voters can rely on those messages. The member
+//! therefore asks each voter for its term and last entry, in a *survey*. The highest ones are its
+//! *bound*, and it is *admitted* once it has caught up to that. A majority of responses is not
 //! enough: a candidate outside that majority may still be counting a forgotten vote. The list of
 //! voters to ask comes from the most up-to-date log.
 //!
 //! One round of responses is not enough either. A leader can commit with a forgotten
-//! acknowledgement after its followers have responded, and lose its own disk before it responds.
-//! So the member asks until two rounds in a row show the same folders, and uses the second.
+//! acknowledgement after its followers have responded, and lose its own disk before it responds. So
+//! the member asks until two rounds in a row show the same folders, and uses the second.
 //! `tests/empty_voter.rs` checks this rule.
 //!
 //! If no member has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
-//! folders, a committed entry may have no copy left, and the voters wait for `recovery.rs`.
+//! folders, a committed entry may have no copy left. The voters then wait until the operator has
+//! them begin a *new history* from the best surviving log (`recovery.rs`).
 //!
-//! A member that is only unverified waits briefly for all voters, and then makes do with a
-//! majority. If it is strict, that majority must not include itself (`majority.rs`).
+//! A member is *unverified* if it cannot tell whether its disk went back, as after a reboot. It
+//! waits briefly for all voters, and then makes do with a majority. If it is configured to be
+//! strict, that majority must not include itself (`majority.rs`).
 //!
 //! An observer need not ask every voter. It only has to catch up to the entry that made it an
 //! observer, because it counts towards no majority after that entry.
@@ -56,8 +59,12 @@ pub async fn stay_joined(voter: Arc<Voter>) {
     let admission = &voter.network.admission;
     // A new history begins `LOST_TERMS` terms beyond the surviving logs.
     let is_far_ahead = |id| {
-        let own = admission.log.position().term;
-        admission.memory.of(id).last().is_some_and(|mark| mark.term > own + LOST_TERMS / 2)
+        let own_term = admission.log.position().term;
+        admission
+            .memory
+            .marks_of(id)
+            .last()
+            .is_some_and(|mark| mark.term > own_term + LOST_TERMS / 2)
     };
 
     loop {
@@ -79,6 +86,7 @@ async fn join(voter: &Voter) {
     let request = Request::Change(voter.id, Change::Observe(peers.caller.config.address.clone()));
     let since = voter.members().get_node(&voter.id).map(|node| node.since.to_be_bytes());
     if since.is_some() {
+        // The log names this member already, so a leader may make contact by itself.
         sleep(period * 2).await;
     }
 
@@ -97,8 +105,8 @@ async fn join(voter: &Voter) {
             match timeout(patience, peer.call(&request, payload)).await {
                 Ok(Ok((Response::Changed(Ok(entry)), _))) => {
                     *lock(&voter.rejection) = None;
-                    let most = Position { term: entry.term, last: Some(entry) };
-                    voter.network.admission.bound(most);
+                    let bound = Position { term: entry.term, last: Some(entry) };
+                    voter.network.admission.set_bound(bound);
                     return;
                 }
                 Ok(Ok((Response::Changed(Err(why)), _))) => *lock(&voter.rejection) = Some(why),
@@ -111,37 +119,38 @@ async fn join(voter: &Voter) {
 }
 
 /// Catches up with the voters whenever this member's folder turns out to be empty, or restored from
-/// a copy, and after a start without a note.
+/// a copy, and after an unverified start.
 pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
     let admission = &voter.network.admission;
     let log = &admission.log;
     loop {
-        voter.raft.runtime_config().elect(admission.is_complete());
-        if admission.is_complete() {
+        voter.raft.runtime_config().elect(admission.is_admitted());
+        if admission.is_admitted() {
             admission.doubted.notified().await;
             continue;
         }
 
-        let most = match admission.most() {
+        let bound = match admission.bound() {
             None => ask_all(&voter).await,
             known => known,
         };
-        let Some(most) = most else { continue };
-        let own = log.position();
+        let Some(bound) = bound else { continue };
+        let position = log.position();
 
         // In a new quorum no voter is behind, so no voter gets a bound. They then grant no pre-vote
-        // until `complete` returns. A majority has therefore durably recorded that it has caught up
-        // before the first vote is cast.
-        if own.has_reached(most) {
-            admission.complete().await?;
+        // until they have finished catching up. A majority has therefore durably recorded that it
+        // has caught up before the first vote is cast.
+        if position.has_reached(bound) {
+            admission.finish_catching_up().await?;
             continue;
         }
 
-        admission.bound(most);
-        if own.last >= most.last {
+        admission.set_bound(bound);
+        if position.last >= bound.last {
             // Only the term is behind. Raise it without waiting for a leader, because this voter
             // may be the only one that can be elected.
-            let vote = VoteRequest::new(Vote::new(most.term, NOBODY), own.last.map(Into::into));
+            let vote =
+                VoteRequest::new(Vote::new(bound.term, NOBODY), position.last.map(Into::into));
             drop(voter.raft.vote(vote).await);
         }
         sleep(RETRY).await;
@@ -154,11 +163,11 @@ pub async fn drop_lost_bounds(voter: Arc<Voter>) {
     let admission = &voter.network.admission;
     loop {
         sleep(voter.network.election_timeout * 4).await;
-        let Some(most) = admission.most() else { continue };
+        let Some(bound) = admission.bound() else { continue };
 
         let mut survey = Survey::default();
         survey.extend(&voter).await;
-        if !survey.is_majority(&survey.admitted()) && survey.most().last < most.last {
+        if !survey.is_majority(&survey.admitted()) && survey.highest().last < bound.last {
             admission.ask_again();
         }
     }
@@ -178,30 +187,33 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
         // Asking a machine that is off takes until a timeout, which counts as waiting for it.
         let asked_at = Instant::now();
         round.extend(voter).await;
-        if admission.is_complete() || admission.most().is_some() {
+        if admission.is_admitted() || admission.bound().is_some() {
             return None;
         }
 
         if let Some(silence) = round.silence(voter) {
-            admission.wait_for(await_voters(voter, &silence));
+            // Some voter has not responded. Only an unverified member can do without it.
+            admission.wait_for(describe_awaited_voters(voter, &silence));
             if admission.is_unverified() && round.is_majority(&round.undoubted()) {
                 let waited = has_majority_since.get_or_insert(asked_at).elapsed();
-                let most = if voter.is_strict() {
+                let bound = if voter.is_strict() {
                     majority::ask(voter, &round, began.elapsed()).await
                 } else if waited >= voter.network.election_timeout * GRACE {
-                    Some(round.most())
+                    Some(round.highest())
                 } else {
                     None
                 };
-                if most.is_some() {
+                if bound.is_some() {
                     // Another member may have revealed a restore meanwhile.
-                    return if admission.is_unverified() { most } else { None };
+                    return if admission.is_unverified() { bound } else { None };
                 }
             }
         } else {
+            // All voters have responded. If most of them have not caught up either, an observer
+            // must have had time to call (see `LISTENING`).
             if round.confirms(&earlier) && (has_listened || !round.is_majority(&round.waiting())) {
                 match round.check_cluster(voter) {
-                    Ok(()) if !round.is_lost() => return Some(round.most()),
+                    Ok(()) if !round.is_lost() => return Some(round.highest()),
                     Ok(()) => admission.wait_for(await_operator(voter, &round).await),
                     Err(what) => admission.wait_for(what),
                 }
@@ -213,7 +225,7 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
 }
 
 /// Says which of the silent voters this member needs.
-fn await_voters(voter: &Voter, silence: &str) -> String {
+fn describe_awaited_voters(voter: &Voter, silence: &str) -> String {
     if !voter.network.admission.is_unverified() {
         return format!(
             "waiting for a majority is not enough, so it waits until all other voters have \
@@ -229,9 +241,11 @@ fn await_voters(voter: &Voter, silence: &str) -> String {
 /// Says what the operator must do about the lost voters. Recovers if the operator has already
 /// accepted the loss.
 async fn await_operator(voter: &Arc<Voter>, round: &Survey) -> String {
-    if voter.network.admission.accepts_loss.load(Relaxed)
+    let accepts_loss = voter.network.admission.accepts_loss.load(Relaxed);
+    let is_forwarded = false;
+    if accepts_loss
         && round.voters.contains_key(&voter.id)
-        && let Err(why) = recovery::recover(voter, true, false).await
+        && let Err(why) = recovery::recover(voter, accepts_loss, is_forwarded).await
     {
         return format!("it cannot recover from the loss of most voters: {why}");
     }

@@ -1,4 +1,10 @@
 //! Stores the Raft vote and entries: in memory for reads, and as a journal in the file `log`.
+//!
+//! The journal is a sequence of changes, each a tag and its fields, and startup replays them. A
+//! purge rewrites the whole file. An [`Image`] is the stored snapshot of the state machine. The
+//! [`Note`] repeats the durable term and last entry in the machine's memory, which reveals a disk
+//! that has gone back. The [`Truce`] is the backoff after a vote, which lets a slow election
+//! finish.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;
@@ -49,21 +55,22 @@ impl Log {
         let payload = EntryPayload::Membership(types::membership(voters.clone()));
         let entries = [Entry { log_id: types::log_id(0, 0), payload }].into();
         let log = Self { id, voters, entries, ..Self::default() };
-        folder.replace(LOG, &log.whole())?;
+        folder.replace(LOG, &log.encode_all())?;
         Ok(log)
     }
 
-    /// Reads the log. Returns `None` if it must be created.
+    /// Reads the log of member `id`, whose settings name these initial `voters`. Returns `None` if
+    /// it must be created.
     pub fn recover(
         folder: &Folder,
         id: u64,
         voters: &BTreeSet<u64>,
         image: Option<&Image>,
-        notes: &mut Vec<String>,
+        warnings: &mut Vec<String>,
     ) -> io::Result<Option<Self>> {
         let mut log = Self::default();
         let snapshot = image.map(|image| image.last);
-        let exists = folder.recover(LOG, notes, |body| log.replay(Reader(body)))?;
+        let exists = folder.recover(LOG, warnings, |body| log.replay(Reader(body)))?;
 
         // The operator may still correct the initial voters if this member has never voted.
         let is_corrected = log.id == id && log.voters != *voters && log.vote.is_none();
@@ -74,11 +81,12 @@ impl Log {
             return Err(folder.damage(SNAPSHOT, "missing, or older than the start of the log"));
         }
 
-        let is_change = |entry: &Entry| {
+        // Once the membership has changed, the settings need not name the initial voters any more.
+        let is_membership_change = |entry: &Entry| {
             entry.log_id.index > 0 && matches!(entry.payload, EntryPayload::Membership(_))
         };
-        let has_changed =
-            image.is_some_and(|image| image.members.is_some()) || log.entries.iter().any(is_change);
+        let has_changed = image.is_some_and(|image| image.members.is_some())
+            || log.entries.iter().any(is_membership_change);
         if log.id != id || (log.voters != *voters && !has_changed) {
             return Err(invalid(format!(
                 "{}: it belongs to voter {} of {:?}, not to voter {id} of {voters:?}; set the ids \
@@ -118,7 +126,7 @@ impl Log {
     }
 
     /// Encodes the whole log as a sequence of changes.
-    fn whole(&self) -> Vec<u8> {
+    fn encode_all(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put(&mut out, &[IDENTITY, self.id]);
         put_ids(&mut out, &self.voters.iter().copied().collect::<Vec<_>>());
@@ -141,7 +149,7 @@ impl Log {
     }
 
     /// Counts the retained entries before `index`.
-    fn before(&self, index: u64) -> usize {
+    fn count_before(&self, index: u64) -> usize {
         let count = index.saturating_sub(self.purged.next_index()) as usize;
         count.min(self.entries.len())
     }
@@ -157,11 +165,11 @@ impl Log {
     }
 
     fn truncate(&mut self, from: u64) {
-        self.entries.truncate(self.before(from));
+        self.entries.truncate(self.count_before(from));
     }
 
     fn purge(&mut self, last: LogId) {
-        self.entries.drain(..self.before(last.index + 1));
+        self.entries.drain(..self.count_before(last.index + 1));
         self.purged = Some(last);
     }
 }
@@ -225,7 +233,7 @@ impl LogStore {
 
     pub fn entries_after(&self, last: Option<LogId>) -> Vec<Entry> {
         let log = lock(&self.log);
-        log.entries.range(log.before(last.next_index())..).cloned().collect()
+        log.entries.range(log.count_before(last.next_index())..).cloned().collect()
     }
 
     /// Returns the approximate size of the retained entries in bytes.
@@ -245,7 +253,7 @@ impl RaftLogReader<Types> for LogStore {
             Bound::Excluded(&index) => index + 1,
             Bound::Unbounded => 0,
         };
-        let entries = log.entries.range(log.before(start)..);
+        let entries = log.entries.range(log.count_before(start)..);
         Ok(entries.take_while(|entry| range.contains(&entry.log_id.index)).cloned().collect())
     }
 
@@ -323,7 +331,7 @@ impl RaftLogStorage<Types> for LogStore {
     /// leader's heartbeats. A purge that is lost in a crash is repeated.
     async fn purge(&mut self, last: LogId) -> io::Result<()> {
         lock(&self.log).purge(last);
-        let whole = lock(&self.log).whole();
-        self.writer.submit(Write::Replace(LOG, whole), Box::new(drop))
+        let encoded = lock(&self.log).encode_all();
+        self.writer.submit(Write::Replace(LOG, encoded), Box::new(drop))
     }
 }

@@ -1,4 +1,7 @@
 //! Adapts the caller's state machine to openraft, and stores its snapshot.
+//!
+//! An [`Image`] is a snapshot as this crate stores it. Its file holds the id of the last entry, the
+//! serialized state, and the membership as JSON.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -67,7 +70,7 @@ impl Image {
 pub struct Machine {
     state: Arc<Mutex<State>>,
     /// The initial membership, from entry 0 of the Raft log.
-    first: Members,
+    initial: Members,
     writer: Writer,
     failure: Failure,
 }
@@ -97,7 +100,7 @@ impl Machine {
         let members = image.as_ref().and_then(|image| image.members.clone());
         Ok(Self {
             state: Arc::new(Mutex::new(State { machine, applied, members, image })),
-            first: Members::new(Some(types::log_id(0, 0)), types::membership(voters)),
+            initial: Members::new(Some(types::log_id(0, 0)), types::membership(voters)),
             writer,
             failure,
         })
@@ -112,8 +115,8 @@ impl Machine {
     }
 
     /// Returns `members`, or the initial membership if `members` is `None` or comes from entry 0.
-    pub fn or_first(&self, members: Option<Members>) -> Members {
-        members.and_then(changed).unwrap_or_else(|| self.first.clone())
+    pub fn or_initial(&self, members: Option<Members>) -> Members {
+        members.and_then(unless_initial).unwrap_or_else(|| self.initial.clone())
     }
 
     /// Fails if applying the command would fail or panic.
@@ -130,7 +133,7 @@ impl Machine {
     }
 
     /// Calls the state machine. After an error or a panic, the voter stops and never calls it
-    /// again.
+    /// again. `what` names the call for the error message.
     fn call<T>(
         &self,
         what: impl FnOnce() -> String,
@@ -151,7 +154,7 @@ impl Machine {
     fn snapshot(&self, image: Image) -> Snapshot {
         let meta = SnapshotMeta {
             last_log_id: Some(image.last),
-            last_membership: self.or_first(image.members),
+            last_membership: self.or_initial(image.members),
         };
         Snapshot { meta, snapshot: image.state }
     }
@@ -170,7 +173,7 @@ impl Machine {
 }
 
 /// Returns the membership, unless it is the initial one from entry 0.
-fn changed(members: Members) -> Option<Members> {
+fn unless_initial(members: Members) -> Option<Members> {
     (members.log_id().index() > Some(0)).then_some(members)
 }
 
@@ -178,6 +181,7 @@ impl RaftSnapshotBuilder<Types> for Machine {
     type SnapshotData = Arc<[u8]>;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        // The simulator counts how often each limit is reached.
         Limit::SnapshotEntries.count_if(true);
         let last = lock(&self.state).applied.ok_or_else(|| invalid("nothing is applied"))?;
         let state = self.call(|| "take a snapshot".into(), |machine| Ok(machine.snapshot()))?;
@@ -194,7 +198,7 @@ impl RaftStateMachine<Types> for Machine {
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Members)> {
         let State { applied, ref members, .. } = *lock(&self.state);
         let members = match applied {
-            Some(_) => self.or_first(members.clone()),
+            Some(_) => self.or_initial(members.clone()),
             None => Members::default(),
         };
         Ok((applied, members))
@@ -213,7 +217,7 @@ impl RaftStateMachine<Types> for Machine {
                 )?,
                 EntryPayload::Membership(membership) => {
                     lock(&self.state).members =
-                        changed(Members::new(Some(entry.log_id), membership.clone()));
+                        unless_initial(Members::new(Some(entry.log_id), membership.clone()));
                     Vec::new()
                 }
                 EntryPayload::Blank => Vec::new(),
@@ -236,7 +240,7 @@ impl RaftStateMachine<Types> for Machine {
         self.call(|| "restore the leader's snapshot".into(), |machine| machine.restore(&state))?;
 
         lock(&self.state).applied = Some(last);
-        let members = changed(meta.last_membership.clone());
+        let members = unless_initial(meta.last_membership.clone());
         lock(&self.state).members.clone_from(&members);
         self.store(Image { last, state, members }).await
     }

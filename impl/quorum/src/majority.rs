@@ -1,6 +1,11 @@
 //! Lets a strict, unverified member catch up with a majority of the other voters, while some are
 //! silent.
 //!
+//! A member is *unverified* if it cannot tell whether its disk went back, as after a reboot. With
+//! the *strict* setting it does not count itself in that majority. A *survey* asks every member for
+//! its term, vote and last entry. A responder is *undoubted* unless it knows that its own folder
+//! was empty or restored.
+//!
 //! At most one disk has silently gone back. If it is this member's, the others are right, and a
 //! majority of them knows every election and commit that has happened. But a silent voter may still
 //! be counting a message that this member has forgotten:
@@ -52,11 +57,12 @@ pub async fn ask(voter: &Voter, earlier: &Survey, waited: Duration) -> Option<Po
     let (settled, behind): (Vec<_>, Vec<_>) =
         responders.iter().copied().partition(|id| survey.reports[id].position.term == term);
     if survey.is_majority(&settled) {
-        return Some(survey.most());
+        return Some(survey.highest());
     }
 
-    // A voter that still hears from its leader rejects this request.
-    let vote = VoteRequest::new(Vote::new(term, NOBODY), survey.most().last.map(Into::into));
+    // A vote for an id that no member has only raises the term. A voter that still hears from its
+    // leader rejects this request.
+    let vote = VoteRequest::new(Vote::new(term, NOBODY), survey.highest().last.map(Into::into));
     let request = Request::Vote(vote.into());
     let peers: Vec<_> = behind.into_iter().filter_map(|id| voter.network.peers.get(id)).collect();
     join_all(peers.iter().map(|peer| peer.call_briefly(&request))).await;

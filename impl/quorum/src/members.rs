@@ -69,9 +69,10 @@ pub async fn change(
         return Err(Failed::Undone("another change of the voters is under way".into()));
     }
 
-    if let (Change::Observe(new), Some(node)) = (change, before.get_node(&id))
+    // A broker that was unregistered must not displace the one that has taken its id since.
+    if let (Change::Observe(new_address), Some(node)) = (change, before.get_node(&id))
         && since.is_some_and(|since| since < node.since)
-        && *new != node.address
+        && *new_address != node.address
     {
         return Ok(Response::Changed(Err(format!(
             "this broker was unregistered, and node.id {id} belongs to the broker at {}; stop this \
@@ -84,6 +85,7 @@ pub async fn change(
         Ok(step) => step,
         Err(why) => return Ok(Response::Changed(Err(why))),
     };
+    // The leader does not demote itself. The caller tries again, and reaches its successor.
     if id == voter.id && *change == Change::Demote {
         election::hand_over(voter).await;
         return Err(voter.not_leader());
@@ -98,7 +100,8 @@ pub async fn change(
 /// Commits a change, provided that the membership is still `before`. Returns the change's entry.
 async fn commit(voter: &Voter, before: &Members, step: Step) -> Result<EntryId, Failed> {
     let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *before.log_id() };
-    let written = voter.raft.change_membership_if(step, true, [unchanged]).await;
+    let keeps_as_observer = true;
+    let written = voter.raft.change_membership_if(step, keeps_as_observer, [unchanged]).await;
     Ok(written.map_err(unknown)?.log_id.into())
 }
 
@@ -120,10 +123,10 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
     let node = before.membership().get_node(&id);
     let address = node.map(|node| voter.network.peers.address(id, node));
     match (change, address) {
-        (Change::Observe(_) | Change::Forget, Some(at)) if voters.contains(&id) => {
+        (Change::Observe(_) | Change::Forget, Some(address)) if voters.contains(&id) => {
             return Err(format!(
-                "broker {id} is a voter, at {at}; to move or unregister it, first run `klog quorum \
-                 remove-voter {id}`"
+                "broker {id} is a voter, at {address}; to move or unregister it, first run `klog \
+                 quorum remove-voter {id}`"
             ));
         }
         (Change::Observe(new), _) => return observe(voter, id, node, new).await,
@@ -184,7 +187,8 @@ async fn observe(voter: &Voter, id: u64, known: Option<&Node>, new: &str) -> Res
 }
 
 /// Waits up to four election timeouts for member `id` to reach the commit index, and returns
-/// whether it did. Returns false if the member is down, or is not admitted.
+/// whether it did. Returns false if the member is down, or is still catching up on votes and
+/// entries that its folder may have lost.
 async fn is_ready(voter: &Voter, id: u64) -> bool {
     let Some(peer) = voter.network.peers.get(id) else { return id == voter.id };
     let goal = voter.progress(id).committed;
@@ -194,7 +198,9 @@ async fn is_ready(voter: &Voter, id: u64) -> bool {
 
     let wait = voter.raft.wait(Some(voter.network.election_timeout * 4));
     let caught_up = wait.metrics(
-        |metrics| metrics.replication.as_ref().and_then(|all| *all.get(&id)?).next_index() >= goal,
+        |metrics| {
+            metrics.replication.as_ref().and_then(|matched| *matched.get(&id)?).next_index() >= goal
+        },
         "a member to catch up",
     );
     caught_up.await.is_ok()
@@ -214,6 +220,8 @@ pub async fn follow(voter: Arc<Voter>) {
     let mut known = None;
     loop {
         let members = changes.borrow_watched().membership_config.clone();
+        // Entry 0 holds the initial voters. After a change, members stop comparing those when they
+        // connect.
         if changes.borrow_watched().committed_membership_config.log_id().index() > Some(0) {
             peers.caller.is_dynamic.store(true, Relaxed);
         }
@@ -229,7 +237,7 @@ pub async fn follow(voter: Arc<Voter>) {
         // Drop peers only after catching up. The local membership may be stale before that, and the
         // peers are needed to find the leader.
         if voter.is_in_touch()
-            && voter.network.admission.is_complete()
+            && voter.network.admission.is_admitted()
             && members.log_id().index() > Some(0)
         {
             for id in peers.all().into_keys() {

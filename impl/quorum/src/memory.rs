@@ -25,6 +25,7 @@ struct State {
     folder: u128,
     /// Only earlier releases use this, and a downgrade needs it.
     origin: u128,
+    /// The last mark of each recent folder of each other member, oldest folder first.
     others: BTreeMap<u64, Vec<Mark>>,
     /// A second copy of the file `catching-up`, so that losing that file admits nobody.
     doubt: Option<Doubt>,
@@ -45,7 +46,7 @@ impl Memory {
         Ok(Self(Mutex::new(state.unwrap_or_default())))
     }
 
-    /// Whether the folder has not gone back.
+    /// Whether a folder at this position has reached its own latest mark, and so has not gone back.
     pub fn fits(&self, position: Position) -> bool {
         let state = lock(&self.0);
         let now = Mark { folder: state.folder, term: position.term, entries: position.entries() };
@@ -108,7 +109,7 @@ impl Memory {
 
     /// Returns the term and entry count that member `id` last reported for each of its most recent
     /// folders, oldest folder first.
-    pub fn of(&self, id: u64) -> Vec<Mark> {
+    pub fn marks_of(&self, id: u64) -> Vec<Mark> {
         lock(&self.0).others.get(&id).cloned().unwrap_or_default()
     }
 

@@ -91,6 +91,7 @@ impl Name {
         let found = scope::current(|scope| scope.host.resolve(&name)).await;
 
         self.entry.send_modify(|entry| {
+            // The name may have changed meanwhile, and a failure must not replace known addresses.
             let has_addresses = matches!(entry.found, Some(Ok(_)));
             if entry.name == name && (found.is_ok() || !has_addresses) {
                 entry.found = Some(found.map_err(|error| error.to_string()));

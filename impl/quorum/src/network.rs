@@ -3,6 +3,9 @@
 //! As openraft advises, a late call stays in flight, because dropping it would close its
 //! connection. Pings find a peer that has stopped responding, and then all calls to it fail
 //! together.
+//!
+//! The `admission` says whether this member has caught up on what its folder may have lost. The
+//! `truce` is its backoff after a vote, and `precedence` lets a candidate with a lower id go first.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -77,8 +80,8 @@ impl Link {
         let raft =
             self.network.raft.get().and_then(Weak::upgrade).ok_or_else(|| failed(STOPPED))?;
         let trigger = raft.trigger();
-        let allowing = trigger.allow_next_revert(&self.target, true);
-        match timeout(self.network.election_timeout, allowing).await {
+        let permission = trigger.allow_next_revert(&self.target, true);
+        match timeout(self.network.election_timeout, permission).await {
             Ok(Ok(Ok(()))) => Ok(()),
             _ => Err(failed("its log has reverted")),
         }
@@ -112,7 +115,7 @@ impl Link {
         request: Request,
         limit: Duration,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        if !self.network.admission.is_complete() {
+        if !self.network.admission.is_admitted() {
             return Err(failed("this voter has not caught up").into());
         }
         match call(self.peer()?, request.into(), &[], limit).await? {
@@ -184,6 +187,7 @@ impl RaftNetworkV2<Types> for Link {
                 Ok(Ok(append.last_log_id()))
             }
             (Response::Append(Appended::Conflict), Some(log_id)) => {
+                // A conflict at an entry that the follower has acknowledged shows that it lost it.
                 if previous <= peer.acknowledged(term) {
                     self.allow_reversion().await?;
                 }

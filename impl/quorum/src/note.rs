@@ -3,6 +3,10 @@
 //! The note outlives the process, and does not go back when the disk does. It exists only while the
 //! member has caught up, so a folder that has reached its note has forgotten nothing. It is only a
 //! help: a member that cannot write it does without.
+//!
+//! The note is a checksummed record in a file in memory. It has nine 64-bit numbers: two each for
+//! the ids of the machine's boot, of the folder and of the folder's mount, and then the term, the
+//! last entry's term and the number of entries.
 
 use std::io;
 use std::path::PathBuf;
@@ -35,6 +39,7 @@ pub struct Note {
     file: Option<Arc<dyn File>>,
     boot: u128,
     mount: [u64; 2],
+    /// Whether a note counts only if the folder is still on the same mount.
     is_strict: bool,
     /// The folder's id, while the member has caught up.
     folder: Option<u128>,

@@ -1,4 +1,9 @@
 //! The outgoing connections to another member, and whether that member is reachable.
+//!
+//! One connection stays open for pings, which notice a failure. Each request takes an idle
+//! connection or opens another. A connection begins with a [`Hello`], which carries *marks*: a mark
+//! is the id of a member's folder with the term and entry count that it has reached. Members
+//! remember each other's marks, and so notice a folder that was restored from an older copy.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -52,6 +57,7 @@ pub struct Peer {
     pub lost: Notify,
     /// The idle connections, each with the time of its last use.
     idle: Mutex<Vec<(Stream, Instant)>>,
+    /// Whether the peer's port refused the last connection, which shows that its process is gone.
     is_refused: AtomicBool,
     /// Whether the peer has sent a request since this flag was last cleared.
     pub has_called: AtomicBool,
@@ -84,13 +90,13 @@ impl Peer {
         if self.name.get() != address {
             self.name.set(address);
             lock(&self.idle).clear();
-            self.lives();
+            self.note_alive();
         }
     }
 
     /// Returns the id of the peer's folder, or 0 if it is unknown.
     pub fn folder(&self) -> u128 {
-        let remembered = || Some(self.caller.admission.memory.of(self.id).last()?.folder);
+        let remembered = || Some(self.caller.admission.memory.marks_of(self.id).last()?.folder);
         lock(&self.folder).or_else(remembered).unwrap_or(0)
     }
 
@@ -110,7 +116,7 @@ impl Peer {
     }
 
     /// Records that the peer is alive, which overrides an earlier refused connection.
-    pub fn lives(&self) {
+    pub fn note_alive(&self) {
         self.is_refused.store(false, Relaxed);
     }
 
@@ -186,6 +192,7 @@ impl Peer {
             let sent = Instant::now();
             let pinging = exchange(&mut stream, &Request::Ping, &[]);
             let Ok(Ok((_, pong))) = timeout(self.patience, pinging).await else { return };
+            // The backoff between elections allows for this time.
             self.caller.admission.log.truce.note_round_trip(self.id, sent.elapsed());
 
             let Status { folder, durable, .. } = Status::read(&pong).unwrap_or_default();
@@ -230,6 +237,7 @@ impl Peer {
         let addresses = self.name.addresses().await?;
         let mut stream = stream::connect(&self.name.get(), &addresses, config.tls.as_ref()).await?;
 
+        // Every log has entry 0, so only further entries are worth offering an address for.
         let hello = Hello {
             version: VERSION,
             from: config.id,
@@ -237,7 +245,7 @@ impl Peer {
             voters: first_voters.clone(),
             is_dynamic: is_dynamic.load(Relaxed),
             mark: admission.mark(),
-            remembered: admission.memory.of(self.id),
+            remembered: admission.memory.marks_of(self.id),
             address: (admission.log.position().entries() > 1).then(|| config.address.clone()),
         };
         wire::send(&mut stream, &hello, cluster.bytes()).await?;

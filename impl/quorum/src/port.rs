@@ -1,4 +1,9 @@
 //! The voter's listener: checks incoming connections and reads their requests.
+//!
+//! A connection begins with a [`Hello`], and the response is `Ok` or the reason for rejecting it.
+//! The `Hello` carries *marks*: a mark is the id of a member's folder with the term and entry count
+//! that it has reached. Members remember each other's marks, and so notice a folder that was
+//! restored from an older copy.
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,7 +27,7 @@ const HELLO_TIME: Duration = Duration::from_secs(5);
 
 pub async fn listen(listener: Arc<dyn Listener>, voter: Arc<Voter>, tls: Option<Tls>) {
     // Each connection holds a clone of this `Arc`, so its reference count tracks how many are open.
-    let places = Arc::new(());
+    let connection_counter = Arc::new(());
     // The tasks of the connections that have not sent a `Hello`, oldest first.
     let mut strangers = VecDeque::<Handle<_>>::new();
     loop {
@@ -39,7 +44,7 @@ pub async fn listen(listener: Arc<dyn Listener>, voter: Arc<Voter>, tls: Option<
             oldest.abort();
         }
 
-        let greeting = greet(socket, tls.clone(), voter.clone(), places.clone());
+        let greeting = greet(socket, tls.clone(), voter.clone(), connection_counter.clone());
         strangers.push_back(spawn(timeout(HELLO_TIME, greeting)));
         yield_now().await;
     }
@@ -50,14 +55,15 @@ async fn greet(
     socket: Arc<dyn Socket>,
     tls: Option<Tls>,
     voter: Arc<Voter>,
-    place: Arc<()>,
+    connection_counter: Arc<()>,
 ) -> io::Result<()> {
     let mut stream = stream::accept(socket, tls.as_ref(), &voter.network.peers.addresses()).await?;
     let (hello, cluster): (Hello, _) = wire::receive(&mut stream, wire::HELLO_BYTES).await?;
 
     let per_member = 4 * Limit::ForwardedProposals.value();
-    let room = Limit::Strangers.value() + per_member * voter.network.peers.all().len().max(1);
-    let welcome = if Arc::strong_count(&place) > room {
+    let max_connections =
+        Limit::Strangers.value() + per_member * voter.network.peers.all().len().max(1);
+    let welcome = if Arc::strong_count(&connection_counter) > max_connections {
         Err("too many connections".into())
     } else {
         check(&voter, &hello, &cluster)
@@ -66,15 +72,15 @@ async fn greet(
     wire::send(&mut stream, &welcome, voter.cluster.bytes()).await?;
 
     if welcome.is_ok() {
-        meet(&voter, &hello);
+        learn_caller(&voter, &hello);
         if let Some(peer) = voter.network.peers.get(hello.from) {
-            peer.lives();
+            peer.note_alive();
         }
         spawn(async move {
             // Send a heartbeat, so that a voter that has just started learns the leader at once.
             let _ = voter.raft.trigger().heartbeat().await;
             while serve(&mut stream, &voter, hello.from).await.is_ok() {}
-            drop(place);
+            drop(connection_counter);
         });
     }
     Ok(())
@@ -86,6 +92,8 @@ fn check(voter: &Voter, hello: &Hello, cluster: &[u8]) -> Result<(), String> {
     let caller = &voter.network.peers.caller;
     let id = voter.id;
     let ids = &caller.first_voters;
+    // The initial voters are compared only while both sides are among them, and know of no change
+    // of the membership.
     let is_fixed = !is_dynamic && !caller.is_dynamic.load(Relaxed);
 
     if *version != VERSION {
@@ -109,7 +117,7 @@ fn compare_folders(voter: &Voter, hello: &Hello) -> Result<(), String> {
     if admission.mark().is_some_and(|own| own.is_outdated(&hello.remembered)) {
         admission.doubt_folder().map_err(|error| error.to_string())?;
     }
-    if hello.mark.is_some_and(|mark| mark.is_outdated(&admission.memory.of(hello.from)))
+    if hello.mark.is_some_and(|mark| mark.is_outdated(&admission.memory.marks_of(hello.from)))
         && voter.voters().contains(&hello.from)
     {
         return Err("it knows a later state of this folder; let it reach this broker's port".into());
@@ -118,11 +126,11 @@ fn compare_folders(voter: &Voter, hello: &Hello) -> Result<(), String> {
 }
 
 /// Makes a peer of an unknown caller, while this member may have lost the entries that name it.
-fn meet(voter: &Voter, hello: &Hello) {
+fn learn_caller(voter: &Voter, hello: &Hello) {
     let peers = &voter.network.peers;
     let admission = &voter.network.admission;
     if let Some(address) = hello.address.clone()
-        && !admission.is_complete()
+        && !admission.is_admitted()
         && peers.get(hello.from).is_none()
     {
         peers.learn(hello.from, &Node { address, ..Node::default() });

@@ -1,4 +1,7 @@
 //! The handle through which a broker uses its member of the quorum.
+//!
+//! The member runs in tasks of its own, which form a *scope* and stop together. Most methods start
+//! such a task or read the member's state (`Voter`). The member is a voter or an observer.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -162,7 +165,7 @@ impl Quorum {
 
     /// Whether this member has caught up with whatever its folder may have forgotten.
     pub fn is_admitted(&self) -> bool {
-        self.running().is_none_or(|voter| voter.network.admission.is_complete())
+        self.running().is_none_or(|voter| voter.network.admission.is_admitted())
     }
 
     /// Describes what this member is waiting for, if that is more than a majority. That is so until
@@ -186,7 +189,7 @@ impl Quorum {
 
     /// Returns one line for each file that was damaged at startup, with what was done about it.
     pub fn damage(&self) -> Vec<String> {
-        self.running().map(|voter| voter.notes.clone()).unwrap_or_default()
+        self.running().map(|voter| voter.warnings.clone()).unwrap_or_default()
     }
 
     /// Whether this member's folder has turned out to be a copy, or to have been rolled back. Other

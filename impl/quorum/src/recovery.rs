@@ -7,6 +7,11 @@
 //! The running voter with the lowest id coordinates, one recovery at a time. It installs the
 //! snapshot first, so a second attempt continues from the first. Any step can be interrupted: the
 //! voters then keep waiting, or they catch up with the new history by the rule for an empty voter.
+//!
+//! A *survey* asks every member what its folder holds. A voter is *in doubt* if its folder is empty
+//! or restored from a copy, and it has not caught up. The coordinator sends three requests. `Halt`
+//! keeps the voters in doubt out of the old history, `Fork` fetches the snapshot, and `Begin`
+//! installs it.
 
 use std::sync::Arc;
 
@@ -28,7 +33,8 @@ pub const LOST_TERMS: u64 = 1_000_000;
 const LOST_ENTRIES: u64 = 1_000_000_000;
 
 /// Finds out what survives, and recovers from it if most voters are lost and `accepts_loss` is set.
-/// An error has the reason and a remedy.
+/// `is_forwarded` says that another member has passed the request on to this one as the
+/// coordinator. An error has the reason and a remedy.
 pub async fn recover(
     voter: &Arc<Voter>,
     accepts_loss: bool,
@@ -37,7 +43,7 @@ pub async fn recover(
     let voter = voter.clone();
     // The task goes on if the caller gives up, so that two recoveries never overlap.
     let task = spawn(async move {
-        let turn = voter.recovering.lock().await;
+        let recovery_guard = voter.recovering.lock().await;
         let survey = Survey::of_everyone(&voter).await;
         if let Some(silence) = survey.silence(&voter) {
             return Err(format!(
@@ -52,8 +58,8 @@ pub async fn recover(
             return Ok(recovery);
         }
 
-        let lowest = *survey.voters.keys().next().ok_or("no log names a voter")?;
-        if lowest == voter.id {
+        let coordinator = *survey.voters.keys().next().ok_or("no log names a voter")?;
+        if coordinator == voter.id {
             coordinate(&voter, &survey, source).await?;
             recovery.is_done = true;
             return Ok(recovery);
@@ -62,11 +68,11 @@ pub async fn recover(
             return Err("the brokers disagree on who votes; try again".into());
         }
 
-        drop(turn);
+        drop(recovery_guard);
         let request = Request::Recover { accepts_loss, is_forwarded: true };
-        match call(&voter, lowest, &request, &[]).await? {
+        match call(&voter, coordinator, &request, &[]).await? {
             (Response::Recovered(outcome), _) => outcome,
-            _ => Err(mismatch(lowest)),
+            _ => Err(mismatch(coordinator)),
         }
     });
     task.await.map_err(|lost| lost.to_string())?
@@ -184,11 +190,11 @@ async fn begin(voter: &Voter, last: EntryId, roster: Roster, state: &[u8]) -> Re
     let snapshot = Snapshot { meta: head.try_into().map_err(unknown)?, snapshot: state.into() };
 
     let vote = Vote::new_committed(last.term, NOBODY);
-    let own = voter.raft.install_full_snapshot(vote, snapshot).await.map_err(unknown)?.vote;
-    if own != vote {
+    let own_vote = voter.raft.install_full_snapshot(vote, snapshot).await.map_err(unknown)?.vote;
+    if own_vote != vote {
         // A leader has been elected in the new history, and replicates it to this voter.
         return Ok(());
     }
     admission.log.reach(Some(last)).await.map_err(unknown)?;
-    admission.complete().await.map_err(unknown)
+    admission.finish_catching_up().await.map_err(unknown)
 }

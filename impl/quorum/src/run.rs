@@ -1,4 +1,9 @@
 //! A voter's lifecycle: recovery, background tasks and fatal errors.
+//!
+//! Startup reads the folder (`Stored`), restores the state machine from its snapshot (`image`), and
+//! then starts openraft and the background tasks. The `Admission` keeps the member out of Raft
+//! while its folder may have lost votes or entries. All tasks belong to one *scope*, and stop
+//! together when an `Owner` of it is dropped.
 
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
@@ -46,7 +51,8 @@ async fn recover_and_start(
     failure: Failure,
 ) -> io::Result<Arc<Voter>> {
     let (stored, writer) = open(config.clone(), failure.clone()).await?;
-    let Stored { log, image, cluster, memory, note, is_verified, accepts_loss, notes, .. } = stored;
+    let Stored { log, image, cluster, memory, note, is_verified, accepts_loss, warnings, .. } =
+        stored;
     let first_voters = log.voters.clone();
     let path = config.folder.join(SNAPSHOT);
     let machine =
@@ -56,9 +62,10 @@ async fn recover_and_start(
     let log = LogStore::new(log, note, writer, Truce::new(config.election_timeout));
     let admission = Arc::new(Admission::new(log, memory, is_verified, accepts_loss));
     admission.has_history.store(stored.has_history, Relaxed);
+    // A member that is no initial voter cannot expect the others to list it.
     let is_dynamic = (!first_voters.contains(&config.id)).into();
     let caller = Caller { config, cluster, admission, first_voters, is_dynamic };
-    let voter = start(caller, machine, notes).await?;
+    let voter = start(caller, machine, warnings).await?;
 
     // If openraft stops, dropping this second owner of the scope stops all other tasks too.
     let watched = voter.clone();
@@ -75,6 +82,7 @@ async fn open(config: Config, failure: Failure) -> io::Result<(Stored, Writer)> 
     let (sender, opened) = oneshot::channel();
     scope::current(Arc::clone).spawn_blocking(async move {
         let recovered = stored::open(&config);
+        // In a simulation, the file operations take their time here.
         writer::settle().await;
         match recovered {
             Ok((folder, recovered)) => {
@@ -89,7 +97,7 @@ async fn open(config: Config, failure: Failure) -> io::Result<(Stored, Writer)> 
 }
 
 /// Opens the port, starts openraft, and spawns the member's background tasks.
-async fn start(caller: Caller, machine: Machine, notes: Vec<String>) -> io::Result<Arc<Voter>> {
+async fn start(caller: Caller, machine: Machine, warnings: Vec<String>) -> io::Result<Arc<Voter>> {
     let config = caller.config.clone();
     let admission = caller.admission.clone();
     let cluster = caller.cluster.clone();
@@ -133,7 +141,7 @@ async fn start(caller: Caller, machine: Machine, notes: Vec<String>) -> io::Resu
         sessions: Mutex::default(),
         has_followed: false.into(),
         rejection: Mutex::default(),
-        notes,
+        warnings,
         recovering: tokio::sync::Mutex::default(),
     });
 

@@ -6,6 +6,12 @@
 //! | `folder-ids` | the folder counts as restored from a copy |
 //! | `catching-up` | `folder-ids` says the same |
 //! | `cluster` | the committed commands name the cluster again |
+//!
+//! `folder-ids` holds a random id for the folder and the position that it has reached, and is read
+//! into a [`Memory`]. `catching-up` exists while the folder is *in doubt*, because it began empty
+//! or was restored from a copy. `origin` only shows that `folder-ids` has existed. The [`Note`] is
+//! outside the folder, in the machine's memory. It has the last process's term and last entry, and
+//! so reveals a folder that has gone back.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -39,19 +45,19 @@ pub struct Stored {
     /// Whether the folder has belonged to a cluster.
     pub has_history: bool,
     /// One line for each damaged file, with what was done about it.
-    pub notes: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Locks the member's folder and reads it. A missing log is created.
 pub fn open(config: &Config) -> io::Result<(Folder, Stored)> {
     let files = scope::current(|scope| scope.host.files());
     let folder = Folder::open(files.clone(), &config.folder)?;
-    let mut notes = Vec::new();
-    let cluster = read_cluster(&folder, config.cluster.clone(), &mut notes)?;
+    let mut warnings = Vec::new();
+    let cluster = read_cluster(&folder, config.cluster.clone(), &mut warnings)?;
 
-    let (log, image) = match read_raft(&folder, config, &mut notes) {
+    let (log, image) = match read_raft(&folder, config, &mut warnings) {
         Err(damage) if is_damage(&damage) => {
-            notes.push(set_aside(&folder, config, &damage)?);
+            warnings.push(set_aside(&folder, config, &damage)?);
             (None, None)
         }
         read => read?,
@@ -62,16 +68,26 @@ pub fn open(config: &Config) -> io::Result<(Folder, Stored)> {
     };
 
     let mut position = log.position();
+    // A snapshot that was just installed can be ahead of the log.
     position.last = position.last.max(image.as_ref().map(|image| image.last.into()));
     let mut note = Note::open(files, config, position)?;
-    let memory = read_memory(&folder, position, &note, &mut notes)?;
+    let memory = read_memory(&folder, position, &note, &mut warnings)?;
     let is_verified = note.compare(memory.folder()) == Comparison::Reached;
     note.keep_for(is_verified.then(|| memory.folder()))?;
 
     let accepts_loss = memory.doubt().is_some() && !folder.has(CATCHING_UP)?;
     let has_history = folder.has(CLUSTER)?;
-    let stored =
-        Stored { log, image, cluster, memory, note, is_verified, accepts_loss, has_history, notes };
+    let stored = Stored {
+        log,
+        image,
+        cluster,
+        memory,
+        note,
+        is_verified,
+        accepts_loss,
+        has_history,
+        warnings,
+    };
     Ok((folder, stored))
 }
 
@@ -79,11 +95,15 @@ fn voters(config: &Config) -> BTreeSet<u64> {
     config.voters.keys().copied().collect()
 }
 
-/// Reads a file that holds no vote and no entry. Damage is noted, and yields `None`.
-fn read_small(folder: &Folder, name: &str, notes: &mut Vec<String>) -> io::Result<Option<Vec<u8>>> {
+/// Reads a file that holds no vote and no entry. Damage adds a warning, and yields `None`.
+fn read_small(
+    folder: &Folder,
+    name: &str,
+    warnings: &mut Vec<String>,
+) -> io::Result<Option<Vec<u8>>> {
     match folder.read(name) {
         Err(damage) if is_damage(&damage) => {
-            notes.push(format!("{damage}; it will be written anew"));
+            warnings.push(format!("{damage}; it will be written anew"));
             Ok(None)
         }
         read => read,
@@ -93,9 +113,9 @@ fn read_small(folder: &Folder, name: &str, notes: &mut Vec<String>) -> io::Resul
 fn read_cluster(
     folder: &Folder,
     expected: Option<String>,
-    notes: &mut Vec<String>,
+    warnings: &mut Vec<String>,
 ) -> io::Result<ClusterId> {
-    let stored = read_small(folder, CLUSTER, notes)?;
+    let stored = read_small(folder, CLUSTER, warnings)?;
     let stored = stored.map(|body| String::from_utf8_lossy(&body).into_owned());
     if let (Some(stored), Some(expected)) = (&stored, &expected)
         && stored != expected
@@ -118,7 +138,7 @@ fn read_cluster(
 fn read_raft(
     folder: &Folder,
     config: &Config,
-    notes: &mut Vec<String>,
+    warnings: &mut Vec<String>,
 ) -> io::Result<(Option<Log>, Option<Image>)> {
     let image = Image::recover(folder)?;
     // These files are created after the log.
@@ -126,11 +146,11 @@ fn read_raft(
     if is_used && !folder.has(LOG)? {
         return Err(folder.damage(LOG, "missing"));
     }
-    let log = Log::recover(folder, config.id, &voters(config), image.as_ref(), notes)?;
+    let log = Log::recover(folder, config.id, &voters(config), image.as_ref(), warnings)?;
     Ok((log, image))
 }
 
-/// Renames the log and the snapshot, and returns the note about that. The only voter refuses
+/// Renames the log and the snapshot, and returns a warning about that. The only voter refuses
 /// instead, because no other voter has a copy.
 fn set_aside(folder: &Folder, config: &Config, damage: &io::Error) -> io::Result<String> {
     if config.voters.keys().eq([&config.id]) {
@@ -153,10 +173,10 @@ fn read_memory(
     folder: &Folder,
     position: Position,
     note: &Note,
-    notes: &mut Vec<String>,
+    warnings: &mut Vec<String>,
 ) -> io::Result<Memory> {
     let had_origin = folder.has(ORIGIN)?;
-    let stored = read_small(folder, IDS, notes)?;
+    let stored = read_small(folder, IDS, warnings)?;
     let memory = Memory::read(stored.as_deref())?;
     let is_copy = match stored {
         Some(_) => !memory.fits(position) || note.compare(memory.folder()) == Comparison::Behind,
@@ -164,11 +184,12 @@ fn read_memory(
         None => had_origin || folder.has(IDS)?,
     };
 
-    let reason = read_small(folder, CATCHING_UP, notes)?;
-    let marked = reason.map(|body| if body == RESTORED { Doubt::Restored } else { Doubt::Empty });
-    let is_marked = folder.has(CATCHING_UP)?;
+    let reason = read_small(folder, CATCHING_UP, warnings)?;
+    let stored_doubt =
+        reason.map(|body| if body == RESTORED { Doubt::Restored } else { Doubt::Empty });
+    let has_marker = folder.has(CATCHING_UP)?;
     // An unreadable marker file still shows that the member has not caught up.
-    let mut doubt = marked.or(memory.doubt()).or(is_marked.then_some(Doubt::Empty));
+    let mut doubt = stored_doubt.or(memory.doubt()).or(has_marker.then_some(Doubt::Empty));
     if doubt.is_none() && is_copy {
         folder.replace(CATCHING_UP, RESTORED)?;
         doubt = Some(Doubt::Restored);

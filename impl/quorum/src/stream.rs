@@ -101,6 +101,7 @@ pub async fn accept(
 
     let mut stream: Stream = Box::new(TlsStream::from(stream));
     if !is_admitted {
+        // Read the caller's first message, so that the reason arrives as the response to it.
         wire::receive::<Hello>(&mut stream, wire::HELLO_BYTES).await?;
         wire::send(&mut stream, &Err::<(), _>(NO_MEMBER), &[]).await?;
         return Err(io::ErrorKind::PermissionDenied.into());
@@ -114,10 +115,10 @@ fn is_for_a_member(
     chain: Option<&[CertificateDer<'_>]>,
     members: &[String],
 ) -> bool {
-    let Some([own, intermediates @ ..]) = chain else { return false };
+    let Some([certificate, intermediates @ ..]) = chain else { return false };
     let mut hosts = members.iter().filter_map(|address| host_of(address).ok());
     hosts.any(|host| {
-        verifier.verify_server_cert(own, intermediates, &host, &[], UnixTime::now()).is_ok()
+        verifier.verify_server_cert(certificate, intermediates, &host, &[], UnixTime::now()).is_ok()
     })
 }
 

@@ -1,4 +1,10 @@
 //! Asks the other members what their folders hold.
+//!
+//! A member does this to catch up after it may have lost votes or entries, and before a recovery. A
+//! folder is *in doubt* if it began empty or was restored from a copy, until its member has caught
+//! up. A member is *unverified* if it cannot tell whether its disk went back, as after a reboot.
+//! Every log has entry 0, which lists the initial voters, so only further entries come from a
+//! leader.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,13 +83,14 @@ impl Survey {
             voter.network.admission.has_history.store(true, Relaxed);
         }
 
-        let own = Report {
+        let own_report = Report {
             position: voter.network.admission.log.position(),
             voted_for: None,
             status: voter.report(),
         };
-        self.reports.insert(voter.id, own);
+        self.reports.insert(voter.id, own_report);
 
+        // The most up-to-date log that knows the voters decides who they are.
         let informed = self.reports.values().filter(|report| report.status.voters.is_some());
         let newest = informed.max_by_key(|report| report.position.last);
         let named = newest.and_then(|report| report.status.voters.clone());
@@ -140,7 +147,7 @@ impl Survey {
         if self.is_majority(&self.empty()) {
             return self.reports.values().any(Report::shows_history);
         }
-        let is_ahead = |report: &Report| report.position.last > self.most().last;
+        let is_ahead = |report: &Report| report.position.last > self.highest().last;
         self.is_majority(&self.doubted()) && self.reports.values().any(is_ahead)
     }
 
@@ -178,7 +185,7 @@ impl Survey {
     }
 
     /// Returns the highest term and the highest last entry among the voters.
-    pub fn most(&self) -> Position {
+    pub fn highest(&self) -> Position {
         self.of_voters()
             .map(|(_, report)| report.position)
             .fold(Position::default(), Position::join)

@@ -1,4 +1,7 @@
 //! The state that a member's tasks share. As leader, it handles proposals and heartbeats.
+//!
+//! Despite its name, [`Voter`] serves observers too. Entry 0 of the log holds the initial
+//! membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -36,8 +39,8 @@ pub struct Voter {
     pub has_followed: AtomicBool,
     /// The leader's reason for rejecting this member's request to join.
     pub rejection: Mutex<Option<String>>,
-    /// The damage that was found in the folder at startup.
-    pub notes: Vec<String>,
+    /// One line for each damaged file that was found in the folder at startup.
+    pub warnings: Vec<String>,
     /// Held while this voter coordinates a recovery.
     pub recovering: tokio::sync::Mutex<()>,
 }
@@ -48,6 +51,7 @@ pub fn unknown(error: impl Display) -> Failed {
 }
 
 impl Voter {
+    /// Returns the leader. After a recovery, the stored vote names an id that no member has.
     pub fn leader(&self) -> Option<u64> {
         self.metrics.borrow_watched().current_leader.filter(|&id| id != NOBODY)
     }
@@ -104,6 +108,8 @@ impl Voter {
         Status { voters: knows_voters.then_some(voters), observers, ..self.status() }
     }
 
+    /// Whether that member's port refused the last connection, which shows that its process is
+    /// gone.
     pub fn is_refused(&self, id: u64) -> bool {
         self.network.peers.get(id).is_some_and(|peer| peer.is_refused())
     }
@@ -152,7 +158,7 @@ impl Voter {
             session.check(&self.progress(from), lag).map_err(|why| {
                 Failed::Undone(format!("the heartbeats of voter {from} do not count: {why}"))
             })?;
-            peer.lives();
+            peer.note_alive();
         }
         session.heard = Instant::now();
         Ok(())
@@ -171,8 +177,9 @@ impl Voter {
     /// Returns a follower's replication progress, which only the leader knows.
     pub fn progress(&self, id: u64) -> Progress {
         let metrics = self.metrics.borrow_watched();
-        let answered = metrics.heartbeat.as_ref().and_then(|all| Some(**all.get(&id)?.as_ref()?));
-        let matched = metrics.replication.as_ref().and_then(|all| *all.get(&id)?);
+        let answered =
+            metrics.heartbeat.as_ref().and_then(|by_member| Some(**by_member.get(&id)?.as_ref()?));
+        let matched = metrics.replication.as_ref().and_then(|by_member| *by_member.get(&id)?);
         let committed = metrics.local_committed.next_index();
         Progress { answered, matched: matched.next_index(), committed }
     }

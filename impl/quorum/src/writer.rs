@@ -57,6 +57,8 @@ impl Queue {
             for (write, done) in jobs.drain(..) {
                 match write {
                     Write::Append(bytes) => {
+                        // Appends are collected, and are written before any other write, to keep
+                        // the order.
                         batch.body.extend_from_slice(&bytes);
                         batch.waiting.push(done);
                     }

@@ -4,6 +4,10 @@
 //! Each leader appends one entry, so a log is a set of terms. A request and its response are one
 //! step, but the sender keeps counting a response that the receiver has forgotten. A leader's entry
 //! can arrive at any later time, even after that leader has lost its disk.
+//!
+//! A voter that has lost its disk is *empty*, and has a folder with a new id. It asks the others
+//! for their terms and logs, in rounds. The highest ones are its *bound*. It acts as if it had
+//! voted in that term and acknowledged that log, and is *admitted* once it really has the log.
 
 use std::array;
 
@@ -41,7 +45,7 @@ enum Role {
     Asking {
         is_first_round: bool,
         has_seen_change: bool,
-        most: Position,
+        bound: Position,
         empty: u8,
     },
     /// An empty voter that acts as if it had voted in this term and acknowledged this log.
@@ -51,7 +55,7 @@ enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Voter {
     role: Role,
-    at: Position,
+    position: Position,
 }
 
 /// What one voter knows about another.
@@ -66,6 +70,7 @@ struct Knowledge {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State<const N: usize> {
     voters: [Voter; N],
+    /// `knows[a][b]` is what voter `a` knows about voter `b`.
     knows: [[Knowledge; N]; N],
     /// The log of each term's leader, or 0 if the term has none.
     leaders: [Log; 8],
@@ -92,8 +97,16 @@ struct Quorum<const N: usize> {
     wipes: u8,
 }
 
-fn asking(is_first_round: bool) -> Role {
-    Role::Asking { is_first_round, has_seen_change: false, most: Position::default(), empty: 1 }
+#[derive(Clone, Copy, PartialEq)]
+enum Round {
+    First,
+    Later,
+}
+
+/// The role of an empty voter at the start of a round. It counts itself among the empty ones.
+fn asking(round: Round) -> Role {
+    let is_first_round = round == Round::First;
+    Role::Asking { is_first_round, has_seen_change: false, bound: Position::default(), empty: 1 }
 }
 
 impl Voter {
@@ -105,8 +118,8 @@ impl Voter {
     fn promised(self) -> Option<Position> {
         match self.role {
             Role::Asking { .. } => None,
-            Role::Behind(most) => Some(most.join(self.at)),
-            _ => Some(self.at),
+            Role::Behind(bound) => Some(bound.join(self.position)),
+            _ => Some(self.position),
         }
     }
 }
@@ -129,7 +142,7 @@ impl<const N: usize> State<N> {
     }
 
     fn follow(&mut self, voter: usize, term: u8) {
-        self.voters[voter].at.term = term;
+        self.voters[voter].position.term = term;
         if !self.voters[voter].is_empty() {
             self.take_role(voter, Role::Follower);
         }
@@ -137,7 +150,7 @@ impl<const N: usize> State<N> {
 
     fn win(&mut self, voter: usize) {
         self.take_role(voter, Role::Leader);
-        let Position { term, log } = &mut self.voters[voter].at;
+        let Position { term, log } = &mut self.voters[voter].position;
         *log |= 1 << *term;
         if self.leaders[*term as usize] != 0 {
             self.has_two_leaders = true;
@@ -146,11 +159,12 @@ impl<const N: usize> State<N> {
     }
 
     fn append(&mut self, term: u8, voter: usize) {
-        let at = Position { term, log: self.leaders[term as usize] };
+        let position = Position { term, log: self.leaders[term as usize] };
         self.follow(voter, term);
-        self.voters[voter].at = at;
+        self.voters[voter].position = position;
 
-        let leader = self.voters.iter().position(|own| *own == Voter { role: Role::Leader, at });
+        let leader =
+            self.voters.iter().position(|other| *other == Voter { role: Role::Leader, position });
         let Some(leader) = leader else { return };
         self.knows[leader][voter].has_responded = true;
         if self.responses(leader) * 2 > N {
@@ -162,8 +176,9 @@ impl<const N: usize> State<N> {
 
     fn wipe(&mut self, voter: usize, rule: Rule) {
         self.wipes += 1;
-        self.voters[voter].at = Position::default();
-        self.take_role(voter, if rule == Rule::Nothing { Role::Follower } else { asking(true) });
+        self.voters[voter].position = Position::default();
+        let next_role = if rule == Rule::Nothing { Role::Follower } else { asking(Round::First) };
+        self.take_role(voter, next_role);
         self.knows.iter_mut().for_each(|known| known[voter].has_same_folder = false);
     }
 
@@ -171,7 +186,7 @@ impl<const N: usize> State<N> {
     fn ask(&mut self, voter: usize, other: usize, rule: Rule) {
         let theirs = self.voters[other];
         let known = &mut self.knows[voter][other];
-        let Role::Asking { is_first_round, has_seen_change, most, empty } =
+        let Role::Asking { is_first_round, has_seen_change, bound, empty } =
             &mut self.voters[voter].role
         else {
             unreachable!("only an empty voter asks");
@@ -182,26 +197,29 @@ impl<const N: usize> State<N> {
         }
         *known = Knowledge { has_responded: true, has_same_folder: true };
 
-        let counts = rule == Rule::OneRound || !(*is_first_round || *has_seen_change);
-        if counts {
-            *most = most.join(theirs.at);
+        // With two rounds, only a later round counts, and only if no folder has changed since the
+        // one before. The values of any other round are dropped.
+        let round_counts = rule == Rule::OneRound || !(*is_first_round || *has_seen_change);
+        if round_counts {
+            *bound = bound.join(theirs.position);
             if theirs.is_empty() {
                 *empty += 1;
             }
         } else {
-            *most = Position::default();
+            *bound = Position::default();
             *empty = 1;
         }
-        let most = *most;
+        let bound = *bound;
         let is_minority_empty = usize::from(*empty) * 2 <= N;
 
+        // The round goes on until all have responded. If it gives no bound, another one begins.
         if self.responses(voter) < N {
             return;
         }
-        if counts && is_minority_empty {
-            return self.take_role(voter, Role::Behind(most));
+        if round_counts && is_minority_empty {
+            return self.take_role(voter, Role::Behind(bound));
         }
-        self.voters[voter].role = asking(false);
+        self.voters[voter].role = asking(Round::Later);
         self.knows[voter].iter_mut().for_each(|known| known.has_responded = false);
     }
 
@@ -233,7 +251,7 @@ impl<const N: usize> Model for Quorum<N> {
     /// Term 1 has a leader, whose entry no other voter has yet.
     fn init_states(&self) -> Vec<State<N>> {
         let mut state = State {
-            voters: [Voter { role: Role::Follower, at: Position { term: 1, log: 0 } }; N],
+            voters: [Voter { role: Role::Follower, position: Position { term: 1, log: 0 } }; N],
             knows: [[Knowledge::default(); N]; N],
             leaders: [0; 8],
             committed: 0,
@@ -253,8 +271,10 @@ impl<const N: usize> Model for Quorum<N> {
                 Role::Candidate => {
                     let grants = |other: &usize| {
                         let promised = state.voters[*other].promised();
-                        promised
-                            .is_some_and(|own| voter.at.term > own.term && voter.at.log >= own.log)
+                        promised.is_some_and(|promised| {
+                            voter.position.term > promised.term
+                                && voter.position.log >= promised.log
+                        })
                     };
                     let vote = |other| Action::Vote { candidate: id, voter: other };
                     actions.extend(unasked.filter(grants).map(vote));
@@ -262,11 +282,13 @@ impl<const N: usize> Model for Quorum<N> {
                 Role::Asking { .. } => {
                     actions.extend(unasked.map(|other| Action::Ask { empty: id, other }));
                 }
-                Role::Behind(most) if voter.at.log >= most.log => actions.push(Action::Admit(id)),
+                Role::Behind(bound) if voter.position.log >= bound.log => {
+                    actions.push(Action::Admit(id));
+                }
                 Role::Behind(_) | Role::Follower | Role::Leader => {}
             }
 
-            if !voter.is_empty() && voter.at.term < self.terms {
+            if !voter.is_empty() && voter.position.term < self.terms {
                 actions.push(Action::Stand(id));
             }
             if state.wipes < self.wipes {
@@ -276,7 +298,7 @@ impl<const N: usize> Model for Quorum<N> {
             let Some(promised) = voter.promised() else { continue };
             let terms = (promised.term..=self.terms).filter(|&term| {
                 let log = state.leaders[term as usize];
-                log != 0 && log != voter.at.log
+                log != 0 && log != voter.position.log
             });
             actions.extend(terms.map(|term| Action::Append { term, voter: id }));
         }
@@ -286,11 +308,11 @@ impl<const N: usize> Model for Quorum<N> {
         let mut state = before.clone();
         match action {
             Action::Stand(id) => {
-                state.voters[id].at.term += 1;
+                state.voters[id].position.term += 1;
                 state.take_role(id, Role::Candidate);
             }
             Action::Vote { candidate, voter } => {
-                state.follow(voter, state.voters[candidate].at.term);
+                state.follow(voter, state.voters[candidate].position.term);
                 state.knows[candidate][voter].has_responded = true;
             }
             Action::Win(id) => state.win(id),
@@ -298,7 +320,7 @@ impl<const N: usize> Model for Quorum<N> {
             Action::Wipe(id) => state.wipe(id, self.rule),
             Action::Ask { empty, other } => state.ask(empty, other, self.rule),
             Action::Admit(id) => {
-                state.voters[id].at.term = state.voters[id].promised()?.term;
+                state.voters[id].position.term = state.voters[id].promised()?.term;
                 state.take_role(id, Role::Follower);
             }
         }

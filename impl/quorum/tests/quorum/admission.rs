@@ -1,4 +1,10 @@
 //! Voters whose folder is empty, was restored from an older copy, or belongs to another cluster.
+//!
+//! Such a voter may have forgotten entries, and must wait for all others before it takes part.
+//! `roles` returns the leader and the two followers. `wipe` removes a voter's folder, `reboot`
+//! removes what it has noted in the machine's memory, and `running.clear()` kills all voters. A
+//! voter's `awaited` says what it waits for. The file `folder-ids` holds *marks*: the term and the
+//! number of entries that each voter has reported for each of its folders.
 
 use std::fs;
 use std::time::Duration;
@@ -6,19 +12,19 @@ use std::time::Duration;
 use klog_host::os::block_on;
 
 use crate::cluster::{Cluster, LONG, List, NEVER, Voter, until};
-use crate::sessions::DEFAULT;
+use crate::sessions::DEFAULT_TIMEOUT;
 
 /// Checks that this voter reports what it waits for, and that no leader is elected within four
 /// election timeouts.
 pub fn assert_waits(cluster: &Cluster, id: u64, words: &str) {
     until(words, || cluster.voter(id).quorum.awaited().filter(|awaited| awaited.contains(words)));
-    assert!(cluster.voter(id).heartbeat(4 * DEFAULT).is_err());
+    assert!(cluster.voter(id).heartbeat(4 * DEFAULT_TIMEOUT).is_err());
     assert!(cluster.running.values().all(|(voter, _)| voter.heard().is_none()));
 }
 
 /// Starts `count` voters, and waits until all have the command "a".
 pub fn with_a_command(count: u64) -> Cluster {
-    let cluster = Cluster::started(count, DEFAULT);
+    let cluster = Cluster::started(count, DEFAULT_TIMEOUT);
     cluster.propose(1, "a");
     cluster.assert_all_have(&["a"]);
     cluster
@@ -26,7 +32,7 @@ pub fn with_a_command(count: u64) -> Cluster {
 
 #[test]
 fn a_new_quorum_needs_all_its_voters() {
-    let mut cluster = Cluster::new(3, DEFAULT);
+    let mut cluster = Cluster::new(3, DEFAULT_TIMEOUT);
     cluster.start(1);
     cluster.start(2);
     assert_waits(&cluster, 2, "voter 3 at ");
@@ -78,7 +84,7 @@ fn the_folder_of_another_cluster_is_kept_out() {
     (1..=3).for_each(|id| ours.start(id));
     let found = until("the refusal", || ours.voter(3).quorum.foreign_majority());
     assert_eq!(found, ("theirs".into(), "ours".into()));
-    assert!(ours.voter(3).heartbeat(4 * DEFAULT).is_err() && ours.commands(3).is_empty());
+    assert!(ours.voter(3).heartbeat(4 * DEFAULT_TIMEOUT).is_err() && ours.commands(3).is_empty());
     assert_eq!(ours.voter(1).quorum.foreign_majority(), None);
     ours.kill(3);
     ours.assert_all_have(&["a"]);
@@ -88,13 +94,14 @@ fn the_folder_of_another_cluster_is_kept_out() {
     assert!(why.to_string().contains("it belongs to cluster \"theirs\""), "{why}");
 }
 
-/// Waits until voter `id` has durably recorded that voter `of` has entry `index`. `folders` is the
-/// number of folders that voter `of` has run on, and only the last of them is checked.
-fn await_mark(cluster: &Cluster, [id, of]: [u64; 2], folders: usize, index: u64) {
+/// Waits until voter `id` has durably recorded that voter `other` has entry `index`. `folders` is
+/// the number of folders that voter `other` has run on, and only the last of them is checked.
+fn await_mark(cluster: &Cluster, [id, other]: [u64; 2], folders: usize, index: u64) {
     until("the mark", || {
         let file = fs::read(cluster.file(id, "folder-ids")).ok()?;
+        // The JSON follows the file's first line and the record's header.
         let stored: serde_json::Value = serde_json::from_slice(&file[30..]).unwrap();
-        let entries = stored["others"][of.to_string()][folders - 1]["entries"].as_u64()?;
+        let entries = stored["others"][other.to_string()][folders - 1]["entries"].as_u64()?;
         (entries > index).then_some(())
     });
 }
@@ -139,7 +146,7 @@ fn the_leader_recognises_a_follower_that_lacks_what_it_has_acknowledged() {
     fs::write(cluster.file(restored, "log"), earlier).unwrap();
     cluster.reboot(restored);
     cluster.start(restored);
-    assert!(cluster.voter(leader).propose("b".into(), DEFAULT).is_err());
+    assert!(cluster.voter(leader).propose("b".into(), DEFAULT_TIMEOUT).is_err());
     until("the doubt", || cluster.voter(restored).quorum.was_restored().then_some(()));
 
     cluster.start(other);
@@ -168,7 +175,7 @@ fn a_folder_that_returns_after_its_replacement_is_recognised() {
 #[test]
 fn copied_folders_wait_for_each_other_and_go_on_with_the_latest() {
     let mut cluster = with_a_command(3);
-    let copy = |cluster: &mut Cluster, id| {
+    let move_to_copy = |cluster: &mut Cluster, id| {
         let folder = &mut cluster.configs.get_mut(&id).unwrap().folder;
         let files = fs::read_dir(&folder).unwrap();
         folder.set_file_name("copy");
@@ -180,7 +187,7 @@ fn copied_folders_wait_for_each_other_and_go_on_with_the_latest() {
 
     let [whole, restored, stale] = cluster.roles();
     cluster.kill(stale);
-    copy(&mut cluster, restored);
+    move_to_copy(&mut cluster, restored);
     cluster.propose(whole, "b");
     cluster.running.clear();
 
@@ -190,7 +197,7 @@ fn copied_folders_wait_for_each_other_and_go_on_with_the_latest() {
 
     cluster.kill(stale);
     for id in [stale, whole] {
-        copy(&mut cluster, id);
+        move_to_copy(&mut cluster, id);
         cluster.start(id);
     }
     cluster.assert_all_have(&["a", "b"]);

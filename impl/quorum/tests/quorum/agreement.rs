@@ -1,4 +1,9 @@
 //! Elections and replication.
+//!
+//! Each voter's state is the list of the commands that it has applied. `roles` returns the leader
+//! and the two followers, and `running.clear()` kills all voters. `heard` returns a value only on a
+//! leader that a majority has confirmed. `LONG` bounds what must happen, `SHORT` is the wait for
+//! what must not, and the election timeout `NEVER` keeps the timer from starting an election.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -15,16 +20,19 @@ fn three_voters_agree_on_the_commands_of_many_threads() {
     let propose = |number: u64| {
         let committed = cluster.voter(number % 3 + 1).propose(number.to_string().into(), LONG);
         let committed = committed.unwrap();
-        let place: usize = str::from_utf8(&committed.reply).unwrap().parse().unwrap();
-        (committed.index, place, number.to_string())
+        // The reply is the length of the list after the command.
+        let list_length: usize = str::from_utf8(&committed.reply).unwrap().parse().unwrap();
+        (committed.index, list_length, number.to_string())
     };
-    let mut told: Vec<_> = thread::scope(|scope| {
+
+    let mut results: Vec<_> = thread::scope(|scope| {
         let threads: Vec<_> = (0..120).map(|number| scope.spawn(move || propose(number))).collect();
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
-    told.sort();
-    assert!(told.iter().map(|&(_, place, _)| place).eq(1..=120));
-    cluster.assert_all_have(&told.iter().map(|(_, _, command)| command).collect::<Vec<_>>());
+
+    results.sort();
+    assert!(results.iter().map(|&(_, list_length, _)| list_length).eq(1..=120));
+    cluster.assert_all_have(&results.iter().map(|(_, _, command)| command).collect::<Vec<_>>());
 }
 
 #[test]
@@ -35,6 +43,7 @@ fn any_majority_resumes_the_quorum() {
         cluster.start(first);
         cluster.start(second);
         cluster.propose(first, "a");
+
         let leader = cluster.leader();
         cluster.start(late);
         cluster.propose(late, "b");
@@ -48,10 +57,12 @@ fn a_killed_leader_is_replaced_without_the_timeout() {
     let mut cluster = Cluster::started(3, NEVER);
     cluster.propose(1, "a");
     cluster.assert_all_have(&["a"]);
+
     let [leader, follower, _] = cluster.roles();
     cluster.kill(leader);
     cluster.leader();
     cluster.propose(follower, "b");
+
     cluster.start(leader);
     cluster.assert_all_have(&["a", "b"]);
 }
@@ -64,11 +75,13 @@ fn a_leader_that_shuts_down_hands_over_and_frees_port_and_folder() {
     cluster.add_relays();
     (1..=3).for_each(|id| cluster.start(id));
     cluster.propose(1, "a");
+
     let [leader, follower, _] = cluster.roles();
     let (old, _) = cluster.running.remove(&leader).unwrap();
     old.shut_down();
     assert_eq!((old.leader(), old.failure()), (None, None));
     assert!(old.propose("late".into(), LONG).unwrap_err().0.contains("has stopped"));
+
     cluster.leader();
     cluster.propose(follower, "b");
     cluster.start(leader);
@@ -81,9 +94,11 @@ fn a_minority_commits_nothing() {
     cluster.running.clear();
     cluster.start(1);
     cluster.start(2);
+
     let why = cluster.voter(1).propose("lost".into(), SHORT).unwrap_err().0;
     assert!(why.contains(" in 200 ms; "), "{why}");
     assert!(cluster.voter(2).heartbeat(SHORT).is_err());
+
     cluster.start(5);
     cluster.propose(2, "a");
     cluster.assert_all_have(&["a"]);
@@ -92,20 +107,25 @@ fn a_minority_commits_nothing() {
 #[test]
 fn a_leader_that_is_cut_off_commits_nothing_and_loses_its_tail() {
     let mut cluster = Cluster::new(3, Duration::from_millis(500));
+    // Setting a voter's flag drops all of its traffic.
     let cuts = cluster.add_relays();
     (1..=3).for_each(|id| cluster.start(id));
     cluster.propose(1, "a");
     let [old, follower, _] = cluster.roles();
+
     cuts[&old].store(true, SeqCst);
     assert!(cluster.voter(old).propose("lost".into(), SHORT).is_err());
     until("the lease's end", || cluster.voter(old).heard().is_none().then_some(()));
     assert!(cluster.voter(old).heartbeat(SHORT).is_err());
-    let heard = until("a leader", || cluster.running.values().find_map(|(it, _)| it.heard()));
+
+    let heard = until("a leader", || cluster.running.values().find_map(|(voter, _)| voter.heard()));
     assert!(!heard[&old].is_refused, "silence is no refusal");
     cluster.voter(follower).heartbeat(LONG).unwrap();
     cluster.propose(follower, "b");
+
     cuts[&old].store(false, SeqCst);
     cluster.assert_all_have(&["a", "b"]);
+
     // The truncation must survive a restart.
     cluster.kill(old);
     cluster.start(old);
@@ -118,11 +138,13 @@ fn all_voters_restart_from_their_logs_at_other_addresses() {
     cluster.propose(1, "a");
     cluster.propose(2, "b");
     cluster.running.clear();
+
     let addresses = [1, 2, 3].map(|id| (id, cluster.reserve_address()));
     for config in cluster.configs.values_mut() {
         config.voters = addresses.clone().into();
         config.listen.clone_from(&config.voters[&config.id]);
     }
+
     (1..=3).rev().for_each(|id| cluster.start(id));
     cluster.assert_all_have(&["a", "b"]);
 }
@@ -145,6 +167,7 @@ fn a_lagging_voter_gets_a_snapshot_and_all_restart_from_theirs() {
     let mut cluster = Cluster::started(3, TIMEOUT);
     let [leader, _, lagging] = cluster.roles();
     cluster.kill(lagging);
+
     thread::scope(|scope| {
         for thread in 0..50 {
             let cluster = &cluster;
@@ -153,12 +176,16 @@ fn a_lagging_voter_gets_a_snapshot_and_all_restart_from_theirs() {
             });
         }
     });
+
+    // So many commands make the leader take a snapshot and purge its log.
     let commands = cluster.commands(leader);
     let log = cluster.file(leader, "log");
     until("the purge", || (fs::metadata(&log).unwrap().len() < 40_000).then_some(()));
+
     cluster.start(lagging);
     cluster.assert_all_have(&commands);
     assert!(cluster.was_restored(lagging) && !cluster.was_restored(leader));
+
     cluster.running.clear();
     (1..=3).for_each(|id| cluster.start(id));
     assert!((1..=3).all(|id| cluster.was_restored(id)));

@@ -1,4 +1,6 @@
 //! A test cluster of voters in one process. Each state machine is a list of the applied commands.
+//!
+//! A *relay* is a TCP proxy between two voters, with which a test drops their traffic.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,6 +25,7 @@ pub const SHORT: Duration = Duration::from_millis(200);
 /// An election timeout longer than any test, so that the timer never starts an election.
 pub const NEVER: Duration = Duration::from_secs(3600);
 
+/// The state machine. Some commands, such as "panic" and "version 1", have a special effect.
 #[derive(Clone, Default)]
 pub struct List {
     pub commands: Arc<Mutex<Vec<String>>>,
@@ -136,7 +139,7 @@ pub struct Cluster {
     pub configs: BTreeMap<u64, Config>,
     /// The largest chunk of bytes that a relay forwards to each voter. A larger chunk stalls its
     /// connection permanently.
-    pub widths: BTreeMap<u64, Arc<AtomicUsize>>,
+    pub chunk_limits: BTreeMap<u64, Arc<AtomicUsize>>,
     /// The extra time that each voter's writes take. It is read when the voter starts.
     pub flushes: BTreeMap<u64, Duration>,
     ports: Vec<ReservedPort>,
@@ -165,11 +168,11 @@ impl Cluster {
         };
 
         let configs = (1..=count).map(|id| (id, config(id))).collect();
-        let widths = (1..=count).map(|id| (id, Arc::new(usize::MAX.into()))).collect();
+        let chunk_limits = (1..=count).map(|id| (id, Arc::new(usize::MAX.into()))).collect();
         Self {
             running: BTreeMap::new(),
             configs,
-            widths,
+            chunk_limits,
             flushes: BTreeMap::new(),
             ports,
             _folder: folder,
@@ -191,6 +194,7 @@ impl Cluster {
         address
     }
 
+    /// Waits until every running voter has caught up on what its folder may have lacked.
     pub fn await_admissions(&self) {
         let is_admitted = |(voter, _): &(Voter, List)| voter.quorum.is_admitted();
         until("all to catch up", || self.running.values().all(is_admitted).then_some(()));
@@ -199,9 +203,10 @@ impl Cluster {
     /// Configures an observer that the other members reach through a relay, which can drop data.
     pub fn add_observer(&mut self, id: u64) {
         let listen = self.reserve_address();
-        let width = Arc::new(AtomicUsize::new(usize::MAX));
-        self.widths.insert(id, width.clone());
-        let address = relay(listen.clone(), Arc::new(move |bytes| bytes > width.load(SeqCst)));
+        let chunk_limit = Arc::new(AtomicUsize::new(usize::MAX));
+        self.chunk_limits.insert(id, chunk_limit.clone());
+        let address =
+            relay(listen.clone(), Arc::new(move |bytes| bytes > chunk_limit.load(SeqCst)));
 
         let first = self.configs[&1].clone();
         let folder = first.folder.with_file_name(id.to_string());
@@ -214,7 +219,8 @@ impl Cluster {
         std::fs::remove_dir_all(&self.configs[&id].folder).unwrap();
     }
 
-    /// Removes a stopped voter's note from the machine's memory.
+    /// Simulates a reboot of a stopped voter's machine. It removes the note of the voter's term and
+    /// last entry that is kept in the machine's memory.
     pub fn reboot(&self, id: u64) {
         let address = crc_fast::crc32_iscsi(self.configs[&id].address.as_bytes());
         if let Some(memory) = OsFiles::shared().memory() {
@@ -300,9 +306,9 @@ impl Cluster {
         for (from, config) in &mut self.configs {
             for (to, address) in &mut config.voters {
                 let cuts = [from, to].map(|id| Arc::clone(&cuts[id]));
-                let width = self.widths[to].clone();
+                let chunk_limit = self.chunk_limits[to].clone();
                 let loses = move |bytes| {
-                    bytes > width.load(SeqCst) || cuts.iter().any(|cut| cut.load(SeqCst))
+                    bytes > chunk_limit.load(SeqCst) || cuts.iter().any(|cut| cut.load(SeqCst))
                 };
                 *address = relay(address.clone(), Arc::new(loses));
             }
@@ -339,10 +345,10 @@ fn relay(target: String, loses: Loses) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     thread::spawn(move || {
-        for near in listener.incoming().flatten() {
-            let Ok(far) = TcpStream::connect(&target) else { continue };
-            let back = (far.try_clone().unwrap(), near.try_clone().unwrap());
-            for (mut source, stream) in [(near, far), back] {
+        for caller in listener.incoming().flatten() {
+            let Ok(callee) = TcpStream::connect(&target) else { continue };
+            let back = (callee.try_clone().unwrap(), caller.try_clone().unwrap());
+            for (mut source, stream) in [(caller, callee), back] {
                 let mut sink = Lossy { stream, loses: loses.clone(), is_stalled: false };
                 thread::spawn(move || {
                     let _ = sink.stream.set_nodelay(true);

@@ -1,4 +1,8 @@
 //! One file of one of three voters is damaged or lost.
+//!
+//! Each test has three roles. The *whole* voter and the *victim* have committed a command, and the
+//! *stale* one has missed it. The victim's file is then damaged. If the victim may have lost the
+//! command, it must wait for the whole voter, and not form a majority with the stale one.
 
 use std::fs;
 use std::path::Path;
@@ -6,10 +10,10 @@ use std::path::Path;
 use klog_host::os::block_on;
 
 use crate::cluster::{Cluster, LONG, NEVER, SHORT, until};
-use crate::sessions::DEFAULT;
+use crate::sessions::DEFAULT_TIMEOUT;
 
 #[derive(Clone, Copy, Debug)]
-enum Harm {
+enum Damage {
     Remove,
     /// Flips a bit of the byte at this position.
     Flip(usize),
@@ -17,7 +21,7 @@ enum Harm {
     FlipLast,
 }
 
-impl Harm {
+impl Damage {
     fn inflict(self, path: &Path) {
         let mut bytes = fs::read(path).unwrap();
         match self {
@@ -30,18 +34,22 @@ impl Harm {
 }
 
 /// Commits a command on the leader and the victim alone, and stops all voters. The election timeout
-/// is too long for any marks to be stored, so the victim must notice damage by itself.
+/// is too long for any voter to store how far the others are, so the victim must notice damage by
+/// itself.
 fn stopped_after(command: &str) -> (Cluster, [u64; 3]) {
     let mut cluster = Cluster::started(3, NEVER);
     let roles @ [whole, victim, stale] = cluster.roles();
     block_on(cluster.voter(victim).quorum.name_cluster("ours"));
+
     cluster.kill(stale);
     cluster.propose(whole, command);
     if command.len() > 30 << 20 {
+        // A command this large is replaced by a snapshot.
         let log = cluster.file(victim, "log");
         let is_purged = || fs::metadata(&log).unwrap().len() < 1000;
         until("the purge", || is_purged().then_some(()));
     }
+
     cluster.running.clear();
     (cluster, roles)
 }
@@ -56,6 +64,7 @@ fn survives(cluster: &mut Cluster, [whole, victim, stale]: [u64; 3]) -> bool {
         assert!(cluster.voter(stale).heartbeat(SHORT).is_err());
         cluster.start(whole);
     }
+
     cluster.propose(stale, "b");
     cluster.assert_all_have(&["a", "b"]);
     cluster.await_admissions();
@@ -64,22 +73,23 @@ fn survives(cluster: &mut Cluster, [whole, victim, stale]: [u64; 3]) -> bool {
 
 #[test]
 fn no_single_file_loses_a_committed_command() {
+    // Each case has a file, its damage, and whether the victim must wait for the whole voter.
     let cases = [
-        ("log", Harm::FlipLast, false),
-        ("log", Harm::Flip(12), true),
-        ("log", Harm::Flip(40), true),
-        ("log", Harm::Remove, true),
-        ("folder-ids", Harm::FlipLast, true),
-        ("folder-ids", Harm::Remove, true),
-        ("origin", Harm::Remove, false),
-        ("cluster", Harm::FlipLast, false),
-        ("cluster", Harm::Remove, false),
-        ("lock", Harm::Remove, false),
+        ("log", Damage::FlipLast, false),
+        ("log", Damage::Flip(12), true),
+        ("log", Damage::Flip(40), true),
+        ("log", Damage::Remove, true),
+        ("folder-ids", Damage::FlipLast, true),
+        ("folder-ids", Damage::Remove, true),
+        ("origin", Damage::Remove, false),
+        ("cluster", Damage::FlipLast, false),
+        ("cluster", Damage::Remove, false),
+        ("lock", Damage::Remove, false),
     ];
-    for (name, harm, waits) in cases {
+    for (name, damage, waits) in cases {
         let (mut cluster, roles) = stopped_after("a");
-        harm.inflict(&cluster.file(roles[1], name));
-        assert_eq!(survives(&mut cluster, roles), waits, "{name}: {harm:?}");
+        damage.inflict(&cluster.file(roles[1], name));
+        assert_eq!(survives(&mut cluster, roles), waits, "{name}: {damage:?}");
     }
 }
 
@@ -87,8 +97,9 @@ fn no_single_file_loses_a_committed_command() {
 fn a_flipped_bit_in_a_long_last_record_sets_the_log_aside() {
     let (mut cluster, roles) = stopped_after(&format!("a\n{}", "x".repeat(5000)));
     let log = cluster.file(roles[1], "log");
-    Harm::FlipLast.inflict(&log);
+    Damage::FlipLast.inflict(&log);
     let damaged = fs::read(&log).unwrap();
+
     assert!(survives(&mut cluster, roles));
     assert_eq!(fs::read(cluster.file(roles[1], "log.damaged")).unwrap(), damaged);
     assert!(cluster.voter(roles[1]).quorum.damage()[0].contains("is set aside"));
@@ -97,21 +108,21 @@ fn a_flipped_bit_in_a_long_last_record_sets_the_log_aside() {
 #[test]
 #[ignore = "slow"]
 fn a_damaged_or_missing_snapshot_is_replaced() {
-    for harm in [Harm::Remove, Harm::FlipLast] {
+    for damage in [Damage::Remove, Damage::FlipLast] {
         let (mut cluster, roles) = stopped_after(&format!("a\n{}", "x".repeat((32 << 20) - 2)));
-        harm.inflict(&cluster.file(roles[1], "snapshot"));
+        damage.inflict(&cluster.file(roles[1], "snapshot"));
         assert!(survives(&mut cluster, roles));
     }
 }
 
 #[test]
 fn an_empty_voter_stays_empty_without_its_marker() {
-    for harm in [Harm::Remove, Harm::FlipLast] {
+    for damage in [Damage::Remove, Damage::FlipLast] {
         let (mut cluster, roles @ [_, victim, _]) = stopped_after("a");
         fs::remove_dir_all(&cluster.configs[&victim].folder).unwrap();
         cluster.start(victim);
         cluster.kill(victim);
-        harm.inflict(&cluster.file(victim, "catching-up"));
+        damage.inflict(&cluster.file(victim, "catching-up"));
         assert!(survives(&mut cluster, roles));
     }
 }
@@ -126,17 +137,21 @@ fn a_torn_tail_needs_no_third_voter() {
 
 #[test]
 fn a_log_that_has_lost_its_end_is_noticed_without_another_voter() {
-    let mut cluster = Cluster::started(3, DEFAULT);
+    let mut cluster = Cluster::started(3, DEFAULT_TIMEOUT);
     let earlier = fs::read(cluster.file(1, "log")).unwrap();
     let index = cluster.voter(1).propose("a".into(), LONG).unwrap().index;
+
     until("its own mark", || {
         let file = fs::read(cluster.file(1, "folder-ids")).unwrap();
+        // The JSON follows the file's first line and the record's header.
         let stored: serde_json::Value = serde_json::from_slice(&file[30..]).unwrap();
         (stored["own"]["entries"].as_u64()? > index).then_some(())
     });
+
     cluster.running.clear();
     fs::write(cluster.file(1, "log"), earlier).unwrap();
     cluster.reboot(1);
+
     cluster.start(1);
     assert!(cluster.voter(1).quorum.awaited().unwrap().contains("restored"));
 }

@@ -1,4 +1,10 @@
 //! Observers, and changes to the set of voters.
+//!
+//! `Promote` makes an observer a voter, `Demote` does the reverse, and `Forget` removes an
+//! observer. `running.clear()` kills all members, and `wipe` also removes one's folder.
+//! `chunk_limits` of 0 drops all traffic to a member. A member's `awaited` says what it waits for.
+//! The command "version 1" sets the state machine's version to one that allows no change of the
+//! members.
 
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -6,7 +12,7 @@ use klog_host::os::block_on;
 use klog_quorum::Change::{self, Demote, Forget, Promote};
 
 use crate::cluster::{Cluster, LONG, SHORT, until};
-use crate::sessions::DEFAULT;
+use crate::sessions::DEFAULT_TIMEOUT;
 
 /// Asks the leader to apply this change to member `id`.
 fn change(cluster: &Cluster, id: u64, change: Change) -> Result<(), String> {
@@ -28,7 +34,7 @@ pub fn join(cluster: &mut Cluster, id: u64) {
 
 #[test]
 fn an_observer_joins_while_a_voter_is_down_and_makes_no_majority() {
-    let mut cluster = Cluster::started(3, DEFAULT);
+    let mut cluster = Cluster::started(3, DEFAULT_TIMEOUT);
     let [leader, one, other] = cluster.roles();
     cluster.kill(one);
     join(&mut cluster, 4);
@@ -36,25 +42,27 @@ fn an_observer_joins_while_a_voter_is_down_and_makes_no_majority() {
     cluster.assert_all_have(&["a"]);
 
     cluster.kill(other);
-    assert!(cluster.voter(leader).propose("b".into(), DEFAULT).is_err());
+    assert!(cluster.voter(leader).propose("b".into(), DEFAULT_TIMEOUT).is_err());
 }
 
 #[test]
 fn the_heartbeats_of_an_observer_that_gets_no_entries_do_not_count() {
-    let mut cluster = Cluster::started(1, DEFAULT);
+    let mut cluster = Cluster::started(1, DEFAULT_TIMEOUT);
     join(&mut cluster, 2);
-    cluster.widths[&2].store(0, SeqCst);
+    cluster.chunk_limits[&2].store(0, SeqCst);
 
     let is_refused =
         || cluster.voter(2).heartbeat(SHORT).err().filter(|error| error.0.contains("do not count"));
     until("the refusal", is_refused);
-    until("its silence", || cluster.voter(1).heard().filter(|heard| heard[&2].silence > DEFAULT));
+    until("its silence", || {
+        cluster.voter(1).heard().filter(|heard| heard[&2].silence > DEFAULT_TIMEOUT)
+    });
     assert!(change(&cluster, 2, Promote).unwrap_err().contains("has not caught up"));
 }
 
 #[test]
 fn the_voters_are_all_exchanged_and_survive_a_snapshot_and_an_outage_with_a_lost_folder() {
-    let mut cluster = Cluster::started(1, DEFAULT);
+    let mut cluster = Cluster::started(1, DEFAULT_TIMEOUT);
     assert!(change(&cluster, 1, Demote).unwrap_err().contains("the last voter"));
     for id in 2..=4 {
         join(&mut cluster, id);
@@ -67,6 +75,7 @@ fn the_voters_are_all_exchanged_and_survive_a_snapshot_and_an_outage_with_a_lost
     cluster.kill(1);
     change(&cluster, 1, Forget).unwrap();
 
+    // So many commands make every voter take a snapshot and purge its log.
     std::thread::scope(|scope| {
         for _ in 0..25 {
             scope.spawn(|| (0..80).for_each(|_| cluster.propose(2, "a")));
@@ -94,7 +103,7 @@ fn the_voters_are_all_exchanged_and_survive_a_snapshot_and_an_outage_with_a_lost
 
 #[test]
 fn a_voter_that_has_missed_the_changes_follows_a_leader_that_it_never_knew() {
-    let mut cluster = Cluster::started(3, DEFAULT);
+    let mut cluster = Cluster::started(3, DEFAULT_TIMEOUT);
     cluster.kill(3);
     for (new, old) in [(4, 1), (5, 2)] {
         join(&mut cluster, new);
@@ -110,7 +119,7 @@ fn a_voter_that_has_missed_the_changes_follows_a_leader_that_it_never_knew() {
 
 #[test]
 fn a_change_that_was_cut_short_is_completed_after_a_restart() {
-    let mut cluster = Cluster::started(1, DEFAULT);
+    let mut cluster = Cluster::started(1, DEFAULT_TIMEOUT);
     cluster.flushes.insert(2, SHORT);
     join(&mut cluster, 2);
     until("the joint entry", || {
@@ -127,15 +136,15 @@ fn a_change_that_was_cut_short_is_completed_after_a_restart() {
 
 #[test]
 fn nobody_joins_at_version_1_or_in_the_place_of_one_that_runs() {
-    let mut cluster = Cluster::started(1, DEFAULT);
-    let says = |cluster: &Cluster, words| {
+    let mut cluster = Cluster::started(1, DEFAULT_TIMEOUT);
+    let await_reason = |cluster: &Cluster, words| {
         until(words, || cluster.voter(2).quorum.awaited().filter(|awaited| awaited.contains(words)))
     };
 
     cluster.propose(1, "version 1");
     cluster.add_observer(2);
     cluster.start(2);
-    says(&cluster, "fixed until metadata version 2");
+    await_reason(&cluster, "fixed until metadata version 2");
     cluster.propose(1, "version 2");
     cluster.await_admissions();
 
@@ -143,14 +152,14 @@ fn nobody_joins_at_version_1_or_in_the_place_of_one_that_runs() {
     cluster.add_observer(2);
     cluster.configs.get_mut(&2).unwrap().folder.set_file_name("twin");
     cluster.start(2);
-    says(&cluster, "a broker 2 runs at");
+    await_reason(&cluster, "a broker 2 runs at");
     drop(first);
     cluster.assert_all_have(&["version 1", "version 2"]);
 }
 
 #[test]
 fn added_voters_move_with_the_settings_unless_those_name_an_address_that_was_left() {
-    let mut cluster = Cluster::started(1, DEFAULT);
+    let mut cluster = Cluster::started(1, DEFAULT_TIMEOUT);
     for id in 2..=3 {
         join(&mut cluster, id);
         change(&cluster, id, Promote).unwrap();
@@ -182,7 +191,7 @@ fn added_voters_move_with_the_settings_unless_those_name_an_address_that_was_lef
 
 #[test]
 fn a_retired_member_rejoins_unless_its_id_was_reused() {
-    let mut cluster = Cluster::started(1, DEFAULT);
+    let mut cluster = Cluster::started(1, DEFAULT_TIMEOUT);
     join(&mut cluster, 2);
     let retired = cluster.configs[&2].clone();
     let retire = |cluster: &mut Cluster| {

@@ -1,4 +1,8 @@
 //! Malformed input and misconfigured peers on a voter's port.
+//!
+//! A frame is its length in 4 bytes, the length of a JSON message in 8 bytes, that message, and a
+//! payload. The first message on a connection is a hello, to which the voter responds
+//! `{"Ok":null}`.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -7,8 +11,9 @@ use crate::agreement::TIMEOUT;
 use crate::cluster::{Cluster, LONG, SHORT, until};
 
 pub fn frame_with(json: &str, payload: &[u8]) -> Vec<u8> {
-    let lengths = ((8 + json.len() + payload.len()) as u32, json.len() as u64);
-    [&lengths.0.to_be_bytes()[..], &lengths.1.to_be_bytes(), json.as_bytes(), payload].concat()
+    let frame_length = (8 + json.len() + payload.len()) as u32;
+    let json_length = json.len() as u64;
+    [&frame_length.to_be_bytes()[..], &json_length.to_be_bytes(), json.as_bytes(), payload].concat()
 }
 
 fn frame(json: &str) -> Vec<u8> {
@@ -16,7 +21,7 @@ fn frame(json: &str) -> Vec<u8> {
 }
 
 /// Returns what the voter sends before it closes the connection.
-fn last_words(mut stream: &TcpStream) -> String {
+fn read_until_closed(mut stream: &TcpStream) -> String {
     let mut said = Vec::new();
     if let Err(error) = stream.read_to_end(&mut said) {
         assert_eq!(error.kind(), ErrorKind::ConnectionReset);
@@ -35,20 +40,24 @@ fn garbage_closes_its_connection_and_harms_nothing() {
         stream.write_all(bytes).unwrap();
         stream
     };
+
     let hello = format!(r#"{{"version":1,"from":{follower},"to":{leader},"voters":[1,2,3]}}"#);
     let hello = frame(&hello);
     let garbage: [&[u8]; 5] =
         [b"GET / HTTP/1.1\r\n\r\n", &[0x7f, 0xff, 0xff, 0xff], &[0; 4], &frame("{"), &frame("[]")];
     for bytes in garbage {
-        assert_eq!(last_words(&send(bytes)), "");
-        last_words(&send(&[&hello, bytes].concat()));
+        assert_eq!(read_until_closed(&send(bytes)), "");
+        read_until_closed(&send(&[&hello, bytes].concat()));
     }
+
+    // Unfinished messages block nobody. The oldest connections without a hello are closed.
     let half = send(&[&hello, &frame(r#""Propose""#)[..15]].concat());
     let idle: Vec<_> = (0..100).map(|_| send(&hello[..9])).collect();
     cluster.propose(follower, "a");
-    assert_eq!(last_words(&idle[0]), "");
+    assert_eq!(read_until_closed(&idle[0]), "");
     half.shutdown(Shutdown::Write).unwrap();
-    assert!(last_words(&half).ends_with(r#"{"Ok":null}"#));
+    assert!(read_until_closed(&half).ends_with(r#"{"Ok":null}"#));
+
     cluster.assert_all_have(&["a"]);
     assert_eq!(cluster.leader(), leader);
 }
@@ -61,6 +70,7 @@ fn voters_that_disagree_on_who_is_who_do_not_talk() {
     cluster.configs.get_mut(&2).unwrap().voters.remove(&3);
     cluster.start(1);
     cluster.start(2);
+
     for refusal in ["it is voter 2 of {1, 2}, not 2 of {1, 2, 3}", "not 3 of {1, 2, 3}"] {
         until(refusal, || {
             cluster.voter(1).heartbeat(SHORT).unwrap_err().0.contains(refusal).then_some(())

@@ -1,4 +1,10 @@
-//! Most voters lose their folders. The state machine adds the command "fork" to a new history.
+//! Most voters lose their folders.
+//!
+//! The quorum then waits until an operator calls `recover` and accepts the loss. It continues with
+//! a *new history* from the most up-to-date surviving log, whose member is the `source`. Each
+//! member's state is the list of its commands, and the state machine adds the command "fork" where
+//! a new history begins. `wipe` kills a member and removes its folder, and `chunk_limits` of 0
+//! drops all traffic to a member.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::{fs, thread};
@@ -29,10 +35,12 @@ fn assert_continues_from(cluster: &Cluster, commands: &[&str]) {
 fn with_a_stale_survivor() -> Cluster {
     let mut cluster = with_a_command(3);
     join(&mut cluster, 4);
-    until("the observer's entry", || knows(&cluster).then_some(()));
+    until("the observer's entry", || knows_observer(&cluster).then_some(()));
+
     cluster.kill(3);
     cluster.propose(1, "b");
     cluster.assert_all_have(&["a", "b"]);
+
     cluster.wipe(1);
     cluster.wipe(2);
     cluster.start(3);
@@ -40,7 +48,7 @@ fn with_a_stale_survivor() -> Cluster {
 }
 
 /// Whether voter 3 has the entry that adds observer 4.
-fn knows(cluster: &Cluster) -> bool {
+fn knows_observer(cluster: &Cluster) -> bool {
     String::from_utf8_lossy(&fs::read(cluster.file(3, "log")).unwrap()).contains(r#""4":{"#)
 }
 
@@ -49,6 +57,7 @@ fn the_voters_continue_from_an_observer_only_once_the_loss_is_accepted() {
     let mut cluster = with_a_stale_survivor();
     cluster.start(1);
     assert!(recover(&cluster, true).unwrap_err().contains("all voters must run"));
+
     cluster.start(2);
     let plan = recover(&cluster, false).unwrap();
     let states: Vec<_> = plan.members.values().map(|holding| holding.state).collect();
@@ -59,6 +68,7 @@ fn the_voters_continue_from_an_observer_only_once_the_loss_is_accepted() {
     assert!(recover(&cluster, true).unwrap().is_done);
     assert_continues_from(&cluster, &["a", "b"]);
     assert_eq!(recover(&cluster, true).unwrap().source, None);
+
     cluster.running.clear();
     (1..=4).for_each(|id| cluster.start(id));
     cluster.assert_all_have(&["a", "b", "fork", "next"]);
@@ -93,22 +103,26 @@ fn recoveries_at_the_same_time_begin_one_history() {
 fn observers_that_were_out_of_reach_give_up_the_lost_history() {
     let mut cluster = with_a_command(3);
     join(&mut cluster, 4);
-    until("the observer's entry", || knows(&cluster).then_some(()));
+    until("the observer's entry", || knows_observer(&cluster).then_some(()));
     cluster.kill(3);
+
     // The surviving voter has never heard of observer 5.
     join(&mut cluster, 5);
     cluster.propose(1, "lost");
     cluster.assert_all_have(&["a", "lost"]);
+
     for id in [4, 5] {
-        cluster.widths[&id].store(0, SeqCst);
+        cluster.chunk_limits[&id].store(0, SeqCst);
     }
     cluster.wipe(1);
     cluster.wipe(2);
     (1..=3).for_each(|id| cluster.start(id));
+
     let done = recover(&cluster, true).unwrap();
     assert_eq!((done.source, done.members[&4].state), (Some(3), State::Silent));
+
     for id in [4, 5] {
-        cluster.widths[&id].store(usize::MAX, SeqCst);
+        cluster.chunk_limits[&id].store(usize::MAX, SeqCst);
     }
     assert_continues_from(&cluster, &["a"]);
 }
@@ -118,12 +132,15 @@ fn the_only_voter_founds_no_second_quorum_beside_its_observer() {
     let mut cluster = with_a_command(1);
     join(&mut cluster, 2);
     cluster.assert_all_have(&["a"]);
+
     cluster.wipe(1);
     cluster.start(1);
     assert_waits(&cluster, 1, "voters [1] are empty and a majority");
+
     cluster.kill(2);
     assert_waits(&cluster, 1, "klog quorum recover");
     assert!(recover(&cluster, true).unwrap_err().contains("no running broker has any metadata"));
+
     cluster.start(2);
     assert_eq!(recover(&cluster, true).unwrap().source, Some(2));
     assert_continues_from(&cluster, &["a"]);
@@ -137,12 +154,14 @@ fn the_only_voter_waits_if_its_backup_is_older_than_an_observer() {
     let backup = backup.map(|path| (fs::read(&path).unwrap(), path));
     cluster.propose(1, "b");
     cluster.assert_all_have(&["a", "b"]);
+
     cluster.kill(1);
     for (bytes, path) in backup {
         fs::write(path, bytes).unwrap();
     }
     cluster.start(1);
     assert_waits(&cluster, 1, "have older metadata than an observer");
+
     assert!(recover(&cluster, true).unwrap().is_done);
     assert_continues_from(&cluster, &["a", "b"]);
 }

@@ -1,11 +1,16 @@
 //! A voter's disk silently goes back, or the voter cannot tell because its machine has restarted.
+//!
+//! A running voter keeps a *note* of its term and last entry in the machine's memory, which reveals
+//! a disk that went back. A reboot erases the note. The voter then waits briefly for all others,
+//! and makes do with a majority. A *strict* voter needs a majority of the *other* voters instead.
+//! `assert_waits` checks that a voter gives this reason for waiting, and that no leader is elected.
 
 use std::fs;
 use std::sync::atomic::Ordering::SeqCst;
 
 use crate::admission::{assert_waits, with_a_command};
 use crate::cluster::{Cluster, until};
-use crate::sessions::DEFAULT;
+use crate::sessions::DEFAULT_TIMEOUT;
 
 const REMEDY: &str = "without klog.quorum.strict";
 
@@ -24,12 +29,14 @@ fn strict(mut cluster: Cluster) -> Cluster {
 fn commit_and_roll_back(cluster: &mut Cluster, ids: &[u64]) {
     let files = ["log", "folder-ids"].map(|name| cluster.file(ids[0], name));
     let snapshot = files.map(|path| (fs::read(&path).unwrap(), path));
+
     for &id in ids {
         cluster.start(id);
     }
     let leader = until("a leader", || ids.iter().find(|&&id| cluster.voter(id).heard().is_some()));
     cluster.propose(*leader, "b");
     cluster.running.retain(|id, _| !ids.contains(id));
+
     for (bytes, path) in snapshot {
         fs::write(path, bytes).unwrap();
     }
@@ -68,9 +75,9 @@ fn a_voter_that_returns_with_the_others_still_outvotes_a_wrong_disk() {
     let mut cluster = stopped(3);
     commit_and_roll_back(&mut cluster, &[1, 2]);
     // The wait for the last voter is a few election timeouts, which a busy machine must not use up.
-    cluster.configs.values_mut().for_each(|config| config.election_timeout = 4 * DEFAULT);
+    cluster.configs.values_mut().for_each(|config| config.election_timeout = 4 * DEFAULT_TIMEOUT);
     start_after_a_reboot(&mut cluster, &[1, 3]);
-    assert!(cluster.voter(1).propose("stale".into(), DEFAULT).is_err());
+    assert!(cluster.voter(1).propose("stale".into(), DEFAULT_TIMEOUT).is_err());
     start_after_a_reboot(&mut cluster, &[2]);
     cluster.assert_all_have(&["a", "b"]);
 }
@@ -90,17 +97,20 @@ fn a_strict_bare_majority_waits_after_a_reboot_and_a_further_restart() {
 
 #[test]
 fn a_strict_voter_does_not_follow_the_leader_that_it_has_deposed() {
-    let mut cluster = strict(Cluster::new(3, DEFAULT));
+    let mut cluster = strict(Cluster::new(3, DEFAULT_TIMEOUT));
     let cuts = cluster.add_relays();
     (1..=3).for_each(|id| cluster.start(id));
     cluster.propose(1, "a");
     let [deposed, wrong, whole] = cluster.roles();
+
     cuts[&deposed].store(true, SeqCst);
     cluster.running.retain(|&id, _| id == deposed);
     commit_and_roll_back(&mut cluster, &[wrong, whole]);
+
     cuts[&deposed].store(false, SeqCst);
     start_after_a_reboot(&mut cluster, &[wrong]);
-    assert!(cluster.voter(deposed).propose("stale".into(), 6 * DEFAULT).is_err());
+    assert!(cluster.voter(deposed).propose("stale".into(), 6 * DEFAULT_TIMEOUT).is_err());
+
     cluster.start(whole);
     cluster.assert_all_have(&["a", "b"]);
 }
@@ -133,6 +143,7 @@ fn a_reboot_of_all_voters_needs_no_operator_and_is_no_restore() {
         start_after_a_reboot(&mut cluster, ids);
         cluster.await_admissions();
         assert!(ids.iter().all(|&id| !cluster.voter(id).quorum.was_restored()));
+
         cluster.running.clear();
         ids[..=ids.len() / 2].iter().for_each(|&id| cluster.start(id));
         cluster.assert_all_have(&["a"]);
@@ -157,10 +168,12 @@ fn rebooted_voters_stop_waiting_for_an_uncommitted_entry_that_is_gone() {
     let mut cluster = strict(with_a_command(3));
     let [holder, one, other] = cluster.roles();
     cluster.running.retain(|&id, _| id == holder);
-    assert!(cluster.voter(holder).propose("uncommitted".into(), DEFAULT).is_err());
+    assert!(cluster.voter(holder).propose("uncommitted".into(), DEFAULT_TIMEOUT).is_err());
     cluster.kill(holder);
+
     // The holder responds, but reaches nobody, and so is not elected.
-    let (config, nowhere) = (cluster.configs[&holder].clone(), cluster.reserve_address());
+    let config = cluster.configs[&holder].clone();
+    let nowhere = cluster.reserve_address();
     for address in cluster.configs.get_mut(&holder).unwrap().voters.values_mut() {
         address.clone_from(&nowhere);
     }
@@ -168,6 +181,7 @@ fn rebooted_voters_stop_waiting_for_an_uncommitted_entry_that_is_gone() {
     for id in [one, other] {
         assert_waits(&cluster, id, "waits for a leader");
     }
+
     cluster.wipe(holder);
     cluster.configs.insert(holder, config);
     cluster.start(holder);

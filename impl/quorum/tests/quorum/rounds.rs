@@ -1,4 +1,9 @@
 //! An empty voter asks scripted voters, whose folders change between its rounds.
+//!
+//! A voter with an empty folder asks each other voter for its term, last entry and folder id, by
+//! requesting a pre-vote. It must repeat that until two rounds in a row show the same folder ids. A
+//! frame is its length in 4 bytes, the length of a JSON message in 8 bytes, that message, and a
+//! payload.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -10,17 +15,20 @@ use serde_json::json;
 
 use crate::cluster::{Cluster, until};
 use crate::port::frame_with;
-use crate::sessions::DEFAULT;
+use crate::sessions::DEFAULT_TIMEOUT;
 
 /// A scripted voter reports a new folder in each of its first responses, up to this many.
 const FOLDERS: u64 = 5;
 
+/// Plays voter 2 on one connection. It accepts the hello, counts the pre-votes in `asked`, and
+/// confirms any other request.
 fn serve(mut stream: TcpStream, asked: &AtomicU64) -> io::Result<()> {
     loop {
         let mut length = [0; 4];
         stream.read_exact(&mut length)?;
         let mut request = vec![0; u32::from_be_bytes(length) as usize];
         stream.read_exact(&mut request)?;
+
         let response = if request[8..].starts_with(br#"{"PreVote""#) {
             let status =
                 json!({"version": 2, "folder": FOLDERS.min(asked.fetch_add(1, SeqCst) + 1)});
@@ -40,10 +48,11 @@ fn serve(mut stream: TcpStream, asked: &AtomicU64) -> io::Result<()> {
 
 #[test]
 fn an_empty_voter_asks_until_two_rounds_show_the_same_folders() {
-    let mut cluster = Cluster::new(2, DEFAULT);
+    let mut cluster = Cluster::new(2, DEFAULT_TIMEOUT);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     cluster.configs.get_mut(&1).unwrap().voters.insert(2, address);
+
     let asked = Arc::new(AtomicU64::new(0));
     let counter = asked.clone();
     thread::spawn(move || {
@@ -52,6 +61,7 @@ fn an_empty_voter_asks_until_two_rounds_show_the_same_folders() {
             thread::spawn(move || serve(stream, &counter));
         }
     });
+
     cluster.start(1);
     let awaited = || cluster.voter(1).quorum.awaited();
     until("the end of its rounds", || awaited().filter(|what| what.contains("waits for a leader")));

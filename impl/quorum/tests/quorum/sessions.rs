@@ -1,4 +1,8 @@
 //! Heartbeats and sessions, as the leader tracks them.
+//!
+//! On the leader, `heard` gives each member's `silence` since its last accepted heartbeat, and
+//! whether its port refuses connections. `roles` returns the leader and the two followers. Behind
+//! relays, a connection to a member stalls once it carries more than its `chunk_limits` at once.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
@@ -7,7 +11,7 @@ use crate::agreement::TIMEOUT;
 use crate::cluster::{Cluster, LONG, SHORT, until};
 
 /// The default election timeout of a broker.
-pub const DEFAULT: Duration = Duration::from_millis(500);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[test]
 fn only_the_leader_hears_and_a_heartbeat_ends_the_silence_of_its_sender() {
@@ -44,26 +48,27 @@ fn a_closed_port_is_refused_until_its_voter_is_back() {
     assert!(heard.values().all(|session| session.silence < killed.elapsed()), "{heard:?}");
 }
 
-/// Stalls any connection that carries more than `width` bytes at once to one follower, and commits
-/// a 2,000-byte command. Checks that the follower's heartbeats fail with the `expected` reason.
-fn heartbeats_do_not_count_behind(width: usize, expected: &str) {
-    let (cluster, [leader, other, behind]) = Cluster::relayed(DEFAULT);
+/// Stalls any connection that carries more than `chunk_limit` bytes at once to one follower, and
+/// commits a 2,000-byte command. Checks that the follower's heartbeats fail with the `expected`
+/// reason.
+fn heartbeats_do_not_count_behind(chunk_limit: usize, expected: &str) {
+    let (cluster, [leader, other, behind]) = Cluster::relayed(DEFAULT_TIMEOUT);
     cluster.voter(behind).heartbeat(LONG).unwrap();
-    cluster.widths[&behind].store(width, SeqCst);
+    cluster.chunk_limits[&behind].store(chunk_limit, SeqCst);
     cluster.propose(leader, &format!("b\n{}", "x".repeat(2000)));
     let why = format!("the heartbeats of voter {behind} do not count: {expected}");
     until(&why, || {
         cluster.voter(behind).heartbeat(SHORT).err().filter(|error| error.0.contains(&why))
     });
 
-    let refused = Instant::now();
-    assert!(cluster.voter(behind).heartbeat(3 * DEFAULT).is_err());
+    let refused_at = Instant::now();
+    assert!(cluster.voter(behind).heartbeat(3 * DEFAULT_TIMEOUT).is_err());
     cluster.voter(other).heartbeat(LONG).unwrap();
-    let waited = refused.elapsed();
+    let waited = refused_at.elapsed();
     let heard = until("the sessions", || cluster.voter(leader).heard());
     assert!(heard[&behind].silence >= waited && heard[&other].silence < waited, "{heard:?}");
 
-    cluster.widths[&behind].store(usize::MAX, SeqCst);
+    cluster.chunk_limits[&behind].store(usize::MAX, SeqCst);
     cluster.voter(behind).heartbeat(LONG).unwrap();
     cluster.assert_all_have(&["a", "b"]);
 }
@@ -80,14 +85,14 @@ fn the_heartbeats_of_a_voter_that_answers_but_gets_no_entries_do_not_count() {
 
 #[test]
 fn a_leader_that_its_followers_cannot_reach_hands_over() {
-    let (cluster, [deaf, one, other]) = Cluster::relayed(DEFAULT);
-    cluster.widths[&deaf].store(0, SeqCst);
+    let (cluster, [deaf, one, other]) = Cluster::relayed(DEFAULT_TIMEOUT);
+    cluster.chunk_limits[&deaf].store(0, SeqCst);
     for id in [one, other] {
         cluster.voter(id).heartbeat(LONG).unwrap();
     }
     cluster.propose(one, "b");
     until("its last heartbeat", || cluster.voter(deaf).heartbeat(SHORT).err());
-    cluster.widths[&deaf].store(usize::MAX, SeqCst);
+    cluster.chunk_limits[&deaf].store(usize::MAX, SeqCst);
     cluster.voter(deaf).heartbeat(LONG).unwrap();
     cluster.assert_all_have(&["a", "b"]);
 }

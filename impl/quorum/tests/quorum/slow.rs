@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use klog_host::{Files, Host, Listener, Socket, Task};
 
 use crate::cluster::{Cluster, LONG, pause, until};
-use crate::sessions::DEFAULT;
+use crate::sessions::DEFAULT_TIMEOUT;
 
 /// A host that delays each write by `flush`.
 pub struct SlowDisk {
@@ -19,6 +19,7 @@ pub struct SlowDisk {
 }
 
 impl Host for SlowDisk {
+    // The quorum awaits this after each write.
     fn settle(&self) -> Task {
         Box::pin(klog_host::os::sleep_until(Instant::now() + self.flush))
     }
@@ -87,8 +88,8 @@ fn elects_and_fails_over(flushes: &[u64], election_timeout: Duration) {
 #[test]
 #[ignore = "slow"]
 fn flushes_of_most_of_the_timeout_do_not_prevent_elections() {
-    elects_and_fails_over(&[400; 3], DEFAULT);
-    elects_and_fails_over(&[200; 5], DEFAULT);
+    elects_and_fails_over(&[400; 3], DEFAULT_TIMEOUT);
+    elects_and_fails_over(&[200; 5], DEFAULT_TIMEOUT);
 }
 
 #[test]
@@ -100,11 +101,12 @@ fn elections_back_off_until_flushes_of_several_timeouts_fit() {
 
 #[test]
 fn a_slow_follower_of_a_busy_leader_keeps_its_session() {
-    let mut cluster = started(&[0; 3], DEFAULT);
+    let mut cluster = started(&[0; 3], DEFAULT_TIMEOUT);
     let [leader, _, slow] = cluster.roles();
     cluster.kill(slow);
     cluster.flushes.insert(slow, Duration::from_millis(550));
     cluster.start(slow);
+
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
@@ -115,8 +117,9 @@ fn a_slow_follower_of_a_busy_leader_keeps_its_session() {
                 pause(Duration::from_millis(100));
             }
         });
+
         until("some load", || (cluster.commands(leader).len() > 30).then_some(()));
-        let heartbeat = cluster.voter(slow).heartbeat(10 * DEFAULT);
+        let heartbeat = cluster.voter(slow).heartbeat(10 * DEFAULT_TIMEOUT);
         is_done.store(true, SeqCst);
         heartbeat.unwrap();
     });

@@ -1,4 +1,8 @@
 //! A single voter and its folder.
+//!
+//! The file `log` is a first line of 14 bytes, followed by records that each have a header of 16
+//! bytes. A voter's `damage` lists what it has repaired at startup. The election timeout `NEVER`
+//! keeps the timer out of the tests.
 
 use std::fs;
 use std::time::Duration;
@@ -7,6 +11,7 @@ use klog_quorum::Config;
 
 use crate::cluster::{Cluster, LONG, List, NEVER, Voter, until};
 
+/// Returns the one line with which a voter refuses to start.
 fn refusal(config: &Config) -> String {
     let why = Voter::start(config, &List::default(), Duration::ZERO).unwrap_err().to_string();
     assert_eq!(why.lines().count(), 1, "{why}");
@@ -30,14 +35,16 @@ fn stopped() -> (Cluster, Vec<u8>, [usize; 2]) {
 
 #[test]
 fn a_torn_tail_is_cut() {
-    let (mut cluster, log, [_, b]) = stopped();
-    let without_header = [&log[..b], &[0; 16], &log[b + 16..]].concat();
+    let (mut cluster, log, [_, start_of_b]) = stopped();
+    let without_header = [&log[..start_of_b], &[0; 16], &log[start_of_b + 16..]].concat();
     let without_end = [&log[..log.len() - 4], &[0; 4]].concat();
 
-    for torn in [&log[..=b], &log[..log.len() - 1], &without_header, &without_end] {
+    for torn in [&log[..=start_of_b], &log[..log.len() - 1], &without_header, &without_end] {
         fs::write(cluster.file(1, "log"), torn).unwrap();
         cluster.start(1);
-        assert!(cluster.voter(1).quorum.damage()[0].ends_with(&format!("write at byte {b}")));
+        assert!(
+            cluster.voter(1).quorum.damage()[0].ends_with(&format!("write at byte {start_of_b}"))
+        );
         cluster.propose(1, "c");
         cluster.kill(1);
         cluster.start(1);
@@ -48,8 +55,8 @@ fn a_torn_tail_is_cut() {
 
 #[test]
 fn a_flipped_bit_in_the_last_record_is_repaired() {
-    let (mut cluster, log, [_, b]) = stopped();
-    for byte in b..log.len() {
+    let (mut cluster, log, [_, start_of_b]) = stopped();
+    for byte in start_of_b..log.len() {
         let mut damaged = log.clone();
         damaged[byte] ^= 1 << (byte % 8);
         fs::write(cluster.file(1, "log"), damaged).unwrap();
@@ -72,17 +79,17 @@ fn a_later_format_is_refused_and_kept() {
 
 #[test]
 fn damage_to_any_byte_before_the_last_record_is_refused() {
-    let (cluster, log, [a, b]) = stopped();
+    let (cluster, log, [start_of_a, start_of_b]) = stopped();
     let path = cluster.file(1, "log");
-    for byte in 0..b {
+    for byte in 0..start_of_b {
         let mut damaged = log.clone();
         damaged[byte] ^= 0x10;
         fs::write(&path, &damaged).unwrap();
         let why = refusal(&cluster.configs[&1]);
-        let expected = if byte < a {
+        let expected = if byte < start_of_a {
             "damaged at byte ".into()
         } else {
-            format!("damaged at byte {a} (wrong checksum), and this is the only voter; ")
+            format!("damaged at byte {start_of_a} (wrong checksum), and this is the only voter; ")
         };
         assert!(why.starts_with(&format!("{}: {expected}", path.display())), "{byte}: {why}");
         assert_eq!(fs::read(&path).unwrap(), damaged);

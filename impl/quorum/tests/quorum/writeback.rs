@@ -1,4 +1,7 @@
 //! A flush has failed: the page cache shows the end of the log, and the disk cannot read it.
+//!
+//! A starting voter evicts its log from the page cache before it reads it. From then on, the file
+//! system here fails each read beyond the first page with EIO.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -104,6 +107,7 @@ fn a_last_record_that_only_the_cache_holds_is_cut() {
 
 #[test]
 fn an_unreadable_earlier_record_is_damage() {
-    let why = restart_after(&[&"a".repeat(9000), "b"]).2.unwrap_err().to_string();
+    let (_, _, voter) = restart_after(&[&"a".repeat(9000), "b"]);
+    let why = voter.unwrap_err().to_string();
     assert!(why.contains("log: unreadable from byte 4096, and this is the only voter"), "{why}");
 }

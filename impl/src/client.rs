@@ -43,6 +43,7 @@ impl ClientError {
             Self::Closed => true,
             // Without TLS, the client mistakes a TLS alert for the length of a huge frame.
             Self::Undecodable(error) => match error.reason {
+                // An alert begins with its content type, 0x15, and the major version 3.
                 wire::Reason::FrameTooLarge { length, .. } => length >> 16 == 0x1503,
                 _ => false,
             },

@@ -146,6 +146,7 @@ pub fn encode_versioned_request<'a, M: RequestCodec<'a>>(
         i32::write(&correlation_id.0, out, HEADER_FIELDS);
         Option::<&str>::write(&client_id, out, HEADER_FIELDS);
         if version.flexible {
+            // The header has no tagged fields.
             write_varint(out, 0);
         }
         M::write(message, out, version);
@@ -225,6 +226,8 @@ pub fn encode_versioned_response<'a, M: ResponseCodec<'a>>(
 /// null) record sets. `lengths` has the size in bytes of each partition's records.
 pub(crate) fn frame_around_records(frame: &[u8], version: i16, lengths: &[usize]) -> Vec<Vec<u8>> {
     const OURS: &str = "we have encoded it";
+    // Decode the frame to find where each partition's records belong. Older versions of Fetch are a
+    // message of their own.
     let (api, partitions): (_, Vec<_>) = if ApiId::Fetch.versions().contains(&version) {
         let (_, response) =
             decode_versioned_response::<FetchResponse<'_>>(frame, version).expect(OURS);
@@ -240,21 +243,22 @@ pub(crate) fn frame_around_records(frame: &[u8], version: i16, lengths: &[usize]
     let version = api.encoding(version);
 
     let mut pieces = Vec::new();
-    let mut from = 0;
+    let mut piece_start = 0;
     for (partition, &length) in partitions.iter().zip(lengths) {
         if length == 0 {
             continue;
         }
         // The decoded records borrow from the frame, so their address gives their position.
-        let at = partition.records.expect(OURS).as_ptr().addr() - frame.as_ptr().addr();
+        let records_at = partition.records.expect(OURS).as_ptr().addr() - frame.as_ptr().addr();
         // The piece ends with the real length of the records, in place of the length 0.
-        let mut piece = frame[from..at - <&[u8]>::min_size(version)].to_vec();
+        let mut piece = frame[piece_start..records_at - <&[u8]>::min_size(version)].to_vec();
         codec::write_length(&mut piece, Some(length), version);
         pieces.push(piece);
-        from = at;
+        piece_start = records_at;
     }
-    pieces.push(frame[from..].to_vec());
+    pieces.push(frame[piece_start..].to_vec());
 
+    // The frame's length prefix must count the records too.
     let piece_bytes: usize = pieces.iter().map(Vec::len).sum();
     let record_bytes: usize = lengths.iter().sum();
     let length = piece_bytes + record_bytes - PREFIX;

@@ -2,6 +2,10 @@
 //!
 //! The replica with the newest leader epoch counts as the leader. Every follower would truncate the
 //! records that the leader lacks.
+//!
+//! The comparison first scans each log (a `Survey`), and computes the *cuts*: the offset to which
+//! each replica would truncate if it followed each other one. Then it reads all logs side by side,
+//! and gives each record that some replica lacks a [`Fate`].
 
 mod export;
 mod report;
@@ -78,6 +82,7 @@ pub struct Summary {
     pub leo: u64,
     /// The checkpointed high watermark, which is a few seconds stale after a crash.
     pub high_watermark: Option<u64>,
+    /// Each leader epoch, with the offset at which it starts.
     pub epochs: Vec<(i32, u64)>,
 }
 
@@ -102,6 +107,7 @@ pub struct Range {
     pub epoch: i32,
     /// The number of records, excluding control records, which consumers never receive.
     pub records: u64,
+    /// The indexes of the replicas that have these records.
     pub on: Vec<usize>,
     pub fate: Fate,
     /// Whether the records' transaction has no marker on the replica that holds them. If so,
@@ -182,8 +188,8 @@ pub fn compare(paths: &[PathBuf], export: Option<&mut Export>) -> Result<Compari
 
 /// The index of the replica that counts as the leader; see [`Comparison::leader`].
 fn choose_leader(replicas: &[Replica]) -> usize {
-    let rank = |at: &usize| {
-        let replica = &replicas[*at];
+    let rank = |index: &usize| {
+        let replica = &replicas[*index];
         (!replica.is_abandoned(), replica.epochs.latest(), replica.survey.leo)
     };
     // `max_by_key` returns the last of equals, so going backwards prefers the one named first.
@@ -223,8 +229,8 @@ struct Label<'a> {
 fn check_related(replicas: &[Replica]) -> Result<Vec<String>, CompareError> {
     let labels: Vec<_> = replicas.iter().map(Replica::label).collect();
     let mut warnings = Vec::new();
-    for (at, label) in labels.iter().enumerate() {
-        for earlier in &labels[..at] {
+    for (position, label) in labels.iter().enumerate() {
+        for earlier in &labels[..position] {
             let path = &label.path;
             let other = &earlier.path;
             let ids = label.topic_id.zip(earlier.topic_id);
@@ -437,25 +443,28 @@ impl Merge<'_> {
             return Ok(true);
         }
 
-        let mut heads = self.cursors.iter_mut().map(Cursor::peek).collect::<Result<Vec<_>, _>>()?;
-        let Some(offset) = heads.iter().flatten().map(|entry| entry.offset).min() else {
+        // Take the lowest offset that any replica has next. Those without a record there get
+        // `None`.
+        let mut next_records =
+            self.cursors.iter_mut().map(Cursor::peek).collect::<Result<Vec<_>, _>>()?;
+        let Some(offset) = next_records.iter().flatten().map(|entry| entry.offset).min() else {
             return Ok(false);
         };
-        for head in &mut heads {
-            *head = head.filter(|entry| entry.offset == offset);
+        for record in &mut next_records {
+            *record = record.filter(|entry| entry.offset == offset);
         }
 
         // Several replicas may have the same record, which is reported only once.
-        for (at, head) in heads.iter().enumerate() {
-            if let Some(entry) = head
-                && !heads[..at].contains(head)
+        for (replica, record) in next_records.iter().enumerate() {
+            if let Some(entry) = record
+                && !next_records[..replica].contains(record)
             {
-                self.compare_record(*entry, &heads)?;
+                self.compare_record(*entry, &next_records)?;
             }
         }
 
-        for (cursor, head) in self.cursors.iter_mut().zip(heads) {
-            if head.is_some() {
+        for (cursor, record) in self.cursors.iter_mut().zip(next_records) {
+            if record.is_some() {
                 cursor.next_record()?;
             }
         }
@@ -469,29 +478,34 @@ impl Merge<'_> {
         entry: Entry,
         heads: &[Option<Entry>],
     ) -> Result<(), CompareError> {
-        let on: Vec<usize> = (0..heads.len()).filter(|at| heads[*at] == Some(entry)).collect();
+        let holders: Vec<usize> =
+            (0..heads.len()).filter(|replica| heads[*replica] == Some(entry)).collect();
         // A replica does not count as lacking a record that retention or compaction removed. If the
         // replica has no record at this offset, such a removal is assumed below its log start, and
         // below the offset where the logs diverge.
-        let lacks = |at: usize| match heads[at] {
+        let lacks = |replica: usize| match heads[replica] {
             Some(other) => other != entry,
-            None => entry.offset >= self.replicas[at].survey.start.max(self.cuts[on[0]][at]),
+            None => {
+                entry.offset
+                    >= self.replicas[replica].survey.start.max(self.cuts[holders[0]][replica])
+            }
         };
         if !(0..heads.len()).any(lacks) {
             return Ok(());
         }
         let leader_lacks = lacks(self.leader);
-        let holder = &mut self.cursors[on[0]];
+        let holder = &mut self.cursors[holders[0]];
         let Some(header) = holder.header else { return Ok(()) };
 
-        let is_committed =
-            |at: &usize| entry.offset < self.replicas[*at].survey.checkpoints.high_watermark;
+        let is_committed = |replica: &usize| {
+            entry.offset < self.replicas[*replica].survey.checkpoints.high_watermark
+        };
         let outcome = if leader_lacks { holder.transactions.outcome(&header)? } else { None };
         let fate = if !leader_lacks {
             Fate::Unreplicated
         } else if outcome == Some("aborted") {
             Fate::Aborted
-        } else if on.iter().any(is_committed) {
+        } else if holders.iter().any(is_committed) {
             Fate::Lost
         } else {
             Fate::Uncommitted
@@ -506,7 +520,7 @@ impl Merge<'_> {
                 last: entry.offset.0,
                 epoch: entry.epoch.map_or(-1, |epoch| epoch.0),
                 records: 1,
-                on,
+                on: holders,
                 fate,
                 in_open_transaction: outcome == Some("open"),
             });
@@ -518,7 +532,8 @@ impl Merge<'_> {
     fn add_record(&mut self, record: Range) {
         // The ranges of different replicas interleave, so the range that this record extends may
         // not be the last in the list.
-        let shares_replica = |range: &&mut Range| range.on.iter().any(|at| record.on.contains(at));
+        let shares_replica =
+            |range: &&mut Range| range.on.iter().any(|replica| record.on.contains(replica));
         if let Some(range) = self.ranges.iter_mut().rfind(shares_replica)
             && range.epoch == record.epoch
             && range.on == record.on

@@ -2,6 +2,10 @@
 //!
 //! The command uses [`Printer`], which prints while it reads. [`read`] returns a whole [`Dump`].
 //! Neither changes any file.
+//!
+//! Both rest on a `Survey`, the read-only scan that a starting broker makes too. It tells a *torn
+//! tail*, an incomplete write at the end of the log, from *damage*, which is any other invalid
+//! data.
 
 mod entries;
 pub(crate) mod rows;
@@ -153,14 +157,14 @@ pub(crate) fn notes(directory: &Directory, survey: &Survey) -> Vec<String> {
 
 impl Dump {
     fn of(directory: &Directory, survey: &Survey, batches: Vec<Batch>) -> Self {
-        let mark = |((topic, partition), Offset(offset))| (topic, partition, offset);
+        let flatten = |((topic, partition), Offset(offset))| (topic, partition, offset);
         let epochs = survey.all_epochs().into_iter().filter(|entry| entry.start < survey.leo);
         Self {
             start: survey.start.0,
             leo: survey.leo.max(survey.start).0,
             batches,
             epochs: epochs.map(|entry| (entry.epoch.0, entry.start.0)).collect(),
-            high_watermarks: directory.high_watermarks.clone().into_iter().map(mark).collect(),
+            high_watermarks: directory.high_watermarks.clone().into_iter().map(flatten).collect(),
             torn: TornTail::of(survey),
         }
     }
@@ -179,7 +183,7 @@ impl Dump {
     /// Formats the lines that follow the table of batches.
     fn summary(&self) -> String {
         let epochs = self.epochs.iter().map(|(epoch, start)| format!("{epoch} from {start}"));
-        let marks = self
+        let high_watermarks = self
             .high_watermarks
             .iter()
             .map(|(topic, partition, hw)| format!("{}-{partition} at {hw}", topic.escape_debug()));
@@ -188,7 +192,7 @@ impl Dump {
             self.start,
             self.leo,
             join_or_none(&epochs.collect::<Vec<_>>()),
-            join_or_none(&marks.collect::<Vec<_>>())
+            join_or_none(&high_watermarks.collect::<Vec<_>>())
         )
     }
 }

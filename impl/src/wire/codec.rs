@@ -40,7 +40,7 @@ pub trait Codec<'a, T = Self>: Sized {
 /// A cursor over one frame. The frame's length bounds every read and allocation.
 pub struct Reader<'a> {
     bytes: &'a [u8],
-    at: usize,
+    position: usize,
     message: &'static str,
     /// Bytes of memory reserved for arrays so far.
     pub reserved: usize,
@@ -54,7 +54,14 @@ impl<'a> Reader<'a> {
     /// Creates a reader at the start of `bytes`. `message` is the message name to report in an
     /// error.
     pub fn new(bytes: &'a [u8], message: &'static str) -> Self {
-        Self { bytes, at: 0, message, reserved: 0, memory_limit: usize::MAX, is_padded: false }
+        Self {
+            bytes,
+            position: 0,
+            message,
+            reserved: 0,
+            memory_limit: usize::MAX,
+            is_padded: false,
+        }
     }
 
     /// Reads the rest of the frame as one message; errors name `message`.
@@ -69,13 +76,13 @@ impl<'a> Reader<'a> {
     }
 
     fn left(&self) -> usize {
-        self.bytes.len() - self.at
+        self.bytes.len() - self.position
     }
 
     /// An error at the current position.
     #[cold]
     pub fn error(&self, field: &'static str, reason: Reason) -> DecodeError {
-        self.error_at(field, self.at, reason)
+        self.error_at(field, self.position, reason)
     }
 
     #[cold]
@@ -98,9 +105,9 @@ impl<'a> Reader<'a> {
 
     fn slice(&mut self, field: &'static str, length: usize) -> Decoded<&'a [u8]> {
         self.need(field, length as u64)?;
-        let from = self.at;
-        self.at += length;
-        Ok(&self.bytes[from..self.at])
+        let from = self.position;
+        self.position += length;
+        Ok(&self.bytes[from..self.position])
     }
 
     pub fn fixed<const N: usize>(&mut self, field: &'static str) -> Decoded<[u8; N]> {
@@ -118,7 +125,7 @@ impl<'a> Reader<'a> {
 
     /// UNSIGNED_VARINT: seven bits a byte, lowest first, at most 32 bits.
     fn varint(&mut self, field: &'static str) -> Decoded<u32> {
-        let start = self.at;
+        let start = self.position;
         let mut value = 0u32;
         for shift in [0, 7, 14, 21, 28] {
             let [byte] = self.fixed(field)?;
@@ -154,7 +161,7 @@ impl<'a> Reader<'a> {
         field: &'static str,
         version: Version,
     ) -> Decoded<Option<i64>> {
-        let start = self.at;
+        let start = self.position;
         match N::read(self, field, version)?.into() {
             -1 => Ok(None),
             value @ 0.. => Ok(Some(value)),
@@ -167,7 +174,7 @@ impl<'a> Reader<'a> {
     where
         Option<T>: Codec<'a>,
     {
-        let start = self.at;
+        let start = self.position;
         Option::<T>::read(self, field, version)?
             .ok_or_else(|| self.error_at(field, start, Reason::UnexpectedNull))
     }
@@ -176,7 +183,7 @@ impl<'a> Reader<'a> {
         if i16::try_from(length).is_err() {
             return Err(self.error(field, Reason::OutOfRange { value: length.into() }));
         }
-        let start = self.at;
+        let start = self.position;
         let bytes = self.slice(field, length as usize)?;
         std::str::from_utf8(bytes)
             .map_err(|error| self.error_at(field, start + error.valid_up_to(), Reason::NotUtf8))
@@ -215,8 +222,8 @@ impl<'a> Reader<'a> {
             return Ok(());
         }
         // Fast path: nearly every struct has no tagged fields.
-        if self.bytes.get(self.at) == Some(&0) {
-            self.at += 1;
+        if self.bytes.get(self.position) == Some(&0) {
+            self.position += 1;
             return Ok(());
         }
         self.each_tag(&mut read_field)
@@ -245,6 +252,7 @@ impl<'a> Reader<'a> {
 
     fn tag_count(&mut self) -> Decoded<u32> {
         let count = self.varint(TAGGED_FIELDS)?;
+        // Each tagged field takes at least a byte for its tag and one for its size.
         self.need(TAGGED_FIELDS, u64::from(count) * 2)?;
         Ok(count)
     }
@@ -252,16 +260,16 @@ impl<'a> Reader<'a> {
     /// Consumes the next tagged field, and returns its tag and a reader of its value. The tag must
     /// be greater than `last`.
     fn next_tag(&mut self, last: Option<u32>) -> Decoded<(u32, Self)> {
-        let start = self.at;
+        let start = self.position;
         let tag = self.varint(TAGGED_FIELDS)?;
         if last.is_some_and(|last| tag <= last) {
             return Err(self.error_at(TAGGED_FIELDS, start, Reason::TagOrder { tag }));
         }
 
         let size = self.varint(TAGGED_FIELDS)? as usize;
-        let at = self.at;
+        let position = self.position;
         self.slice(TAGGED_FIELDS, size)?;
-        Ok((tag, Self { bytes: &self.bytes[..self.at], at, ..*self }))
+        Ok((tag, Self { bytes: &self.bytes[..self.position], position, ..*self }))
     }
 }
 
@@ -346,7 +354,7 @@ macro_rules! as_integer {
 
             #[inline]
             fn read(reader: &mut Reader<'_>, field: &'static str, _: Version) -> Decoded<Self> {
-                let start = reader.at;
+                let start = reader.position;
                 let number = <$int>::from_be_bytes(reader.fixed(field)?);
                 $decode(number).ok_or_else(|| reader.out_of_range(field, start, number.into()))
             }
@@ -468,7 +476,7 @@ impl<'a> Codec<'a, Option<BrokerId>> for FetcherId {
         field: &'static str,
         version: Version,
     ) -> Decoded<Option<BrokerId>> {
-        let start = reader.at;
+        let start = reader.position;
         match i32::read(reader, field, version)? {
             -1 => Ok(None),
             id @ -2.. => Ok(Some(BrokerId(id))),

@@ -53,6 +53,7 @@ fn read<'a, T: Codec<'a>>(reader: &mut Reader<'a>) -> Decoded<T> {
 impl<'a> Change<'a> {
     pub fn decode(value: &'a [u8]) -> Decoded<Self> {
         let reader = &mut Reader::new(value, "metadata record");
+        // Each of the three varints is below 128, and so takes one byte.
         let [_, kind, _] = reader.fixed("type and version")?;
 
         Ok(match kind {

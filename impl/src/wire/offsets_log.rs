@@ -1,10 +1,15 @@
 //! The keys and values of `__consumer_offsets`, as Kafka writes them for classic groups.
 //!
 //! A key begins with its type, and a value with its version.
+//!
+//! `structs!` generates each struct with its codec. `[3..]` before a field gives the versions that
+//! have it, and `= -1` its value in the others. `unused` fields are skipped when read, and `tagged`
+//! ones are Kafka's tagged fields.
 
 use super::codec::{Codec, Decoded, Reader, TopicId, Version, write_tagged_field, write_varint};
 use super::schema::{ApiSpec, ascending, codec, field_default, structs};
 
+// These records belong to no API, so only the versions matter. A key's type serves as its version.
 const KEYS: ApiSpec = ApiSpec { key: -1, min: 0, max: 2, default: 0, first_flexible: i16::MAX };
 const VALUES: ApiSpec = ApiSpec { key: -1, min: 0, max: 4, default: 4, first_flexible: 4 };
 

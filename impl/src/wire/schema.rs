@@ -1,7 +1,22 @@
 //! The macro that turns a message description into structs, codecs and dispatch.
 //!
 //! The notation is explained at the top of `messages.rs`. `messages!` generates the enums that have
-//! a variant per API, and calls `structs!` to generate each API's structs.
+//! a variant per API, and calls `structs!` to generate each API's structs. A struct looks like
+//! this:
+//!
+//! ```text
+//! struct Example {
+//!     [3..] error "error_code": ErrorCode = ErrorCode::None,  // versions, Kafka's name, default
+//!     [0..] offset: Offset as FetchOffset,                    // encoded by another `Codec`
+//! } unused {
+//!     [10..] timeout_ms: i32 = 0,                             // skipped, and sent with this value
+//! } tagged {
+//!     [12..] tag 0 leader: Leader = Leader::default(),        // a tagged field (KIP-482)
+//! }
+//! ```
+//!
+//! In `structs!`, the variables of unused fields begin with `u_`, and those of tagged ones with
+//! `t_`.
 
 use super::codec::Version;
 

@@ -90,12 +90,12 @@ impl Export {
     /// Moves the file to its final path, and returns the number of records in it.
     pub fn finish(self) -> Result<u64, ExportError> {
         let Self { path, file, records, .. } = self;
-        let keep = || {
+        let persist = || {
             let file = file.into_inner().map_err(io::IntoInnerError::into_error)?;
             file.as_file().sync_all()?;
             file.persist_noclobber(&path).map(drop).map_err(|error| error.error)
         };
-        match keep() {
+        match persist() {
             Ok(()) => Ok(records),
             Err(error) => {
                 let problem = format!("{error}; free some space, or name another file");
@@ -104,7 +104,8 @@ impl Export {
         }
     }
 
-    /// Adds the record at `offset` of this batch.
+    /// Adds the record at `offset` of this batch. The `fate` is `Lost` if the record is known to
+    /// have been committed. `transaction` is the outcome of the batch's transaction, if it has one.
     pub(super) fn add(
         &mut self,
         header: BatchHeader,
@@ -124,8 +125,9 @@ impl Export {
         } else {
             let is_committed = fate == Fate::Lost;
             let transaction = json!(transaction);
-            let verdict = format!("\"committed\":{is_committed},\"transaction\":{transaction}");
-            self.add_line(header, bytes, offset, &verdict)
+            let extra_fields =
+                format!("\"committed\":{is_committed},\"transaction\":{transaction}");
+            self.add_line(header, bytes, offset, &extra_fields)
         };
         added.map_err(|problem| ExportError { path: self.path.clone(), problem })
     }
@@ -143,13 +145,13 @@ impl Export {
         }
     }
 
-    /// Writes the line of one record. `verdict` holds further fields for a line of JSON.
+    /// Writes the line of one record. `extra_fields` holds further fields for a line of JSON.
     fn add_line(
         &mut self,
         header: BatchHeader,
         bytes: &[u8],
         offset: Offset,
-        verdict: &str,
+        extra_fields: &str,
     ) -> Result<(), String> {
         self.batches.retain(|batch| batch.header.next_offset() > offset);
         if self.batches.iter().all(|batch| batch.header != header) {
@@ -163,17 +165,19 @@ impl Export {
 
         let batch = self.batches.iter().find(|batch| batch.header == header);
         let records = &batch.expect("it was just added").records;
-        let at = records.partition_point(|record| record.offset < offset);
-        let mut line = records[at].line.clone()?;
+        let index = records.partition_point(|record| record.offset < offset);
+        let mut line = records[index].line.clone()?;
         if self.has_extension("jsonl") {
             // Take off the closing brace, to add the fields inside the object.
             line.pop();
-            line.extend(format!(",{verdict}}}").bytes());
+            line.extend(format!(",{extra_fields}}}").bytes());
         }
         line.push(b'\n');
         self.write(&line)
     }
 
+    /// Formats a record as JSON or as `key<TAB>value`. The latter fails for a record that a line of
+    /// text would change.
     fn line(&self, header: &BatchHeader, record: &Record<'_>) -> Result<Vec<u8>, String> {
         if self.has_extension("jsonl") {
             let epoch = header.leader_epoch.map_or(-1, |epoch| epoch.0);
@@ -200,7 +204,7 @@ impl Export {
     }
 
     fn has_extension(&self, extension: &str) -> bool {
-        self.path.extension().is_some_and(|own| own.eq_ignore_ascii_case(extension))
+        self.path.extension().is_some_and(|actual| actual.eq_ignore_ascii_case(extension))
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), String> {

@@ -1,4 +1,8 @@
 //! The text output of `klog compare`.
+//!
+//! It has four parts: the replicas, the *cuts* (where each replica would truncate to follow each
+//! other one), the ranges of records that some replica lacks, and a verdict. A range's *fate* says
+//! whether the leader has it, and whether it was committed. Replicas are given by their index.
 
 use std::fmt;
 
@@ -17,8 +21,8 @@ impl fmt::Display for Comparison {
 
 impl Comparison {
     fn write_replicas(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, replica) in self.replicas.iter().enumerate() {
-            let leads = if at == self.leader { ", counts as the leader" } else { "" };
+        for (index, replica) in self.replicas.iter().enumerate() {
+            let leads = if index == self.leader { ", counts as the leader" } else { "" };
             let hw = replica.high_watermark.map_or("unknown".to_owned(), |hw| hw.to_string());
             let epochs: Vec<_> = replica
                 .epochs
@@ -26,7 +30,7 @@ impl Comparison {
                 .map(|(epoch, start)| format!("{epoch} from {start}"))
                 .collect();
 
-            writeln!(f, "#{} {}{leads}", at + 1, replica.path)?;
+            writeln!(f, "#{} {}{leads}", index + 1, replica.path)?;
             writeln!(
                 f,
                 "   log start {}, LEO {}, high watermark {hw}",
@@ -65,17 +69,17 @@ impl Comparison {
         }
 
         for Range { first, last, epoch, records, on, fate, in_open_transaction } in &self.ranges {
-            let on = on.iter().map(|at| format!("#{}", at + 1)).collect::<Vec<_>>().join(" ");
+            let on = on.iter().map(|index| format!("#{}", index + 1)).collect::<Vec<_>>().join(" ");
             let fate = match fate {
                 Fate::Lost => "LOST: committed, and not on the leader",
                 Fate::Uncommitted => "not on the leader; not known to be committed",
                 Fate::Aborted => "not on the leader; aborted",
                 Fate::Unreplicated => "still to be replicated",
             };
-            let open = if *in_open_transaction { "; in an open transaction" } else { "" };
+            let open_note = if *in_open_transaction { "; in an open transaction" } else { "" };
             writeln!(
                 f,
-                "{:<24} {epoch:>6} {records:>10}  {on:<10} {fate}{open}",
+                "{:<24} {epoch:>6} {records:>10}  {on:<10} {fate}{open_note}",
                 format!("{first}..{last}")
             )?;
         }
@@ -95,7 +99,7 @@ impl Comparison {
 
         let mut holders = ranges_with(Fate::Uncommitted)
             .flat_map(|range| &range.on)
-            .map(|at| &self.replicas[*at]);
+            .map(|index| &self.replicas[*index]);
         if let Some(without_hw) = holders.find(|replica| replica.high_watermark.is_none()) {
             return writeln!(
                 f,

@@ -1,6 +1,10 @@
-//! A single-threaded cluster: brokers, a controller and the links between them.
+//! A single-threaded cluster for the demo: brokers, a controller and the links between them.
 //!
+//! Each broker is a [`Node`]: a replica of one partition, with a real log. A step of a node takes
+//! an input and returns the *frames* to send, which are encoded Kafka requests and responses.
 //! Frames are queued until a scenario delivers them, which lets it control order, loss and crashes.
+//! Metadata is not queued: each *image*, the controller's whole current state, reaches all running
+//! brokers at once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -57,6 +61,7 @@ pub(super) struct Cluster {
     now_ms: i64,
     controller: ControllerNode,
     nodes: BTreeMap<BrokerId, Node<FsDisk>>,
+    /// The locked data folder of each running broker.
     folders: BTreeMap<BrokerId, LogDirs>,
     /// The links, keyed by sender and receiver.
     links: BTreeMap<(Peer, Peer), Link>,
@@ -95,6 +100,7 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Starts a broker with this broker epoch, on the log in its data folder or on a new one.
     fn open_node(&mut self, id: BrokerId, epoch: BrokerEpoch) -> Result<(), DemoError> {
         let config = NodeConfig {
             id,
@@ -110,7 +116,8 @@ impl Cluster {
         let node = if let Some(opened) = started.logs.remove(&partition) {
             Node::with_log(opened.log, config, Some(opened.high_watermark))
         } else {
-            let log = folder.create(&partition, TOPIC_ID).map_err(|error| self.refusal(error))?;
+            let log =
+                folder.create(&partition, TOPIC_ID).map_err(|error| self.folder_error(error))?;
             Node::with_log(log, config, None)
         };
 
@@ -124,10 +131,10 @@ impl Cluster {
         let identity = Some(Identity { cluster_id: CLUSTER_ID.to_owned(), node_id: id.0 });
         let options = Options { identity, ..Options::default() };
         LogDirs::open(&[self.root.join(format!("broker-{id}"))], &options)
-            .map_err(|error| self.refusal(error))
+            .map_err(|error| self.folder_error(error))
     }
 
-    fn refusal(&self, error: DataError) -> DemoError {
+    fn folder_error(&self, error: DataError) -> DemoError {
         match error {
             DataError::Log(error) => NodeError::from(error).into(),
             other => DemoError::Directory {
@@ -162,7 +169,7 @@ impl Cluster {
     fn publish(&mut self, image: &MetadataImage) -> Result<(), DemoError> {
         let ids: Vec<BrokerId> = self.nodes.keys().copied().collect();
         for id in ids {
-            self.run(id, |node, now_ms, out| {
+            self.step_broker(id, |node, now_ms, out| {
                 node.metadata(image.clone(), now_ms, out);
             })?;
         }
@@ -171,7 +178,7 @@ impl Cluster {
 
     /// Runs one step of a broker, then completes delayed produces unless that is deferred. A disk
     /// failure is an error here, because it would invalidate the scenario.
-    fn run(
+    fn step_broker(
         &mut self,
         id: BrokerId,
         step: impl FnOnce(&mut Node<FsDisk>, i64, &mut Vec<Outgoing>),
@@ -193,6 +200,7 @@ impl Cluster {
         Ok(())
     }
 
+    /// Queues the frames that `from` has sent. A response to the producer is recorded at once.
     fn send(&mut self, from: Peer, out: Vec<Outgoing>) {
         for outgoing in out {
             match outgoing {
@@ -253,6 +261,7 @@ impl Cluster {
         let mut frame = Vec::new();
         wire::encode_request(&mut frame, CorrelationId(0), Some("demo"), &request);
 
+        // This bypasses `send`, which takes every response to the client for one to a produce.
         let Some(node) = self.nodes.get_mut(&to) else {
             return Ok(None);
         };
@@ -266,6 +275,7 @@ impl Cluster {
         Ok(response.topics[0].partitions[0].end)
     }
 
+    /// Lets a broker handle one frame.
     fn receive(
         &mut self,
         to: BrokerId,
@@ -274,13 +284,15 @@ impl Cluster {
         frame: &[u8],
     ) -> Result<(), DemoError> {
         let mut result = Ok(());
-        self.run(to, |node, now_ms, out| {
+        self.step_broker(to, |node, now_ms, out| {
             result = node.receive(from, direction, frame, now_ms, out);
         })?;
         Ok(result?)
     }
 
-    /// Delivers the follower's in-flight fetch to `leader`, then the response.
+    /// Delivers the follower's in-flight fetch to `leader`, and then the response, unless
+    /// `delivery` loses it. Returns what the response holds, or no records if there was no fetch or
+    /// no response.
     pub fn fetch(
         &mut self,
         follower: BrokerId,
@@ -291,12 +303,12 @@ impl Cluster {
         let client = Peer::Broker(follower);
         let nothing = FetchResult { records: 0, hw: None };
 
-        let Some(request) = self.take(client, server, Direction::Request) else {
+        let Some(request) = self.take_frame(client, server, Direction::Request) else {
             return Ok(nothing);
         };
         self.receive(leader, client, Direction::Request, &request)?;
 
-        let Some(response) = self.take(server, client, Direction::Response) else {
+        let Some(response) = self.take_frame(server, client, Direction::Response) else {
             return Ok(nothing);
         };
 
@@ -307,21 +319,23 @@ impl Cluster {
     }
 
     /// Removes the oldest frame of this direction from a link.
-    fn take(&mut self, from: Peer, to: Peer, direction: Direction) -> Option<Vec<u8>> {
+    fn take_frame(&mut self, from: Peer, to: Peer, direction: Direction) -> Option<Vec<u8>> {
         let link = self.links.get_mut(&(from, to))?;
-        let at = link.iter().position(|(sent, _)| *sent == direction)?;
-        link.remove(at).map(|(_, frame)| frame)
+        let index = link.iter().position(|(queued_direction, _)| *queued_direction == direction)?;
+        link.remove(index).map(|(_, frame)| frame)
     }
 
     /// Fires a broker's timers, and delivers any AlterPartition request and its response.
     pub fn tick(&mut self, id: BrokerId) -> Result<(), DemoError> {
-        self.run(id, Node::tick)?;
-        while let Some(frame) = self.take(Peer::Broker(id), Peer::Controller, Direction::Request) {
+        self.step_broker(id, Node::tick)?;
+        while let Some(frame) =
+            self.take_frame(Peer::Broker(id), Peer::Controller, Direction::Request)
+        {
             let mut out = Vec::new();
             self.controller.receive(id, &frame, &mut out)?;
             self.execute(out)?;
             while let Some(response) =
-                self.take(Peer::Controller, Peer::Broker(id), Direction::Response)
+                self.take_frame(Peer::Controller, Peer::Broker(id), Direction::Response)
             {
                 self.receive(id, Peer::Controller, Direction::Response, &response)?;
             }
@@ -351,6 +365,7 @@ impl Cluster {
         self.node(broker).config().replica.broker_epoch
     }
 
+    /// Carries out the controller's outputs. A broker starts when its registration is accepted.
     fn execute(&mut self, outputs: Vec<ControllerOutput>) -> Result<(), DemoError> {
         for output in outputs {
             match output {
@@ -373,7 +388,7 @@ impl Cluster {
 
         let peers: Vec<BrokerId> = self.nodes.keys().copied().collect();
         for peer in peers {
-            self.run(peer, |node, now_ms, out| {
+            self.step_broker(peer, |node, now_ms, out| {
                 node.disconnected(gone, now_ms, out);
             })?;
         }
@@ -396,7 +411,7 @@ impl Cluster {
     pub fn resume(&mut self, broker: BrokerId) -> Result<(), DemoError> {
         let image = self.controller.controller().image();
         self.open_node(broker, image.brokers[&broker].epoch)?;
-        self.run(broker, |node, now_ms, out| node.metadata(image, now_ms, out))
+        self.step_broker(broker, |node, now_ms, out| node.metadata(image, now_ms, out))
     }
 
     /// Checkpoints a broker's high watermark.
@@ -452,11 +467,11 @@ fn fetch_result(frame: &[u8]) -> FetchResult {
         return FetchResult { records: 0, hw: None };
     };
 
-    let mut rest = partition.records.unwrap_or_default();
+    let mut unread = partition.records.unwrap_or_default();
     let mut records = 0;
-    while let Ok(header) = batch::verify(rest) {
+    while let Ok(header) = batch::verify(unread) {
         records += u64::from(header.records);
-        rest = &rest[header.bytes as usize..];
+        unread = &unread[header.bytes as usize..];
     }
     FetchResult { records, hw: partition.high_watermark }
 }

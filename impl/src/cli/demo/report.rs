@@ -187,6 +187,7 @@ pub(super) fn raw_ids(isr: impl IntoIterator<Item = BrokerId>) -> Vec<i32> {
     isr.into_iter().map(|id| id.0).collect()
 }
 
+/// An epoch and an offset as plain numbers.
 pub(super) fn pair((epoch, offset): (Epoch, Offset)) -> (i32, u64) {
     (epoch.0, offset.0)
 }
@@ -281,23 +282,27 @@ fn two_judges(report: &Report, out: &mut String) -> fmt::Result {
 }
 
 fn acks(report: &Report, out: &mut String) -> fmt::Result {
-    let all = report.acks_all;
-    let one = report.acks_one;
-    let AcksAll { hw_before: before, hw_after: after, .. } = all;
+    let acks_all = report.acks_all;
+    let acks_one = report.acks_one;
+    let AcksAll { hw_before: before, hw_after: after, .. } = acks_all;
     writeln!(out, "\n5. Producing after the shrink of section 3\n")?;
 
-    if all.error == 0 {
+    if acks_all.error == 0 {
         writeln!(
             out,
             "  acks=all: error 0; an ISR of one is enough here; HW {before}, then {after}"
         )?;
     } else {
-        write!(out, "  acks=all: error {} NOT_ENOUGH_REPLICAS before the append, ", all.error)?;
+        write!(
+            out,
+            "  acks=all: error {} NOT_ENOUGH_REPLICAS before the append, ",
+            acks_all.error
+        )?;
         writeln!(out, "nothing written; HW {after}")?;
     }
 
-    write!(out, "  acks=1:   base offset {}, error {}", one.base_offset, one.error)?;
-    if all.error == 0 {
+    write!(out, "  acks=1:   base offset {}, error {}", acks_one.base_offset, acks_one.error)?;
+    if acks_all.error == 0 {
         writeln!(out, "; committed at once")
     } else {
         writeln!(out, "; on disk, not committed: the HW stays {after}")

@@ -1,4 +1,9 @@
 //! The demo's scenarios, in the order of the report. Each drives a cluster and checks the results.
+//!
+//! The cluster has one partition. Broker `ONE` leads at first, and `TWO` follows. Nothing happens
+//! by itself: `produce` sends one record, `fetch(follower, leader, ..)` delivers one fetch and its
+//! response, and `tick` fires a broker's timers. `claims.check(claim, actual, expected)` ends the
+//! demo with an error unless the two values are equal.
 
 use std::path::Path;
 
@@ -19,6 +24,10 @@ use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 /// `replica.lag.time.max.ms`.
 const LAG_MAX_MS: i64 = 30_000;
 
+// The values of a produce request's `acks`.
+const ACKS_ONE: i16 = 1;
+const ACKS_ALL: i16 = -1;
+
 fn position(cluster: &Cluster, id: BrokerId) -> Position {
     let (leo, hw) = cluster.position(id);
     Position::new(leo, hw)
@@ -34,7 +43,7 @@ pub(super) fn rounds(
     for round in 1..=settings.rounds {
         let leo = u64::from(round);
         let hw = leo - 1;
-        let produced = cluster.produce(ONE, &format!("order {round}"), 1)?;
+        let produced = cluster.produce(ONE, &format!("order {round}"), ACKS_ONE)?;
         let accepted = ProduceResult { error: ErrorCode::None, base_offset: Some(Offset(hw)) };
         claims.check("an acks=1 produce completes at once", &produced, &Some(accepted))?;
 
@@ -67,10 +76,11 @@ pub(super) fn lag(
     claims: &mut Claims,
 ) -> Result<Vec<FetchStep>, DemoError> {
     let mut cluster = Cluster::open(root, &[1, 2], settings.min_isr, settings.now_ms)?;
-    let response = cluster.produce(ONE, "order 1", -1)?;
+    let response = cluster.produce(ONE, "order 1", ACKS_ALL)?;
     claims.check("an acks=all produce waits for the follower", &response, &None)?;
 
     let mut fetches = Vec::new();
+    // The first fetch ships the record. The second tells the leader that the follower has it.
     for (hw, records_shipped) in [(0, 1), (1, 0)] {
         let responses = cluster.responses.len();
         claims.check("an acks=all produce waits for the HW", &responses, &0)?;
@@ -98,17 +108,17 @@ pub(super) fn shrink(
     settings: Settings,
     claims: &mut Claims,
 ) -> Result<Shrink, DemoError> {
-    let check = |cluster: &mut Cluster, at: i64| {
+    let check_isr_at = |cluster: &mut Cluster, time_ms: i64| {
         let isr = cluster.isr();
-        cluster.set_now(at);
+        cluster.set_now(time_ms);
         cluster.tick(ONE)?;
         let result = cluster.isr() != isr;
-        Ok::<_, DemoError>(ShrinkCheck { at, result, isr: cluster.isr() })
+        Ok::<_, DemoError>(ShrinkCheck { at: time_ms, result, isr: cluster.isr() })
     };
 
     let limit = settings.now_ms + LAG_MAX_MS;
-    let before = check(cluster, limit)?;
-    let after = check(cluster, limit + 1)?;
+    let before = check_isr_at(cluster, limit)?;
+    let after = check_isr_at(cluster, limit + 1)?;
 
     let expected = ShrinkCheck { at: limit, result: false, isr: vec![1, 2] };
     claims.check("at the limit the ISR is unchanged", &before, &expected)?;
@@ -116,10 +126,14 @@ pub(super) fn shrink(
     claims.check("one millisecond later the ISR shrinks", &after, &expected)?;
 
     let leader = cluster.node(ONE).replica().leader();
-    let under = leader.is_some_and(|leader| leader.isr.under_min_isr(settings.min_isr));
-    claims.check("the ISR of one is under a minimum of 2", &under, &(settings.min_isr == 2))?;
+    let under_min_isr = leader.is_some_and(|leader| leader.isr.under_min_isr(settings.min_isr));
+    claims.check(
+        "the ISR of one is under a minimum of 2",
+        &under_min_isr,
+        &(settings.min_isr == 2),
+    )?;
     let ShrinkCheck { at, result, isr: isr_after } = after;
-    Ok(Shrink { before, at, result, isr_after, under_min_isr: under })
+    Ok(Shrink { before, at, result, isr_after, under_min_isr })
 }
 
 /// Shows two ways to leave the ISR. The leader removes broker 3, which sends heartbeats but does
@@ -137,7 +151,9 @@ pub(super) fn leader_and_controller_shrink(
     }
     let mut isrs = vec![cluster.isr()];
 
-    cluster.produce(ONE, "order 1", 1)?;
+    // The record makes broker 3 lag. When the time is up, only broker 2 has fetched, and only it
+    // has sent no heartbeat.
+    cluster.produce(ONE, "order 1", ACKS_ONE)?;
     cluster.fetch(TWO, ONE, Delivery::Arrives)?;
     cluster.set_now(now_ms + LAG_MAX_MS + 1);
     cluster.fetch(TWO, ONE, Delivery::Arrives)?;
@@ -148,6 +164,7 @@ pub(super) fn leader_and_controller_shrink(
 
     cluster.control(ControllerInput::Tick { now_ms: now_ms + LAG_MAX_MS + 1 })?;
     isrs.push(cluster.isr());
+
     let expected = vec![vec![1, 2, 3], vec![1, 2], vec![1]];
     claims.check("the leader removes broker 3, the controller broker 2", &isrs, &expected)?;
 
@@ -166,37 +183,49 @@ pub(super) fn after_the_shrink(
     settings: Settings,
     claims: &mut Claims,
 ) -> Result<(AcksAll, AcksOne), DemoError> {
-    let under = settings.min_isr == 2;
-    Ok((acks_all(cluster, under, claims)?, acks_one(cluster, under, claims)?))
+    let under_min_isr = settings.min_isr == 2;
+    Ok((acks_all(cluster, under_min_isr, claims)?, acks_one(cluster, under_min_isr, claims)?))
 }
 
-fn acks_all(cluster: &mut Cluster, under: bool, claims: &mut Claims) -> Result<AcksAll, DemoError> {
+fn acks_all(
+    cluster: &mut Cluster,
+    under_min_isr: bool,
+    claims: &mut Claims,
+) -> Result<AcksAll, DemoError> {
     let before = position(cluster, ONE);
     let bytes_before = segment_bytes(cluster)?;
-    let response = cluster.produce(ONE, "order with acks=all", -1)?;
+    let response = cluster.produce(ONE, "order with acks=all", ACKS_ALL)?;
     let after = position(cluster, ONE);
     let bytes_after = segment_bytes(cluster)?;
 
     let error = response.map(|response| response.error);
-    let expected = if under { ErrorCode::NotEnoughReplicas } else { ErrorCode::None };
+    let expected = if under_min_isr { ErrorCode::NotEnoughReplicas } else { ErrorCode::None };
     claims.check(
         "acks=all is rejected under the minimum, and only there",
         &error,
         &Some(expected),
     )?;
-    claims.check("a rejected produce writes nothing", &(bytes_after == bytes_before), &under)?;
-    claims.check("a rejected produce moves no offset", &(after == before), &under)?;
+    claims.check(
+        "a rejected produce writes nothing",
+        &(bytes_after == bytes_before),
+        &under_min_isr,
+    )?;
+    claims.check("a rejected produce moves no offset", &(after == before), &under_min_isr)?;
     Ok(AcksAll { error: expected.code(), hw_before: before.hw, hw_after: after.hw })
 }
 
-fn acks_one(cluster: &mut Cluster, under: bool, claims: &mut Claims) -> Result<AcksOne, DemoError> {
+fn acks_one(
+    cluster: &mut Cluster,
+    under_min_isr: bool,
+    claims: &mut Claims,
+) -> Result<AcksOne, DemoError> {
     let before = position(cluster, ONE);
-    let response = cluster.produce(ONE, "order with acks=1", 1)?;
+    let response = cluster.produce(ONE, "order with acks=1", ACKS_ONE)?;
     let accepted = ProduceResult { error: ErrorCode::None, base_offset: Some(Offset(before.leo)) };
     claims.check("acks=1 is accepted at the log end", &response, &Some(accepted))?;
 
     let leo = before.leo + 1;
-    let expected = Position { leo, hw: if under { before.hw } else { leo } };
+    let expected = Position { leo, hw: if under_min_isr { before.hw } else { leo } };
     let after = position(cluster, ONE);
     claims.check("the HW stalls under the minimum, and only there", &after, &expected)?;
 
@@ -226,6 +255,7 @@ pub(super) fn verdicts(
     settings: Settings,
     claims: &mut Claims,
 ) -> Result<Vec<String>, DemoError> {
+    // A produce waits for offset 1. The gate is the leader's state: its HW, and the ISR's size.
     let gate = |hw, maximal_isr| IsrGate { hw: Offset(hw), maximal_isr, min_isr: 2 };
     let verdicts = [gate(0, 2), gate(1, 2), gate(1, 1)].map(|gate| gate.verdict(Offset(1)));
     let expected = [Verdict::NotYet, Verdict::Committed, Verdict::NotEnoughReplicasAfterAppend];
@@ -233,7 +263,7 @@ pub(super) fn verdicts(
 
     let mut cluster = Cluster::open(root, &[1, 2], 2, settings.now_ms)?;
     cluster.completion = Completion::Deferred;
-    cluster.produce(ONE, "order 1", -1)?;
+    cluster.produce(ONE, "order 1", ACKS_ALL)?;
     cluster.fetch(TWO, ONE, Delivery::Arrives)?;
     cluster.fetch(TWO, ONE, Delivery::Arrives)?;
 
@@ -261,16 +291,16 @@ pub(super) fn kip101(
     settings: Settings,
     claims: &mut Claims,
 ) -> Result<Kip101, DemoError> {
-    let mut run = |name: &str, variant, restart| {
+    let mut run_in = |name: &str, variant, restart| {
         let cluster = Cluster::open(&root.join(name), &[1, 2], settings.min_isr, settings.now_ms)?;
         let mut scenario = Kip101Run { cluster, claims: &mut *claims };
         scenario.run(variant, restart)
     };
 
-    let hw_uncommitted = run("1-by-hw", Variant::NotCommitted, Restart::ByHighWatermark)?;
-    let hw_committed = run("2-by-hw", Variant::Committed, Restart::ByHighWatermark)?;
-    let epoch_uncommitted = run("1-by-epoch", Variant::NotCommitted, Restart::ByEpoch)?;
-    let epoch_committed = run("2-by-epoch", Variant::Committed, Restart::ByEpoch)?;
+    let hw_uncommitted = run_in("1-by-hw", Variant::NotCommitted, Restart::ByHighWatermark)?;
+    let hw_committed = run_in("2-by-hw", Variant::Committed, Restart::ByHighWatermark)?;
+    let epoch_uncommitted = run_in("1-by-epoch", Variant::NotCommitted, Restart::ByEpoch)?;
+    let epoch_committed = run_in("2-by-epoch", Variant::Committed, Restart::ByEpoch)?;
 
     claims.check("by the HW, a record not committed is lost", &hw_uncommitted.lost, &1)?;
     claims.check("by the HW, a committed record is lost", &hw_committed.lost, &1)?;
@@ -321,6 +351,8 @@ struct Kip101Outcome {
 }
 
 impl Kip101Run<'_> {
+    /// Produces two records, restarts the follower, and then makes it the leader. Counts how many
+    /// of the two are lost.
     fn run(&mut self, variant: Variant, restart: Restart) -> Result<Kip101Outcome, DemoError> {
         self.produce_two(variant)?;
         self.cluster.checkpoint(TWO)?;
@@ -331,26 +363,26 @@ impl Kip101Run<'_> {
         }
 
         self.cluster.resume(TWO)?;
-        let end = match restart {
+        let end_offset = match restart {
             Restart::ByHighWatermark => None,
             Restart::ByEpoch => Some(self.reconcile()?),
         };
 
         self.change_leader()?;
-        let mut left = self.cluster.values(ONE)?;
-        let others = self.cluster.values(TWO)?;
-        self.claims.check("both brokers end with the same records", &left, &others)?;
-        left.retain(|value| value == "m1" || value == "m2");
-        Ok(Kip101Outcome { lost: 2 - left.len() as u64, end_offset: end })
+        let mut survivors = self.cluster.values(ONE)?;
+        let leader_values = self.cluster.values(TWO)?;
+        self.claims.check("both brokers end with the same records", &survivors, &leader_values)?;
+        survivors.retain(|value| value == "m1" || value == "m2");
+        Ok(Kip101Outcome { lost: 2 - survivors.len() as u64, end_offset })
     }
 
     /// Produces m1 and m2. Afterwards both brokers know that m1 is committed, and both have m2.
     fn produce_two(&mut self, variant: Variant) -> Result<(), DemoError> {
         let cluster = &mut self.cluster;
-        cluster.produce(ONE, "m1", -1)?;
+        cluster.produce(ONE, "m1", ACKS_ALL)?;
         cluster.fetch(TWO, ONE, Delivery::Arrives)?;
         cluster.fetch(TWO, ONE, Delivery::Arrives)?;
-        cluster.produce(ONE, "m2", -1)?;
+        cluster.produce(ONE, "m2", ACKS_ALL)?;
         cluster.fetch(TWO, ONE, Delivery::Arrives)?;
         if variant == Variant::Committed {
             cluster.fetch(TWO, ONE, Delivery::Lost)?;

@@ -1,5 +1,7 @@
 //! The entries of the files that Kafka keeps beside a segment: its three indexes, and the snapshot
 //! of its producers.
+//!
+//! Each file is a sequence of entries of a fixed size, which consist of big-endian numbers.
 
 use crate::storage::log::{aborted, snapshot, split_name};
 
@@ -31,7 +33,7 @@ pub fn is_table(name: &str) -> bool {
 fn kind(name: &str) -> Option<(i64, &str)> {
     let (base, suffix) = split_name(name)?;
     // Ignore the second suffix that the log cleaner adds while it swaps files.
-    let end = suffix.get(1..)?.find('.').map_or(suffix.len(), |at| at + 1);
+    let end = suffix.get(1..)?.find('.').map_or(suffix.len(), |dot| dot + 1);
     Some((base.0 as i64, &suffix[..end]))
 }
 
@@ -39,7 +41,7 @@ fn kind(name: &str) -> Option<(i64, &str)> {
 pub fn read(name: &str, bytes: &[u8]) -> Result<Table, &'static str> {
     let (base, suffix) = kind(name).ok_or("a name that begins with an offset")?;
     // An index stores each offset relative to the base offset in its name.
-    let index = |widths, offset_column: usize| -> Result<_, &str> {
+    let read_index = |widths, offset_column: usize| -> Result<_, &str> {
         let mut rows = split(bytes, widths)?;
         for row in &mut rows {
             row[offset_column] = row[offset_column].wrapping_add(base);
@@ -47,9 +49,10 @@ pub fn read(name: &str, bytes: &[u8]) -> Result<Table, &'static str> {
         Ok(rows)
     };
 
+    // An index is given by the widths of its fields in bytes, and by which of them is the offset.
     let (fields, rows): (&[&str], _) = match suffix {
-        ".index" => (&["offset", "position"], index(&[4, 4], 0)?),
-        ".timeindex" => (&["timestamp", "offset"], index(&[8, 4], 1)?),
+        ".index" => (&["offset", "position"], read_index(&[4, 4], 0)?),
+        ".timeindex" => (&["timestamp", "offset"], read_index(&[8, 4], 1)?),
         ".txnindex" => {
             // This only checks that the file has whole entries.
             split(bytes, &[2, 8, 8, 8, 8])?;
@@ -84,6 +87,6 @@ fn split(bytes: &[u8], widths: &[usize]) -> Result<Vec<Vec<i64>>, &'static str> 
     let row = |mut entry: &[u8]| {
         widths.iter().map(|width| snapshot::take_number(&mut entry, *width)).collect()
     };
-    let last = entries.clone().rposition(|entry| entry.iter().any(|byte| *byte != 0));
-    Ok(entries.take(last.map_or(0, |at| at + 1)).map(row).collect())
+    let last_used = entries.clone().rposition(|entry| entry.iter().any(|byte| *byte != 0));
+    Ok(entries.take(last_used.map_or(0, |index| index + 1)).map(row).collect())
 }

@@ -72,6 +72,8 @@ impl Batch {
 }
 
 impl BatchRow {
+    /// `transaction` is the outcome of the batch's transaction, if it has one: `committed`,
+    /// `aborted` or `open`.
     pub fn of(stored: &StoredBatch<'_>, transaction: Option<&'static str>) -> Self {
         let header = stored.header;
         let magic = batch::magic(stored.bytes);
@@ -153,10 +155,11 @@ struct HeaderRow<'a> {
 impl<'a> RecordRow<'a> {
     pub fn of(header: &BatchHeader, record: &Record<'a>) -> Self {
         let size = |blob: Option<&[u8]>| blob.map_or(-1, |bytes| bytes.len() as i64);
-        let kind = record.control_type().filter(|_| header.is_control());
-        let ends_transaction = matches!(kind, Some(batch::ABORT | batch::COMMIT));
+        let control_type = record.control_type().filter(|_| header.is_control());
+        let ends_transaction = matches!(control_type, Some(batch::ABORT | batch::COMMIT));
         // The value of a transaction marker is a 2-byte version, and then the coordinator epoch.
-        let epoch = || Some(i32::from_be_bytes(*record.value?.get(2..)?.first_chunk()?));
+        let coordinator_epoch =
+            || Some(i32::from_be_bytes(*record.value?.get(2..)?.first_chunk()?));
         let header_row = |header: batch::Header<'a>| HeaderRow {
             key: Blob(Some(header.key)),
             value: Blob(header.value),
@@ -171,8 +174,10 @@ impl<'a> RecordRow<'a> {
             key: Blob(record.key),
             value: Blob(record.value),
             headers: record.headers.clone().map(header_row).collect(),
-            marker: kind.map(|kind| *CONTROL_TYPES.get(kind as usize).unwrap_or(&"UNKNOWN")),
-            coordinator_epoch: epoch().filter(|_| ends_transaction),
+            marker: control_type.map(|control_type| {
+                *CONTROL_TYPES.get(control_type as usize).unwrap_or(&"UNKNOWN")
+            }),
+            coordinator_epoch: coordinator_epoch().filter(|_| ends_transaction),
         }
     }
 }

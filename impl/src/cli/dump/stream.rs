@@ -1,4 +1,8 @@
 //! Prints a file, a partition or a data folder while it is read.
+//!
+//! A log may not fit in memory, so JSON is written piece by piece. `open` prints
+//! `{"path":…,"batches":[`, each batch adds an element, and `close` ends the array and adds the
+//! fields that are known only after the scan. In text, `open` prints the table's heading.
 
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -91,7 +95,8 @@ impl<'a> Printer<'a> {
             return Err(DumpError::NoSegment(path.display().to_string()).into());
         }
 
-        // An unreadable checkpoint file is reported later, with each partition.
+        // These lines describe the partitions that have a checkpoint, but no directory. An
+        // unreadable checkpoint file is reported later, with each partition.
         let gone = gone(&root, &read_checkpoints(&root).unwrap_or_default(), &names);
         if !gone.is_empty() {
             self.has_losses = true;
@@ -121,6 +126,7 @@ impl<'a> Printer<'a> {
     fn partition(&mut self, path: &Path) -> Result<(), Stop> {
         let directory = Directory::find(path)?;
         let mut transactions = Transactions::in_batches(Batches::in_directory(&directory.disk)?);
+        // The scan calls back with each valid batch, and stops if one cannot be printed.
         let mut printed = Ok(());
         let surveyed = survey(&directory, &mut |stored| {
             printed = self.batch(stored, &mut transactions);
@@ -136,11 +142,12 @@ impl<'a> Printer<'a> {
         let mut notes = notes(&directory, &survey);
         if self.is_json {
             let Dump { start, leo, epochs, high_watermarks, torn, .. } = dump;
-            let known = survey.checkpoints;
+            let checkpoints = survey.checkpoints;
             let id = directory.topic_id().ok().flatten();
             self.close(&json!({
                 "start": start, "leo": leo, "epochs": epochs, "high_watermarks": high_watermarks,
-                "recovery_point": known.recovery_point.0, "topic_id": id.map(|id| id.to_string()),
+                "recovery_point": checkpoints.recovery_point.0,
+                "topic_id": id.map(|id| id.to_string()),
                 "torn": torn, "notes": notes,
             }))?;
         } else {
@@ -180,6 +187,7 @@ impl<'a> Printer<'a> {
             return self.table(path, &table);
         }
 
+        // A second reader looks ahead for the markers that end transactions.
         let mut transactions = Transactions::in_batches(Batches::in_file(&disk, &name)?);
         let mut batches = Batches::in_file(&disk, &name)?;
         while let Some(stored) = batches.next_batch()? {
@@ -287,10 +295,10 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Closes the open JSON array, then ends the document with the fields of the object `rest`.
-    fn close(&mut self, rest: &Value) -> Result<(), Stop> {
+    /// Closes the open JSON array, then ends the document with the fields of the object `fields`.
+    fn close(&mut self, fields: &Value) -> Result<(), Stop> {
         self.open("")?;
-        self.line(format_args!("],{}", &rest.to_string()[1..]))
+        self.line(format_args!("],{}", &fields.to_string()[1..]))
     }
 
     fn line(&mut self, text: std::fmt::Arguments<'_>) -> Result<(), Stop> {

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use serde_json::json;
 
-use super::leaders::{Leaders, check, pause};
+use super::leaders::{Leaders, Use, check, pause};
 use super::produce::separator;
 use super::topic::Name;
 use super::{Access, Format, OperatorError, incomplete, shown};
@@ -61,8 +61,9 @@ impl Arguments {
         }
     }
 
+    /// Reads each partition up to its current end, and repeats that with `--follow`.
     fn print_all(&self, out: &mut dyn Write) -> Result<(), Stop> {
-        let leaders = &mut Leaders::of(&self.access, self.name.required("consume")?, false)?;
+        let leaders = &mut Leaders::of(&self.access, self.name.required("consume")?, Use::Read)?;
         let mut positions = Vec::new();
         for partition in leaders.partitions(self.partition)? {
             let from = match self.offset {
@@ -80,6 +81,7 @@ impl Arguments {
                 while left > 0 && *next != end {
                     let bytes = fetch(leaders, *partition, *next)?;
                     self.print_batches(&bytes, *partition, next, &mut left, out)?;
+                    // A fetch can also return records that arrived after `end` was read.
                     if bytes.is_empty() || *next > end {
                         break;
                     }
@@ -97,29 +99,29 @@ impl Arguments {
     /// Prints up to `left` records from offset `next` on, and updates both numbers.
     fn print_batches(
         &self,
-        all: &[u8],
+        fetched: &[u8],
         partition: i32,
         next: &mut Offset,
         left: &mut u64,
         out: &mut dyn Write,
     ) -> Result<(), Stop> {
-        let mut rest = all;
-        while !rest.is_empty() {
-            let bad = |error| {
+        let mut unread = fetched;
+        while !unread.is_empty() {
+            let invalid = |error| {
                 OperatorError::Refused(format!(
                     "at offset {next} of partition {partition} expected {error}; \
                      see `klog dump-log`"
                 ))
             };
-            let header = match batch::verify(rest) {
+            let header = match batch::verify(unread) {
                 // Kafka may end a response in the middle of a batch.
-                Err(BatchError::Short { .. }) if rest.len() < all.len() => break,
-                other => other.map_err(bad)?,
+                Err(BatchError::Short { .. }) if unread.len() < fetched.len() => break,
+                other => other.map_err(invalid)?,
             };
 
-            let bytes = rest.split_off(..header.bytes as usize).expect("it is whole");
-            for record in batch::unpack(bytes, header).map_err(bad)?.records() {
-                let record = record.map_err(bad)?;
+            let bytes = unread.split_off(..header.bytes as usize).expect("it is whole");
+            for record in batch::unpack(bytes, header).map_err(invalid)?.records() {
+                let record = record.map_err(invalid)?;
                 if *left > 0 && record.offset >= *next && !header.is_control() {
                     self.print(partition, &header, &record, out)?;
                     *left -= 1;

@@ -1,4 +1,8 @@
 //! The command `klog describe`: brokers, partitions and groups, with their offsets and lags.
+//!
+//! A *row* is one line of a printed table, and one object of the JSON output. `Admin` is a
+//! connection to one broker, and a `Broker` has one unless it is fenced or does not respond. `cell`
+//! formats a list, with `-` for an empty one, and `shown` replaces control characters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -248,6 +252,7 @@ impl PartitionRow {
     pub fn all(brokers: &mut [Broker], topics: &[Topic]) -> Vec<Self> {
         let log_starts = leader_offsets(brokers, topics, wire::EARLIEST_TIMESTAMP);
         let high_watermarks = leader_offsets(brokers, topics, wire::LATEST_TIMESTAMP);
+        // With the debugging replica id, ListOffsets returns any replica's own LEO.
         let mut log_ends = BTreeMap::new();
         for broker in &mut *brokers {
             let ends = broker.offsets(topics, Some(BrokerId::DEBUGGER), wire::LATEST_TIMESTAMP);
@@ -260,10 +265,12 @@ impl PartitionRow {
         for topic in topics {
             for partition in &topic.partitions {
                 let key = (topic.name.clone(), partition.index);
-                let log_end = |id: &BrokerId| log_ends.get(id)?.get(&key).copied();
-                let lag = |id| Some(log_end(&partition.leader?)?.saturating_sub(log_end(id)?));
+                let log_end_of = |id: &BrokerId| log_ends.get(id)?.get(&key).copied();
+                let lag_of =
+                    |id| Some(log_end_of(&partition.leader?)?.saturating_sub(log_end_of(id)?));
 
-                let unknown = partition.replicas.iter().copied().filter(|id| log_end(id).is_none());
+                let unknown =
+                    partition.replicas.iter().copied().filter(|id| log_end_of(id).is_none());
                 let unopened = unknown.clone().filter(responds).collect();
                 let awaited = match partition.leader {
                     Some(_) => None,
@@ -276,8 +283,8 @@ impl PartitionRow {
                     partition: partition.clone(),
                     log_start: log_starts.get(&key).copied(),
                     high_watermark: high_watermarks.get(&key).copied(),
-                    log_ends: partition.replicas.iter().map(log_end).collect(),
-                    lags: partition.replicas.iter().map(lag).collect(),
+                    log_ends: partition.replicas.iter().map(log_end_of).collect(),
+                    lags: partition.replicas.iter().map(lag_of).collect(),
                     awaited,
                     unopened,
                 });
@@ -306,11 +313,11 @@ impl PartitionRow {
             groups.entry(awaited.to_string()).or_default().push([row.name(), row.holdings()]);
         }
 
-        let group = |(awaited, lines): (String, Vec<_>)| {
+        let format_group = |(awaited, lines): (String, Vec<_>)| {
             format!("waiting for {awaited}\n")
                 + &table(["partition", "holdings"], lines.into_iter())
         };
-        groups.into_iter().map(group).collect::<Vec<_>>().join("\n")
+        groups.into_iter().map(format_group).collect::<Vec<_>>().join("\n")
     }
 
     /// Says how much of the log each replica has.

@@ -1,4 +1,11 @@
 //! The command `klog elect`: shows what leaderless partitions wait for, and forces elections.
+//!
+//! Without `--accept-loss` it only reports, for each such partition, which brokers it waits for and
+//! its *cost*: the committed records that a forced election could lose. With it, the command sends
+//! Kafka's ElectLeaders request for unclean elections.
+//!
+//! A `PartitionRow` has a partition's metadata, and in `log_ends` the LEO of each replica, or
+//! `None` if that replica's broker did not report one. `Admin` is a connection to one broker.
 
 use std::fmt::Write as _;
 
@@ -43,29 +50,33 @@ impl Arguments {
     /// output.
     pub fn run(&self) -> Result<(bool, String), OperatorError> {
         let mut admin = self.access.connect()?;
-        let mut rows = self.rows(&mut admin)?;
-        let warning = silent_leader(&rows).unwrap_or_default();
-        rows.retain(|row| row.partition.leader.is_none());
+        let selected = self.selected_partitions(&mut admin)?;
+        let warning = silent_leader_warning(&selected).unwrap_or_default();
+        let waiting: Vec<_> =
+            selected.into_iter().filter(|row| row.partition.leader.is_none()).collect();
 
-        let mut text = PartitionRow::waits(&rows);
-        let mut json = json!({"waiting": rows});
-        for (at, row) in rows.iter().enumerate() {
-            json["waiting"][at]["cost"] = json!(cost(row));
+        // Both forms of output are built, and `printed` picks the one that `--format` asks for.
+        let mut text = PartitionRow::waits(&waiting);
+        let mut json = json!({"waiting": waiting});
+        for (index, row) in waiting.iter().enumerate() {
+            json["waiting"][index]["cost"] = json!(cost(row));
         }
-        if rows.is_empty() {
+
+        if waiting.is_empty() {
             let text = format!("No partition waits for a leader.\n{warning}");
             return Ok((true, self.access.printed(text, &json)));
         }
         if !self.accept_loss {
-            text += &costs(&rows);
+            text += &cost_table(&waiting);
             text += CHOICE;
             return Ok((false, self.access.printed(text, &json)));
         }
 
-        let refusals = admin.elect(&rows)?;
-        let mut elected = self.rows(&mut admin)?;
+        // Force the elections, and then look again to see which partitions have got a leader.
+        let refusals = admin.elect(&waiting)?;
+        let mut elected = self.selected_partitions(&mut admin)?;
         elected.retain(|row| {
-            let was_waiting = rows.iter().any(|waiting| waiting.name() == row.name());
+            let was_waiting = waiting.iter().any(|earlier| earlier.name() == row.name());
             was_waiting && row.partition.leader.is_some()
         });
 
@@ -82,7 +93,8 @@ impl Arguments {
         Ok((refusals.is_empty(), self.access.printed(text, &json)))
     }
 
-    fn rows(&self, admin: &mut Admin) -> Result<Vec<PartitionRow>, OperatorError> {
+    /// Describes the partitions that the arguments select.
+    fn selected_partitions(&self, admin: &mut Admin) -> Result<Vec<PartitionRow>, OperatorError> {
         let topics = admin.describe(self.topic.as_deref())?;
         let mut rows = PartitionRow::all(&mut admin.brokers()?, &topics);
         if let Some(index) = self.partition {
@@ -97,7 +109,7 @@ impl Arguments {
     }
 }
 
-fn costs(rows: &[PartitionRow]) -> String {
+fn cost_table(rows: &[PartitionRow]) -> String {
     let lines = rows.iter().map(|row| [row.name(), cost(row)]);
     let heading =
         "\nwhat a forced election can lose, besides records that were written with acks=1\n";
@@ -108,19 +120,19 @@ fn costs(rows: &[PartitionRow]) -> String {
 fn cost(row: &PartitionRow) -> String {
     let logs = row.partition.replicas.iter().zip(&row.log_ends);
     let running: Vec<_> = logs.filter_map(|(broker, end)| end.map(|_| *broker)).collect();
-    let is_complete = running.len() == row.partition.replicas.len();
+    let have_all_reported = running.len() == row.partition.replicas.len();
 
     if running.is_empty() {
         return "it cannot be forced, because no running broker has a log".to_owned();
     }
     if row.log_ends.iter().flatten().all(|end| *end == 0) {
-        return if is_complete {
+        return if have_all_reported {
             "none, unless a disk with this log can still be mounted or restored".to_owned()
         } else {
             "all, because no running replica has a record".to_owned()
         };
     }
-    if is_complete {
+    if have_all_reported {
         return "those of a diverging or outdated log; `klog compare` shows them".to_owned();
     }
     // The broker that was elected last had every committed record then, even if it never led.
@@ -136,11 +148,11 @@ fn cost(row: &PartitionRow) -> String {
 }
 
 /// Returns a line about a leader that does not respond, because the metadata may be out of date.
-fn silent_leader(rows: &[PartitionRow]) -> Option<String> {
+fn silent_leader_warning(rows: &[PartitionRow]) -> Option<String> {
     rows.iter().find_map(|row| {
         let leader = row.partition.leader?;
-        let at = row.partition.replicas.iter().position(|replica| *replica == leader)?;
-        row.log_ends[at].is_none().then(|| {
+        let index = row.partition.replicas.iter().position(|replica| *replica == leader)?;
+        row.log_ends[index].is_none().then(|| {
             format!(
                 "But broker {leader}, which leads {}, does not respond. Without a majority of the \
                  voters it\nis not replaced; see `klog quorum describe`.\n",

@@ -1,4 +1,8 @@
 //! The leaders of a topic's partitions, for the commands that read and write records.
+//!
+//! `Access` has the connection options of the command line, and an `Admin` is a connection to one
+//! broker. A request that fails with `OperatorError::Unavailable` is retried, and one that fails
+//! with `Refused` is not.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -8,6 +12,13 @@ use super::{Access, Admin, OperatorError, TIMEOUT_MS, incomplete, shown, topic, 
 use crate::server::settings::Endpoint;
 use crate::types::ErrorCode;
 use crate::wire::{self, TopicId};
+
+/// What a command does with a topic's records.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Use {
+    Read,
+    Write,
+}
 
 /// Finds the leaders of one topic's partitions, and keeps connections to them.
 pub(super) struct Leaders<'a> {
@@ -26,19 +37,19 @@ pub(super) struct Leaders<'a> {
 }
 
 impl<'a> Leaders<'a> {
-    pub fn of(access: &'a Access, topic: &'a str, writes: bool) -> Result<Self, OperatorError> {
-        let mut this = Self {
+    pub fn of(access: &'a Access, topic: &'a str, usage: Use) -> Result<Self, OperatorError> {
+        let mut leaders = Self {
             access,
             topic,
             id: TopicId::default(),
-            writes,
+            writes: usage == Use::Write,
             bootstrap: access.connect()?,
             addresses: BTreeMap::new(),
             brokers: Vec::new(),
             connections: BTreeMap::new(),
         };
-        with_retries(|| this.look_up())?;
-        Ok(this)
+        with_retries(|| leaders.look_up())?;
+        Ok(leaders)
     }
 
     /// Returns the partition `only`, or all partitions if it is `None`.
@@ -54,6 +65,7 @@ impl<'a> Leaders<'a> {
         Ok(partitions)
     }
 
+    /// Asks for the topic's metadata, and stores the addresses of the brokers and of the leaders.
     fn look_up(&mut self) -> Result<(), OperatorError> {
         let name = Some(self.topic);
         let response: wire::MetadataResponse<'_> = self.bootstrap.call(&wire::MetadataRequest {
@@ -64,7 +76,8 @@ impl<'a> Leaders<'a> {
         })?;
 
         let found = response.topics.first().ok_or_else(incomplete)?;
-        // Kafka also returns this error for a topic that it is still creating, so writers retry.
+        // For a reader, an unknown topic is a final error. Kafka also returns this error for a
+        // topic that it is still creating, so writers retry.
         if !self.writes && found.error == ErrorCode::UnknownTopicOrPartition {
             topic::check("read", self.topic, found.error, None)?;
         }

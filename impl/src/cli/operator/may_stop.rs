@@ -62,6 +62,8 @@ impl Arguments {
             let why = format!("there is no broker {id}; see `klog describe brokers`");
             return Err(OperatorError::Refused(why));
         }
+        // These brokers respond now, and would still run. A broker has an `admin` connection only
+        // if it responds.
         let staying: BTreeSet<_> = brokers
             .iter()
             .filter(|broker| broker.admin.is_some() && broker.id != id)
@@ -88,13 +90,14 @@ impl Arguments {
         })?;
 
         // Skip the quorum check if Kafka has dedicated controllers, whose state is unknown.
-        let left = voters.intersection(&staying).count();
+        let staying_voters = voters.intersection(&staying).count();
         let are_known = registered.is_subset(&voters) || voters.is_subset(&registered);
         let mut obstacles = Vec::new();
-        if voters.contains(&id) && are_known && left * 2 <= voters.len() {
-            let all = voters.len();
-            obstacles
-                .push(format!("the quorum has {left} of {all} voters, which is not a majority"));
+        if voters.contains(&id) && are_known && staying_voters * 2 <= voters.len() {
+            let voter_count = voters.len();
+            obstacles.push(format!(
+                "the quorum has {staying_voters} of {voter_count} voters, which is not a majority"
+            ));
         }
         obstacles.extend(endangered.into_values());
         Ok(obstacles)
@@ -125,8 +128,8 @@ fn partition_obstacle(
 impl Admin {
     /// Reads the voter ids from this broker's `controller.quorum.voters`. klog reports the current
     /// voters in that setting.
-    fn voters(&mut self, own: BrokerId) -> Result<BTreeSet<BrokerId>, OperatorError> {
-        let name = own.to_string();
+    fn voters(&mut self, broker: BrokerId) -> Result<BTreeSet<BrokerId>, OperatorError> {
+        let name = broker.to_string();
         let resources = vec![wire::DescribeResource {
             resource_type: wire::BROKER_RESOURCE,
             name: &name,

@@ -8,7 +8,7 @@ use std::time::UNIX_EPOCH;
 use murmur2::{KAFKA_SEED, murmur2};
 use serde_json::json;
 
-use super::leaders::{Leaders, check};
+use super::leaders::{Leaders, Use, check};
 use super::topic::Name;
 use super::{Access, OperatorError, TIMEOUT_MS, incomplete};
 use crate::storage::log::batch::{self, NewRecord};
@@ -75,7 +75,7 @@ impl Arguments {
         mut input: BufReader<impl Read>,
         in_flight: &mut Range<usize>,
     ) -> Result<(), OperatorError> {
-        let leaders = Leaders::of(&self.access, topic, true)?;
+        let leaders = Leaders::of(&self.access, topic, Use::Write)?;
         let partitions = leaders.partitions(self.partition)?;
         let mut producer = Producer::new(leaders, partitions[0])?;
 
@@ -114,8 +114,9 @@ impl Arguments {
     /// Splits a line into key and value. Returns `None` if it lacks the separator.
     fn split<'a>(&self, line: &'a [u8]) -> Option<(Option<&'a [u8]>, &'a [u8])> {
         let Some(separator) = &self.key_separator else { return Some((None, line)) };
-        let at = line.windows(separator.len()).position(|window| window == separator.as_bytes())?;
-        Some((Some(&line[..at]), &line[at + separator.len()..]))
+        let position =
+            line.windows(separator.len()).position(|window| window == separator.as_bytes())?;
+        Some((Some(&line[..position]), &line[position + separator.len()..]))
     }
 }
 
@@ -200,6 +201,8 @@ impl<'a> Producer<'a> {
             topics,
         };
 
+        // `ask` retries across a failover. The sequence number keeps a retry from duplicating
+        // records.
         let is_stored = self.leaders.ask(partition, |leader| {
             let response: wire::ProduceResponse<'_> = leader.call(&request)?;
             let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);

@@ -1,4 +1,7 @@
 //! The command `klog quorum`, which shows and changes the voters of the controller quorum.
+//!
+//! It uses Kafka's requests for a KRaft quorum (KIP-853). A member's *folder* is its metadata
+//! directory, whose id has the same form as a topic id. `Admin` is a connection to one broker.
 
 mod recover;
 
@@ -139,7 +142,8 @@ fn check(error: ErrorCode, message: Option<&str>) -> Result<(), OperatorError> {
     let why = message.map_or_else(|| format!("{error:?}"), shown);
     match error {
         ErrorCode::None => Ok(()),
-        // The quorum has responded and has changed nothing, so this is a refusal.
+        // The new voter is down or behind. The quorum has responded and has changed nothing, so
+        // this is a refusal, whatever its error code.
         _ if why.ends_with(NOT_CAUGHT_UP) => Err(OperatorError::Refused(why)),
         ErrorCode::RequestTimedOut => Err(OperatorError::Unavailable(format!("{why}; {REMEDY}"))),
         _ => Err(OperatorError::Refused(why)),

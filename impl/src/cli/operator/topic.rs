@@ -1,4 +1,7 @@
 //! The command `klog topic`, a client of klog or of Kafka.
+//!
+//! Each action is one or a few Kafka admin requests, sent over an `Admin`, a connection to one
+//! broker. `shown` replaces the control characters in text that comes from a broker.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -157,11 +160,11 @@ impl Arguments {
                 // Validate the partition count first, so that nothing changes if either the count
                 // or the settings are rejected.
                 if let Some(count) = alter.partitions {
-                    admin.grow(name, count, true)?;
+                    admin.grow(name, count, Mode::ValidateOnly)?;
                 }
                 admin.alter(name, alter)?;
                 if let Some(count) = alter.partitions {
-                    admin.grow(name, count, false)?;
+                    admin.grow(name, count, Mode::Apply)?;
                 }
                 (format!("Altered topic {name}.\n"), json!({ "name": name }))
             }
@@ -181,6 +184,13 @@ impl Arguments {
         };
         Ok(self.access.printed(text, &json))
     }
+}
+
+/// Whether a request changes the cluster, or only asks whether the change would be accepted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    ValidateOnly,
+    Apply,
 }
 
 impl Admin {
@@ -206,7 +216,8 @@ impl Admin {
     }
 
     /// Adds partitions to a topic until it has `count`.
-    fn grow(&mut self, name: &str, count: i32, validate_only: bool) -> Result<(), OperatorError> {
+    fn grow(&mut self, name: &str, count: i32, mode: Mode) -> Result<(), OperatorError> {
+        let validate_only = mode == Mode::ValidateOnly;
         let topics = vec![wire::CreatePartitionsTopic { name, count, assignments: None }];
         let request =
             wire::CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only };

@@ -1,4 +1,8 @@
 //! The command `klog quorum recover`. It uses the quorum's ports, because no broker may be serving.
+//!
+//! After most voters have lost their disks, the quorum can elect no leader. The command asks a
+//! voter what metadata each member still holds, and which member is the `source`, with the newest.
+//! With `--accept-loss`, the quorum then continues from that copy.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -43,7 +47,8 @@ impl Arguments {
     }
 
     fn settings(&self) -> Result<Settings, String> {
-        let sources = sources(self.config.as_deref(), true)?;
+        let reads_environment = true;
+        let sources = sources(self.config.as_deref(), reads_environment)?;
         sources.settings().map_err(|error| match self.config {
             Some(_) => error.to_string(),
             None => "the environment has no broker's settings; add --config FILE".into(),
@@ -51,6 +56,8 @@ impl Arguments {
     }
 }
 
+/// Formats the members' copies of the metadata, and what was done or can be done. A member that
+/// does not respond has no `folder`.
 fn text(recovery: &QuorumRecovery) -> String {
     let row = |copy: &MetadataCopy| {
         [

@@ -148,7 +148,8 @@ pub fn run(schedule: &Schedule, folder: &Path, options: &Options) -> io::Result<
     run_with_reach(schedule, folder, options).map(|(report, _)| report)
 }
 
-/// Like [`run()`], and also returns what the run has reached.
+/// Like [`run()`], and also returns its *reach*: which of the planned kinds of failure really
+/// happened, and whether any record was acknowledged.
 #[doc(hidden)]
 pub fn run_with_reach(
     schedule: &Schedule,

@@ -3,6 +3,10 @@
 //! Each voter connects to each other voter through a separate proxy address, which identifies the
 //! pair. All followers connect to a leader's advertised listener, so the proxy identifies them by
 //! their client id.
+//!
+//! A *lane* is one direction of the fetch or quorum connections, and a *link* is a lane between two
+//! brokers. Its *flow* says whether the bytes are forwarded, delayed, held or cut. A connection is
+//! *stranded* if its sender's end is closed while its requests are kept, to be delivered late.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
@@ -125,7 +129,7 @@ impl Network {
     }
 
     /// Waits until a write in this direction may pass. Returns false if it never will.
-    fn admit(&self, connection: &Connection, direction: Direction) -> bool {
+    fn await_passage(&self, connection: &Connection, direction: Direction) -> bool {
         let link = match direction {
             Direction::Requests => connection.request_link,
             Direction::Responses => connection.response_link,
@@ -177,8 +181,9 @@ impl Network {
             Direction::Requests => (&connection.dialer, &connection.listener),
             Direction::Responses => (&connection.listener, &connection.dialer),
         };
-        let mut pass =
-            |bytes: &[u8]| self.admit(connection, direction) && sink.write_all(bytes).is_ok();
+        let mut pass = |bytes: &[u8]| {
+            self.await_passage(connection, direction) && sink.write_all(bytes).is_ok()
+        };
 
         let mut buffer = vec![0; 1 << 16];
         let mut is_open = already_read.is_empty() || pass(already_read);

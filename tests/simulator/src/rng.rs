@@ -32,13 +32,16 @@ impl SplitMix64 {
     /// One of `items`, with probability proportional to its weight; `None` if all weigh 0.
     #[doc(hidden)]
     pub fn weighted<T: Copy>(&mut self, items: &[T], weight: impl Fn(T) -> usize) -> Option<T> {
-        let mut rest = self.below(items.iter().map(|item| weight(*item)).sum::<usize>().max(1));
-        items.iter().copied().find(|item| {
-            let weight = weight(*item);
-            let is_hit = rest < weight;
-            rest = rest.saturating_sub(weight);
-            is_hit
-        })
+        let total_weight: usize = items.iter().map(|item| weight(*item)).sum();
+        let mut remaining = self.below(total_weight.max(1));
+        for &item in items {
+            let item_weight = weight(item);
+            if remaining < item_weight {
+                return Some(item);
+            }
+            remaining -= item_weight;
+        }
+        None
     }
 }
 

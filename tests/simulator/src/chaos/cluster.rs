@@ -1,5 +1,10 @@
 //! The supervisor: it starts, signals and kills the brokers, adds end markers to their process
 //! logs, and collects what they report.
+//!
+//! A *process log* is the file in which one broker process records its steps for the judge. A
+//! *view* is a broker's copy of the metadata, which it reports whenever it changes. Brokers reach
+//! each other only through a proxy that injects network faults. An *entrance* is a port of that
+//! proxy, which forwards to one port of one broker.
 
 use std::fs;
 use std::io;
@@ -139,7 +144,7 @@ impl Cluster {
         let host = self.host(broker);
         let listener = host.listener.address;
         let controller = host.controller.address;
-        let entrance = |voter, to| {
+        let address_for = |voter, to| {
             let leads_there = |route: &Route| route.voter == voter && route.to == to;
             match self.entrances.iter().find(|entrance| leads_there(&entrance.route)) {
                 Some(entrance) => entrance.port.address,
@@ -148,7 +153,7 @@ impl Cluster {
             }
         };
 
-        let voter = |to| format!("{to}@{}", entrance(Some(broker), to));
+        let voter = |to| format!("{to}@{}", address_for(Some(broker), to));
         let voters = self.brokers().map(voter).collect::<Vec<_>>().join(",");
         let slowed = |ms| u32::from(ms) * u32::from(self.options.slowdown);
         let timers = TIMERS.map(|(name, ms)| format!("{name}={}\n", slowed(ms))).concat();
@@ -166,7 +171,7 @@ impl Cluster {
              klog.log.partitions=false\n\
              num.io.threads=1\n\
              {timers}",
-            entrance(None, broker),
+            address_for(None, broker),
             escaped(&self.path(broker, "")),
             escaped(&self.folder.join(PROCESS_LOGS)),
         )
@@ -326,7 +331,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Kills a broker, and removes up to `batches` unflushed batches from each steady log.
+    /// Kills a broker, and removes up to `batches` unflushed batches from each log of the topic
+    /// that is never flushed.
     pub fn cut_power(&mut self, broker: Node, batches: usize) -> io::Result<()> {
         self.reap(broker)?;
         if self.running(broker).take().is_none() {
@@ -368,7 +374,7 @@ impl Cluster {
     /// Counts a broker's exit if the ordered `exit_cause` explains it. Otherwise records a failure.
     fn account_for(&mut self, broker: Node, exit_cause: Option<ExitCause>, ending: &Ending) {
         // The broker's process prints the system's error in plain words.
-        let blames = |errno| {
+        let mentions = |errno| {
             let error = klog_terms::usage::in_plain_words(&io::Error::from(errno).to_string());
             ending.last_line().contains(&error)
         };
@@ -379,8 +385,12 @@ impl Cluster {
 
         match excuse {
             Some(ExitCause::ShutDown) if status.success() => self.counts.shutdowns += 1,
-            Some(ExitCause::FullDisk) if blames(Errno::FBIG) => self.counts.full_disks += 1,
-            Some(ExitCause::FailedFlush) if blames(Errno::IO) => self.counts.failed_flushes += 1,
+            Some(ExitCause::FullDisk) if mentions(Errno::FBIG) => {
+                self.counts.full_disks += 1;
+            }
+            Some(ExitCause::FailedFlush) if mentions(Errno::IO) => {
+                self.counts.failed_flushes += 1;
+            }
             _ => self.failures.push(format!("b{broker} exited ({status}): {reason}")),
         }
     }
@@ -424,7 +434,7 @@ impl Cluster {
     }
 
     /// Whether the most recently proposed metadata change has completed.
-    pub fn has_proposed(&self) -> bool {
+    pub fn is_proposal_complete(&self) -> bool {
         self.last_proposed == self.last_completed
     }
 }

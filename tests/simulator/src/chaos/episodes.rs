@@ -3,6 +3,9 @@
 //! Correct code and mutants get the same schedules.
 //!
 //! An episode gives the roles `a`, `b` and `c` to the first three brokers, and `a` leads at first.
+//! It is written with the methods of `Script`, at the end of this file. A *lane* is one direction
+//! of the fetch or quorum connections. Its *flow* says whether the proxy between the brokers
+//! forwards, delays, holds or drops the bytes.
 //!
 //! Schedules contain only failures that the protocol promises to survive, so no record may be lost.
 //! Only one broker per run ever loses power, and no other broker dies in the same episode. The
@@ -126,9 +129,9 @@ fn compose(seed: u64, episodes: &[Episode]) -> Schedule {
 fn deposed_leader(script: &mut Script, [a, b, c]: [Node; 3]) {
     script.lead(a).hold(FetchResponses, a, &[b, c]).wait(BEAT * 2);
     match script.rng.below(4) {
-        0 => script.then(Step::Kill { broker: a }).await_active(a, false),
+        0 => script.then(Step::Kill { broker: a }).await_inactive(a),
         1 => script.then(Step::ShutDown { broker: a }),
-        2 => script.then(Step::Pause { broker: a }).await_active(a, false),
+        2 => script.then(Step::Pause { broker: a }).await_inactive(a),
         _ => script.move_to(b),
     };
     script.wait(BEAT);
@@ -161,7 +164,7 @@ fn long_tail(script: &mut Script, [a, b, c]: [Node; 3]) {
 /// A fetch arrives two epochs late. Meanwhile its sender has truncated below the fetch offset.
 fn late_fetch(script: &mut Script, [a, b, c]: [Node; 3]) {
     script.lead(a).hold(Fetches, b, &[a]).wait(BEAT * 3 / 2);
-    script.hold(Fetches, c, &[a]).wait(BEAT / 2).producers(false).strand(Fetches, c);
+    script.hold(Fetches, c, &[a]).wait(BEAT / 2).stop_producers().strand(Fetches, c);
 
     // Broker `a` leads twice. In between it is paused, or keeps its log, or truncates and appends
     // again.
@@ -175,55 +178,55 @@ fn late_fetch(script: &mut Script, [a, b, c]: [Node; 3]) {
     script.move_to(b).wait(BEAT).move_to(a).then(Step::Resume { broker: a }).wait(BEAT / 2);
     script
         .open(Fetches, b, &[a])
-        .producers(between > 1)
+        .then(Step::Producers { on: between > 1 })
         .wait(BEAT)
         .then(Step::Release)
         .wait(BEAT / 2);
-    script.move_to(c).producers(true).wait(BEAT);
+    script.move_to(c).start_producers().wait(BEAT);
 }
 
 /// A new leader's high watermark is below the committed offset, and so is a follower's log end.
 fn stale_watermark(script: &mut Script, [a, b, c]: [Node; 3]) {
-    script.lead(a).hold(FetchResponses, a, &[b]).wait(BEAT).producers(false).wait(BEAT / 2);
-    script.hold(FetchResponses, a, &[c]).await_isr(b, false).wait(BEAT);
+    script.lead(a).hold(FetchResponses, a, &[b]).wait(BEAT).stop_producers().wait(BEAT / 2);
+    script.hold(FetchResponses, a, &[c]).await_out_of_isr(b).wait(BEAT);
     script.hold(FetchResponses, c, &[a, b]).hold(Fetches, a, &[c]).hold(Fetches, b, &[c]);
-    script.move_to(c).wait(BEAT / 2).refetch(b, c).ambush(b).producers(true).wait(BEAT);
+    script.move_to(c).wait(BEAT / 2).refetch(b, c).ambush(b).start_producers().wait(BEAT);
 }
 
 // ---- An ISR that shrinks ----
 
 /// The ISR shrinks to the leader, min ISR may fall, and then the leader is fenced or killed.
 fn left_alone(script: &mut Script, [a, b, c]: [Node; 3]) {
-    script.lead(a).min_isr(2).hold(FetchResponses, a, &[b]).await_isr(b, false);
-    script.hold(FetchResponses, a, &[c]).await_isr(c, false).wait(BEAT).min_isr(1).wait(BEAT);
+    script.lead(a).min_isr(2).hold(FetchResponses, a, &[b]).await_out_of_isr(b);
+    script.hold(FetchResponses, a, &[c]).await_out_of_isr(c).wait(BEAT).min_isr(1).wait(BEAT);
     if script.rng.ratio(1, 3) {
-        script.open(FetchResponses, a, &[c]).await_isr(c, true).wait(BEAT);
+        script.open(FetchResponses, a, &[c]).await_in_isr(c).wait(BEAT);
     }
     if script.rng.ratio(1, 2) {
         script.expire(a)
     } else {
         script.then(Step::Kill { broker: a })
     };
-    script.await_active(a, false).wait(BEAT);
+    script.await_inactive(a).wait(BEAT);
 }
 
 /// The leader is cut off from the other brokers until its session expires. Clients still reach it.
 fn isolated_leader(script: &mut Script, [a, ..]: [Node; 3]) {
     let flow = [HELD, Flow::Cut][script.rng.below(2)];
-    script.lead(a).isolate(&LANES, a, flow).await_active(a, false).wait(BEAT * 2);
+    script.lead(a).isolate(&LANES, a, flow).await_inactive(a).wait(BEAT * 2);
 }
 
 /// Min ISR rises while the followers fall behind. The leader may learn of both at once.
 fn rising_min_isr(script: &mut Script, [a, b, c]: [Node; 3]) {
-    script.lead(a).min_isr(1).hold(FetchResponses, a, &[b]).await_isr(b, false);
+    script.lead(a).min_isr(1).hold(FetchResponses, a, &[b]).await_out_of_isr(b);
     script.hold(FetchResponses, a, &[c]);
     if script.rng.ratio(1, 4) {
-        script.min_isr(2).await_isr(c, false);
+        script.min_isr(2).await_out_of_isr(c);
     } else {
         script.wait(BEAT).then(Step::Pause { broker: a }).min_isr(2).expire(c);
         script.then(Step::Resume { broker: a });
     }
-    script.wait(BEAT * 2).then(Step::Kill { broker: a }).await_active(a, false).wait(BEAT);
+    script.wait(BEAT * 2).then(Step::Kill { broker: a }).await_inactive(a).wait(BEAT);
 }
 
 // ---- ISR proposals (AlterPartition) whose outcome the leader does not know ----
@@ -237,8 +240,8 @@ fn unheard_shrink(script: &mut Script, [a, b, _]: [Node; 3]) {
 /// The controller adds a follower to the ISR. The follower falls behind again before the leader
 /// learns of the change.
 fn unheard_expansion(script: &mut Script, [a, b, _]: [Node; 3]) {
-    script.lead(a).hold(Fetches, b, &[a]).await_isr(b, false).wait(BEAT / 2);
-    script.link(&QUORUM, &ALL, &[a], HELD).open(Fetches, b, &[a]).await_isr(b, true);
+    script.lead(a).hold(Fetches, b, &[a]).await_out_of_isr(b).wait(BEAT / 2);
+    script.link(&QUORUM, &ALL, &[a], HELD).open(Fetches, b, &[a]).await_in_isr(b);
     script.hold(FetchResponses, a, &[b]).wait(LAG_MS + BEAT * 2).move_to(b).wait(BEAT);
 }
 
@@ -250,7 +253,7 @@ fn lost_answer(script: &mut Script, [a, b, c]: [Node; 3]) {
         .control(c)
         .lead(a)
         .link(&[Fetches], &behind, &[a], HELD)
-        .await_isr(b, false)
+        .await_out_of_isr(b)
         .wait(BEAT / 2);
     script.link(&QUORUM, &ALL, &[a], HELD).refetch(b, a).wait(BEAT);
     script.hold(Fetches, b, &[a]).refetch(c, a).wait(LAG_MS);
@@ -266,9 +269,9 @@ fn refused_proposal(script: &mut Script, [a, b, c]: [Node; 3]) {
         .delay_expansion(a, b)
         .then(Step::Pause { broker: b })
         .strand(QuorumRequests, a);
-    script.expire(b).await_active(b, false);
+    script.expire(b).await_inactive(b);
     script.link(&[QuorumRequests], &[a], &ALL, Flow::Open).wait(BEAT * 3);
-    script.then(Step::Resume { broker: b }).await_active(b, true).wait(BEAT);
+    script.then(Step::Resume { broker: b }).await_active(b).wait(BEAT);
     script.then(Step::Release).ambush(b);
 }
 
@@ -278,7 +281,7 @@ fn late_proposal(script: &mut Script, [a, b, _]: [Node; 3]) {
     script.lead(a).min_isr(2).delay_expansion(a, b).min_isr(1).expire(b).wait(LAG_MS + BEAT / 2);
     script.link(&[QuorumRequests], &ALL, &[a], HELD);
     script.link(&[QuorumRequests], &[a], &ALL, Flow::Open);
-    script.await_isr(b, true).move_to(b).wait(BEAT);
+    script.await_in_isr(b).move_to(b).wait(BEAT);
 }
 
 /// Below min ISR one follower catches up, but the proposal to add it never reaches the controller.
@@ -288,8 +291,8 @@ fn pending_expansion(script: &mut Script, [a, b, c]: [Node; 3]) {
         .lead(a)
         .hold(Fetches, b, &[a])
         .hold(Fetches, c, &[a])
-        .await_isr(b, false)
-        .await_isr(c, false);
+        .await_out_of_isr(b)
+        .await_out_of_isr(c);
     script.wait(BEAT / 2).link(&[QuorumRequests], &[a], &ALL, HELD).open(Fetches, b, &[a]);
     script.wait(BEAT * 3).expire(a).wait(BEAT);
 }
@@ -298,33 +301,33 @@ fn pending_expansion(script: &mut Script, [a, b, c]: [Node; 3]) {
 
 /// The last ISR member loses power, and returns before the ELR member does (KIP-966).
 fn last_replica(script: &mut Script, [a, b, c]: [Node; 3]) {
-    script.lead(a).hold(FetchResponses, a, &[b]).await_isr(b, false).wait(BEAT);
-    script.isolate(&LANES, c, HELD).expire(c).await_isr(c, false);
-    script.power_loss(a, 1000).await_active(a, true).wait(BEAT * 2);
+    script.lead(a).hold(FetchResponses, a, &[b]).await_out_of_isr(b).wait(BEAT);
+    script.isolate(&LANES, c, HELD).expire(c).await_out_of_isr(c);
+    script.power_loss(a, 1000).await_active(a).wait(BEAT * 2);
 }
 
 /// A caught-up follower loses power, and is asked to lead before it has refetched the lost records.
 fn forgetful_follower(script: &mut Script, [a, b, _]: [Node; 3]) {
-    script.lead(a).wait(BEAT).producers(false).wait(BEAT);
+    script.lead(a).wait(BEAT).stop_producers().wait(BEAT);
     script.hold(FetchResponses, a, &[b]).hold(Fetches, b, &[a]);
-    script.power_loss(b, 1000).await_active(b, true).wait(BEAT / 2);
-    script.open(Fetches, b, &[a]).ambush(b).producers(true).wait(BEAT);
+    script.power_loss(b, 1000).await_active(b).wait(BEAT / 2);
+    script.open(Fetches, b, &[a]).ambush(b).start_producers().wait(BEAT);
 }
 
 /// A fetch arrives after its sender has lost records below the fetch offset (KIP-903).
 fn fetch_of_the_dead(script: &mut Script, [a, b, c]: [Node; 3]) {
-    script.lead(a).hold(FetchResponses, a, &[c]).await_isr(c, false).wait(BEAT / 2);
-    script.hold(Fetches, b, &[a]).wait(BEAT).producers(false).wait(BEAT / 4);
+    script.lead(a).hold(FetchResponses, a, &[c]).await_out_of_isr(c).wait(BEAT / 2);
+    script.hold(Fetches, b, &[a]).wait(BEAT).stop_producers().wait(BEAT / 4);
     script.link(&[Fetches], &[b], &[a], Flow::HeldAfter(1)).wait(BEAT / 2);
     script.strand(Fetches, b).hold(FetchResponses, a, &[b]);
-    script.power_loss(b, 1).await_active(b, true).wait(BEAT / 2);
+    script.power_loss(b, 1).await_active(b).wait(BEAT / 2);
     script.open(Fetches, b, &[a]).wait(BEAT / 4).then(Step::Release).wait(BEAT);
-    script.move_to(b).producers(true).wait(BEAT);
+    script.move_to(b).start_producers().wait(BEAT);
 }
 
 /// A proposal to add a follower arrives, or is resent, after the follower lost power (KIP-903).
 fn proposal_of_the_dead(script: &mut Script, [a, b, _]: [Node; 3]) {
-    script.lead(a).delay_expansion(a, b).power_loss(b, 1000).await_active(b, true).wait(BEAT / 2);
+    script.lead(a).delay_expansion(a, b).power_loss(b, 1000).await_active(b).wait(BEAT / 2);
     script.strand(QuorumRequests, a).link(&[QuorumRequests], &[a], &ALL, Flow::Open).ambush(b);
 }
 
@@ -334,7 +337,7 @@ fn proposal_of_the_dead(script: &mut Script, [a, b, _]: [Node; 3]) {
 fn bad_disk(script: &mut Script, [a, b, _]: [Node; 3]) {
     let [full, failing] = shuffled(&mut script.rng, [a, b]);
     script.lead(a).then(Step::FillDisk { broker: full }).then(Step::Start { broker: full });
-    script.await_active(full, true).wait(BEAT).then(Step::FailFlush { broker: failing }).wait(BEAT);
+    script.await_active(full).wait(BEAT).then(Step::FailFlush { broker: failing }).wait(BEAT);
 }
 
 /// Brokers are killed at any moment, also while they start, and then all at once.
@@ -410,6 +413,7 @@ impl Script {
         self.then(Step::Link { lanes: lanes.to_vec(), from: present(from), to: present(to), flow })
     }
 
+    /// Holds back the traffic on these links, until they are opened again.
     fn hold(&mut self, lane: Lane, from: Node, to: &[Node]) -> &mut Self {
         self.link(&[lane], &[from], to, HELD)
     }
@@ -418,6 +422,7 @@ impl Script {
         self.link(&[lane], &[from], to, Flow::Open)
     }
 
+    /// Closes the broker's connections. `Step::Release` later delivers their held requests.
     fn strand(&mut self, lane: Lane, from: Node) -> &mut Self {
         self.then(Step::Strand { lane, from })
     }
@@ -430,6 +435,7 @@ impl Script {
         self.then(Step::MoveLeaders { to })
     }
 
+    /// For one lag time, makes this broker the leader as soon as it is in an ISR.
     fn ambush(&mut self, to: Node) -> &mut Self {
         self.then(Step::Ambush { to, ms: LAG_MS })
     }
@@ -449,22 +455,36 @@ impl Script {
         self.then(Step::MinIsr { to })
     }
 
+    /// Fences the broker at once, as if its session had expired.
     fn expire(&mut self, broker: Node) -> &mut Self {
         self.then(Step::Expire { broker })
     }
 
-    fn producers(&mut self, on: bool) -> &mut Self {
-        self.then(Step::Producers { on })
+    fn start_producers(&mut self) -> &mut Self {
+        self.then(Step::Producers { on: true })
     }
 
-    fn await_isr(&mut self, broker: Node, member: bool) -> &mut Self {
-        self.then(Step::AwaitIsr { broker, member })
+    fn stop_producers(&mut self) -> &mut Self {
+        self.then(Step::Producers { on: false })
     }
 
-    fn await_active(&mut self, broker: Node, active: bool) -> &mut Self {
-        self.then(Step::AwaitActive { broker, active })
+    fn await_in_isr(&mut self, broker: Node) -> &mut Self {
+        self.then(Step::AwaitIsr { broker, member: true })
     }
 
+    fn await_out_of_isr(&mut self, broker: Node) -> &mut Self {
+        self.then(Step::AwaitIsr { broker, member: false })
+    }
+
+    fn await_active(&mut self, broker: Node) -> &mut Self {
+        self.then(Step::AwaitActive { broker, active: true })
+    }
+
+    fn await_inactive(&mut self, broker: Node) -> &mut Self {
+        self.then(Step::AwaitActive { broker, active: false })
+    }
+
+    /// Cuts the broker's power, which costs it up to `batches` batches, and starts it again.
     fn power_loss(&mut self, broker: Node, batches: u16) -> &mut Self {
         self.then(Step::PowerLoss { broker, batches }).then(Step::Start { broker })
     }
@@ -477,7 +497,7 @@ impl Script {
 
     /// The follower leaves the ISR, catches up and lags again. The proposal to add it is delayed.
     fn delay_expansion(&mut self, leader: Node, follower: Node) -> &mut Self {
-        self.hold(Fetches, follower, &[leader]).await_isr(follower, false).wait(BEAT / 2);
+        self.hold(Fetches, follower, &[leader]).await_out_of_isr(follower).wait(BEAT / 2);
         self.link(&[QuorumRequests], &[leader], &ALL, HELD).open(Fetches, follower, &[leader]);
         self.wait(BEAT).hold(FetchResponses, leader, &[follower])
     }

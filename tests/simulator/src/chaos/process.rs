@@ -73,7 +73,7 @@ pub(super) struct TopicView {
 }
 
 impl View {
-    fn of(metadata: &Metadata) -> Self {
+    fn from_metadata(metadata: &Metadata) -> Self {
         let mut topics = BTreeMap::new();
         for topic in metadata.topics() {
             let images = topic.partitions.iter().map(|controller| controller.partition().clone());
@@ -222,7 +222,7 @@ fn obey<'a>(
         let metadata = broker.metadata();
         if reported_index != Some(metadata.index) {
             reported_index = Some(metadata.index);
-            report(&News::View(View::of(&metadata)));
+            report(&News::View(View::from_metadata(&metadata)));
         }
 
         match orders.recv_timeout(poll_interval) {
@@ -248,7 +248,7 @@ fn propose(broker: &Broker, number: u64, commands: Vec<Command>) {
             scope.spawn(|| drop(broker.propose(command)));
         }
     });
-    report(&News::View(View::of(&broker.metadata())));
+    report(&News::View(View::from_metadata(&broker.metadata())));
     report(&News::Done(number));
 }
 

@@ -1,4 +1,10 @@
 //! Executes the steps of a schedule under client load, and then reads every replica back.
+//!
+//! A *schedule* is a list of steps, such as killing a broker or holding back its fetches. The steps
+//! form *episodes*, and the cluster is healed before each. A *lane* is one direction of the fetch
+//! or quorum connections, and its *flow* says whether the proxy forwards, delays, holds or drops
+//! the bytes. To *strand* requests is to close their sender's connection but keep them for later
+//! delivery. `reach` records which of the planned kinds of failure really happened.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +28,7 @@ const TICK: Duration = Duration::from_millis(16);
 
 /// How long a step waits for its condition. After a timeout the run goes on and does not fail, but
 /// it may miss the race that the steps were meant to cause.
-const MOMENT: Duration = Duration::from_millis(SESSION_MS as u64 * 2);
+const STEP_TIMEOUT: Duration = Duration::from_millis(SESSION_MS as u64 * 2);
 
 /// The replica assignments: every order of the first three brokers, so that each broker fails over
 /// to each other one in some partition.
@@ -73,7 +79,7 @@ impl Run {
 
         for step in &schedule.steps {
             if !self.has_failed() {
-                self.take_and_note(step)?;
+                self.execute_and_note(step)?;
             }
         }
 
@@ -99,7 +105,7 @@ impl Run {
 
     /// How long the cluster may take to recover. A run that has failed does not wait long.
     fn patience(&self) -> Duration {
-        if self.has_failed() { self.slowed(MOMENT) } else { self.cluster.options.patience }
+        if self.has_failed() { self.slowed(STEP_TIMEOUT) } else { self.cluster.options.patience }
     }
 
     fn start_clients(&mut self, schedule: &Schedule) -> io::Result<()> {
@@ -124,22 +130,22 @@ impl Run {
     }
 
     /// Takes a step, and notes whether the failure that it asks for has happened.
-    fn take_and_note(&mut self, step: &Step) -> io::Result<()> {
-        let before = self.failures_like(step);
-        self.take(step)?;
+    fn execute_and_note(&mut self, step: &Step) -> io::Result<()> {
+        let before = self.failure_count_for(step);
+        self.execute(step)?;
 
         let Some((kind, _)) = before else { return Ok(()) };
         if self.episode != STORM {
             self.reach.planned.insert(kind);
         }
-        if self.failures_like(step) != before {
+        if self.failure_count_for(step) != before {
             self.reach.tried.insert(kind);
         }
         Ok(())
     }
 
     /// Returns the kind of failure that a step asks for, and a count that grows when it happens.
-    fn failures_like(&self, step: &Step) -> Option<(&'static str, u64)> {
+    fn failure_count_for(&self, step: &Step) -> Option<(&'static str, u64)> {
         let counts = &self.cluster.counts;
         Some(match step {
             Step::Begin { .. }
@@ -167,7 +173,7 @@ impl Run {
         })
     }
 
-    fn take(&mut self, step: &Step) -> io::Result<()> {
+    fn execute(&mut self, step: &Step) -> io::Result<()> {
         match *step {
             Step::Begin { ref episode } => {
                 self.recover()?;
@@ -176,10 +182,10 @@ impl Run {
             Step::Wait { ms } => self.wait(Duration::from_millis(ms.into()))?,
             Step::AwaitIsr { broker, member } => self.await_isr(broker, member)?,
             Step::AwaitActive { broker, active: true } => {
-                self.until(MOMENT, |run| run.cluster.is_serving(broker))?;
+                self.wait_until(STEP_TIMEOUT, |run| run.cluster.is_serving(broker))?;
             }
             Step::AwaitActive { broker, active: false } => {
-                self.until(MOMENT, |run| !run.cluster.is_active(broker))?;
+                self.wait_until(STEP_TIMEOUT, |run| !run.cluster.is_active(broker))?;
             }
             Step::Link { ref lanes, ref from, ref to, flow } => self.link(lanes, from, to, flow),
             Step::Strand { lane, from } => {
@@ -212,7 +218,7 @@ impl Run {
 
     /// Listens to the brokers for this long.
     fn wait(&mut self, time: Duration) -> io::Result<()> {
-        self.until(time, |_| false)?;
+        self.wait_until(time, |_| false)?;
         Ok(())
     }
 
@@ -223,12 +229,16 @@ impl Run {
             let is_exempt = image.replicas.iter().any(|replica| replica.0 > 3);
             is_exempt || image.isr.contains(&id(broker)) == is_member
         };
-        self.until(MOMENT, |run| run.cluster.view.polled().all(is_settled))?;
+        self.wait_until(STEP_TIMEOUT, |run| run.cluster.view.polled().all(is_settled))?;
         Ok(())
     }
 
     /// Listens to the brokers until `condition` holds or the time is up. Returns whether it holds.
-    fn until(&mut self, time: Duration, condition: impl Fn(&Self) -> bool) -> io::Result<bool> {
+    fn wait_until(
+        &mut self,
+        time: Duration,
+        condition: impl Fn(&Self) -> bool,
+    ) -> io::Result<bool> {
         let deadline = Instant::now() + self.slowed(time);
         while !condition(self) {
             let now = Instant::now();
@@ -241,7 +251,7 @@ impl Run {
     }
 
     /// Repeats `attempt` until `condition` holds. Records a stall on timeout.
-    fn insist(
+    fn retry_until(
         &mut self,
         what: &str,
         attempt: impl Fn(&mut Self) -> io::Result<()>,
@@ -250,7 +260,7 @@ impl Run {
         let deadline = Instant::now() + self.patience();
         while Instant::now() < deadline {
             attempt(self)?;
-            if self.until(TICK * 20, &condition)? {
+            if self.wait_until(TICK * 20, &condition)? {
                 return Ok(());
             }
         }
@@ -293,14 +303,14 @@ impl Run {
         let hosted = steady.iter().position(|replicas| replicas.contains(&broker));
         let place = Place { topic: 0, partition: hosted.expect("every broker has one") as i32 };
 
-        let deadline = Instant::now() + self.slowed(MOMENT * 2);
+        let deadline = Instant::now() + self.slowed(STEP_TIMEOUT * 2);
         while self.cluster.is_running(broker) && Instant::now() < deadline {
             if cause == ExitCause::FullDisk
                 && let Some(clients) = &self.clients
             {
                 clients.write_large(place, LARGE);
             }
-            self.until(TICK * 4, |run| !run.cluster.is_running(broker))?;
+            self.wait_until(TICK * 4, |run| !run.cluster.is_running(broker))?;
         }
         self.cluster.kill(broker)
     }
@@ -308,14 +318,14 @@ impl Run {
     fn fence(&mut self, broker: Node) -> io::Result<()> {
         let broker = id(broker);
         let Some(registration) = self.cluster.view.brokers.get(&broker) else { return Ok(()) };
-        self.operate(vec![Command::Fence { broker, epoch: registration.epoch }])
+        self.propose_and_wait(vec![Command::Fence { broker, epoch: registration.epoch }])
     }
 
     /// Proposes metadata commands, and waits briefly for them to complete.
-    fn operate(&mut self, commands: Vec<Command>) -> io::Result<()> {
+    fn propose_and_wait(&mut self, commands: Vec<Command>) -> io::Result<()> {
         if !commands.is_empty() {
             self.cluster.propose(commands);
-            self.until(MOMENT, |run| run.cluster.has_proposed())?;
+            self.wait_until(STEP_TIMEOUT, |run| run.cluster.is_proposal_complete())?;
         }
         Ok(())
     }
@@ -331,7 +341,7 @@ impl Run {
                 }
             }
         }
-        self.operate(commands)
+        self.propose_and_wait(commands)
     }
 
     /// For `time`, asks for the broker as leader whenever it is a follower in an ISR.
@@ -340,7 +350,7 @@ impl Run {
         let follows =
             |image: &PartitionImage| image.isr.contains(&id(to)) && image.leader != Some(id(to));
         while Instant::now() < deadline {
-            if self.until(TICK, |run| run.cluster.view.polled().any(follows))? {
+            if self.wait_until(TICK, |run| run.cluster.view.polled().any(follows))? {
                 self.move_leaders(to)?;
                 self.wait(TICK / 4)?;
             }
@@ -357,7 +367,7 @@ impl Run {
         let values = vec![("min.insync.replicas".to_owned(), min_isr.to_string())];
         let command = Command::Configure { topic: topic.id, values };
         self.cluster.counts.min_isr_changes += 1;
-        self.operate(vec![command])
+        self.propose_and_wait(vec![command])
     }
 
     fn create_topics(&mut self, schedule: &Schedule) -> io::Result<()> {
@@ -384,8 +394,8 @@ impl Run {
         let offsets = (Place::OFFSETS, vec![ORDERS[1]]);
         let commands: Vec<_> = topics.chain([offsets]).map(create).collect();
 
-        let attempt = |run: &mut Self| run.operate(commands.clone());
-        self.insist("the topics were not created", attempt, |run| {
+        let attempt = |run: &mut Self| run.propose_and_wait(commands.clone());
+        self.retry_until("the topics were not created", attempt, |run| {
             run.cluster.view.topics.len() == commands.len()
         })
     }
@@ -401,7 +411,7 @@ impl Run {
                 run.cluster.start(broker)
             })
         };
-        self.insist("the cluster did not recover", revive, |run| run.cluster.is_whole())
+        self.retry_until("the cluster did not recover", revive, |run| run.cluster.is_whole())
     }
 }
 

@@ -1,4 +1,15 @@
 //! Runs the model's controller on one input, with the ids and epochs of a real cluster.
+//!
+//! The judge of process logs calls this for each logged step of the controller, and compares the
+//! result with the log. The model works on small numbers, so every function here has three parts.
+//! It converts the state through a `Window`, which maps real ids, epochs and offsets to small ones.
+//! It runs the model's `on_event` on that *view*. Then `adopt` converts the view back.
+//!
+//! An *image* is a partition's published metadata. In an *election by logs*, the replicas report
+//! their logs and the controller compares them. An *objection* is a replica's report that the
+//! leader lacks committed records. It deposes the leader and opens a *dispute*, which such an
+//! election settles. A *start* is the offset at which a leader epoch began, as the controller
+//! recorded it. A partition is *safeguarded* from metadata version 3 on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,9 +62,10 @@ impl State {
 
 /// Returns the expected initial state of a partition. The model starts with every replica active. A
 /// real partition may start with only some active: they form the ISR, and the first one leads.
-pub fn created(like: &ControllerState) -> Result<ControllerState, String> {
+/// The assignment, the registrations and the settings are taken from the `logged` state.
+pub fn created(logged: &ControllerState) -> Result<ControllerState, String> {
     let MetadataImage { partition: PartitionImage { replicas, min_isr, .. }, brokers } =
-        &like.image;
+        &logged.image;
     let registered: BTreeSet<_> = replicas.iter().filter(|id| brokers.contains_key(id)).collect();
     if registered.len() != replicas.len() || *min_isr == 0 {
         return Err("a partition needs a min ISR, and registered replicas, each once".to_owned());
@@ -72,7 +84,7 @@ pub fn created(like: &ControllerState) -> Result<ControllerState, String> {
     };
     let last_broker_epoch = brokers.values().map(|broker| broker.epoch).max().unwrap_or_default();
     let image = MetadataImage { partition, brokers: brokers.clone() };
-    Ok(ControllerState { image, last_broker_epoch, ..*like })
+    Ok(ControllerState { image, last_broker_epoch, ..*logged })
 }
 
 /// Applies an input and returns its effects, or says why the model has no such step.
@@ -195,7 +207,9 @@ pub fn recover(
     Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
 }
 
-/// Applies what a replica has reported to the controller (rules W2, W3, W5, W10).
+/// Applies what a replica has reported to the controller (rules W2, W3, W5, W10). It may ask to
+/// delete records, say that there are records, report the log with which it begins a leader epoch,
+/// say that it runs on a backup, or object to its leader.
 pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffect>, String> {
     let partition = &state.shows.image.partition;
     let is_led_in = |epoch| partition.leader.is_some() && partition.leader_epoch == epoch;
@@ -214,6 +228,7 @@ pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffec
             if is_led_in(leader_epoch)
                 && history.begun.is_some_and(|(begun, _)| begun < leader_epoch) =>
         {
+            // The recorded starts may show that the new leader's log is outdated (rule EP5).
             let election = state.election.get_or_insert_default();
             if election.starts.is_outdated(tail_of(log)) && !election.is_choice_pending(*history) {
                 return Ok(depose(state, None, None));
@@ -221,6 +236,8 @@ pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffec
 
             let beginning = election.starts.begin(leader_epoch, tail_of(log));
             history.begun = Some((leader_epoch, Some(beginning.start)));
+
+            // Offsets that may have been deleted can now be written again, with other records.
             if let Some(deletable) = history.deletable
                 && (beginning.start < deletable || beginning.rewrites_history)
             {
@@ -271,7 +288,8 @@ fn object(state: &mut State, objection: Objection) -> Result<Vec<ControllerEffec
     Ok(effects)
 }
 
-/// Deposes the leader, after an objection or because its log is outdated (rules W5, EP5).
+/// Deposes the leader, after an objection or because its log is outdated (rules W5, EP5). `lacks`
+/// has the epoch and the end offset of the committed record that the leader is said to lack.
 fn depose(
     state: &mut State,
     objector: Option<BrokerId>,
@@ -302,7 +320,8 @@ fn depose(
     vec![ControllerEffect::Metadata(state.shows.image.clone())]
 }
 
-/// Rule EP4: a full ISR needs no start below a high watermark.
+/// Rule EP4: once the current epoch has begun and the ISR is full, no start below a high watermark
+/// is needed.
 fn forget_starts(state: &mut State) {
     let partition = &state.shows.image.partition;
     let begun = state.extras.history.and_then(|history| history.begun);

@@ -1,6 +1,16 @@
 //! Runs the model's *election by logs* on real offsets and epochs (rules Y2 to Y9, W3, W6 to W10).
 //! When the ISR and ELR are empty, the replicas report their logs, and the controller compares them
 //! to pick a leader.
+//!
+//! The judge of process logs uses this to predict whom the real controller elects. The terms are:
+//!
+//! * A *dispute* begins when a replica objects that the leader, the *accused*, lacks committed
+//!   records. The leader is deposed, and an election by logs follows.
+//! * A *start* is a leader epoch with the offset at which it began, as the controller recorded it.
+//!   Old ones may be forgotten, and the *horizon* says how far back they are complete.
+//! * A replica's *standing* says whether it was the last leader, was in the last known ELR, or is
+//!   an *outsider*. A *holding* is its standing with its log.
+//! * `History` is what the metadata says of the partition's past, from metadata version 3 on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,7 +139,11 @@ impl Election {
         let elected = match history {
             Some(history) if history.begun.is_some() || dispute.is_some() => {
                 let must_wait = !partition.elr.is_empty() || self.is_choice_pending(history);
-                if must_wait { None } else { self.winner(history, &partition.replicas) }
+                if must_wait {
+                    None
+                } else {
+                    self.winner_among_all_reports(history, &partition.replicas)
+                }
             }
             _ => self.leader_by_logs(partition, history.is_some()),
         };
@@ -175,13 +189,14 @@ impl Election {
     }
 
     /// Runs the model's election, once every replica has reported (rules EP3, W6, W7).
-    fn winner(&self, history: History, replicas: &[BrokerId]) -> Option<Node> {
+    fn winner_among_all_reports(&self, history: History, replicas: &[BrokerId]) -> Option<Node> {
         let lacks = history.dispute.and_then(|dispute| dispute.lacks);
         let reused = history.begun.map(|_| history.reused);
         let lacked_end = lacks.map(|(_, end)| end);
         let boundaries =
             self.boundaries([history.deletable, lacked_end, reused].into_iter().flatten());
 
+        // Describe the election to the model, with each offset replaced by its rank.
         let mut election = dispute::Election::default();
         if let Some(dispute) = history.dispute {
             let (accused, _) = (1..).zip(replicas).find(|(_, id)| **id == dispute.accused)?;

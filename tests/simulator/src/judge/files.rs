@@ -1,4 +1,8 @@
 //! Reads a process log from a file line by line, and checks that it is complete.
+//!
+//! A *process log* has the steps of one broker process, as one JSON value per line. The first line
+//! is a header, and the last is an *end marker*, which says how the process ended and how many
+//! events precede it.
 
 use std::fmt::Display;
 use std::fs::{self, File};
@@ -39,8 +43,8 @@ pub struct Reader {
 impl Reader {
     /// Opens a log at its first line.
     pub fn open(path: &Path) -> Result<Self, Finding> {
-        let at = |line, what| Finding { file: path.to_owned(), line, what };
-        let unreadable = |error| at(0, format!("{error}; name a log of a run"));
+        let finding_at = |line, what| Finding { file: path.to_owned(), line, what };
+        let unreadable = |error| finding_at(0, format!("{error}; name a log of a run"));
         let mut file = BufReader::with_capacity(1 << 16, File::open(path).map_err(unreadable)?);
 
         // Stream the file if it starts with a plain JSON line, as a broker writes it. Any other
@@ -50,7 +54,7 @@ impl Reader {
         let source: Box<dyn BufRead> = if is_plain {
             Box::new(file)
         } else {
-            let not_text = |line| at(line as u64, format!("not UTF-8 text; {RESTORE}"));
+            let not_text = |line| finding_at(line as u64, format!("not UTF-8 text; {RESTORE}"));
             let bytes = fs::read(path).map_err(unreadable)?;
             Box::new(Cursor::new(plain_text(&bytes).map_err(not_text)?))
         };

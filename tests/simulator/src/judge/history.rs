@@ -1,5 +1,11 @@
 //! The controller's state by which replicas check each other, with real offsets and epochs (rules
 //! W1 to W8).
+//!
+//! The controller sends each replica its *checks* along with the partition's metadata. They are the
+//! facts about the past against which the replica checks its leader. A follower that finds
+//! committed records missing at the leader *objects*. The controller then deposes the leader and
+//! opens a *dispute*, which the next election settles. The objection is *refuted* if the deposed
+//! leader turns out to have the record.
 
 use klog::controller::{LogEnd, LogReport};
 use klog::replica::io::{Checks, PartitionImage};
@@ -46,6 +52,8 @@ impl History {
     pub fn checks_of(&self, broker: BrokerId, partition: &PartitionImage) -> Checks {
         let is_candidate = partition.isr.contains(&broker) || partition.elr.contains(&broker);
         let mut checks = Checks::default();
+        // A replica keeps its committed records if the last of them has at least the epoch
+        // `defends_from`. One whose objection was refuted must obey in this leader epoch.
         if self.must_follow != Some((broker, partition.leader_epoch)) {
             checks.defends_from = Some(if is_candidate { Epoch(0) } else { self.unclean_epoch });
         }

@@ -1,4 +1,8 @@
 //! Stores and searches the metadata images that the controller has published for a partition.
+//!
+//! An *image* is the partition's assignment, leader, ISR and ELR, with the brokers' registrations.
+//! The judge of process logs uses the searches here to check that a broker's action, such as the
+//! deletion of a log, is justified by some image that the broker can have seen.
 
 use std::hash::{Hash, Hasher as _};
 
@@ -77,17 +81,17 @@ impl Images {
         })
     }
 
-    pub fn extras(&self, at: usize) -> &Extras {
-        &self.0[at].extras
+    pub fn extras(&self, position: usize) -> &Extras {
+        &self.0[position].extras
     }
 
     /// Finds the first image at or after `from` that assigns a replica to this broker.
-    pub fn assigning(&self, from: usize, broker: BrokerId) -> Option<usize> {
+    pub fn first_assigning(&self, from: usize, broker: BrokerId) -> Option<usize> {
         self.first(from, |image| image.replicas.contains(&broker))
     }
 
     /// Finds the first image at or after `from` that assigns no replica to this broker (rule J9).
-    pub fn dropping(&self, from: usize, broker: BrokerId) -> Option<usize> {
+    pub fn first_dropping(&self, from: usize, broker: BrokerId) -> Option<usize> {
         self.first(from, |image| !image.replicas.contains(&broker))
     }
 
@@ -97,7 +101,7 @@ impl Images {
     /// - A reassignment is adding the broker, or its log `is_outdated`.
     /// - The broker is not leading or following in the image's leader epoch. `role_epoch` is the
     ///   epoch in which it does, or `None` if it is down or has no such role.
-    pub fn sparing(
+    pub fn first_not_relying_on(
         &self,
         from: usize,
         broker: BrokerId,
@@ -113,7 +117,7 @@ impl Images {
 
     /// Finds the first image at or after `from` that has a leader, and has this broker outside the
     /// ISR and ELR.
-    pub fn catching_up(&self, from: usize, broker: BrokerId) -> Option<usize> {
+    pub fn first_catching_up(&self, from: usize, broker: BrokerId) -> Option<usize> {
         self.first(from, |image| image.catching_up.contains(&broker))
     }
 

@@ -2,6 +2,11 @@
 //!
 //! An event waits until the message that it consumes has been sent. One broker's event never
 //! disables another's, so no backtracking is needed: if all brokers wait, no order exists.
+//!
+//! Each log has the events of one broker process, and a broker's logs are read one after the other.
+//! In a logged step, `took` is the input, `did` has the effects and `shows` is the state
+//! afterwards. Judging an event may fail with `Obstacle::NotYet`, which makes its broker wait, or
+//! with `Obstacle::Never`, which refuses the run.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -81,8 +86,8 @@ pub fn judge(survey: Survey<'_>) -> Result<Allowed, JudgeError> {
 
     let mut cursors = Vec::new();
     let mut first = 0;
-    for of_broker in logs.chunk_by(|one, other| one.broker == other.broker) {
-        let end = first + of_broker.len();
+    for logs_of_broker in logs.chunk_by(|one, other| one.broker == other.broker) {
+        let end = first + logs_of_broker.len();
         cursors.push(Cursor::open(&logs, first, end)?);
         first = end;
     }
@@ -95,7 +100,7 @@ pub fn judge(survey: Survey<'_>) -> Result<Allowed, JudgeError> {
 
         let mut has_moved = false;
         for cursor in &mut cursors {
-            if merge.turn(cursor)? {
+            if merge.take_turn(cursor)? {
                 has_moved = true;
             }
         }
@@ -135,10 +140,10 @@ impl<'a> Cursor<'a> {
 impl<'a> Merge<'a> {
     /// Processes up to `TURN` events of one broker, and stops early at an event that must wait.
     /// Returns false if the very first event must wait.
-    fn turn(&mut self, cursor: &mut Cursor<'a>) -> Result<bool, JudgeError> {
+    fn take_turn(&mut self, cursor: &mut Cursor<'a>) -> Result<bool, JudgeError> {
         for taken in 0..TURN {
             let Some(event) = &cursor.next else { return Ok(true) };
-            match self.take(event, cursor.location(), &mut cursor.highest_index) {
+            match self.judge_event(event, cursor.location(), &mut cursor.highest_index) {
                 Ok(()) => cursor.advance(self.logs)?,
                 Err(Obstacle::Never(what)) => return Err(self.refusal(cursor.location(), &what)),
                 Err(Obstacle::NotYet(what)) => {
@@ -151,7 +156,7 @@ impl<'a> Merge<'a> {
     }
 
     /// Judges one event. `highest_index` is the highest metadata log index so far in its log.
-    fn take(
+    fn judge_event(
         &mut self,
         event: &Event,
         location: Location,
@@ -230,12 +235,12 @@ impl<'a> Merge<'a> {
             let event = cursor.next.as_deref()?.clone();
             Some(Blocked { location: cursor.location(), waits_for: cursor.waits_for, event })
         };
-        let mut all: Vec<_> = cursors.iter().filter_map(blocked_at).collect();
+        let mut all_blocked: Vec<_> = cursors.iter().filter_map(blocked_at).collect();
         // A wait for an earlier step of the controller is never the cause, so it sorts last.
-        all.sort_by_key(|blocked| blocked.waits_for == EARLIER_INDEX);
+        all_blocked.sort_by_key(|blocked| blocked.waits_for == EARLIER_INDEX);
 
         // Read on in every log, and rule out each event whose input another log provides later.
-        let mut starved: Vec<_> = all.iter().collect();
+        let mut starved: Vec<_> = all_blocked.iter().collect();
         for cursor in &mut cursors {
             while !starved.is_empty()
                 && let Some(later) = &cursor.next
@@ -255,9 +260,11 @@ impl<'a> Merge<'a> {
         // Every input exists, so the events wait for each other in a cycle.
         let name =
             |Location { log, line }| format!("{} line {line}", self.logs[log].path.display());
-        let others: Vec<_> = all[1..].iter().map(|blocked| name(blocked.location)).collect();
-        let what = format!("no causal order with {}: {}", others.join(", "), all[0].describe());
-        Ok(self.refusal(all[0].location, &what))
+        let others: Vec<_> =
+            all_blocked[1..].iter().map(|blocked| name(blocked.location)).collect();
+        let what =
+            format!("no causal order with {}: {}", others.join(", "), all_blocked[0].describe());
+        Ok(self.refusal(all_blocked[0].location, &what))
     }
 }
 

@@ -1,4 +1,9 @@
 //! A partition's messages in flight. Each is matched by content, and delivered at most once.
+//!
+//! The judge of process logs uses this to check that every message which a replica or the
+//! controller receives was sent before. In a logged `Step`, `took` is the input, `did` has the
+//! effects, and `crcs` has the checksums of the batches in the input. A *proposal* is an
+//! AlterPartition request, and `Reread` evaluates a parked fetch again.
 
 use std::collections::BTreeMap;
 
@@ -87,16 +92,16 @@ impl Network {
             Input::FetchAnswer { from, request, answer, .. } => {
                 let received = self.served.entry((*from, to)).or_default();
                 let explains_input = |candidate: &Candidate| {
-                    is_front_of(answer, &candidate.response)
+                    is_prefix_of(answer, &candidate.response)
                         && candidate.crcs.starts_with(&step.crcs)
                 };
-                let at = received.iter().position(|served| {
+                let position = received.iter().position(|served| {
                     served.fetch == *request && served.responses.iter().any(explains_input)
                 });
-                let Some(at) = at else { return is_unserved(answer, &step.crcs) };
+                let Some(position) = position else { return is_unserved(answer, &step.crcs) };
 
                 // Remove the matching fetch and all earlier ones, whose responses count as lost.
-                received.drain(..=at);
+                received.drain(..=position);
                 true
             }
             Input::AlterPartitionAnswer { answer: AlterPartitionResponse::Lost, .. } => true,
@@ -164,7 +169,7 @@ impl Network {
 
 /// Whether `sent` equals `read`, except that `sent` may have only a prefix of the batches. A
 /// response that has reached its size limit may omit some or all batches.
-fn is_front_of(sent: &FetchResponse, read: &FetchResponse) -> bool {
+fn is_prefix_of(sent: &FetchResponse, read: &FetchResponse) -> bool {
     let FetchResponse { error, hw, log_start, diverging, ref batches } = *sent;
     (error, hw, log_start, diverging) == (read.error, read.hw, read.log_start, read.diverging)
         && read.batches.starts_with(batches)

@@ -1,4 +1,14 @@
 //! Tracks one partition across all logs: checks that an event can be next, and applies its effects.
+//!
+//! The judge merges the brokers' process logs, and passes each event of this partition to
+//! `Partition::judge`. `Obstacle::NotYet` means that another broker's event must come first, and
+//! any other error that the model forbids the event. A logged step has its input in `took`, its
+//! effects in `did`, and the controller's resulting state in `shows`.
+//!
+//! An *image* is a version of the partition's metadata, identified by its position among those
+//! published. A replica's *checks* come with an image, and are the facts against which it checks
+//! its leader. A replica is *restored* when a process recovers its log from disk. A disk is
+//! *altered* if its files were changed from outside, for example by restoring a backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,6 +103,8 @@ impl Partition {
                 self.is_compactable = true;
                 Ok(())
             }
+            // The next four events mark the upgrades to metadata versions 2 to 5. Every log must
+            // have them at the index that the first pass over the logs found.
             (Event::RecoversByLogs(_), index) => {
                 Ok(expect_same("recovers by logs from index", &index, &self.upgrades.by_logs)?)
             }
@@ -118,7 +130,7 @@ impl Partition {
             (Event::Distrusted(_), _) => {
                 Err("the judge cannot follow metadata that was rolled back".to_owned().into())
             }
-            (_, Some(index)) => self.apply(index, event, lives),
+            (_, Some(index)) => self.apply_controller_event(index, event, lives),
             (_, None) => Err("the judge cannot follow this event".to_owned().into()),
         }
     }
@@ -133,12 +145,13 @@ impl Partition {
             return Err(Obstacle::NotYet("the controller has not assigned this broker epoch"));
         }
         let from = self.replicas.get(&broker).map_or(0, |replica| replica.newest_image);
-        let assigned = self.images.assigning(from, broker);
-        let at = assigned.ok_or(Obstacle::NotYet("the broker is not in the assignment"))?;
+        let assigned = self.images.first_assigning(from, broker);
+        let position = assigned.ok_or(Obstacle::NotYet("the broker is not in the assignment"))?;
 
         let replica = self.replicas.entry(broker).or_insert_with(|| Replica::new(broker));
-        replica.newest_image = at;
-        // The recovery resets these three.
+        replica.newest_image = position;
+        // The recovery resets these three. A replica is vouched for if its broker has stayed in the
+        // ELR by claiming that it still has every record.
         let is_vouched_for = replica.is_vouched_for;
         let before = replica.state.log.clone();
         let was_altered = replica.is_disk_altered();
@@ -189,19 +202,22 @@ impl Partition {
         let is_corrupt_at_startup = is_damaged && running.is_none();
 
         // Find the earliest image that justifies the deletion, for any of the three reasons.
-        let unassigned = self.images.dropping(from, broker);
-        let spared =
-            self.images.sparing(from, broker, acts_in, is_damaged).filter(|_| self.is_compactable);
-        let repairable = self.images.catching_up(from, broker).filter(|_| is_corrupt_at_startup);
-        let at = match [unassigned, spared, repairable].into_iter().flatten().min() {
-            Some(at) => at,
+        let unassigned = self.images.first_dropping(from, broker);
+        let not_relied_on = self
+            .images
+            .first_not_relying_on(from, broker, acts_in, is_damaged)
+            .filter(|_| self.is_compactable);
+        let repairable =
+            self.images.first_catching_up(from, broker).filter(|_| is_corrupt_at_startup);
+        let position = match [unassigned, not_relied_on, repairable].into_iter().flatten().min() {
+            Some(position) => position,
             None if self.is_deleted => from,
             None => return Err(Obstacle::NotYet("it deletes a log that the partition counts on")),
         };
 
         let replica = self.replicas.entry(broker).or_insert_with(|| Replica::new(broker));
-        replica.newest_image = at;
-        replica.images_read = replica.images_read.max(at);
+        replica.newest_image = position;
+        replica.images_read = replica.images_read.max(position);
         replica.remove();
         if is_corrupt_at_startup {
             self.have_lost_records.insert(broker);
@@ -225,15 +241,18 @@ impl Partition {
     /// Checks that a replica's input was sent or published, and that its step is the model's.
     fn step(&mut self, broker: BrokerId, step: &Step, location: Location) -> Result<(), Obstacle> {
         let replica = running(&mut self.replicas, broker)?;
+
+        // Find the origin of the input. For an image, `extras` is what the model knows besides.
         let mut extras = &Extras::default();
         match &step.took {
             Input::Metadata { image, .. } => {
                 let unknown = "the controller has not published this image since the one before";
-                let at = self.images.find(replica.images_read, image, broker, replica.notified);
-                let at = at.ok_or(Obstacle::NotYet(unknown))?;
-                replica.images_read = at + 1;
-                replica.newest_image = replica.newest_image.max(at);
-                extras = self.images.extras(at);
+                let position =
+                    self.images.find(replica.images_read, image, broker, replica.notified);
+                let position = position.ok_or(Obstacle::NotYet(unknown))?;
+                replica.images_read = position + 1;
+                replica.newest_image = replica.newest_image.max(position);
+                extras = self.images.extras(position);
             }
             // A deleted partition has no controller steps, so this response is never in flight.
             Input::AlterPartitionAnswer {
@@ -247,6 +266,7 @@ impl Partition {
             }
         }
 
+        // Check the step, and note if it has begun a leader epoch.
         let epoch_before = replica.state.standing.role.epoch();
         let was_leader = matches!(replica.state.standing.role, Role::Leader(_));
         replica.step(step, extras)?;
@@ -260,6 +280,7 @@ impl Partition {
         self.to_read.remove(&broker);
         self.network.send(broker, step);
 
+        // The log must have a checksum for each batch of the input.
         let batch_count = match &step.took {
             Input::Produce { .. } | Input::Retry { .. } => 1,
             Input::FetchAnswer { answer, .. } => answer.batches.len(),
@@ -323,13 +344,13 @@ impl Partition {
     fn read(
         &mut self,
         broker: BrokerId,
-        of: RequestId,
+        logged_request: RequestId,
         batches: &[Batch],
         location: Location,
     ) -> Result<(), String> {
         match self.to_read.remove(&broker) {
             Some((fetch, response @ Effect::AnswerFetch { request, read: Some(range), .. }))
-                if request == of =>
+                if request == logged_request =>
             {
                 let log = &self.replicas[&broker].state.log;
                 let is_for_follower = fetch.replica_id.is_some();
@@ -342,20 +363,20 @@ impl Partition {
     }
 
     /// Checks that a broker stops cleanly only once it knows that it is not active (rule BR5).
-    pub fn may_end(&self, broker: BrokerId, how: Ending) -> Result<(), Obstacle> {
+    pub fn may_end(&self, broker: BrokerId, ending: Ending) -> Result<(), Obstacle> {
         let replica = self.replicas.get(&broker);
         let is_active =
             replica.is_some_and(|replica| replica.ending.is_none() && !replica.has_resigned);
-        if how == Ending::Stop && is_active && !self.is_deleted {
+        if ending == Ending::Stop && is_active && !self.is_deleted {
             return Err(Obstacle::NotYet("it stops while its metadata says that it is active"));
         }
         Ok(())
     }
 
-    pub fn end(&mut self, broker: BrokerId, how: Ending) {
+    pub fn end(&mut self, broker: BrokerId, ending: Ending) {
         self.to_read.remove(&broker);
         if let Some(replica) = self.replicas.get_mut(&broker) {
-            replica.end(how);
+            replica.end(ending);
         }
     }
 
@@ -363,12 +384,17 @@ impl Partition {
 
     /// Applies the controller event at a metadata log index. Several brokers may log the same
     /// event. The first copy is checked against the model, and the others must equal the first.
-    fn apply(&mut self, index: u64, event: &Event, lives: &Lives) -> Result<(), Obstacle> {
-        let at = self.indexes.partition_point(|other| *other < index);
-        match self.judged.get(at) {
+    fn apply_controller_event(
+        &mut self,
+        index: u64,
+        event: &Event,
+        lives: &Lives,
+    ) -> Result<(), Obstacle> {
+        let position = self.indexes.partition_point(|other| *other < index);
+        match self.judged.get(position) {
             Some(first) if *first == digest(event) => return Ok(()),
             Some(_) => return Err(format!("another log differs at index {index}").into()),
-            None if at > self.judged.len() => return Err(Obstacle::NotYet(EARLIER_INDEX)),
+            None if position > self.judged.len() => return Err(Obstacle::NotYet(EARLIER_INDEX)),
             None => {}
         }
 
@@ -406,7 +432,7 @@ impl Partition {
                 self.controller = Some(controller::State::new(shows.clone()));
             }
             (Event::Line(Line::Decided(Decision { took, did, shows, .. })), Some(mut state)) => {
-                self.admit(took, &state.shows, lives)?;
+                self.check_cause(took, &state.shows, lives)?;
                 state.shows.unclean = shows.unclean;
                 let effects = controller::step(&mut state, took)?;
                 self.accept_step(Logged { shows, did }, state, &effects)?;
@@ -607,7 +633,7 @@ impl Partition {
     }
 
     /// Checks that the cause of a controller input has happened, such as the sending of a request.
-    fn admit(
+    fn check_cause(
         &mut self,
         input: &ControllerInput,
         before: &ControllerState,

@@ -1,4 +1,9 @@
 //! The logs that a replica has had, any of which an altered disk may bring back.
+//!
+//! A disk is *altered* if its files were changed from outside, for example by restoring a backup.
+//! The judge then checks that the log which the replica recovers is a part of one that it once had.
+//! A `Log` here has only offsets and an epoch cache. Its *front* is the records that were deleted
+//! when its log start advanced.
 
 use klog::types::{Epoch, Offset};
 use klog::witness::line::Offsets;
@@ -49,11 +54,11 @@ impl Past {
         Log { offsets: Offsets { start, ..log.offsets }, epochs: epochs.into(), ..log.clone() }
     }
 
-    /// Returns each log from `start` to `leo` that the replica has had. `last` is its present log.
+    /// Returns each log from `start` to `leo` that the replica has had.
     /// The logs that regain a front come last.
     pub fn cut_to(
         &self,
-        last: &Log,
+        present_log: &Log,
         start: Offset,
         leo: Offset,
         records: &Records,
@@ -64,7 +69,7 @@ impl Past {
             return vec![FormerLog { log, regains_front: false }];
         }
 
-        let present = self.with_front(last);
+        let present = self.with_front(present_log);
         let newest_first = [&present].into_iter().chain(self.truncated.iter().rev());
         let mut logs: Vec<_> = newest_first.filter_map(|log| cut(log, offsets, records)).collect();
         logs.sort_by_key(|former| former.regains_front);

@@ -2,6 +2,11 @@
 //!
 //! Only one process appends in a leader epoch, so an epoch and an offset identify a batch. A
 //! consumer may fetch any batch, so a small entry is kept for each.
+//!
+//! The judge of process logs calls this as it follows each replica. At the end of the run,
+//! `Records::acknowledged` looks for acknowledged records that a later leader lacks. A batch has
+//! the offsets `base..next`. A `Log` has only offsets and an epoch cache, and may be compacted
+//! below its offset `cleaned`. A disk is *altered* if its files were changed from outside.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -29,10 +34,10 @@ struct LeaderEpoch {
     /// The log line at which this epoch's leader took over.
     location: Location,
     /// The leader's log start offset when it took over. `leo` was its log end offset at that time,
-    /// and `follows` was the epoch of its last record.
+    /// and `previous_epoch` was the epoch of its last record.
     start: Offset,
     leo: Offset,
-    follows: Option<Epoch>,
+    previous_epoch: Option<Epoch>,
     batches: Vec<Produced>,
     /// Whether the leader's disk had been altered.
     has_altered_disk: bool,
@@ -83,14 +88,14 @@ impl Records {
         has_altered_disk: bool,
         location: Location,
     ) -> Result<(), String> {
-        let follows = log.epochs.iter().rev().nth(1).map(|(previous, _)| *previous);
+        let previous_epoch = log.epochs.iter().rev().nth(1).map(|(previous, _)| *previous);
         let Offsets { start, leo, .. } = log.offsets;
         let begun = LeaderEpoch {
             epoch,
             location,
             start,
             leo,
-            follows,
+            previous_epoch,
             batches: Vec::new(),
             has_altered_disk,
         };
@@ -108,12 +113,12 @@ impl Records {
     /// Records that the leader of `epoch` acknowledged the batch at `base`. If the producer retried
     /// the batch, it may have been written in an earlier epoch, or may already be deleted.
     pub fn acknowledge(&mut self, log: &Log, epoch: Epoch, base: Offset) {
-        let is_own = self.epochs[&epoch].leo <= base;
-        let written_in = if is_own { Some(epoch) } else { log.epoch_at(base) };
+        let is_of_this_epoch = self.epochs[&epoch].leo <= base;
+        let written_in = if is_of_this_epoch { Some(epoch) } else { log.epoch_at(base) };
         let Some(writer) = written_in.and_then(|epoch| self.epochs.get_mut(&epoch)) else { return };
 
-        let at = writer.batches.partition_point(|batch| batch.base < base);
-        if let Some(batch) = writer.batches.get_mut(at) {
+        let position = writer.batches.partition_point(|batch| batch.base < base);
+        if let Some(batch) = writer.batches.get_mut(position) {
             let first = batch.acknowledged_in.unwrap_or(epoch);
             batch.acknowledged_in = Some(first.min(epoch));
         }
@@ -130,7 +135,7 @@ impl Records {
         if base < log.offsets.start {
             return Ok(());
         }
-        let Some(first) = self.at(log, base) else { return Ok(()) };
+        let Some(first) = self.batch_at(log, base) else { return Ok(()) };
 
         let retry = Batch { base, next: Offset(base.0 + u64::from(records)), crc, ..first };
         expect_same("treats as a retry the batch", &retry, &first)
@@ -149,15 +154,15 @@ impl Records {
     }
 
     /// The batch that has the record at this offset of this log.
-    fn at(&self, log: &Log, offset: Offset) -> Option<Batch> {
+    fn batch_at(&self, log: &Log, offset: Offset) -> Option<Batch> {
         self.produced(log.epoch_at(offset)?, offset)
     }
 
     /// Returns the first batch of this epoch that ends after `offset`.
     pub fn produced(&self, epoch: Epoch, offset: Offset) -> Option<Batch> {
         let batches = &self.epochs.get(&epoch)?.batches;
-        let at = batches.partition_point(|batch| batch.next <= offset);
-        let &Produced { base, next, crc, .. } = batches.get(at)?;
+        let position = batches.partition_point(|batch| batch.next <= offset);
+        let &Produced { base, next, crc, .. } = batches.get(position)?;
         Some(Batch { base, next, epoch, crc })
     }
 
@@ -188,7 +193,8 @@ impl Records {
                 offset = batch.base;
             }
 
-            let mut expected = self.at(log, offset).filter(|produced| produced.next <= range.upto);
+            let mut expected =
+                self.batch_at(log, offset).filter(|produced| produced.next <= range.upto);
             // The cleaner may have rewritten the batch, which changes its checksum.
             if let Some(expected) = &mut expected
                 && expected.base < log.cleaned
@@ -249,32 +255,32 @@ impl Records {
         // Walk back through the leaders whose logs this one continues. A batch below a log start
         // was deleted, which is no loss.
         while leader.start < next {
-            let Some(follows) = leader.follows else { return true };
-            if follows < epoch || leader.leo < next {
+            let Some(previous_epoch) = leader.previous_epoch else { return true };
+            if previous_epoch < epoch || leader.leo < next {
                 return true;
             }
-            if follows == epoch {
+            if previous_epoch == epoch {
                 return false;
             }
-            leader = &self.epochs[&follows];
+            leader = &self.epochs[&previous_epoch];
         }
         false
     }
 
     /// Returns the leader epochs in order, without those of altered disks that left no trace: a
     /// later leader has taken over, and its log does not continue theirs.
-    fn lasting(&self) -> Vec<&LeaderEpoch> {
-        let mut lasting = Vec::new();
+    fn lasting_leaders(&self) -> Vec<&LeaderEpoch> {
+        let mut lasting_leaders = Vec::new();
         let mut continued = BTreeSet::new();
         for leader in self.epochs.values().rev() {
-            let is_last = lasting.is_empty();
+            let is_last = lasting_leaders.is_empty();
             if !leader.has_altered_disk || is_last || continued.contains(&leader.epoch) {
-                continued.extend(leader.follows);
-                lasting.push(leader);
+                continued.extend(leader.previous_epoch);
+                lasting_leaders.push(leader);
             }
         }
-        lasting.reverse();
-        lasting
+        lasting_leaders.reverse();
+        lasting_leaders
     }
 
     /// Returns, for each epoch, the later leader that lacks the most of it.
@@ -285,9 +291,11 @@ impl Records {
     fn deepest_cuts<'a>(&self, leaders: &[&'a LeaderEpoch]) -> BTreeMap<Epoch, Cut<'a>> {
         let mut cuts = BTreeMap::new();
         for &leader in leaders {
-            for (&earlier, _) in self.epochs.range(leader.follows.unwrap_or(Epoch(0))..leader.epoch)
+            for (&earlier, _) in
+                self.epochs.range(leader.previous_epoch.unwrap_or(Epoch(0))..leader.epoch)
             {
-                let from = if Some(earlier) == leader.follows { leader.leo } else { leader.start };
+                let from =
+                    if Some(earlier) == leader.previous_epoch { leader.leo } else { leader.start };
                 let cut = Cut { leader, from };
                 let deepest = cuts.entry(earlier).or_insert(cut);
                 if from < deepest.from {
@@ -301,8 +309,8 @@ impl Records {
     /// Counts the acknowledged and the lost records. `unclean` has the leader epochs that began
     /// with an unclean election, which explains only the loss of records from earlier epochs.
     pub fn acknowledged(&self, unclean: &BTreeSet<Epoch>) -> Acknowledged {
-        let lasting = self.lasting();
-        let cuts = self.deepest_cuts(&lasting);
+        let lasting_leaders = self.lasting_leaders();
+        let cuts = self.deepest_cuts(&lasting_leaders);
 
         let mut count = Acknowledged::default();
         for (&epoch, writer) in &self.epochs {
@@ -316,7 +324,7 @@ impl Records {
                 } else {
                     // The batch was acknowledged in a later epoch than it was written in. Only the
                     // leaders from that later epoch on are required to have it.
-                    lasting.iter().copied().find(|leader| {
+                    lasting_leaders.iter().copied().find(|leader| {
                         leader.epoch >= acknowledged_in && self.lacks(leader, epoch, batch.next)
                     })
                 };
@@ -399,13 +407,14 @@ mod tests {
     /// Returns four leader epochs, of which the last continues the log of epoch `last_follows`.
     fn run(last_follows: i32) -> Records {
         let mut records = Records::default();
-        for (epoch, follows) in [(1, None), (2, None), (3, Some(1)), (4, Some(last_follows))] {
+        for (epoch, previous_epoch) in [(1, None), (2, None), (3, Some(1)), (4, Some(last_follows))]
+        {
             let begun = LeaderEpoch {
                 epoch: Epoch(epoch),
                 location: Location::default(),
                 start: Offset(0),
-                leo: if follows.is_some() { Offset(1) } else { Offset(0) },
-                follows: follows.map(Epoch),
+                leo: if previous_epoch.is_some() { Offset(1) } else { Offset(0) },
+                previous_epoch: previous_epoch.map(Epoch),
                 batches: Vec::new(),
                 has_altered_disk: false,
             };

@@ -1,4 +1,10 @@
 //! Checks the log that a replica recovers from disk, and derives the model's state from it.
+//!
+//! The judge of process logs calls this when a broker opens a replica. `Restored` is what the
+//! broker logged then, and `Ending` is how its previous process ended. The check tries each log
+//! that such an ending can leave, until the model's restart from one gives the logged offsets and
+//! epochs. A disk is *altered* if its files were changed from outside, for example by restoring a
+//! backup.
 
 use klog::types::{BrokerId, Offset};
 use klog::witness::line::{Ending, EpochsDigest, Offsets, Restored, Standing};
@@ -145,6 +151,8 @@ fn recovered(id: BrokerId, log: Log, ending: Ending, keep: Offset, checkpoint: O
     let standing = Standing { epochs: EpochsDigest::of(&log.epochs), ..Standing::default() };
     let mut state = State { id, log, standing, ..State::default() };
 
+    // The model works on small numbers, to which `window` maps the real offsets. `reaction` holds
+    // the model's broker and its next event: first the exit, and then the restart.
     let mut reaction = state.prepare(|window| {
         window.offsets.small(checkpoint);
         let keep = window.offsets.small(keep);

@@ -1,4 +1,10 @@
 //! Checks each logged step and recovery of one replica against the model, across restarts.
+//!
+//! A logged `Step` has its input in `took`, its effects in `did`, and the state afterwards.
+//! `Stepper` computes what the model does with that input, and the two must agree. A replica's
+//! *standing* is its role with its epochs. An *image* is a version of the partition's metadata, and
+//! the *checks* that come with it are the facts against which a replica checks its leader. An
+//! *objection* is its report that the leader fails such a check.
 
 use std::collections::BTreeSet;
 
@@ -104,8 +110,8 @@ impl Replica {
 
     /// Checks that a step has the model's effects, and deletes only what the controller allows.
     fn check_effects(&self, step: &Step, effects: &[Effect]) -> Result<(), String> {
-        for at in 0..effects.len().max(step.did.len()) {
-            expect_same("does", &step.did.get(at), &effects.get(at))?;
+        for position in 0..effects.len().max(step.did.len()) {
+            expect_same("does", &step.did.get(position), &effects.get(position))?;
         }
 
         if let Input::AdvanceLogStart { to } = step.took
@@ -180,9 +186,9 @@ impl Replica {
             self.disk.before_writes.push(unflushed);
         }
 
-        let restart = step.did.iter().find_map(|effect| match *effect {
-            Effect::TruncateFully { start_at: at } => {
-                Some(Offsets { start: at, leo: at, hw: at, flushed: at })
+        let offsets_after_full_truncation = step.did.iter().find_map(|effect| match *effect {
+            Effect::TruncateFully { start_at: start } => {
+                Some(Offsets { start, leo: start, hw: start, flushed: start })
             }
             _ => None,
         });
@@ -194,7 +200,7 @@ impl Replica {
             // Compute the log as it was between the append and the advance of the log start. To do
             // so, repeat the step with a response that has no high watermark, which prevents the
             // advance. The response keeps its log start only if a full truncation needs it.
-            let log_start = restart.and(answer.log_start);
+            let log_start = offsets_after_full_truncation.and(answer.log_start);
             let answer = FetchResponse { hw: None, log_start, ..answer.clone() };
             let mut state = State {
                 id: self.state.id,
@@ -208,7 +214,7 @@ impl Replica {
             Stepper { state: &mut state, fetch_max_bytes: 0, extras }.step(&append_only);
             self.disk.before_writes.push(state.log);
         }
-        if let Some(offsets) = restart {
+        if let Some(offsets) = offsets_after_full_truncation {
             self.disk.before_writes.push(Log { offsets, ..Log::default() });
         }
 
@@ -250,16 +256,17 @@ impl Replica {
 
         match input {
             Input::FetchAnswer { from, request, .. } | Input::FetchLost { from, request } => {
-                let at = self.fetches.iter().rposition(|sent| *sent == (*from, *request));
-                self.fetches.swap_remove(at.ok_or(NOT_AWAITED)?);
+                let position = self.fetches.iter().rposition(|sent| *sent == (*from, *request));
+                self.fetches.swap_remove(position.ok_or(NOT_AWAITED)?);
             }
             Input::AlterPartitionAnswer { proposal, .. } => {
-                let at = self.proposals.iter().position(|sent| sent == proposal);
-                self.proposals.swap_remove(at.ok_or(NOT_AWAITED)?);
+                let position = self.proposals.iter().position(|sent| sent == proposal);
+                self.proposals.swap_remove(position.ok_or(NOT_AWAITED)?);
             }
             Input::Metadata { image, .. } => {
-                let own = image.brokers.get(&self.state.id);
-                self.has_resigned = own.is_some_and(|own| own.state != BrokerState::Active);
+                let registration = image.brokers.get(&self.state.id);
+                self.has_resigned =
+                    registration.is_some_and(|known| known.state != BrokerState::Active);
             }
             Input::Produce { records: 0, .. } | Input::Retry { records: 0, .. } => {
                 return Err("a batch has no records".to_owned());
@@ -321,6 +328,7 @@ impl Replica {
     /// Checks the replica's recovery from disk.
     pub fn restore(&mut self, restored: &Restored, records: &Records) -> Result<Found, String> {
         let Restored { broker_epoch, lag_max_ms, fetch_max_bytes, .. } = *restored;
+        // One process opens a replica twice only if it has deleted the log in between.
         let is_hosted_again =
             broker_epoch == self.state.broker_epoch && self.disk.removal == Some(Removal::Begun);
         if broker_epoch <= self.state.broker_epoch && !is_hosted_again {

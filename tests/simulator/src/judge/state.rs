@@ -2,6 +2,11 @@
 //! *window*, which maps them to the model's small numbers (`window.rs`).
 //!
 //! The judge computes this state itself. Logged state is compared with it, never copied into it.
+//!
+//! One step of the model has three parts. `State::prepare` builds the model's broker, which is
+//! called a *view*. `Reaction::run` runs the model on it, and `State::adopt` copies the result
+//! back. In a window, `small` converts a number for the model, and `real` converts it back. A
+//! replica's *standing* is its role with its epochs.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -103,8 +108,8 @@ impl Log {
 
         // Each position lies between two entries, and both of them are selected.
         let positions = by_epoch.chain(by_offset).chain(ends);
-        let near = positions.flat_map(|at| [at.saturating_sub(1), at]);
-        let mut near: Vec<usize> = near.filter(|at| *at < cache.len()).collect();
+        let near = positions.flat_map(|index| [index.saturating_sub(1), index]);
+        let mut near: Vec<usize> = near.filter(|index| *index < cache.len()).collect();
         near.sort_unstable();
         near.dedup();
         near
@@ -141,8 +146,8 @@ impl State {
         if let Some(epoch) = standing.role.epoch() {
             window.epochs.small(epoch);
         }
-        for at in shown {
-            window.entry(self.log.epochs[*at]);
+        for index in shown {
+            window.entry(self.log.epochs[*index]);
         }
 
         let Offsets { start, leo, hw, .. } = self.log.offsets;
@@ -191,7 +196,7 @@ impl State {
         // Placeholders suffice, because no rule reads a record that is already in the log.
         view.log = vec![Record { epoch: 0, value: 1 }; leo.into()];
         view.log_start = window.offsets.small(start);
-        view.epochs = shown.iter().map(|at| window.entry(self.log.epochs[*at])).collect();
+        view.epochs = shown.iter().map(|index| window.entry(self.log.epochs[*index])).collect();
         view.hw = window.offsets.small(hw);
         view.proposed_at = proposed_at;
         view.flushes_appends = self.flushes_appends;
@@ -346,7 +351,7 @@ impl State {
         self.log.cleaned = self.log.cleaned.min(leo);
 
         let cache = &self.log.epochs;
-        let shown_before = shown.iter().map(|at| cache[*at]);
+        let shown_before = shown.iter().map(|index| cache[*index]);
         let shown_after = view.epochs.iter().map(|entry| window.real_entry(*entry));
         if shown_after.clone().eq(shown_before) {
             return;
@@ -354,7 +359,8 @@ impl State {
 
         // The model saw only some of the epoch cache entries. Keep each of the others as long as
         // its first record is in the log.
-        let hidden = (0..cache.len()).filter(|at| !shown.contains(at)).map(|at| cache[at]);
+        let hidden =
+            (0..cache.len()).filter(|index| !shown.contains(index)).map(|index| cache[index]);
         let kept = hidden.filter(|(_, epoch_start)| (start..leo).contains(epoch_start));
         let mut entries: Vec<_> = kept.chain(shown_after).collect();
         entries.sort_unstable();

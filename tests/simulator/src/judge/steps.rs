@@ -1,4 +1,13 @@
 //! Computes the effects that the model expects for each input of a real replica.
+//!
+//! The judge of process logs compares the result with what the replica has logged. The model works
+//! on small numbers, so each input takes three steps. `State::prepare` builds a *reaction*: the
+//! model's broker (its `view`), the event, and a *window* that maps real offsets and epochs to
+//! small ones (`small`) and back (`real`). `Reaction::run` runs the model, and `State::adopt`
+//! copies its state back. An event that comes from no peer names `CONTROLLER` as its sender.
+//!
+//! A replica's *standing* is its role with its epochs. Its *checks* are the facts about the past
+//! that the controller has sent it. It *objects* to a leader whose response contradicts them.
 
 use std::sync::Arc;
 
@@ -175,8 +184,8 @@ impl Stepper<'_> {
             error != ErrorCode::RequestTimedOut || produce.deadline_ms <= now_ms
         };
         let (due, not_due): (Vec<_>, Vec<_>) = state.waiting.drain(range).partition(is_due);
-        for (at, produce) in (first..).zip(not_due) {
-            state.waiting.insert(at, produce);
+        for (index, produce) in (first..).zip(not_due) {
+            state.waiting.insert(index, produce);
         }
 
         for Waiting { request, base, .. } in due {
@@ -240,7 +249,7 @@ impl Stepper<'_> {
     /// the model never delivers them.
     fn metadata(&mut self, image: &MetadataImage) -> Vec<Effect> {
         let registration = image.brokers.get(&self.state.id);
-        if registration.is_none_or(|own| own.epoch != self.state.broker_epoch) {
+        if registration.is_none_or(|registration| registration.epoch != self.state.broker_epoch) {
             return Vec::new();
         }
 
@@ -356,8 +365,8 @@ impl Stepper<'_> {
             (CONTROLLER, Event::Send { value: 1 })
         });
         let original = usize::from(reaction.window.offsets.small(retry.next)) - 1;
-        for (at, record) in reaction.view.log.iter_mut().enumerate() {
-            record.value = if at == original { 1 } else { 2 };
+        for (index, record) in reaction.view.log.iter_mut().enumerate() {
+            record.value = if index == original { 1 } else { 2 };
         }
 
         let delayed_before = reaction.view.waiting.len();
@@ -365,8 +374,8 @@ impl Stepper<'_> {
         let is_delayed = reaction.view.waiting.len() > delayed_before;
         if is_delayed {
             let waiting = &mut self.state.waiting;
-            let at = waiting.partition_point(|produce| produce.next <= retry.next);
-            waiting.insert(at, retry);
+            let index = waiting.partition_point(|produce| produce.next <= retry.next);
+            waiting.insert(index, retry);
         }
 
         let response = |(_, event)| match event {
@@ -515,13 +524,13 @@ impl Stepper<'_> {
         fetch: &FetchRequest,
         answer: &FetchResponse,
     ) -> Vec<Effect> {
-        if let Some(effects) = self.object(from, fetch, answer) {
+        if let Some(effects) = self.effects_of_objection(from, fetch, answer) {
             return effects;
         }
 
         // `restart` is the offset of a full truncation, and `before` the log that the other writes
         // start from.
-        let mut restart = self.restart_for(fetch, answer);
+        let mut restart = self.restart_at_straddling_batch(fetch, answer);
         let mut before = self.state.log.offsets;
         let mut position = FetchPosition {
             epoch: fetch.current_epoch.unwrap_or_default(),
@@ -537,7 +546,7 @@ impl Stepper<'_> {
         let mut chunk_size = if begins_with_gap { 0 } else { EPOCHS_AT_ONCE };
         let mut remaining = &runs[..];
         loop {
-            let (chunk, rest) = remaining.split_at(remaining.len().min(chunk_size));
+            let (chunk, later_runs) = remaining.split_at(remaining.len().min(chunk_size));
             let reaction = self.state.prepare(|window| {
                 let sender = window.node(from);
                 (sender, Event::Peer(Arc::new(model_response(position, answer, chunk, window))))
@@ -562,7 +571,7 @@ impl Stepper<'_> {
             if let Some(last) = chunk.last() {
                 position.offset = last.end;
             }
-            remaining = rest;
+            remaining = later_runs;
             chunk_size = EPOCHS_AT_ONCE;
 
             let has_appended_all = self.state.log.offsets.leo == position.offset;
@@ -576,7 +585,7 @@ impl Stepper<'_> {
 
     /// Returns the effects of a response that the follower objects to, or `None` if it does not.
     /// That does not depend on the records (rules W1, W2).
-    fn object(
+    fn effects_of_objection(
         &mut self,
         from: BrokerId,
         fetch: &FetchRequest,
@@ -628,7 +637,11 @@ impl Stepper<'_> {
     /// Restarts the log at the first fetched batch's base offset, if the log ends inside that batch
     /// (rule T12). The response must be current, and the fetch offset must be the follower's or the
     /// leader's log start. The model has no batches, so this happens before its step.
-    fn restart_for(&mut self, fetch: &FetchRequest, answer: &FetchResponse) -> Option<Offset> {
+    fn restart_at_straddling_batch(
+        &mut self,
+        fetch: &FetchRequest,
+        answer: &FetchResponse,
+    ) -> Option<Offset> {
         let epoch = self.state.standing.role.epoch();
         let log = &mut self.state.log;
         let first = answer.batches.first()?;

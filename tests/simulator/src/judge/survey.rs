@@ -1,4 +1,8 @@
 //! A first pass over a run's logs, which checks that they are complete and from one cluster.
+//!
+//! Each broker process writes one log, and its *incarnation* is its number among that broker's
+//! processes. This pass also collects what the judge's second pass must know in advance: the
+//! metadata log indexes of each partition's controller steps, and of its upgrades.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +52,7 @@ impl<'a> Events<'a> {
     pub fn next(&mut self) -> Result<Cow<'a, Event>, Finding> {
         match self {
             Self::File(reader) => reader.next().map(Cow::Owned),
-            Self::Memory(log, rest) => match rest.next() {
+            Self::Memory(log, remaining) => match remaining.next() {
                 Some(event) => Ok(Cow::Borrowed(event)),
                 None => Ok(Cow::Owned(log.end())),
             },
@@ -162,14 +166,14 @@ impl<'a> Survey<'a> {
             Event::Line(Line::Restored(restored)) => {
                 self.broker_epoch.get_or_insert(restored.broker_epoch);
             }
-            &Event::RecoversByLogs((of, index)) => {
-                self.upgrades.entry(of).or_default().by_logs.get_or_insert(index);
+            &Event::RecoversByLogs((partition, index)) => {
+                self.upgrades.entry(partition).or_default().by_logs.get_or_insert(index);
             }
-            &Event::Safeguarded((of, index)) => {
-                self.upgrades.entry(of).or_default().safeguarded.get_or_insert(index);
+            &Event::Safeguarded((partition, index)) => {
+                self.upgrades.entry(partition).or_default().safeguarded.get_or_insert(index);
             }
-            &Event::RecordsStarts((of, index)) => {
-                self.upgrades.entry(of).or_default().with_starts.get_or_insert(index);
+            &Event::RecordsStarts((partition, index)) => {
+                self.upgrades.entry(partition).or_default().with_starts.get_or_insert(index);
             }
             &Event::KeepsStarts(upgrade) => {
                 self.upgrades.entry(upgrade.of).or_default().with_horizon.get_or_insert(upgrade);
@@ -210,16 +214,17 @@ impl<'a> Survey<'a> {
         line: u64,
     ) -> Result<(), Finding> {
         let finding = |what| Finding { file: path.to_owned(), line, what };
-        let (of, index) = event.partition().zip(event.index()).expect("it is a controller's");
+        let (partition, index) =
+            event.partition().zip(event.index()).expect("it is a controller's");
 
-        let (topic_id, _) = of;
+        let (topic_id, _) = partition;
         let prefix = *topic_id.0.first_chunk().expect("an id has 16 bytes");
         let (cluster, first) = self.cluster.get_or_insert_with(|| (prefix, path.to_owned()));
         if *cluster != prefix {
             let first = first.display();
             return Err(finding(format!("{first} is from another cluster; name one run")));
         }
-        self.indexes.entry(of).or_default().insert(index);
+        self.indexes.entry(partition).or_default().insert(index);
 
         let brokers = match event {
             Event::Line(Line::Created { shows, .. }) => {

@@ -40,9 +40,9 @@ pub struct Scale<T>(Vec<T>);
 
 impl<T: Copy + Ord> Scale<T> {
     fn of(numbers: impl IntoIterator<Item = T>) -> Self {
-        let mut all = Vec::with_capacity(16);
-        all.extend(numbers);
-        Self(all)
+        let mut values = Vec::with_capacity(16);
+        values.extend(numbers);
+        Self(values)
     }
 
     /// Returns the model's number for a real value, which is added to the scale if it is new.

@@ -1,6 +1,11 @@
 //! The clients of `conform chaos`, for simulated and for real brokers. They speak Kafka's protocol
 //! to the brokers, and nothing else.
 //!
+//! `Work` describes the topics and the clients, and `Habits` the timing of one client. The `Scene`
+//! is the state that they share. It includes the *judge*, to which they show every response. A
+//! `Place` is a partition of a topic. A *chore* is an admin operation that the operator repeats. A
+//! *probe* checks that one partition serves in time.
+//!
 //! | file | job |
 //! |---|---|
 //! | `work.rs` | the workload that a seed chooses, and that of a script |
@@ -79,34 +84,38 @@ impl Clients {
         let scene = Arc::new(Scene::new(host, brokers, work, losses));
         // Each kind of client has its own seeds, so that shrinking the workload does not change the
         // seeds of the other kinds.
-        let mut kinds = SplitMix64::new(seed);
-        let [mut probes, mut producers, mut consumers, mut groups, chores] =
-            [(); 5].map(|()| SplitMix64::new(kinds.next_u64()));
+        let mut root = SplitMix64::new(seed);
+        let mut next_stream = || SplitMix64::new(root.next_u64());
+        let mut probe_seeds = next_stream();
+        let mut producer_seeds = next_stream();
+        let mut consumer_seeds = next_stream();
+        let mut member_seeds = next_stream();
+        let chore_seeds = next_stream();
 
-        let admin = Client::new(&scene, probes.next_u64(), Habits::PATIENT);
-        let clients = Self { scene: scene.clone(), seeds: Arc::new(Mutex::new(probes)) };
+        let admin = Client::new(&scene, probe_seeds.next_u64(), Habits::PATIENT);
+        let clients = Self { scene: scene.clone(), seeds: Arc::new(Mutex::new(probe_seeds)) };
         if scene.host.within(CREATION, create_topics(admin)).await.is_none() {
             let text = "the topics could not be created";
             scene.judge(|judge| judge.verdict.report(Kind::Stalled, "no-topics", text));
         }
 
         for (number, plan) in work.producers.iter().enumerate() {
-            let client = Client::new(&scene, producers.next_u64(), plan.habits);
+            let client = Client::new(&scene, producer_seeds.next_u64(), plan.habits);
             clients.spawn("producer", Producer::run(client, number, *plan));
         }
         for plan in &work.consumers {
-            let client = Client::new(&scene, consumers.next_u64(), plan.habits);
+            let client = Client::new(&scene, consumer_seeds.next_u64(), plan.habits);
             clients.spawn("consumer", Consumer::run(client, *plan));
         }
         for (number, plan) in work.groups.iter().enumerate() {
             for _ in 0..plan.members {
-                let client = Client::new(&scene, groups.next_u64(), plan.habits);
+                let client = Client::new(&scene, member_seeds.next_u64(), plan.habits);
                 clients.spawn("member", Member::run(client, number, *plan));
             }
         }
         for &(chore, pause_ms) in &work.chores {
             // The seed depends on the kind of chore alone, so omitting one does not affect another.
-            let seed = chores.clone().next_u64() ^ chore as u64;
+            let seed = chore_seeds.clone().next_u64() ^ chore as u64;
             let client = Client::new(&scene, seed, Habits { pause_ms, ..Habits::PATIENT });
             clients.spawn("operator", Operator::run(client, chore));
         }
@@ -138,11 +147,11 @@ impl Clients {
         }
 
         // Every probe is awaited, even after one has failed.
-        let mut first = Ok(());
+        let mut first_failure = Ok(());
         for result in results {
-            first = first.and(result.await.expect("a probe ends with its result"));
+            first_failure = first_failure.and(result.await.expect("a probe ends with its result"));
         }
-        first
+        first_failure
     }
 
     /// Checks liveness while only the brokers in `core` are healthy. Each partition and group with
@@ -155,14 +164,14 @@ impl Clients {
         patience: Duration,
     ) -> Result<(), Finding> {
         let probes = self.probe(patience, |probe| probe.served_by(core.to_vec(), excused.to_vec()));
-        self.relenting(Box::pin(probes)).await
+        self.pausing_if_slow(Box::pin(probes)).await
     }
 
     /// Like [`Self::serves`], but for a whole cluster on slow disks. It allows time to commit a
     /// backlog of writes first.
-    pub async fn serves_slowly(&self, all: &[u8], patience: Duration) -> Result<(), Finding> {
-        let probes = self.probe(patience, |probe| probe.served_after_backlog(all.to_vec()));
-        self.relenting(Box::pin(probes)).await
+    pub async fn serves_slowly(&self, brokers: &[u8], patience: Duration) -> Result<(), Finding> {
+        let probes = self.probe(patience, |probe| probe.served_after_backlog(brokers.to_vec()));
+        self.pausing_if_slow(Box::pin(probes)).await
     }
 
     /// Asks once for an unclean election, as `klog elect` does.
@@ -188,7 +197,7 @@ impl Clients {
 
     /// Awaits `wait`. If that takes long, the clients pause until it completes, so that overload is
     /// not mistaken for a stall.
-    pub async fn relenting<T>(&self, wait: impl Future<Output = T>) -> T {
+    pub async fn pausing_if_slow<T>(&self, wait: impl Future<Output = T>) -> T {
         *lock(&self.scene.probed_since) = Some(self.scene.host.now());
         let result = wait.await;
         *lock(&self.scene.probed_since) = None;
@@ -205,8 +214,8 @@ impl Clients {
         self.scene.has_chores.store(is_on, Ordering::SeqCst);
     }
 
-    /// Starts a client for an ordinary day. From now on, no write of an idempotent producer may
-    /// fail.
+    /// Starts a client for an ordinary day, which is a run without failures. From now on, no write
+    /// of an idempotent producer may fail.
     pub async fn guest(&self) -> Guest {
         self.scene.is_ordinary.store(true, Ordering::SeqCst);
         let seed = lock(&self.seeds).next_u64();

@@ -5,6 +5,13 @@
 //! or the election rule. Every later leader must have each committed record that still had a copy
 //! after those failures, unless the operator forced the election. A loss by a forced election, or
 //! by a failure that destroys the last copy, is *excused*: it does not fail the run.
+//!
+//! `Copies::see` follows every event that a broker logs, and `Copies::hit` recounts after a failure
+//! has changed a disk. A logged step has its input in `took`, its effects in `did`, and the
+//! controller's state in `shows`. A *hole* is a batch that a failure has taken from before the end
+//! of a log. A batch is *destroyed* if no replica has a good copy. A log's *front* is its oldest
+//! records. An *election by logs* compares the logs that the replicas report, because the ISR and
+//! ELR are empty.
 
 pub mod logs;
 #[cfg(test)]
@@ -73,7 +80,7 @@ pub struct Loss {
     /// Whether a forced election caused the loss, rather than a failure.
     pub is_forced: bool,
     pub topic: String,
-    pub of: PartitionId,
+    pub partition_id: PartitionId,
     /// The lost offsets. Every earlier record survives or was deleted.
     pub offsets: Range<u64>,
     /// The highest log start offset before the loss.
@@ -99,7 +106,7 @@ pub struct Copies {
 
 struct Violation {
     at: Duration,
-    of: PartitionId,
+    partition_id: PartitionId,
     text: String,
 }
 
@@ -109,14 +116,14 @@ struct Violation {
 struct Epochs(BTreeMap<u64, Epoch>);
 
 impl Epochs {
-    fn at(&self, offset: u64) -> Option<Epoch> {
+    fn epoch_at(&self, offset: u64) -> Option<Epoch> {
         self.0.range(..=offset).next_back().map(|(_, epoch)| *epoch)
     }
 
     /// Notes that the records from `offset` on are replaced by records of `epoch`.
     fn write(&mut self, offset: u64, epoch: Epoch) {
         self.0.split_off(&offset);
-        if self.at(offset) != Some(epoch) {
+        if self.epoch_at(offset) != Some(epoch) {
             self.0.insert(offset, epoch);
         }
     }
@@ -131,7 +138,7 @@ struct Span {
 }
 
 impl Span {
-    fn of(header: &BatchHeader) -> Self {
+    fn from_header(header: &BatchHeader) -> Self {
         Self { base: header.base_offset.0, next: header.next_offset().0 }
     }
 
@@ -221,7 +228,8 @@ struct Partition {
 }
 
 impl Copies {
-    /// Processes a broker's event. Must be called for every event as it happens.
+    /// Processes a broker's event. Must be called for every event as it happens. `disks` reads the
+    /// logs on the disk of each machine.
     pub fn see(
         &mut self,
         now: Duration,
@@ -229,8 +237,8 @@ impl Copies {
         event: &Event,
         disks: impl Fn() -> Vec<Logs>,
     ) {
-        let Some(of) = event.partition() else { return };
-        let partition = self.partitions.entry(of).or_default();
+        let Some(partition_id) = event.partition() else { return };
+        let partition = self.partitions.entry(partition_id).or_default();
         match event {
             Event::Reassigned(Reassigned { index, shows, .. })
             | Event::FlushConfirmed(FlushConfirmed { index, shows, .. })
@@ -238,7 +246,7 @@ impl Copies {
                 Line::Created { index, shows, .. } | Line::Decided(Decision { index, shows, .. }),
             ) if *index >= partition.assignment_index => {
                 let replicas = shows.image.partition.replicas.iter().map(|id| id.0 as MachineId);
-                partition.assign(*index, replicas.collect(), of, disks);
+                partition.assign(*index, replicas.collect(), partition_id, disks);
             }
             Event::Line(Line::Deleted { .. }) => {
                 partition.assignment_index = u64::MAX;
@@ -265,24 +273,34 @@ impl Copies {
                 }
             }
             Event::Line(Line::Step(step)) => {
+                // A broker that begins to lead must have the committed records.
                 let start = step.log.start.0;
-                let new_epoch = partition.follow(broker, step);
+                let new_epoch = partition.follow_step(broker, step);
                 if let Some(epoch) = new_epoch {
                     let log = start..step.log.leo.0;
-                    let verdict = partition.admit_leader(now, of, broker, epoch, log, &self.losses);
+                    let verdict =
+                        partition.admit_leader(now, partition_id, broker, epoch, log, &self.losses);
                     if let Err(text) = verdict {
-                        self.violation.get_or_insert(Violation { at: now, of, text });
+                        self.violation.get_or_insert(Violation { at: now, partition_id, text });
                     }
-                    partition.excuse_lower_start(now, of, broker, epoch, start, &self.losses);
+                    partition.excuse_lower_start(
+                        now,
+                        partition_id,
+                        broker,
+                        epoch,
+                        start,
+                        &self.losses,
+                    );
                 }
 
+                // A leader's log start and high watermark show what is deleted and committed.
                 if let Some(&epoch) = partition.leaders.get(&broker) {
                     partition.start = partition.start.max(start);
                     partition.deleted = partition.deleted.max(start);
                     let known_end = partition.end;
                     partition.commit(broker, epoch, step.log.hw.0);
                     if new_epoch.is_some() && known_end < partition.end {
-                        partition.recount_lost_tail(of, &lock(&self.losses), disks);
+                        partition.recount_lost_tail(partition_id, &lock(&self.losses), disks);
                     }
                 }
             }
@@ -293,8 +311,8 @@ impl Copies {
     /// Recounts the copies after a failure hit the disk of `victim`, which held the logs in
     /// `before`.
     pub fn hit(&mut self, at: Duration, victim: MachineId, before: &Logs, disks: &[Logs]) {
-        for (&of, partition) in &mut self.partitions {
-            let key = log_key(of);
+        for (&partition_id, partition) in &mut self.partitions {
+            let key = log_key(partition_id);
             let log_of = |broker: MachineId| disks[usize::from(broker)].get(&key);
             let log_after = log_of(victim);
             if let Some(log) = log_after {
@@ -309,13 +327,13 @@ impl Copies {
             let logs: BTreeMap<_, _> =
                 replicas.filter_map(|&broker| Some((broker, log_of(broker)?))).collect();
             let copies: Vec<_> = logs.values().copied().collect();
-            let reach_after = log_after.map_or(0, |log| partition.reach(log));
-            let taken = reach_after..partition.reach(log_before);
+            let end_after = log_after.map_or(0, |log| partition.matching_end(log));
+            let taken = end_after..partition.matching_end(log_before);
 
             partition.topic.clone_from(&log_before.topic);
             partition.note_holes(victim, log_before, &logs);
             if let Some(end) = partition.count_copies(taken, &copies) {
-                let excused = partition.cut(at, of, end);
+                let excused = partition.forget_from(at, partition_id, end);
                 let left = partition.surviving_batches(&copies);
                 lock(&self.losses).push(Loss { left, ..excused });
             }
@@ -330,8 +348,9 @@ impl Copies {
     }
 
     /// Whether two replicas of the partition have different records at one offset.
-    pub fn diverge(&self, of: PartitionId) -> bool {
-        let Some(Partition { replicas, written, ends, .. }) = self.partitions.get(&of) else {
+    pub fn diverge(&self, partition_id: PartitionId) -> bool {
+        let Some(Partition { replicas, written, ends, .. }) = self.partitions.get(&partition_id)
+        else {
             return false;
         };
         let logs = || ends.iter().filter(|(broker, end)| replicas.contains(broker) && **end > 0);
@@ -341,15 +360,17 @@ impl Copies {
         logs().any(|(shorter, end)| {
             let last = end - 1;
             logs().any(|(longer, longer_end)| {
-                longer_end >= end && written[longer].at(last) != written[shorter].at(last)
+                longer_end >= end
+                    && written[longer].epoch_at(last) != written[shorter].epoch_at(last)
             })
         })
     }
 
     /// Whether one replica has deleted all its records, while a longer log still has a record at
     /// that replica's last offset.
-    pub fn cannot_be_compared(&self, of: PartitionId) -> bool {
-        let Some(Partition { replicas, starts, ends, .. }) = self.partitions.get(&of) else {
+    pub fn cannot_be_compared(&self, partition_id: PartitionId) -> bool {
+        let Some(Partition { replicas, starts, ends, .. }) = self.partitions.get(&partition_id)
+        else {
             return false;
         };
         let logs = || replicas.iter().filter_map(|broker| Some(*starts.get(broker)?..ends[broker]));
@@ -361,17 +382,24 @@ impl Copies {
     }
 
     /// Whether every replica has opened an empty log.
-    pub fn are_all_empty(&self, of: PartitionId) -> bool {
-        let Some(Partition { replicas, ends, .. }) = self.partitions.get(&of) else { return false };
+    pub fn are_all_empty(&self, partition_id: PartitionId) -> bool {
+        let Some(Partition { replicas, ends, .. }) = self.partitions.get(&partition_id) else {
+            return false;
+        };
         replicas.iter().all(|broker| ends.get(broker).is_none_or(|end| *end == 0))
     }
 
     /// Whether the partition may wait for an operator by rule EP5 or EP6, which is counted. That
     /// takes an earlier forced election, or both a forgotten start and a lost committed record.
-    pub fn excuses_outdated_logs(&mut self, of: PartitionId, has_forgotten: bool) -> bool {
-        let Some(partition) = self.partitions.get_mut(&of) else { return false };
-        let has_lost =
-            lock(&self.losses).iter().any(|loss| loss.of == of && !loss.offsets.is_empty());
+    pub fn excuses_outdated_logs(
+        &mut self,
+        partition_id: PartitionId,
+        has_forgotten: bool,
+    ) -> bool {
+        let Some(partition) = self.partitions.get_mut(&partition_id) else { return false };
+        let has_lost = lock(&self.losses)
+            .iter()
+            .any(|loss| loss.partition_id == partition_id && !loss.offsets.is_empty());
         let is_excused = !partition.forced.is_empty() || (has_forgotten && has_lost);
         if is_excused {
             partition.outdated_logs += 1;
@@ -381,11 +409,17 @@ impl Copies {
 
     /// Whether failures have destroyed every copy of a committed batch, or whether the `hole` in
     /// this broker's log is an uncommitted record, which no other replica need have.
-    pub fn is_beyond_repair(&self, of: PartitionId, broker: MachineId, hole: Option<u64>) -> bool {
-        let Some(partition) = self.partitions.get(&of) else { return false };
+    pub fn is_beyond_repair(
+        &self,
+        partition_id: PartitionId,
+        broker: MachineId,
+        hole: Option<u64>,
+    ) -> bool {
+        let Some(partition) = self.partitions.get(&partition_id) else { return false };
         let is_uncommitted = |offset| {
-            let own = partition.written.get(&broker).and_then(|written| written.at(offset));
-            offset >= partition.end || own != partition.committed.at(offset)
+            let written_epoch =
+                partition.written.get(&broker).and_then(|written| written.epoch_at(offset));
+            offset >= partition.end || written_epoch != partition.committed.epoch_at(offset)
         };
         // The others may have deleted or compacted the batch before they lost their logs.
         let is_alone_with = |offset| {
@@ -398,8 +432,14 @@ impl Copies {
     }
 
     /// Whether this offset is outside the log of every other replica.
-    pub fn is_in_no_other_log(&self, of: PartitionId, broker: MachineId, offset: u64) -> bool {
-        let Some(Partition { replicas, starts, ends, .. }) = self.partitions.get(&of) else {
+    pub fn is_in_no_other_log(
+        &self,
+        partition_id: PartitionId,
+        broker: MachineId,
+        offset: u64,
+    ) -> bool {
+        let Some(Partition { replicas, starts, ends, .. }) = self.partitions.get(&partition_id)
+        else {
             return false;
         };
         let mut others = replicas.iter().filter(|other| **other != broker);
@@ -407,8 +447,8 @@ impl Copies {
     }
 
     /// Records the partition's topic name. The clients use it to match a loss to their records.
-    pub fn name(&mut self, of: PartitionId, topic: &str) {
-        topic.clone_into(&mut self.partitions.entry(of).or_default().topic);
+    pub fn name(&mut self, partition_id: PartitionId, topic: &str) {
+        topic.clone_into(&mut self.partitions.entry(partition_id).or_default().topic);
     }
 
     pub fn survival(&self) -> Survival {
@@ -444,9 +484,9 @@ impl Copies {
 
     /// Reports the first leader that lacked a committed record without an excuse, if any.
     pub fn finding(&self, name: impl Fn(PartitionId) -> Option<String>) -> Option<Finding> {
-        let Violation { at, of, text } = self.violation.as_ref()?;
-        let (topic_id, index) = of;
-        let name = name(*of).unwrap_or_else(|| format!("{topic_id}-{index}"));
+        let Violation { at, partition_id, text } = self.violation.as_ref()?;
+        let (topic_id, index) = partition_id;
+        let name = name(*partition_id).unwrap_or_else(|| format!("{topic_id}-{index}"));
         let text = format!("copy-given-up: at {:.3} s, in {name}, {text}", at.as_secs_f64());
         Some(Finding { kind: Kind::Lost, text })
     }
@@ -459,7 +499,7 @@ impl Partition {
         &mut self,
         index: u64,
         replicas: Vec<MachineId>,
-        of: PartitionId,
+        partition_id: PartitionId,
         disks: impl Fn() -> Vec<Logs>,
     ) {
         self.assignment_index = index;
@@ -471,7 +511,7 @@ impl Partition {
         }
 
         let disks = disks();
-        let key = log_key(of);
+        let key = log_key(partition_id);
         let log_of = |broker: &MachineId| Some((*broker, disks[usize::from(*broker)].get(&key)?));
         let logs = self.replicas.iter().filter_map(log_of).collect();
 
@@ -491,14 +531,14 @@ impl Partition {
     fn admit_leader(
         &mut self,
         now: Duration,
-        of: PartitionId,
+        partition_id: PartitionId,
         broker: MachineId,
         epoch: Epoch,
         log: Range<u64>,
         losses: &Losses,
     ) -> Result<(), String> {
         if self.has_lost_front(log.start) {
-            lock(losses).push(self.cut_front(now, of, log.start));
+            lock(losses).push(self.forget_front(now, partition_id, log.start));
         }
         self.finish_deletion(broker, log.start);
         let Err(violation) = self.check_leader(broker, epoch, log) else { return Ok(()) };
@@ -514,7 +554,7 @@ impl Partition {
         } else {
             return Err(violation);
         }
-        lock(losses).push(Loss { is_forced, ..self.cut(now, of, end) });
+        lock(losses).push(Loss { is_forced, ..self.forget_from(now, partition_id, end) });
         Ok(())
     }
 
@@ -523,7 +563,7 @@ impl Partition {
     fn excuse_lower_start(
         &mut self,
         now: Duration,
-        of: PartitionId,
+        partition_id: PartitionId,
         broker: MachineId,
         epoch: Epoch,
         start: u64,
@@ -538,7 +578,7 @@ impl Partition {
         if may_miss_deletion && start < self.start && !self.topic.is_empty() {
             // Report a loss with an empty offset range, which makes the clients accept the lower
             // log start.
-            lock(losses).push(self.cut(now, of, self.end));
+            lock(losses).push(self.forget_from(now, partition_id, self.end));
             self.start = start;
             self.lowered_starts += 1;
         }
@@ -551,7 +591,7 @@ impl Partition {
             let written = self.written.entry(broker).or_default();
             let base = header.base_offset.0;
             if let Some(epoch) = header.leader_epoch
-                && written.at(base) != Some(epoch)
+                && written.epoch_at(base) != Some(epoch)
             {
                 written.write(base, epoch);
             }
@@ -562,19 +602,22 @@ impl Partition {
     /// because it has yet to read it. That claim is no copy.
     fn recount_lost_tail(
         &mut self,
-        of: PartitionId,
+        partition_id: PartitionId,
         losses: &[Loss],
         disks: impl Fn() -> Vec<Logs>,
     ) {
-        let Some(loss) = losses.iter().rfind(|loss| loss.of == of) else { return };
+        let Some(loss) = losses.iter().rfind(|loss| loss.partition_id == partition_id) else {
+            return;
+        };
         let disks = disks();
-        let key = log_key(of);
+        let key = log_key(partition_id);
         let copies =
             self.replicas.iter().filter_map(|broker| disks[usize::from(*broker)].get(&key));
-        let reach = copies.map(|log| self.reach(log)).max().unwrap_or(0);
+        let matching_end = copies.map(|log| self.matching_end(log)).max().unwrap_or(0);
 
-        if reach < self.end && loss.offsets.contains(&reach) {
-            self.destroyed.insert(Span { base: reach, next: self.end.min(loss.offsets.end) });
+        if matching_end < self.end && loss.offsets.contains(&matching_end) {
+            self.destroyed
+                .insert(Span { base: matching_end, next: self.end.min(loss.offsets.end) });
             self.claimed_tails += 1;
         }
     }
@@ -601,14 +644,14 @@ impl Partition {
         if let Some(after) = logs.get(&victim) {
             self.note_uncommitted_holes(victim, before, after);
         }
-        let (kept, reach) = match logs.get(&victim) {
-            Some(after) => (self.good_batches(after), self.reach(after)),
+        let (kept, matching_end) = match logs.get(&victim) {
+            Some(after) => (self.good_batches(after), self.matching_end(after)),
             None => (Batches::new(), 0),
         };
 
         // A batch that was taken from the end of the log leaves no hole.
         let taken = &self.good_batches(before) - &kept;
-        self.holes.entry(victim).or_default().extend(taken.range(..Span::before(reach)));
+        self.holes.entry(victim).or_default().extend(taken.range(..Span::before(matching_end)));
 
         let taken_holes = &taken & &self.all_holes();
         self.destroyed.extend(self.without_a_copy(taken_holes, logs));
@@ -627,8 +670,8 @@ impl Partition {
     fn commit_holes(&mut self) {
         let is_decided = |hole: &mut UncommittedHole| hole.batch.base_offset.0 < self.end;
         for UncommittedHole { broker, batch } in self.uncommitted_holes.extract_if(.., is_decided) {
-            if batch.leader_epoch == self.committed.at(batch.base_offset.0) {
-                self.holes.entry(broker).or_default().insert(Span::of(&batch));
+            if batch.leader_epoch == self.committed.epoch_at(batch.base_offset.0) {
+                self.holes.entry(broker).or_default().insert(Span::from_header(&batch));
             }
         }
     }
@@ -637,12 +680,12 @@ impl Partition {
     fn without_a_copy(&self, mut batches: Batches, logs: &BTreeMap<MachineId, &Log>) -> Batches {
         for (broker, log) in logs {
             let good = self.good_batches(log);
-            let reach = self.reach(log);
+            let matching_end = self.matching_end(log);
             let holes = self.holes.get(broker);
             batches.retain(|batch| {
                 // A log that reaches past a batch without a hole has it, or has compacted it away.
                 let is_hole = holes.is_some_and(|holes| holes.contains(batch));
-                let is_covered = batch.next <= reach && !is_hole;
+                let is_covered = batch.next <= matching_end && !is_hole;
                 !good.contains(batch) && !is_covered
             });
         }
@@ -661,9 +704,9 @@ impl Partition {
     fn good_batches(&self, log: &Log) -> Batches {
         let is_committed = |header: &&BatchHeader| {
             let base = header.base_offset.0;
-            base < self.end && header.leader_epoch == self.committed.at(base)
+            base < self.end && header.leader_epoch == self.committed.epoch_at(base)
         };
-        log.good_batches().filter(is_committed).map(Span::of).collect()
+        log.good_batches().filter(is_committed).map(Span::from_header).collect()
     }
 
     /// Returns the first committed batch that has no good copy, and that no replica knows to be
@@ -710,7 +753,7 @@ impl Partition {
     }
 
     /// Tracks a broker's log and role. Returns the leader epoch if it becomes leader in this step.
-    fn follow(&mut self, broker: MachineId, step: &Step) -> Option<Epoch> {
+    fn follow_step(&mut self, broker: MachineId, step: &Step) -> Option<Epoch> {
         self.ends.insert(broker, step.log.leo.0);
         self.starts.insert(broker, step.log.start.0);
         let written = self.written.entry(broker).or_default();
@@ -736,7 +779,9 @@ impl Partition {
 
     /// Returns the offset up to which this broker's log matches the committed log.
     fn common_end(&self, broker: MachineId) -> u64 {
-        let is_same = |&offset: &u64| self.written[&broker].at(offset) == self.committed.at(offset);
+        let is_same = |&offset: &u64| {
+            self.written[&broker].epoch_at(offset) == self.committed.epoch_at(offset)
+        };
         let end = self.end.min(self.ends[&broker]);
         (0..end).rfind(is_same).map_or(0, |last| last + 1)
     }
@@ -748,7 +793,7 @@ impl Partition {
         }
 
         let written = &self.written[&leader];
-        if let Some(first_epoch) = written.at(self.end) {
+        if let Some(first_epoch) = written.epoch_at(self.end) {
             self.committed.write(self.end, first_epoch);
         }
         for (&offset, &later_epoch) in written.0.range(self.end..high_watermark) {
@@ -764,7 +809,8 @@ impl Partition {
     /// The offset below which the very records that are committed now were deleted before a loss.
     fn deleted_before_losses(&self) -> u64 {
         let shared_end = |lost: &LostDeletion| {
-            let is_same = |&offset: &u64| lost.committed.at(offset) == self.committed.at(offset);
+            let is_same =
+                |&offset: &u64| lost.committed.epoch_at(offset) == self.committed.epoch_at(offset);
             let candidates = self.deleted..self.end.min(lost.deleted);
             candidates.take_while(is_same).last().map(|last| last + 1)
         };
@@ -775,7 +821,7 @@ impl Partition {
     /// election only after a successor has committed records is harmless, and is exempt.
     fn check_leader(&self, broker: MachineId, epoch: Epoch, log: Range<u64>) -> Result<(), String> {
         let Some(last) = self.end.checked_sub(1) else { return Ok(()) };
-        let is_same = self.written[&broker].at(last) == self.committed.at(last);
+        let is_same = self.written[&broker].epoch_at(last) == self.committed.epoch_at(last);
         if epoch < self.committed_in || self.replicas.is_empty() {
             return Ok(());
         }
@@ -800,27 +846,27 @@ impl Partition {
 
     /// Returns the offset up to which this log matches the committed log. Deleted and compacted
     /// records count as matching.
-    fn reach(&self, log: &Log) -> u64 {
-        let mut reach = 0;
+    fn matching_end(&self, log: &Log) -> u64 {
+        let mut matching_end = 0;
         'log: for segment in &log.segments {
-            reach = segment.base.max(reach);
+            matching_end = segment.base.max(matching_end);
             for Batch { header, .. } in &segment.batches {
-                if header.leader_epoch != self.committed.at(header.base_offset.0) {
+                if header.leader_epoch != self.committed.epoch_at(header.base_offset.0) {
                     break 'log;
                 }
-                reach = header.next_offset().0.max(reach);
+                matching_end = header.next_offset().0.max(matching_end);
             }
         }
-        reach.min(self.end)
+        matching_end.min(self.end)
     }
 
     /// Counts the copies in `logs` after one replica has lost the offsets in `taken`. Returns the
     /// first offset that lost its last copy, if any.
     fn count_copies(&mut self, taken: Range<u64>, logs: &[&Log]) -> Option<u64> {
-        let mut reaches: Vec<_> = logs.iter().map(|log| self.reach(log)).collect();
-        reaches.sort_unstable();
-        let best = reaches.pop().unwrap_or(0);
-        let second = reaches.pop().unwrap_or(0);
+        let mut matching_ends: Vec<_> = logs.iter().map(|log| self.matching_end(log)).collect();
+        matching_ends.sort_unstable();
+        let best = matching_ends.pop().unwrap_or(0);
+        let second = matching_ends.pop().unwrap_or(0);
 
         // Only one log has the offsets from `second` up to `best`.
         let first_single = second.max(taken.start).max(self.start);
@@ -832,20 +878,20 @@ impl Partition {
     }
 
     /// Forgets the committed records below `start`, and returns that as a loss.
-    fn cut_front(&mut self, at: Duration, of: PartitionId, start: u64) -> Loss {
+    fn forget_front(&mut self, at: Duration, partition_id: PartitionId, start: u64) -> Loss {
         self.lost_at_front += start.min(self.end).saturating_sub(self.deleted);
         self.start = start;
         self.deleted = start;
-        Loss { is_at_front: true, ..self.cut(at, of, self.end) }
+        Loss { is_at_front: true, ..self.forget_from(at, partition_id, self.end) }
     }
 
     /// Forgets the committed records at or above `end`, and returns them as a loss.
-    fn cut(&mut self, at: Duration, of: PartitionId, end: u64) -> Loss {
+    fn forget_from(&mut self, at: Duration, partition_id: PartitionId, end: u64) -> Loss {
         let loss = Loss {
             at,
             is_forced: false,
             topic: self.topic.clone(),
-            of,
+            partition_id,
             offsets: end..self.end,
             start: self.start,
             is_at_front: false,
@@ -877,7 +923,7 @@ impl Partition {
             let batches = batches.filter(|batch| batch.header.next_offset().0 <= self.end);
             batches.map(|batch| batch.bytes.clone()).collect()
         };
-        let longest = logs.iter().filter(|log| self.reach(log) == self.end);
+        let longest = logs.iter().filter(|log| self.matching_end(log) == self.end);
         longest.map(committed).min_by_key(Vec::len).unwrap_or_default()
     }
 }

@@ -1,4 +1,8 @@
 //! The plan of an ordinary day. Nothing fails, and an operator does one job after another.
+//!
+//! The *stage* is the part of a plan that describes the brokers and the workload. A *passing* topic
+//! is one that a job creates and removes. An `Ending` says how its records go: by deletion of the
+//! topic, by retention or by compaction. `spread` draws a roughly log-uniform number.
 
 use std::collections::BTreeMap;
 
@@ -82,27 +86,37 @@ impl Job {
     }
 }
 
+/// The state of a passing topic that a job has created.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Exists,
+    Gone,
+}
+
 impl Day {
+    /// Says in one line what is wrong with a day that cannot be run.
     pub fn check(&self, stage: &Stage) -> Result<(), String> {
         if self.flush_ms < 5 {
             return Err("write a flush_ms of at least 5".to_owned());
         }
         let is_broker = |broker| (1..=stage.brokers).contains(&broker);
-        // A topic has no entry before its creation, then `true`, and `false` once it is gone.
-        let mut is_there = BTreeMap::new();
+        // A topic has no entry before its creation.
+        let mut presences = BTreeMap::new();
 
         for (number, job) in (1..).zip(&self.jobs) {
-            let mut changes = |topic, before, after| {
-                stage.work.is_passing(topic) && is_there.insert(topic, after) == before
+            let mut is_valid_change = |topic, before, after| {
+                stage.work.is_passing(topic) && presences.insert(topic, after) == before
             };
             let is_valid = match *job {
                 Job::RollingRestart { .. } | Job::SiteRestart { .. } => true,
                 Job::Reboots { away, .. } => is_broker(away),
                 Job::Maintenance { broker, ms } => is_broker(broker) && ms <= MAX_MS,
-                Job::Create { topic } => changes(topic, None, true),
-                Job::Remove { topic, .. } => changes(topic, Some(true), false),
+                Job::Create { topic } => is_valid_change(topic, None, Presence::Exists),
+                Job::Remove { topic, .. } => {
+                    is_valid_change(topic, Some(Presence::Exists), Presence::Gone)
+                }
                 Job::Fill { topic, only, .. } => {
-                    changes(topic, None, false) && only.is_none_or(is_broker)
+                    is_valid_change(topic, None, Presence::Gone) && only.is_none_or(is_broker)
                 }
             };
             if !is_valid {

@@ -1,4 +1,8 @@
 //! A simulated disk. Its calls take time, can fail, and can crash the calling process.
+//!
+//! A `Disk` belongs to a machine and outlives its processes. It holds the injected failures, and a
+//! `Store` with the files, which are identified by number. A `Mount` is one process's access to the
+//! disk, and implements the broker's `Files`. That process's `Life` says whether it has ended.
 
 mod store;
 mod tamper;
@@ -282,8 +286,8 @@ fn ended() -> io::Error {
 }
 
 impl Files for Mount {
-    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
-        let file = match how {
+    fn open(&self, path: &Path, mode: Open) -> io::Result<Arc<dyn File>> {
+        let file = match mode {
             Open::Create => self.call(Call::Change, |disk| {
                 disk.require_room(1)?;
                 disk.store.create_file(path)
@@ -293,7 +297,7 @@ impl Files for Mount {
         if path.extension().is_some_and(|extension| extension == "log") {
             self.disk()?.segments.insert(file);
         }
-        Ok(Arc::new(Handle { mount: self.clone(), file, how }))
+        Ok(Arc::new(Handle { mount: self.clone(), file, mode }))
     }
 
     fn entry(&self, path: &Path) -> io::Result<Option<Entry>> {
@@ -437,12 +441,12 @@ impl Files for Mount {
 struct Handle {
     mount: Mount,
     file: usize,
-    how: Open,
+    mode: Open,
 }
 
 impl Handle {
     fn writable(&self) -> io::Result<&Mount> {
-        if self.how == Open::Read {
+        if self.mode == Open::Read {
             Err(ErrorKind::PermissionDenied.into())
         } else {
             Ok(&self.mount)
@@ -457,8 +461,9 @@ impl File for Handle {
 
     fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()> {
         let disk = self.mount.disk()?;
-        let rest = disk.store.files[self.file].bytes.get(position as usize..).unwrap_or_default();
-        bytes.copy_from_slice(rest.get(..bytes.len()).ok_or(ErrorKind::UnexpectedEof)?);
+        let from_position =
+            disk.store.files[self.file].bytes.get(position as usize..).unwrap_or_default();
+        bytes.copy_from_slice(from_position.get(..bytes.len()).ok_or(ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 

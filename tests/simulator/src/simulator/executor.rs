@@ -81,7 +81,7 @@ pub struct TimerKey {
 
 struct Tasks {
     /// The tasks by id, with `None` for a finished task.
-    all: Vec<Option<Slot>>,
+    slots: Vec<Option<Slot>>,
     /// The runnable tasks, sorted so that the order of wake-ups does not affect the run.
     ready: Vec<usize>,
     /// The number of polls since the clock last moved.
@@ -112,12 +112,12 @@ struct Slot {
 }
 
 /// The waker of the task with this id.
-struct Alarm {
+struct TaskWaker {
     id: usize,
     woken: Arc<Mutex<Vec<usize>>>,
 }
 
-impl Wake for Alarm {
+impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -129,7 +129,7 @@ impl Wake for Alarm {
 
 impl Executor {
     pub fn new(rng: SplitMix64) -> Arc<Self> {
-        let tasks = Tasks { all: Vec::new(), ready: Vec::new(), polls_at_once: 0, rng };
+        let tasks = Tasks { slots: Vec::new(), ready: Vec::new(), polls_at_once: 0, rng };
         Arc::new(Self {
             now: AtomicU64::new(0),
             busy_until: AtomicU64::new(0),
@@ -183,11 +183,11 @@ impl Executor {
 
     pub fn spawn(&self, life: &Arc<Life>, name: &'static str, task: Task) {
         let mut tasks = lock(&self.tasks);
-        let id = tasks.all.len();
-        let waker = Waker::from(Arc::new(Alarm { id, woken: self.woken.clone() }));
+        let id = tasks.slots.len();
+        let waker = Waker::from(Arc::new(TaskWaker { id, woken: self.woken.clone() }));
         let task = Some(Pollable { future: task, waker });
         let slot = Slot { name, life: life.clone(), task, busy_until: 0 };
-        tasks.all.push(Some(slot));
+        tasks.slots.push(Some(slot));
         tasks.ready.push(id);
     }
 
@@ -198,7 +198,7 @@ impl Executor {
 
         // `draw` discards the wake-ups of a paused process, so wake all of its tasks.
         let mut woken = lock(&self.woken);
-        for (id, slot) in tasks.all.iter().enumerate() {
+        for (id, slot) in tasks.slots.iter().enumerate() {
             if slot.as_ref().is_some_and(|slot| Arc::ptr_eq(&slot.life, life)) {
                 woken.push(id);
             }
@@ -210,7 +210,7 @@ impl Executor {
         let mut tasks = lock(&self.tasks);
         let has_ended = |slot: &mut Slot| slot.life.is_over();
         let ended: Vec<_> =
-            tasks.all.iter_mut().filter_map(|entry| entry.take_if(has_ended)).collect();
+            tasks.slots.iter_mut().filter_map(|entry| entry.take_if(has_ended)).collect();
 
         // Unlock first, because dropping a task may wake or spawn others.
         drop(tasks);
@@ -229,11 +229,11 @@ impl Executor {
         }
 
         let mut tasks = lock(&self.tasks);
-        if let (Ok(Poll::Pending), Some(slot)) = (polled, &mut tasks.all[id]) {
+        if let (Ok(Poll::Pending), Some(slot)) = (polled, &mut tasks.slots[id]) {
             slot.task = Some(task);
             slot.busy_until = self.busy_until.load(Relaxed);
         } else {
-            tasks.all[id] = None;
+            tasks.slots[id] = None;
             drop(tasks);
             drop(quietly(|| drop(task)));
         }
@@ -243,7 +243,7 @@ impl Executor {
 
     /// Picks a runnable task at random, advancing the clock until there is one.
     fn draw(&self) -> Result<Drawn, String> {
-        let Tasks { all, ready, polls_at_once, rng, .. } = &mut *lock(&self.tasks);
+        let Tasks { slots, ready, polls_at_once, rng, .. } = &mut *lock(&self.tasks);
         loop {
             for id in lock(&self.woken).drain(..) {
                 if let Err(position) = ready.binary_search(&id) {
@@ -259,11 +259,12 @@ impl Executor {
             }
 
             let id = ready.remove(rng.below(ready.len()));
-            let Some(slot) = &mut all[id] else { continue };
+            let Some(slot) = &mut slots[id] else { continue };
             if slot.life.is_paused.load(Relaxed) {
                 continue;
             }
 
+            // A task whose thread stalls, or is still in a blocking call, is put off with a timer.
             let now = self.now();
             let longest_stall = slot.life.stall.load(Relaxed);
             if longest_stall > 0 && slot.busy_until < now && rng.ratio(1, 8) {

@@ -1,4 +1,8 @@
 //! The simulated machine as one process sees it: its [`Host`], its ports and its sockets.
+//!
+//! The `World` has the clock, the network and the disks of all machines. Machine 0 runs the
+//! clients, and every other one runs the broker with its id. A process's `Life` says whether it has
+//! ended.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
@@ -105,6 +109,7 @@ impl Host for Machine {
             let (to, port) = names::numeric(&resolved.await?).ok_or(ErrorKind::HostUnreachable)?;
             let route = Route { from: life.machine_id, to, port };
 
+            // Like TCP, try again for as long as nothing responds. A refusal ends the attempts.
             let mut is_repeated = false;
             loop {
                 let wait = world.network().handshake(route, is_repeated);

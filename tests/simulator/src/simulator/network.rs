@@ -1,5 +1,9 @@
 //! The network: ordered byte streams with latency and bounded buffers, and the faults (*cuts*) that
 //! delay, drop or refuse their traffic.
+//!
+//! A connection has two *sides*, `CALLER` and `CALLED`, and a *pipe* for what each side sends. Its
+//! `Route` names the two machines and the port. Each side is owned by a process, whose `Life` says
+//! whether and how it has ended.
 
 mod routes;
 
@@ -48,7 +52,7 @@ struct Pipe {
 
 impl Pipe {
     /// Schedules a wake-up of the reader for the arrival of the first segment.
-    fn alert(&self, executor: &Executor) {
+    fn wake_reader_at_arrival(&self, executor: &Executor) {
         if let Some(first) = self.segments.front()
             && !first.is_held()
             && let Some(reader) = &self.reader
@@ -187,22 +191,22 @@ impl Network {
 
     /// Picks the arrival time for bytes that this side sends now.
     fn arrival(&mut self, route: Route, side: Side) -> Nanos {
-        let mut at = self.executor.now() + TICK * self.rng.between(1, self.latency);
-        at += self.distance_of(route);
+        let mut arrives_at = self.executor.now() + TICK * self.rng.between(1, self.latency);
+        arrives_at += self.distance_of(route);
 
         for cut in self.cuts.values().filter(|cut| (cut.applies)(route, side)) {
             match cut.effect {
-                CutEffect::Delay(ms) => at += MS * self.rng.between(0, ms.into()),
+                CutEffect::Delay(ms) => arrives_at += MS * self.rng.between(0, ms.into()),
                 CutEffect::Hold | CutEffect::Drop => return HELD,
                 CutEffect::Loss(one_in) if self.rng.ratio(1, one_in.max(1).into()) => {
                     // The sum of the doubling delays, for one to five losses in a row.
                     let losses = 1 + self.rng.below(5);
-                    at += RETRANSMISSION * ((1 << losses) - 1);
+                    arrives_at += RETRANSMISSION * ((1 << losses) - 1);
                 }
                 CutEffect::Loss(_) | CutEffect::Refuse => {}
             }
         }
-        at
+        arrives_at
     }
 
     /// Picks the duration of a connection attempt, or the delay before a repeated attempt.
@@ -285,14 +289,14 @@ impl Network {
 
         if pipe.reader.as_ref().is_none_or(|known| !known.will_wake(context.waker())) {
             pipe.reader = Some(context.waker().clone());
-            pipe.alert(&self.executor);
+            pipe.wake_reader_at_arrival(&self.executor);
         }
         Poll::Pending
     }
 
     /// Reads the bytes that have arrived. Call it only after `readable` returned `Ready`.
     pub fn read(&mut self, id: u64, side: Side, bytes: &mut [u8]) -> io::Result<usize> {
-        let most = self.part_of(bytes.len());
+        let max_bytes = self.part_of(bytes.len());
         let connection = match self.connections.get_mut(&id) {
             Some(connection) if connection.ends[side] == End::Open => connection,
             _ => return Ok(0),
@@ -302,7 +306,7 @@ impl Network {
         }
 
         let pipe = &mut connection.pipes[opposite(side)];
-        let count = pipe.drain_into(&mut bytes[..most], self.executor.now());
+        let count = pipe.drain_into(&mut bytes[..max_bytes], self.executor.now());
         wake(&mut pipe.writer);
         Ok(count)
     }
@@ -315,7 +319,7 @@ impl Network {
         waker: Option<&Waker>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let most = self.part_of(slices.iter().map(|slice| slice.len()).sum());
+        let max_bytes = self.part_of(slices.iter().map(|slice| slice.len()).sum());
         let connection = match self.connections.get_mut(&id) {
             Some(open) if open.is_usable(side) && !open.owners[side].is_over() => open,
             _ => return Poll::Ready(Err(ErrorKind::BrokenPipe.into())),
@@ -341,7 +345,7 @@ impl Network {
             return Poll::Pending;
         }
 
-        let count = if is_full { most } else { most.min(self.buffer - pipe.bytes) };
+        let count = if is_full { max_bytes } else { max_bytes.min(self.buffer - pipe.bytes) };
         let mut segment = Vec::with_capacity(count);
         for slice in slices {
             segment.extend_from_slice(&slice[..slice.len().min(count - segment.len())]);
@@ -370,7 +374,7 @@ impl Network {
         pipe.bytes += bytes.len();
         pipe.segments.push_back(Segment { arrives_at, bytes });
         if pipe.segments.len() == 1 {
-            pipe.alert(&self.executor);
+            pipe.wake_reader_at_arrival(&self.executor);
         }
     }
 
@@ -395,6 +399,7 @@ impl Network {
             // Nobody is left to retransmit the segments that a cut holds back.
             connection.pipes[side].segments.retain(|segment| !segment.is_held());
         } else if has_exited && self.arrival(route, side) != HELD && self.rng.ratio(1, 2) {
+            // The peer of a process that has exited sees either a reset or the end of the stream.
             self.connections.get_mut(&id).expect("it is open").reset();
         } else {
             self.send(id, side, Vec::new());
@@ -493,6 +498,6 @@ impl Network {
         for segment in pipe.segments.iter_mut().filter(|segment| segment.is_held()) {
             segment.arrives_at = arrives_at;
         }
-        pipe.alert(&self.executor);
+        pipe.wake_reader_at_arrival(&self.executor);
     }
 }

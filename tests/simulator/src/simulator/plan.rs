@@ -1,4 +1,9 @@
 //! The plan of a run, and its file format: a header line, then one failure per line.
+//!
+//! The header is the *stage*: the brokers, their settings and the workload. A failure says `What`
+//! happens to `Who`, when, and for how long. A *cut* is a network fault, and a *lane* is a kind of
+//! connection that it affects. An *ordinary day* is a run without failures, in which an operator
+//! does jobs such as a rolling restart.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -335,13 +340,13 @@ impl Stage {
         parent.join(QUORUM_DIRECTORY)
     }
 
-    /// Returns a broker's settings. `more` has further lines for its properties file.
+    /// Returns a broker's settings. `more_lines` has further lines for its properties file.
     pub fn settings_of(
         &self,
         broker: MachineId,
         folders: &[PathBuf],
         quorum_port: u16,
-        more: &str,
+        more_lines: &str,
     ) -> Result<Settings, String> {
         let folders: Vec<_> = folders.iter().map(|folder| folder.to_string_lossy()).collect();
         let voters: Vec<_> =
@@ -355,7 +360,7 @@ impl Stage {
              log.dirs={}\n\
              auto.leader.rebalance.enable={rebalances}\n\
              klog.quorum.strict={}\n\
-             klog.log.format=json\n{more}",
+             klog.log.format=json\n{more_lines}",
             address(broker),
             voters.join(","),
             folders.join(","),
@@ -365,8 +370,8 @@ impl Stage {
             let _ = writeln!(text, "metadata.log.dir={QUORUM_DISK}");
         }
 
-        let own = self.settings.iter().map(|(name, value)| (name.as_str(), value.to_string()));
-        for (name, value) in own.chain(self.work.broker_settings()) {
+        let planned = self.settings.iter().map(|(name, value)| (name.as_str(), value.to_string()));
+        for (name, value) in planned.chain(self.work.broker_settings()) {
             let _ = writeln!(text, "{name}={value}");
         }
 

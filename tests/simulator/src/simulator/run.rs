@@ -1,4 +1,10 @@
 //! Runs a plan: injects its failures under client load, heals the cluster, and checks the result.
+//!
+//! The `World` simulates the machines, and the `Cluster` restarts the brokers on them. Three checks
+//! look at a run. The clients check their responses. `Copies` checks that no leader lacks a
+//! committed record that still had a copy. The *judge* checks each broker's *process log*, which
+//! has its steps, against the model. The *story* is the run's timeline, and its *reach* says which
+//! kinds of failure really happened.
 
 mod cluster;
 mod day;
@@ -29,7 +35,7 @@ use crate::chaos::{Counts, Finding, Kind, Report};
 use crate::judge::{JudgeError, ProcessLog, judge_in_memory};
 use crate::reach::Reach;
 use cluster::{Cluster, TICK};
-use failures::{Scene, Start};
+use failures::{Focus, Start};
 
 /// The result of a run.
 #[derive(Debug)]
@@ -66,6 +72,7 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
 
 /// Runs a plan whose lowered limits are already in force.
 fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
+    // Machine 0 runs the clients and the simulator's own tasks.
     let world = World::new(plan.stage.seed);
     let machine = world.boot(0);
     let settings = plan.stage.settings_of(1, &plan.stage.folders(), QUORUM_PORT, "")?;
@@ -78,6 +85,7 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
         session: settings.session_timeout,
     };
 
+    // Simulate the whole run. A plan with a `day` has no failures, only an operator's jobs.
     if let Some(day) = &plan.stage.day {
         day::prepare(&cluster, day);
     }
@@ -91,6 +99,8 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     let digest = world.executor.digest();
     world.close();
 
+    // Collect the findings of the supervisor and of the clients. A broker is altered if its files
+    // were changed from outside.
     let altered: Vec<_> =
         cluster.brokers().filter(|broker| cluster.state().slot(*broker).is_altered).collect();
     let (logs, times) = cluster.take_logs();
@@ -119,14 +129,16 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
         began: state.began,
         rejection: None,
     };
-    let mut of_sound_disks =
+    // Only a broker whose files were changed may give up compacting a log.
+    let mut lines_of_unaltered_brokers =
         story.journal.iter().filter(|entry| !altered.contains(&entry.machine_id));
-    report.findings.extend(of_sound_disks.find_map(abandoned_compaction));
+    report.findings.extend(lines_of_unaltered_brokers.find_map(abandoned_compaction));
 
+    // Add the result of the check of the copies. Its finding goes first among those of its kind.
     let copies = lock(&world.copies);
-    let name = |(topic, index)| Some(format!("{}-{index}", state.names.get(&topic)?));
+    let partition_name = |(topic, index)| Some(format!("{}-{index}", state.names.get(&topic)?));
     story.notes.extend(lock(&copies.losses).iter().filter_map(note_of_loss));
-    report.findings.splice(..0, copies.finding(name));
+    report.findings.splice(..0, copies.finding(partition_name));
     let mut survival =
         Survival { lost_majorities: state.has_lost_majority.into(), ..copies.survival() };
 
@@ -137,7 +149,7 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
                 .map_err(|why| format!("the judge {why}"))?;
         story.rejection = rejected.map(|EventPosition { log, event }| Rejection {
             at: times[log][event],
-            partition: logs[log].events[event].partition().and_then(name),
+            partition: logs[log].events[event].partition().and_then(partition_name),
         });
     }
     report.findings.sort_by_key(|finding| finding.kind);
@@ -164,7 +176,7 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
 
 /// Describes a loss for the timeline, unless no offset was lost.
 fn note_of_loss(loss: &Loss) -> Option<Note> {
-    let Loss { at, is_forced, topic, of: (_, index), offsets, .. } = loss;
+    let Loss { at, is_forced, topic, partition_id: (_, index), offsets, .. } = loss;
     if offsets.is_empty() {
         return None;
     }
@@ -214,14 +226,14 @@ fn judge(
             survival.regained_fronts = allowed.regained_fronts;
             None
         }
-        Err(JudgeError::Refused(at) | JudgeError::Unreadable(at)) => {
-            report.findings.push(Finding { kind: Kind::Unexplained, text: at.to_string() });
+        Err(JudgeError::Refused(refusal) | JudgeError::Unreadable(refusal)) => {
+            report.findings.push(Finding { kind: Kind::Unexplained, text: refusal.to_string() });
 
             let log = logs
                 .iter()
-                .position(|log| at.file.ends_with(file_name(log.broker, log.incarnation)))?;
+                .position(|log| refusal.file.ends_with(file_name(log.broker, log.incarnation)))?;
             // Lines count from 1, and the first line of a process log is its header.
-            let event = (at.line as usize).checked_sub(2)?;
+            let event = (refusal.line as usize).checked_sub(2)?;
             (event < logs[log].events.len()).then_some(EventPosition { log, event })
         }
     }
@@ -240,12 +252,12 @@ fn records_cut(logs: &[ProcessLog]) -> u64 {
     let mut cut = 0;
     for log in logs {
         for event in &log.events {
-            let (of, offset) = match event {
+            let (partition, offset) = match event {
                 Event::Line(Line::Restored(restored)) => (restored.of, restored.log.leo.0),
                 Event::Line(Line::Step(step)) => (step.of, step.log.leo.0),
                 _ => continue,
             };
-            let before = ends.insert((log.broker, of), LogEnd { offset, lost_power: false });
+            let before = ends.insert((log.broker, partition), LogEnd { offset, lost_power: false });
             if let Some(before) = before
                 && before.lost_power
             {
@@ -338,9 +350,9 @@ impl Run {
         // On slow disks a follower may be far behind, and cannot stay in the ISR until it has
         // caught up. So restart the timeout whenever more records are committed.
         let catches_up = self.recovers_after("not-healed", || self.cluster.last_commit());
-        let all: Vec<_> = self.cluster.brokers().collect();
-        clients.relenting(catches_up).await
-            && clients.serves_slowly(&all, self.patience).await.is_ok()
+        let brokers: Vec<_> = self.cluster.brokers().collect();
+        clients.pausing_if_slow(catches_up).await
+            && clients.serves_slowly(&brokers, self.patience).await.is_ok()
     }
 
     fn slow_down(&self, disks: Option<SlowDisks>) {
@@ -382,10 +394,10 @@ impl Run {
     async fn check_lasting_cut(&self, clients: &Clients, lasting_cut: &LastingCut) {
         let LastingCut { who, links, meanwhile } = lasting_cut;
         let cluster = &self.cluster;
-        let minority = cluster.resolve(*who, Scene::default());
+        let minority = cluster.resolve(*who, Focus::default());
         let majority: Vec<_> =
             cluster.brokers().filter(|broker| !minority.contains(broker)).collect();
-        let cut = cluster.cut(&minority, links, Scene::default(), "from now on");
+        let cut = cluster.cut(&minority, links, Focus::default(), "from now on");
         cluster.note_tried(links.lasting_kind());
 
         // Wait for longer than the session timeout, because the cut may have no effect until a
@@ -425,9 +437,9 @@ impl Run {
                 deadline = progress() + self.patience;
             }
             if cluster.host.now() >= deadline {
-                let at = cluster.host.now().as_secs_f64();
+                let now = cluster.host.now().as_secs_f64();
                 let waited = self.patience.as_secs();
-                let text = format!("{class}: at {at:.3} s, after a wait of {waited} s, {problem}");
+                let text = format!("{class}: at {now:.3} s, after a wait of {waited} s, {problem}");
                 cluster.state().findings.push(Finding { kind: Kind::Stalled, text });
                 return false;
             }

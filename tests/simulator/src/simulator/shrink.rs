@@ -1,4 +1,9 @@
 //! Shrinks a failed run to fewer failures and a simpler workload that still fail in the same way.
+//!
+//! A plan has a list of temporary failures, and a *stage* with everything else. That includes the
+//! workload, the length `ms` of the period of failures, and perhaps slow disks or a *lasting cut*,
+//! which isolates a minority after that period. A stage with a `day` has no failures, only an
+//! operator's jobs.
 
 use std::time::Duration;
 
@@ -110,12 +115,12 @@ impl Search<'_> {
     }
 
     /// Tries dropping ever shorter ranges of failures, starting with the latest. Stops when only
-    /// `spared` runs are left in the budget for shrinking.
-    fn drop_failures(&mut self, spared: u32) {
+    /// `reserved_runs` runs are left in the budget for shrinking.
+    fn drop_failures(&mut self, reserved_runs: u32) {
         let mut length = self.plan().failures.len();
         while length > 0 {
             let mut end = self.plan().failures.len();
-            while end > 0 && self.runs > spared {
+            while end > 0 && self.runs > reserved_runs {
                 let start = end.saturating_sub(length);
                 self.attempt(|plan| drop(plan.failures.drain(start..end)));
                 end = start;

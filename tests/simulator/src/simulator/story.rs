@@ -56,7 +56,7 @@ struct Line {
 }
 
 impl Line {
-    fn of(LogEntry { at, machine_id, line }: &LogEntry) -> Self {
+    fn of_log_entry(LogEntry { at, machine_id, line }: &LogEntry) -> Self {
         let fields: Value = serde_json::from_str(line).unwrap_or_default();
         let partition =
             fields["topic"].as_str().map(|topic| format!("{topic}-{}", fields["partition"]));
@@ -82,7 +82,7 @@ impl Story {
     /// Returns the whole timeline, in order.
     fn lines(&self) -> Vec<Line> {
         let mut lines: Vec<_> = self.notes.iter().map(Line::of_note).collect();
-        lines.extend(self.journal.iter().map(Line::of));
+        lines.extend(self.journal.iter().map(Line::of_log_entry));
         lines.sort_by_key(|line| line.at);
         lines
     }

@@ -2,6 +2,11 @@
 //!
 //! A seed enables some kinds of failure, each at its own rate, and omits the rest (Groce et al.,
 //! "Swarm Testing", 2012). No kind is tailored to a known bug.
+//!
+//! A plan has a *stage*, which describes the brokers and the workload, and a list of failures. A
+//! failure says `What` happens to `Who`. It may wait for a *cue*, which is a broker's action such
+//! as a truncation. A *cut* is a network fault, and a *lane* is a kind of connection. An *ordinary
+//! day* is a run without failures.
 
 use std::collections::BTreeMap;
 
@@ -267,10 +272,12 @@ impl Dice {
         failures
     }
 
+    /// Adds up to eight failures that follow each other closely. `cued_quarters` of four wait for a
+    /// cue.
     fn add_burst(&mut self, kinds: &[Enabled], cued_quarters: usize, failures: &mut Vec<Failure>) {
         let mut at_ms = self.rng.between(0, RUN_MS.into()) as u32;
         let partition = self.nth();
-        let pace_ms = self.span();
+        let pace_ms = self.duration_ms();
         let length = self.spread(1, 8);
 
         for _ in 0..length {
@@ -285,7 +292,7 @@ impl Dice {
             };
             let cue = self.cue(cued_quarters);
             let last_cue = self.cue(cued_quarters);
-            let for_ms = self.span();
+            let for_ms = self.duration_ms();
             let failure = Failure { at_ms, cue, what, who, partition, for_ms, last_cue };
 
             failures.extend(self.outage_during(&failure));
@@ -293,7 +300,7 @@ impl Dice {
             if matches!(kind, Kind::OutageWithNewDisks) {
                 let what = What::ReplaceDisk;
                 let who = self.who();
-                let for_ms = self.span();
+                let for_ms = self.duration_ms();
                 failures.push(Failure { at_ms, cue, what, who, partition, for_ms, last_cue });
             }
 
@@ -323,13 +330,13 @@ impl Dice {
             at_ms: failure.at_ms + delay_ms,
             what: stop.into(),
             who: Who::All,
-            for_ms: self.span(),
+            for_ms: self.duration_ms(),
             ..*failure
         })
     }
 
     /// Picks a duration that is either brief or near one of the brokers' timeouts.
-    fn span(&mut self) -> u32 {
+    fn duration_ms(&mut self) -> u32 {
         let Timeouts { election, lag, session } = self.timeouts;
         match [election, lag, session].get(self.rng.below(4)) {
             Some(&timeout) => self.spread(timeout / 2, timeout * 3).min(RUN_MS / 2),

@@ -1,6 +1,10 @@
 //! Admin requests. Each returns the response's error code, or `None` if there is no response.
 //!
 //! A topic that is deleted and created again has several *incarnations*.
+//!
+//! The simulator's clients send these. A topic is named by its index in the workload, and a `Place`
+//! is one of its partitions. The *judge* checks what clients see. It is told of each deletion of
+//! records, which explains a later log start.
 
 use std::time::Duration;
 
@@ -155,7 +159,7 @@ impl Client {
         let member = i32::from(member).to_be_bytes();
         let any_folder = [0; 16];
         let no_tags = [0];
-        let (api, body, already_done) = if is_voter {
+        let (api, body, error_if_already_done) = if is_voter {
             let timeout = TIMEOUT_MS.to_be_bytes();
             let no_listeners = [1];
             let fields =
@@ -174,7 +178,9 @@ impl Client {
 
         // The error code follows the length, the header and the throttle time.
         let error = reply.frame.get(13..15);
-        [ErrorCode::None, already_done].iter().any(|done| error == Some(&done.code().to_be_bytes()))
+        [ErrorCode::None, error_if_already_done]
+            .iter()
+            .any(|done| error == Some(&done.code().to_be_bytes()))
     }
 
     /// Deletes the records below `to`, or below the high watermark if `to` is `None`. Returns the

@@ -1,6 +1,11 @@
 //! The common part of every client: its connections to brokers and its cached metadata.
 //!
 //! A topic that is deleted and created again has several *incarnations*, numbered from 0.
+//!
+//! A `Place` is a partition of a topic, and a topic is named by its index in the workload. The
+//! `Scene` is what all clients share: the host, the workload, and the *judge* that checks their
+//! responses. `Habits` are one client's pauses and timeouts. A *probe* is a check that the cluster
+//! serves in time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -56,7 +61,7 @@ pub struct Layout {
 pub type Layouts = BTreeMap<Place, Layout>;
 
 /// A connection to one broker process. Metadata from one process never goes backwards.
-struct Link {
+struct Connection {
     socket: Arc<dyn Socket>,
     last_correlation_id: i32,
     /// The requests that await a response, oldest first.
@@ -78,7 +83,7 @@ pub struct Client {
     pub scene: Arc<Scene>,
     pub rng: SplitMix64,
     pub habits: Habits,
-    links: BTreeMap<u8, Link>,
+    connections: BTreeMap<u8, Connection>,
     /// The newest metadata that the client has received.
     pub view: Layouts,
     /// When the metadata expires.
@@ -106,7 +111,7 @@ impl Client {
             scene: scene.clone(),
             rng: SplitMix64::new(seed),
             habits,
-            links: BTreeMap::new(),
+            connections: BTreeMap::new(),
             view: Layouts::new(),
             refresh_at: Duration::ZERO,
             burst: 0,
@@ -186,10 +191,10 @@ impl Client {
         let reply = self.receive(broker).await?;
         let layouts = self.layouts(&self.decode(&reply)?);
 
-        let link = self.links.get_mut(&broker)?;
-        link.incarnations =
+        let connection = self.connections.get_mut(&broker)?;
+        connection.incarnations =
             layouts.iter().map(|(place, layout)| (place.topic, layout.incarnation)).collect();
-        link.metadata_at = self.scene.host.now();
+        connection.metadata_at = self.scene.host.now();
 
         // This broker may be behind another that the client has asked, so keep what is newer.
         let recency = |layout: &Layout| (layout.incarnation, layout.epoch);
@@ -253,29 +258,32 @@ impl Client {
     /// Sends a request and awaits the response. Any failure closes the connection, so consecutive
     /// successful calls reach the same process.
     pub async fn call(&mut self, broker: u8, request: Request) -> Option<Reply> {
-        self.prepare_link(broker).await?;
+        self.prepare_connection(broker).await?;
         self.send(broker, request).await?;
         self.receive(broker).await
     }
 
     /// Connects if need be, and learns which topics the broker has.
-    pub async fn prepare_link(&mut self, broker: u8) -> Option<()> {
-        let is_current = self.links.get(&broker).is_some_and(|link| self.is_current(link));
+    pub async fn prepare_connection(&mut self, broker: u8) -> Option<()> {
+        let is_current =
+            self.connections.get(&broker).is_some_and(|connection| self.is_current(connection));
         if !is_current {
             self.fetch_metadata(broker).await?;
         }
         Some(())
     }
 
-    /// Whether a link's metadata is very recent, or has the latest incarnation of every topic.
-    fn is_current(&self, link: &Link) -> bool {
-        if self.scene.host.now() < link.metadata_at + Duration::from_millis(200) {
+    /// Whether a connection's metadata is very recent, or has the latest incarnation of every
+    /// topic.
+    fn is_current(&self, connection: &Connection) -> bool {
+        if self.scene.host.now() < connection.metadata_at + Duration::from_millis(200) {
             return true;
         }
         self.scene.judge(|judge| {
+            // These are the topics that exist from the start of the run.
             let mut topics = self.scene.work.lasting();
             topics.all(|topic| {
-                link.incarnations.get(&topic) == Some(&judge.latest_incarnation(topic))
+                connection.incarnations.get(&topic) == Some(&judge.latest_incarnation(topic))
             })
         })
     }
@@ -285,7 +293,7 @@ impl Client {
     }
 
     async fn connect(&mut self, broker: u8) -> Option<()> {
-        if self.links.contains_key(&broker) {
+        if self.connections.contains_key(&broker) {
             return Some(());
         }
 
@@ -295,20 +303,20 @@ impl Client {
             return self.hang_up(broker);
         };
 
-        let link = Link {
+        let connection = Connection {
             socket,
             last_correlation_id: 0,
             in_flight: VecDeque::new(),
             incarnations: BTreeMap::new(),
             metadata_at: Duration::ZERO,
         };
-        self.links.insert(broker, link);
+        self.connections.insert(broker, connection);
         Some(())
     }
 
     /// Closes the connection after a failure. Returns `None`, for the caller to pass on.
     fn hang_up<T>(&mut self, broker: u8) -> Option<T> {
-        self.links.remove(&broker);
+        self.connections.remove(&broker);
         self.maybe_expire_metadata();
         None
     }
@@ -318,18 +326,18 @@ impl Client {
         let Request { mut frame, version, wait } = request;
         let sent = self.scene.host.now();
         let timeout = self.timeout();
-        let link = self.links.get_mut(&broker)?;
+        let connection = self.connections.get_mut(&broker)?;
 
-        link.last_correlation_id += 1;
-        let correlation_id = link.last_correlation_id;
+        connection.last_correlation_id += 1;
+        let correlation_id = connection.last_correlation_id;
         // The correlation id follows the length, the API key and the version.
         frame[8..12].copy_from_slice(&correlation_id.to_be_bytes());
         if let Some(wait) = wait {
             let deadline = sent + wait + timeout;
-            link.in_flight.push_back(InFlight { correlation_id, version, sent, deadline });
+            connection.in_flight.push_back(InFlight { correlation_id, version, sent, deadline });
         }
 
-        match self.scene.host.within(timeout, link.socket.write_all(&frame)).await {
+        match self.scene.host.within(timeout, connection.socket.write_all(&frame)).await {
             Some(Ok(())) => Some(()),
             _ => self.hang_up(broker),
         }
@@ -337,28 +345,28 @@ impl Client {
 
     /// Receives the response to the oldest request in flight.
     pub async fn receive(&mut self, broker: u8) -> Option<Reply> {
-        let link = self.links.get_mut(&broker)?;
+        let connection = self.connections.get_mut(&broker)?;
         let InFlight { correlation_id: id, version, sent, deadline } =
-            link.in_flight.pop_front()?;
+            connection.in_flight.pop_front()?;
 
         // This yields `None` if the connection fails, and an error with the first 8 bytes if they
         // are not a valid length and the expected correlation id.
         let read = async {
             let mut frame = vec![0; 8];
-            link.socket.read_exact(&mut frame).await.ok()?;
+            connection.socket.read_exact(&mut frame).await.ok()?;
             let length = u32::from_be_bytes(*frame.first_chunk()?);
             if frame[4..] != id.to_be_bytes() || !(4..=wire::MAX_FRAME_BYTES).contains(&length) {
                 return Some(Err(frame));
             }
 
             frame.resize(4 + length as usize, 0);
-            link.socket.read_exact(&mut frame[8..]).await.ok()?;
+            connection.socket.read_exact(&mut frame[8..]).await.ok()?;
             Some(Ok(frame))
         };
 
         match self.scene.host.until(deadline, read).await.flatten() {
             Some(Ok(frame)) => {
-                let incarnations = link.incarnations.clone();
+                let incarnations = connection.incarnations.clone();
                 return Some(Reply { frame, version, broker, sent, incarnations });
             }
             Some(Err(head)) => {

@@ -1,4 +1,8 @@
 //! Consumers. Each reads all partitions, and fetches those with the same leader in one request.
+//!
+//! A `Place` is a partition of a topic, and its `Layout` is the metadata that the client has of it.
+//! A topic that is deleted and created again has several *incarnations*. The client shows every
+//! response to the *judge*, which looks for anomalies.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,9 @@
 //! The client of an ordinary day's jobs. It is an idempotent producer and an admin client, and it
 //! retries each request until that succeeds.
+//!
+//! An *ordinary day* is a simulated run without failures, in which an operator does *jobs* such as
+//! a rolling restart. A `Place` is a partition of a topic, and its `Layout` is the metadata that
+//! the client has of it. A batch is *open* until it is acknowledged or given up.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -100,7 +104,7 @@ impl Guest {
         let nth_batches = |nth| queues.iter().filter_map(|queue| queue.get(nth).cloned()).collect();
         let requests: Vec<Vec<Batch>> = (0..longest).map(nth_batches).collect();
 
-        client.prepare_link(broker).await?;
+        client.prepare_connection(broker).await?;
         for batches in &requests {
             let request = client.encode_produce(ACKS_ALL, batches);
             client.send(broker, request).await?;
@@ -110,14 +114,14 @@ impl Guest {
         for batches in &requests {
             let reply = self.client.receive(broker).await?;
             for (batch, outcome) in self.client.judge_produced(&reply, ACKS_ALL, batches)? {
-                self.settle(open.get_mut(&batch.place)?, &batch, outcome);
+                self.handle_outcome(open.get_mut(&batch.place)?, &batch, outcome);
             }
         }
         Some(())
     }
 
     /// Removes a batch from `open`, unless it must be retried. A final error is a finding.
-    fn settle(&self, open: &mut VecDeque<Batch>, batch: &Batch, outcome: Outcome) {
+    fn handle_outcome(&self, open: &mut VecDeque<Batch>, batch: &Batch, outcome: Outcome) {
         let is_oldest = open.front().is_some_and(|oldest| oldest.number == batch.number);
         match outcome {
             Ok(_) => {}
@@ -172,7 +176,8 @@ impl Guest {
         }
     }
 
-    /// Gives each lasting partition of a broker that is away another replica, and makes that lead.
+    /// Gives each partition of a broker that is away another replica, and makes that lead. The
+    /// topics that the jobs create are left out.
     pub async fn stand_in_for(&mut self, away: u8) {
         let scene = self.client.scene.clone();
         for &place in &scene.places {

@@ -13,6 +13,10 @@
 //!
 //! A topic that is deleted and created again has several *incarnations*, numbered from 0. A loss of
 //! records is *excused* if no broker is at fault, so it does not fail the run.
+//!
+//! A `Place` is a partition of a topic. For each, `Asked` has the requests that were sent, and a
+//! `Log` has what the responses have shown. A `Ledger` borrows both for the checks. A finding's
+//! *class* is a short label, such as `duplicate`.
 
 mod asked;
 mod bounds;
@@ -118,9 +122,10 @@ impl Verdict {
 
     /// Returns the findings, the most serious first and then by time.
     pub fn findings(&self) -> Vec<Finding> {
-        let mut all: Vec<_> = self.findings.iter().map(|(_, finding)| finding.clone()).collect();
-        all.sort_by_key(|finding| finding.kind);
-        all
+        let mut findings: Vec<_> =
+            self.findings.iter().map(|(_, finding)| finding.clone()).collect();
+        findings.sort_by_key(|finding| finding.kind);
+        findings
     }
 }
 

@@ -1,5 +1,9 @@
 //! Consumer group members. They join, sync, send heartbeats, and commit offsets for the partitions
 //! of the first topic.
+//!
+//! A `Place` is a partition of a topic, and a topic is named by its index in the workload. The
+//! *judge* checks the responses of all clients. A request's method returns the response's error
+//! code, or `None` if there is no valid response.
 
 use std::time::Duration;
 
@@ -50,7 +54,7 @@ impl Client {
         generation_id: i32,
         member_id: &str,
     ) -> Option<ErrorCode> {
-        self.prepare_link(broker).await?;
+        self.prepare_connection(broker).await?;
         let partition = self.rng.below(self.scene.work.topics[0].partitions.into()) as i32;
         let number =
             self.scene.judge(|judge| judge.begin_commit(group_id, generation_id, partition));
@@ -85,6 +89,7 @@ impl Client {
     /// commits offsets for a memberless group with the same coordinator, and checks those too.
     pub async fn audit(&mut self, broker: u8, group: usize) -> Option<ErrorCode> {
         let as_of = self.scene.host.now();
+        // A workload has at most 6 groups, and groups `n` and `n + 6` share a coordinator.
         let memberless = group_name(group + 6);
 
         let mut error = self.commit(broker, &memberless, -1, "").await?;
@@ -185,8 +190,8 @@ impl Member {
     /// Finds the coordinator or joins the group if need be, and otherwise takes a random action.
     async fn round(&mut self) -> Option<ErrorCode> {
         let Some(broker) = self.coordinator else {
-            let any = self.client.any_broker();
-            let broker = self.client.find_coordinator(any, self.group).await?;
+            let bootstrap = self.client.any_broker();
+            let broker = self.client.find_coordinator(bootstrap, self.group).await?;
             self.coordinator = Some(broker);
             return self.client.audit(broker, self.group).await;
         };

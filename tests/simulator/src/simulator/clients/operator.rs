@@ -1,5 +1,10 @@
 //! The operator. Each kind of admin operation (`Chore`) runs in its own task, and is
 //! logged for the run's timeline.
+//!
+//! A `Place` is a partition of a topic, and its `Layout` is the metadata that a broker has returned
+//! for it. A topic that is deleted and created again has several *incarnations*. The `scene` is
+//! what all clients share, including the *judge* that checks their responses. A method returns
+//! `None` if it gives up, and the next round then starts afresh.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -23,6 +28,7 @@ impl Operator {
         let mut operator = Self { client, targets: BTreeMap::new() };
         while operator.client.pause().await {
             let scene = &operator.client.scene;
+            // The operator rests while a probe checks that the cluster serves in time.
             if scene.probed_for().is_none() && scene.has_chores.load(Ordering::SeqCst) {
                 operator.round(chore).await;
             }
@@ -102,6 +108,8 @@ impl Operator {
         let end = self.client.list_offset(broker, place, &before, LATEST_TIMESTAMP).await?;
 
         let rng = &mut self.client.rng;
+        // A trim deletes only a few of the oldest records. `None` asks for the high watermark.
+        // `size(n)` draws a number below 2^n, and favours small ones.
         let to = match rng.below(12) {
             _ if chore == Chore::Trim => Some(start + rng.size(4) as u64),
             0 => None,

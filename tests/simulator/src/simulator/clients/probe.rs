@@ -1,5 +1,10 @@
 //! Checks liveness: each partition must be served in time. At the end of a run each replica is made
 //! leader in turn, so that its whole log can be read back.
+//!
+//! A `Probe` checks one partition, which is called a `Place`. It retries until it succeeds, or
+//! until it has made no progress for its `patience`. A `Layout` is the partition's metadata as a
+//! broker has returned it. The *core* is the set of healthy brokers. The client shows every
+//! response to the *judge*, which looks for lost or wrong records.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -100,11 +105,11 @@ impl Probe {
     /// Like `served_by`, for a cluster on slow disks, where the write waits behind the followers'
     /// backlog. The deadline restarts whenever more of the backlog is committed. The backlog is
     /// finite, because the other clients pause.
-    pub async fn served_after_backlog(mut self, all: Vec<u8>) -> Result<(), Finding> {
+    pub async fn served_after_backlog(mut self, brokers: Vec<u8>) -> Result<(), Finding> {
         // The high watermark against which progress is measured.
         let mut baseline = None;
         let mut attempts = 0;
-        while let Err(why) = self.try_core(&all, &[]).await {
+        while let Err(why) = self.try_core(&brokers, &[]).await {
             attempts += 1;
             if let Some(committed) = self.high_watermark().await {
                 // Each attempt may have written a record itself, so only a larger rise of the high
@@ -141,12 +146,12 @@ impl Probe {
         };
         let layout = self.fetch_layout(broker).await?;
 
-        let healthy =
+        let count_healthy =
             |brokers: &[u8]| brokers.iter().filter(|broker| core.contains(broker)).count();
         // The partition may be unavailable in these cases. Only a member of the ISR or the ELR is
         // known to have every committed record, so one of them must be healthy.
-        if healthy(&layout.replicas) < layout.replicas.len().min(min_isr.into())
-            || healthy(&layout.isr) + healthy(&layout.elr) == 0
+        if count_healthy(&layout.replicas) < layout.replicas.len().min(min_isr.into())
+            || count_healthy(&layout.isr) + count_healthy(&layout.elr) == 0
             || layout.leader.is_some_and(|leader| excused.contains(&leader))
         {
             self.client.scene.note("probes not judged");
@@ -220,12 +225,12 @@ impl Probe {
 
     /// Checks that all replicas are in sync, and that each of them can lead.
     pub async fn recovered(mut self) -> Result<(), Finding> {
-        let mut read = BTreeSet::new();
+        let mut checked = BTreeSet::new();
         loop {
-            match self.try_next(&read).await {
+            match self.try_next(&checked).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(leader)) => {
-                    read.insert(leader);
+                    checked.insert(leader);
                     self.since = self.client.scene.host.now();
                 }
                 Err(why) => self.back_off("not-recovered", &why).await?,
@@ -233,18 +238,19 @@ impl Probe {
         }
     }
 
-    /// Picks a replica that is not in `read`, makes it the leader, and reads its log. Returns the
-    /// replica's id, or `None` if all replicas have been read.
-    async fn try_next(&mut self, read: &BTreeSet<u8>) -> Attempt<Option<u8>> {
-        let any = self.client.any_broker();
-        let mut leader = self.fetch_layout(any).await?.leader.ok_or("it has no leader")?;
+    /// Picks a replica that is not in `checked`, makes it the leader, and reads its log. Returns
+    /// the replica's id, or `None` if all replicas have been read.
+    async fn try_next(&mut self, checked: &BTreeSet<u8>) -> Attempt<Option<u8>> {
+        let bootstrap = self.client.any_broker();
+        let mut leader = self.fetch_layout(bootstrap).await?.leader.ok_or("it has no leader")?;
         let mut layout = self.fetch_layout(leader).await?;
 
-        if read.contains(&leader) {
+        if checked.contains(&leader) {
             if layout.isr.len() < layout.replicas.len() {
                 return Err("its ISR is not full".to_owned());
             }
-            let Some(&next) = layout.replicas.iter().find(|replica| !read.contains(replica)) else {
+            let Some(&next) = layout.replicas.iter().find(|replica| !checked.contains(replica))
+            else {
                 return Ok(None);
             };
 

@@ -1,4 +1,10 @@
 //! Producers. Each writes to all partitions, with several requests in flight.
+//!
+//! A `Place` is a partition of a topic. Every batch and every response is shown to the *judge*,
+//! which looks for lost, repeated or reordered records. There `asked` has what was sent to a
+//! partition, and a *ledger* has what the responses showed. A `Draft` describes a record to write,
+//! and a `Stamp` is an idempotent batch's producer id, epoch and first sequence. A topic that is
+//! deleted and created again has several *incarnations*.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -95,7 +101,7 @@ impl Client {
         requests: &[ProduceRequest],
     ) -> Vec<(Batch, Outcome)> {
         let mut outcomes = Vec::new();
-        if self.prepare_link(broker).await.is_none() {
+        if self.prepare_connection(broker).await.is_none() {
             return outcomes;
         }
 
@@ -256,7 +262,7 @@ impl Producer {
             Mode::AnyAcks => self.new_requests(&places, count, &[ACKS_ALL, 1, 1, 0]),
         };
         for (batch, outcome) in self.client.produce(broker, &requests).await {
-            self.settle(batch, outcome);
+            self.handle_outcome(batch, outcome);
         }
 
         // Occasionally simulate a restart of the application.
@@ -369,16 +375,16 @@ impl Producer {
 
     /// Updates an idempotent producer's state with the outcome of a batch. The batch stays open,
     /// and so is retried, unless it was acknowledged or the producer gives up its epoch.
-    fn settle(&mut self, batch: Batch, outcome: Outcome) {
+    fn handle_outcome(&mut self, batch: Batch, outcome: Outcome) {
         let Some(stream) = self.streams.get_mut(&batch.place) else { return };
-        let Some(at) = stream.open.iter().position(|open| open.number == batch.number) else {
+        let Some(position) = stream.open.iter().position(|open| open.number == batch.number) else {
             return;
         };
-        let is_oldest = at == 0;
+        let is_oldest = position == 0;
 
         match outcome {
             Ok(_) => {
-                stream.open.remove(at);
+                stream.open.remove(position);
                 if !is_oldest {
                     stream.overtaking = stream.overtaking.max(Some(batch.number));
                 }
@@ -399,7 +405,8 @@ impl Producer {
             Err(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::RecordListTooLarge)
                 if is_oldest =>
             {
-                // Kafka's producer can renumber the batches, unless a later one is in the log.
+                // Kafka's producer can renumber the batches, unless a later one is in the log. In a
+                // run without failures (`is_ordinary`), such a failed write is a finding.
                 let is_overtaken = stream.overtaking > Some(batch.number);
                 if is_overtaken && self.client.scene.is_ordinary.load(Ordering::SeqCst) {
                     self.client.report_failed_write(&batch, "has been overtaken");

@@ -1,4 +1,9 @@
 //! Fetch, ListOffsets and OffsetForLeaderEpoch, in any version. The judge sees every response.
+//!
+//! The *judge* looks for anomalies, and keeps a *ledger* of what the responses have shown of each
+//! log. A `Place` is a partition of a topic, and its `Layout` is the metadata that the client has
+//! of it. A topic that is deleted and created again has several *incarnations*, each with its own
+//! log. A method returns `None` if there is no usable response.
 
 use klog::types::{Epoch, ErrorCode, Offset};
 use klog::wire::{self, ApiId, IsolationLevel, TopicId};
@@ -59,7 +64,7 @@ impl Fetch {
             partitions: group.partitions.clone(),
         });
 
-        let old = wire::FetchByNameRequest {
+        let by_name_request = wire::FetchByNameRequest {
             replica_id: None,
             max_wait_ms: self.max_wait_ms as i32,
             min_bytes: self.min_bytes as i32,
@@ -72,26 +77,26 @@ impl Fetch {
             rack_id: "",
         };
         if ApiId::FetchByName.versions().contains(&self.version) {
-            return Request::new(self.version, &old);
+            return Request::new(self.version, &by_name_request);
         }
 
         let by_id = |topic: wire::NamedFetchTopic<'_>| wire::FetchTopic {
             topic_id: topic.topic_id,
             partitions: topic.partitions,
         };
-        let new = wire::FetchRequest {
-            max_wait_ms: old.max_wait_ms,
-            min_bytes: old.min_bytes,
-            max_bytes: old.max_bytes,
-            isolation_level: old.isolation_level,
+        let by_id_request = wire::FetchRequest {
+            max_wait_ms: by_name_request.max_wait_ms,
+            min_bytes: by_name_request.min_bytes,
+            max_bytes: by_name_request.max_bytes,
+            isolation_level: by_name_request.isolation_level,
             session_id: 0,
             session_epoch: -1,
-            topics: old.topics.into_iter().map(by_id).collect(),
+            topics: by_name_request.topics.into_iter().map(by_id).collect(),
             forgotten_topics: Vec::new(),
             rack_id: "",
             replica_state: wire::ReplicaState::default(),
         };
-        Request::new(self.version, &new)
+        Request::new(self.version, &by_id_request)
     }
 }
 

@@ -58,7 +58,7 @@ pub fn build(place: Place, number: usize, drafts: &[Draft], codec: u8) -> (Vec<u
 
     // Each value is a prefix of the same filler.
     let longest = drafts.iter().filter_map(|draft| draft.bytes).max().unwrap_or(0);
-    let filler: Vec<u8> = (0..longest).map(|at| (at / 3 + number) as u8).collect();
+    let filler: Vec<u8> = (0..longest).map(|position| (position / 3 + number) as u8).collect();
     let records = drafts.iter().zip(&headers).map(|(draft, headers)| NewRecord {
         key: draft.key.as_ref().map(std::slice::from_ref),
         value: draft.bytes.map(|bytes| &filler[..bytes]),
@@ -132,10 +132,11 @@ pub fn read(mut bytes: &[u8]) -> Result<Polled, BatchError> {
             header => header?,
         };
 
-        let (whole, rest) = bytes.split_at(header.bytes as usize);
+        let (whole, later_batches) = bytes.split_at(header.bytes as usize);
         for (index, record) in (0..).zip(batch::unpack(whole, header)?.records()) {
             let mut record = record?;
             let label = record.headers.next().and_then(|header| header.value);
+            // See `label` for the layout. `a` to `d` are the bytes of the batch's number.
             let Some(&[_, _, a, b, c, d, index]) = label else {
                 return Err(BatchError::Record { index, field: "header" });
             };
@@ -149,7 +150,7 @@ pub fn read(mut bytes: &[u8]) -> Result<Polled, BatchError> {
 
         polled.batches += 1;
         polled.next = Some(header.next_offset().0);
-        bytes = rest;
+        bytes = later_batches;
     }
     Ok(polled)
 }

@@ -1,4 +1,8 @@
 //! The state that all clients of a run share: the host, the workload and the judge.
+//!
+//! The *judge* checks every response that a client gets. It also needs the *losses*, which are the
+//! records whose last copy a failure has destroyed. A *lasting* topic exists from the start of the
+//! run. A *chore* is an admin operation that the operator repeats.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -143,7 +147,7 @@ impl Scene {
 
     /// Returns the last acknowledged batch of each idempotent producer in this partition.
     pub fn last_batches(&self, place: Place) -> Vec<Batch> {
-        let all = lock(&self.last_batches);
-        all.range((place, 0)..=(place, usize::MAX)).map(|(_, batch)| batch.clone()).collect()
+        let batches = lock(&self.last_batches);
+        batches.range((place, 0)..=(place, usize::MAX)).map(|(_, batch)| batch.clone()).collect()
     }
 }

@@ -1,4 +1,8 @@
 //! The workload of a run. A seed switches each feature on or off, and chooses its rate.
+//!
+//! A *chore* is an admin operation that the operator repeats. A *scripted* run drives real brokers
+//! through a fixed schedule of faults. An *ordinary day* is a simulated run without failures, and a
+//! *passing* topic is one that such a day creates and removes again.
 
 mod ordinary;
 
@@ -273,33 +277,33 @@ impl Work {
     /// Returns simpler workloads to try when shrinking a failed run. Each omits one feature, and
     /// the largest simplifications come first.
     pub fn simpler(&self) -> Vec<Self> {
-        let mut all = Vec::new();
-        let mut add = |change: &dyn Fn(&mut Self)| {
+        let mut candidates = Vec::new();
+        let mut add_variant = |change: &dyn Fn(&mut Self)| {
             let mut work = self.clone();
             change(&mut work);
-            if work != *self && !work.topics.is_empty() && !all.contains(&work) {
-                all.push(work);
+            if work != *self && !work.topics.is_empty() && !candidates.contains(&work) {
+                candidates.push(work);
             }
         };
 
-        add(&|work| work.groups.clear());
-        add(&|work| work.chores.clear());
-        add(&|work| work.consumers.clear());
+        add_variant(&|work| work.groups.clear());
+        add_variant(&|work| work.chores.clear());
+        add_variant(&|work| work.consumers.clear());
 
         for index in (0..self.topics.len()).rev() {
-            add(&|work| _ = work.topics.remove(index));
+            add_variant(&|work| _ = work.topics.remove(index));
         }
         for index in 0..self.chores.len() {
-            add(&|work| _ = work.chores.remove(index));
+            add_variant(&|work| _ = work.chores.remove(index));
         }
         for index in (0..self.groups.len()).rev() {
-            add(&|work| _ = work.groups.remove(index));
+            add_variant(&|work| _ = work.groups.remove(index));
         }
         for index in (0..self.consumers.len()).rev() {
-            add(&|work| _ = work.consumers.remove(index));
+            add_variant(&|work| _ = work.consumers.remove(index));
         }
         for index in (0..self.producers.len()).rev() {
-            add(&|work| _ = work.producers.remove(index));
+            add_variant(&|work| _ = work.producers.remove(index));
         }
 
         for (index, &topic) in self.topics.iter().enumerate() {
@@ -309,13 +313,15 @@ impl Work {
                 Topic { retention: Retention::Forever, ..topic },
                 Topic { segment_bytes: 1 << 20, segment_ms: None, ..topic },
             ] {
-                add(&|work| work.topics[index] = simpler_topic);
+                add_variant(&|work| work.topics[index] = simpler_topic);
             }
         }
 
-        add(&|work| work.producers.iter_mut().for_each(|producer| producer.compresses = false));
-        add(&|work| work.producers.iter_mut().for_each(|producer| producer.records = 1));
-        all
+        add_variant(&|work| {
+            work.producers.iter_mut().for_each(|producer| producer.compresses = false);
+        });
+        add_variant(&|work| work.producers.iter_mut().for_each(|producer| producer.records = 1));
+        candidates
     }
 
     pub(super) fn does(&self, chore: Chore) -> bool {

@@ -1,4 +1,8 @@
 //! Tests that a lost record is tolerated only if a failure has destroyed its last copy.
+//!
+//! A log is written as a string, with one digit per record for its leader epoch, and a dash for a
+//! deleted record. A *hole* is a batch that a failure has taken from before the end of a log, and a
+//! log's *front* is its oldest records.
 
 use klog::storage::log::batch::{self, NewRecord};
 use klog::types::Offset;
@@ -7,7 +11,7 @@ use klog::wire::TopicId;
 use super::logs::Segment;
 use super::*;
 
-const OF: PartitionId = (TopicId([1; 16]), 0);
+const PARTITION_ID: PartitionId = (TopicId([1; 16]), 0);
 
 /// Parses a log that has one character per record: its leader epoch, or a dash if it was deleted.
 fn records(log: &str) -> impl Iterator<Item = (u64, Epoch)> {
@@ -23,7 +27,8 @@ fn disk(log: &str) -> Logs {
         Batch { header: batch::verify(&bytes).unwrap(), bytes, is_rotten: false }
     });
     let segment = Segment { base: log.matches('-').count() as u64, batches: batches.collect() };
-    [((OF.0.to_string(), 0), Log { topic: "t0".to_owned(), segments: vec![segment] })].into()
+    [((PARTITION_ID.0.to_string(), 0), Log { topic: "t0".to_owned(), segments: vec![segment] })]
+        .into()
 }
 
 fn epochs(log: &str) -> Epochs {
@@ -34,13 +39,13 @@ fn epochs(log: &str) -> Epochs {
     epochs
 }
 
-/// Brokers 1 to 3 have committed four records, in epochs 1, 1, 3 and 3, and a failure hits broker
-/// 1. Broker 4 is not a replica.
-fn after(before: &str, [a, b, c, d]: [&str; 4]) -> Copies {
+/// Brokers 1 to 3 have committed four records, in epochs 1, 1, 3 and 3. Broker 4 is not a replica.
+/// A failure hits broker 1, whose log was `before`. The array has the four brokers' logs after it.
+fn after_failure(before: &str, [a, b, c, d]: [&str; 4]) -> Copies {
     let mut partition = Partition { replicas: vec![1, 2, 3], ..Partition::default() };
     partition.written.insert(1, epochs("11333"));
     partition.commit(1, Epoch(3), 4);
-    let mut copies = Copies { partitions: [(OF, partition)].into(), ..Copies::default() };
+    let mut copies = Copies { partitions: [(PARTITION_ID, partition)].into(), ..Copies::default() };
     copies.hit(Duration::ZERO, 1, &disk(before), &["", a, b, c, d].map(disk));
     copies
 }
@@ -56,7 +61,7 @@ fn records_with_one_copy_and_with_none_are_counted() {
         ("11333", ["", "----", "--33", ""], (0, 0)),
         ("113", ["", "", "", ""], (0, 0)),
     ] {
-        let survival = after(before, logs).survival();
+        let survival = after_failure(before, logs).survival();
         let counts = (survival.records_with_one_copy, survival.records_with_no_copy);
         assert_eq!(counts, expected, "{logs:?}");
     }
@@ -65,16 +70,16 @@ fn records_with_one_copy_and_with_none_are_counted() {
 #[test]
 fn a_dropped_replica_excuses_a_damaged_batch_only_if_no_good_copy_remains() {
     let excused = |replicas: &[MachineId], is_repaired: bool| {
-        let mut copies = after("1133", ["1133", "1133", "1", ""]);
-        let partition = copies.partitions.get_mut(&OF).unwrap();
+        let mut copies = after_failure("1133", ["1133", "1133", "1", ""]);
+        let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
         partition.holes.insert(1, [Span { base: 1, next: 2 }].into());
-        partition.assign(1, replicas.to_vec(), OF, || {
+        partition.assign(1, replicas.to_vec(), PARTITION_ID, || {
             let mut disks = ["", "1133", "1133", "1", ""].map(disk);
             disks[1].values_mut().next().unwrap().segments[0].batches[1].is_rotten = !is_repaired;
             disks.into()
         });
-        let rest = (partition.first_destroyed(), partition.undestroyed_from(1));
-        (copies.survival().batches_at_risk_in_a_reassignment, rest)
+        let destroyed_and_later = (partition.first_destroyed(), partition.undestroyed_from(1));
+        (copies.survival().batches_at_risk_in_a_reassignment, destroyed_and_later)
     };
     assert_eq!(excused(&[1, 3], false), (1, (Some(1), 2)));
     assert_eq!(excused(&[1, 3], true), (0, (None, 3)));
@@ -84,17 +89,17 @@ fn a_dropped_replica_excuses_a_damaged_batch_only_if_no_good_copy_remains() {
 #[test]
 fn a_batch_that_was_damaged_before_its_commit_is_no_copy() {
     let destroyed = |is_rotten, committed| {
-        let mut copies = after("1133", ["1133"; 4]);
+        let mut copies = after_failure("1133", ["1133"; 4]);
         let mut disks = ["", "113333", "113333", "1", ""].map(disk);
         disks[2].values_mut().next().unwrap().segments[0].batches[4].is_rotten = is_rotten;
         copies.hit(Duration::ZERO, 2, &disk("113333"), &disks);
 
-        let partition = copies.partitions.get_mut(&OF).unwrap();
+        let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
         partition.written.insert(1, epochs(committed));
         partition.commit(1, Epoch(4), 6);
         disks[1] = disk("");
         copies.hit(Duration::ZERO, 1, &disk(committed), &disks);
-        copies.partitions[&OF].first_destroyed()
+        copies.partitions[&PARTITION_ID].first_destroyed()
     };
     assert_eq!(destroyed(true, "113333"), Some(4));
     assert_eq!(destroyed(false, "113333"), None);
@@ -104,11 +109,11 @@ fn a_batch_that_was_damaged_before_its_commit_is_no_copy() {
 #[test]
 fn a_destroyed_tail_that_a_leader_claims_is_excused_only_while_no_disk_has_it() {
     let excused = |left, now| {
-        let mut copies = after("1133", [left, "11", "", ""]);
-        let partition = copies.partitions.get_mut(&OF).unwrap();
+        let mut copies = after_failure("1133", [left, "11", "", ""]);
+        let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
         partition.commit(1, Epoch(4), 4);
         let disks = || ["", now, "11", "", ""].map(disk).into();
-        partition.recount_lost_tail(OF, &lock(&copies.losses), disks);
+        partition.recount_lost_tail(PARTITION_ID, &lock(&copies.losses), disks);
         let destroyed = partition.first_destroyed();
         assert_eq!(copies.survival().claimed_tails, u64::from(destroyed.is_some()));
         destroyed
@@ -123,19 +128,20 @@ fn a_destroyed_tail_that_a_leader_claims_is_excused_only_while_no_disk_has_it() 
 fn outdated_logs_wait_for_an_operator_only_after_a_loss_or_an_earlier_choice() {
     let intact = ["", "1133", "", ""];
     let lost = ["", "11", "", ""];
-    assert!(after("1133", lost).excuses_outdated_logs(OF, true));
-    assert!(!after("1133", lost).excuses_outdated_logs(OF, false));
+    assert!(after_failure("1133", lost).excuses_outdated_logs(PARTITION_ID, true));
+    assert!(!after_failure("1133", lost).excuses_outdated_logs(PARTITION_ID, false));
 
-    let mut copies = after("1133", intact);
-    assert!(!copies.excuses_outdated_logs(OF, true));
-    copies.partitions.get_mut(&OF).unwrap().forced.insert(Epoch(3));
-    assert!(copies.excuses_outdated_logs(OF, false));
+    let mut copies = after_failure("1133", intact);
+    assert!(!copies.excuses_outdated_logs(PARTITION_ID, true));
+    copies.partitions.get_mut(&PARTITION_ID).unwrap().forced.insert(Epoch(3));
+    assert!(copies.excuses_outdated_logs(PARTITION_ID, false));
     assert_eq!(copies.survival().outdated_logs, 1);
 }
 
 #[test]
 fn a_leader_has_all_that_survived() {
-    let mut partition = after("1133", ["", "113", "", ""]).partitions.remove(&OF).unwrap();
+    let mut partition =
+        after_failure("1133", ["", "113", "", ""]).partitions.remove(&PARTITION_ID).unwrap();
     partition.deleted = 3;
     let mut may_lead = |log: &str| {
         partition.written.insert(2, epochs(log));
@@ -148,9 +154,10 @@ fn a_leader_has_all_that_survived() {
 
 #[test]
 fn a_log_start_from_before_a_loss_deletes_no_later_record() {
-    let mut partition = after("1133", ["", "", "", ""]).partitions.remove(&OF).unwrap();
+    let mut partition =
+        after_failure("1133", ["", "", "", ""]).partitions.remove(&PARTITION_ID).unwrap();
     partition.deleted = 4;
-    partition.cut(Duration::ZERO, OF, 0);
+    partition.forget_from(Duration::ZERO, PARTITION_ID, 0);
     partition.written.insert(2, epochs("55555"));
     partition.commit(2, Epoch(5), 5);
     assert_eq!(
@@ -162,9 +169,10 @@ fn a_log_start_from_before_a_loss_deletes_no_later_record() {
 #[test]
 fn a_deletion_outlasts_a_loss_only_for_the_records_that_return() {
     let deleted = |returned| {
-        let mut partition = after("1133", ["1133"; 4]).partitions.remove(&OF).unwrap();
+        let mut partition =
+            after_failure("1133", ["1133"; 4]).partitions.remove(&PARTITION_ID).unwrap();
         partition.deleted = 3;
-        partition.cut(Duration::ZERO, OF, 1);
+        partition.forget_from(Duration::ZERO, PARTITION_ID, 1);
         partition.written.insert(2, epochs(returned));
         partition.commit(2, Epoch(5), 4);
         partition.deleted
@@ -175,7 +183,8 @@ fn a_deletion_outlasts_a_loss_only_for_the_records_that_return() {
 #[test]
 fn a_deleted_batch_counts_as_destroyed_only_if_no_replica_knows_of_the_deletion() {
     let destroyed = |start| {
-        let mut partition = after("1133", ["1133"; 4]).partitions.remove(&OF).unwrap();
+        let mut partition =
+            after_failure("1133", ["1133"; 4]).partitions.remove(&PARTITION_ID).unwrap();
         partition.deleted = 4;
         partition.destroyed = [Span { base: 3, next: 4 }].into();
         partition.starts = [(1, 0), (2, start), (3, 0)].into();
@@ -200,7 +209,7 @@ fn a_lower_log_start_is_excused_only_while_a_damaged_file_explains_it() {
 fn a_lower_log_end_is_excused_only_if_reused_offsets_were_all_deleted_again() {
     let is_excused = |(deleted_before, end, deleted)| {
         let mut partition = Partition { end: 9, deleted: deleted_before, ..Partition::default() };
-        partition.cut(Duration::ZERO, OF, 2);
+        partition.forget_from(Duration::ZERO, PARTITION_ID, 2);
         partition.end = end;
         partition.deleted = deleted;
         partition.is_emptied_at_reused_offsets()
@@ -212,8 +221,8 @@ fn a_lower_log_end_is_excused_only_if_reused_offsets_were_all_deleted_again() {
 #[test]
 fn a_leader_may_lack_a_front_only_if_a_failure_took_it_and_its_deletion_was_allowed() {
     let may_lead_from_2 = |(left, allowed)| {
-        let mut copies = after("1133", [left, "1133", "1133", ""]);
-        let partition = copies.partitions.get_mut(&OF).unwrap();
+        let mut copies = after_failure("1133", [left, "1133", "1133", ""]);
+        let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
         partition.allow_deletion(1, allowed);
         partition.finish_deletion(1, 2);
         let may_lead = partition.check_leader(1, Epoch(5), 2..4).is_ok();
@@ -226,9 +235,10 @@ fn a_leader_may_lack_a_front_only_if_a_failure_took_it_and_its_deletion_was_allo
 
 #[test]
 fn a_deletion_that_was_allowed_before_a_loss_covers_no_later_record() {
-    let mut partition = after("1133", ["1133"; 4]).partitions.remove(&OF).unwrap();
+    let mut partition =
+        after_failure("1133", ["1133"; 4]).partitions.remove(&PARTITION_ID).unwrap();
     partition.allow_deletion(1, 3);
-    partition.cut(Duration::ZERO, OF, 1);
+    partition.forget_from(Duration::ZERO, PARTITION_ID, 1);
     partition.written.insert(2, epochs("1555"));
     partition.commit(2, Epoch(5), 4);
     partition.allow_deletion(1, 3);
@@ -240,8 +250,12 @@ fn a_deletion_that_was_allowed_before_a_loss_covers_no_later_record() {
 #[test]
 fn the_committed_records_of_a_destroyed_front_count_as_having_no_copy() {
     let counted = |start| {
-        let mut copies = after("1133", ["1133"; 4]);
-        copies.partitions.get_mut(&OF).unwrap().cut_front(Duration::ZERO, OF, start);
+        let mut copies = after_failure("1133", ["1133"; 4]);
+        copies.partitions.get_mut(&PARTITION_ID).unwrap().forget_front(
+            Duration::ZERO,
+            PARTITION_ID,
+            start,
+        );
         copies.survival().records_with_no_copy
     };
     assert_eq!([2, 6].map(counted), [2, 4]);

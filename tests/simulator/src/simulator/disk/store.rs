@@ -1,4 +1,7 @@
 //! The contents of a simulated disk: which data is durable, and which survives a power loss.
+//!
+//! A failure may flip flushed bits, which is called *rot*, or drop the pages of a failed flush. The
+//! store remembers both, so that the simulator can count which records still have a good copy.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -21,8 +24,9 @@ pub enum Node {
 pub struct Content {
     pub bytes: Vec<u8>,
     /// The length of the durable prefix of `bytes`.
-    clean: usize,
-    /// The bytes after `clean` that are still on disk, because their truncation was not flushed.
+    durable_length: usize,
+    /// The bytes after `durable_length` that are still on disk, because their truncation was not
+    /// flushed.
     truncated: Vec<u8>,
     /// The durable content of each sector that has been overwritten, by its position.
     overwritten: BTreeMap<usize, Vec<u8>>,
@@ -48,7 +52,7 @@ struct Dropped {
 impl Content {
     /// Returns the length of the durable prefix.
     pub fn flushed(&self) -> usize {
-        self.clean
+        self.durable_length
     }
 
     /// Returns the bytes without their flipped bits, and without the pages that count as dropped.
@@ -74,7 +78,7 @@ impl Content {
     /// Flips a flushed bit, and returns the position of its byte. `bit` counts modulo the number of
     /// flushed bits. Returns `None` if there are none.
     pub fn flip(&mut self, bit: usize) -> Option<usize> {
-        let position = (bit / 8).checked_rem(self.clean)?;
+        let position = (bit / 8).checked_rem(self.durable_length)?;
         let mask = 1 << (bit % 8);
         self.bytes[position] ^= mask;
         *self.rot.entry(position).or_default() ^= mask;
@@ -90,7 +94,7 @@ impl Content {
 
     /// Fails a flush as Linux does: the pages count as clean, although some were never written.
     pub fn drop_pages(&mut self, rng: &mut SplitMix64) {
-        let unflushed = self.clean..self.bytes.len();
+        let unflushed = self.durable_length..self.bytes.len();
         let drops_all = rng.ratio(1, 2);
         for sector in sectors_of(unflushed.clone()) {
             let span = sector.max(unflushed.start)..unflushed.end.min(sector + SECTOR);
@@ -123,9 +127,9 @@ impl Content {
         let end = position + bytes.len();
 
         // A power loss can bring back the durable content of these sectors.
-        for at in sectors_of(position..end.min(self.clean)) {
-            let old = &self.bytes[at..self.clean.min(at + SECTOR)];
-            self.overwritten.entry(at).or_insert_with(|| old.to_vec());
+        for sector in sectors_of(position..end.min(self.durable_length)) {
+            let old = &self.bytes[sector..self.durable_length.min(sector + SECTOR)];
+            self.overwritten.entry(sector).or_insert_with(|| old.to_vec());
         }
 
         self.bytes.resize(end.max(self.bytes.len()), 0);
@@ -134,9 +138,9 @@ impl Content {
     }
 
     pub fn truncate(&mut self, length: usize) {
-        if length < self.clean {
-            self.truncated.splice(..0, self.bytes[length..self.clean].iter().copied());
-            self.clean = length;
+        if length < self.durable_length {
+            self.truncated.splice(..0, self.bytes[length..self.durable_length].iter().copied());
+            self.durable_length = length;
         }
 
         self.bytes.resize(length, 0);
@@ -148,7 +152,7 @@ impl Content {
     }
 
     pub fn flush(&mut self) {
-        self.clean = self.bytes.len();
+        self.durable_length = self.bytes.len();
         self.truncated = Vec::new();
         self.overwritten.clear();
     }
@@ -156,18 +160,18 @@ impl Content {
     /// Keeps a random part of the changes that were not flushed.
     fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) {
         self.evict();
-        for (at, old_sector) in std::mem::take(&mut self.overwritten) {
+        for (sector, old_sector) in std::mem::take(&mut self.overwritten) {
             if rng.ratio(2, 3) {
-                for (byte, old) in self.bytes.iter_mut().skip(at).zip(old_sector) {
+                for (byte, old) in self.bytes.iter_mut().skip(sector).zip(old_sector) {
                     *byte = old;
                 }
             }
         }
-        if self.clean == self.bytes.len() && self.truncated.is_empty() {
+        if self.durable_length == self.bytes.len() && self.truncated.is_empty() {
             return;
         }
 
-        let unflushed = self.bytes.split_off(self.clean);
+        let unflushed = self.bytes.split_off(self.durable_length);
         // Losing a few bytes is likelier than losing many, because the OS writes back older data in
         // the background.
         let drawn = rng.spread(1, unflushed.len().max(1) as u64) as usize;

@@ -1,4 +1,10 @@
 //! The supervisor, which restarts each broker whenever it is down, and collects its events.
+//!
+//! A `BrokerSlot` is what lasts across a broker's restarts, and an `Incarnation` is one of its
+//! processes. The broker reports each of its steps to a *witness*, and these events become its
+//! *process log* for the model's judge. A *cue* is a broker's action, such as a truncation, for
+//! which a failure can wait. The `Stage` is the planned setup of the brokers, and the *journal* has
+//! the lines that they log. A disk is *altered* if its files were changed from outside.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -466,11 +472,14 @@ impl Cluster {
             }
 
             lock(&incarnation.process).take();
+            // The pages that a failed flush has dropped count as lost, as after a power loss.
             if self.world.disk(broker).has_dropped_pages() {
                 incarnation.has_lost_power.store(true, Relaxed);
                 self.world.damage(broker, Disk::count_dropped);
             }
 
+            // A broker may refuse to run only if its disk was altered or replaced. The operator
+            // then does what its message says. Any other exit must be explained by a failure.
             let has_cause = self.state().slot(broker).has_cause_to_refuse();
             let is_remedied = match incarnation.refusal() {
                 Some(refusal) if has_cause => remedy(&self, broker, refusal),
@@ -531,7 +540,8 @@ impl Cluster {
         }
     }
 
-    /// Whether a folder of this broker has no reserve, because it is new or has used it up.
+    /// Whether a folder of this broker has no reserve, because it is new or has used it up. The
+    /// reserve is a file that holds space for the time when the disk is full.
     fn lacks_reserve(&self, broker: MachineId) -> bool {
         let mut folders = self.state().slot(broker).folders.clone();
         folders.extend(self.stage.quorum_folder(&folders).parent().map(PathBuf::from));

@@ -1,4 +1,10 @@
 //! Does the jobs of an ordinary day, and checks that each has its effect in time.
+//!
+//! An *ordinary day* is a simulated run without failures. Its *jobs* are an operator's, such as a
+//! rolling restart. The `Guest` is the client that sends their requests. `Peace` reports every
+//! warning, election or fencing that the current `Cause` does not explain. A topic is named by its
+//! index in the workload, and an `Ending` says how its records go: by deletion of the topic, by
+//! retention or by compaction.
 
 mod outages;
 
@@ -169,12 +175,13 @@ impl Operator<'_> {
     }
 
     async fn remove(&self, guest: &mut Guest, topic: usize, by: Ending) -> Option<()> {
-        self.free(guest, topic, by).await?;
-        self.free(guest, topic, Ending::Deletion).await
+        self.free_space(guest, topic, by).await?;
+        self.free_space(guest, topic, Ending::Deletion).await
     }
 
-    /// Waits until every replica of a topic is empty, or has shrunk if it is compacted.
-    async fn free(&self, guest: &mut Guest, topic: usize, by: Ending) -> Option<()> {
+    /// Makes a topic's records go `by` this means. Waits until every replica is empty, or has
+    /// shrunk if it is compacted.
+    async fn free_space(&self, guest: &mut Guest, topic: usize, by: Ending) -> Option<()> {
         let largest = || self.sizes(topic).into_iter().max();
         // `None` is below every size, so after a deletion not even an empty replica may stay.
         let limit = match by {
@@ -231,6 +238,8 @@ impl Operator<'_> {
             cluster.world.disk(broker).room = Some(ROOM);
         }
 
+        // Write until a broker reports a full disk. A cluster that is full everywhere must then
+        // stop writing metadata.
         let mut flooder = self.guest().await?;
         let flood = async {
             loop {
@@ -247,6 +256,7 @@ impl Operator<'_> {
         };
         beside(stays_full, flood).await?;
 
+        // One full broker must not hold up the writes to the first topic.
         if only.is_some() {
             self.clients.set_producing(true);
             let wait = async {
@@ -257,15 +267,17 @@ impl Operator<'_> {
             self.timing_writes(4000, wait).await?;
         }
 
-        self.free(guest, topic, by).await?;
+        // Once the records are gone, the brokers must have room and accept a write.
+        self.free_space(guest, topic, by).await?;
         let complaint = || peace.is_full().then(|| "a disk stays full".to_owned());
         self.await_no_complaint("not-freed", complaint).await?;
         self.in_time("a write is not acknowledged", guest.write(0, 1, 1)).await?;
 
+        // Lift the limit, and delete the topic.
         for broker in brokers() {
             cluster.world.disk(broker).room = None;
         }
-        self.free(guest, topic, Ending::Deletion).await?;
+        self.free_space(guest, topic, Ending::Deletion).await?;
         self.await_recovery().await?;
         peace.set_cause(None);
         self.set_busy(true);

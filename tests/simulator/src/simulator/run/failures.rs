@@ -1,4 +1,9 @@
 //! Injects a failure: selects the brokers that it hits, applies it, and later undoes it.
+//!
+//! A failure in a plan says `What` happens and to `Who`, by id or by role. It may wait for a *cue*,
+//! which is a broker's action such as a truncation. A *cut* is a network fault, and its *lanes* are
+//! the kinds of connection that it affects. The supervisor restarts a broker that has exited,
+//! unless a failure *holds* it down. `heals_at` is the time by which every failure ends.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -20,7 +25,7 @@ const CUE_PATIENCE: Duration = Duration::from_secs(4);
 
 /// Determines which partition is meant when a [`Who`] selects a leader or a follower.
 #[derive(Clone, Copy, Default)]
-pub struct Scene {
+pub struct Focus {
     /// An index into all partitions, modulo their number. It is used unless an event on a
     /// particular partition triggered the failure.
     partition: u8,
@@ -29,7 +34,7 @@ pub struct Scene {
 
 /// A failure whose time has come.
 pub struct Start {
-    scene: Scene,
+    focus: Focus,
     /// The brokers that it hits. There is at least one.
     pub brokers: Vec<MachineId>,
     /// How long it lasts.
@@ -47,17 +52,19 @@ pub async fn await_start(cluster: &Cluster, origin: Duration, failure: &Failure)
         return None;
     }
 
-    let scene = Scene { partition: failure.partition, trigger };
-    let brokers = cluster.resolve(failure.who, scene);
+    let focus = Focus { partition: failure.partition, trigger };
+    let brokers = cluster.resolve(failure.who, focus);
     cluster.state().last_hit = brokers[0];
     let time = millis(failure.for_ms).min(heals_at.saturating_sub(host.now()));
-    Some(Start { scene, brokers, time })
+    Some(Start { focus, brokers, time })
 }
 
 /// Applies a failure of processes, links or disk calls, and undoes it when its time is over.
 pub async fn inflict(cluster: &Cluster, clients: &Clients, failure: Failure, start: Start) {
-    let Start { scene, brokers, time } = start;
+    let Start { focus, brokers, time } = start;
     let host = &cluster.host;
+
+    // Disks are not replaced if that would take the metadata log from too many voters.
     let keeps_quorum = cluster.stage.has_quorum_disk || cluster.keeps_quorum_without(&brokers);
     let what = match failure.what {
         What::ReplaceDisk if !keeps_quorum => Stop::Kill.into(),
@@ -76,7 +83,7 @@ pub async fn inflict(cluster: &Cluster, clients: &Clients, failure: Failure, sta
     let end = host.now() + time;
 
     if let What::Cut(links) = &injection.what {
-        let cut = cluster.cut(&brokers, links, scene, &format!("for {}", seconds(time)));
+        let cut = cluster.cut(&brokers, links, focus, &format!("for {}", seconds(time)));
         await_end.await;
         cluster.world.network().heal(cut);
     } else {
@@ -120,8 +127,8 @@ impl Cluster {
     }
 
     /// Returns the brokers that `who` currently selects. There is always at least one.
-    pub fn resolve(&self, who: Who, scene: Scene) -> Vec<MachineId> {
-        let Roles { leader, followers } = self.roles(scene);
+    pub fn resolve(&self, who: Who, focus: Focus) -> Vec<MachineId> {
+        let Roles { leader, followers } = self.roles(focus);
         let found = match who {
             Who::Broker(broker) => vec![broker],
             Who::Minority(first) => {
@@ -136,13 +143,13 @@ impl Cluster {
             Who::Follower(nth) => vec![followers[usize::from(nth) % followers.len()]],
             Who::Followers => followers,
             Who::Controller => self.controller().into_iter().collect(),
-            Who::Same => scene.trigger.iter().map(|trigger| trigger.broker).collect(),
+            Who::Same => focus.trigger.iter().map(|trigger| trigger.broker).collect(),
         };
         if found.is_empty() { vec![self.state().last_hit] } else { found }
     }
 
-    /// Looks up the replicas of the scene's partition in the newest metadata.
-    fn roles(&self, scene: Scene) -> Roles {
+    /// Looks up the replicas of the partition in focus in the newest metadata.
+    fn roles(&self, focus: Focus) -> Roles {
         let metadata = self.state().metadata();
         let partitions: Vec<_> = metadata
             .topics()
@@ -152,10 +159,10 @@ impl Cluster {
             return Roles::default();
         }
 
-        let triggered = scene
-            .trigger
-            .and_then(|trigger| partitions.iter().find(|(of, _)| *of == trigger.partition));
-        let planned = &partitions[usize::from(scene.partition) % partitions.len()];
+        let triggered = focus.trigger.and_then(|trigger| {
+            partitions.iter().find(|(partition_id, _)| *partition_id == trigger.partition)
+        });
+        let planned = &partitions[usize::from(focus.partition) % partitions.len()];
         let (_, controller) = triggered.unwrap_or(planned);
 
         let image = controller.partition();
@@ -232,9 +239,9 @@ impl Cluster {
     }
 
     /// Cuts the links of these brokers, and returns the id with which to heal the cut.
-    pub fn cut(&self, brokers: &[MachineId], links: &Links, scene: Scene, how_long: &str) -> u64 {
+    pub fn cut(&self, brokers: &[MachineId], links: &Links, focus: Focus, how_long: &str) -> u64 {
         let targets = brokers.to_vec();
-        let mut peers = self.resolve(links.peers, scene);
+        let mut peers = self.resolve(links.peers, focus);
         peers.retain(|peer| !targets.contains(peer));
         // If the plan selects no other broker, take all others. If all brokers are targets, cut
         // them off from each other.
@@ -300,6 +307,7 @@ impl Injection<'_> {
         }
     }
 
+    /// Applies the failure to one broker.
     fn strike(&self, broker: MachineId) {
         let cluster = self.cluster;
         let world = &cluster.world;
@@ -379,6 +387,7 @@ impl Injection<'_> {
         self.cluster.propose(commands);
     }
 
+    /// Ends the broker's process now, or lets its disk end it in the middle of a later call.
     fn die(&self, broker: MachineId, how: Death, at_call: Option<Call>) {
         let cluster = self.cluster;
         let world = &cluster.world;

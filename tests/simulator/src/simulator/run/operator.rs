@@ -1,4 +1,9 @@
 //! Simulates an operator who does what the brokers' messages and the manual say.
+//!
+//! The operator reads the *journal*, which has the JSON lines that the brokers log. Unlike a real
+//! one, it also consults `Copies`, the simulator's knowledge of which records still have a copy on
+//! some disk. So it accepts a loss only where no broker could have avoided it, and any other
+//! problem is left to fail the run.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -85,21 +90,22 @@ pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
 async fn force_elections(cluster: &Cluster, clients: &Clients) {
     let metadata = cluster.state().metadata();
     for topic in metadata.topics() {
-        for (of, controller) in topic.partition_ids().zip(&topic.partitions) {
-            let (_, index) = of;
+        for (partition_id, controller) in topic.partition_ids().zip(&topic.partitions) {
+            let (_, index) = partition_id;
             let name = format!("{}-{index}", topic.name);
-            let is_undecided = |copies: &mut Copies| {
-                copies.diverge(of)
-                    || copies.cannot_be_compared(of)
-                    || copies.are_all_empty(of)
-                    || copies.excuses_outdated_logs(of, controller.has_outgrown_kept_starts())
+            let needs_forced_election = |copies: &mut Copies| {
+                copies.diverge(partition_id)
+                    || copies.cannot_be_compared(partition_id)
+                    || copies.are_all_empty(partition_id)
+                    || copies
+                        .excuses_outdated_logs(partition_id, controller.has_outgrown_kept_starts())
             };
 
             if controller.partition().leader.is_none()
-                && is_asked(cluster, &name)
-                && is_undecided(&mut lock(&cluster.world.copies))
+                && waits_for_operator(cluster, &name)
+                && needs_forced_election(&mut lock(&cluster.world.copies))
             {
-                lock(&cluster.world.copies).name(of, &topic.name);
+                lock(&cluster.world.copies).name(partition_id, &topic.name);
                 cluster.note(format!("the operator forces an election in {name}"));
                 clients.force_election(&topic.name, index).await;
             }
@@ -158,7 +164,7 @@ fn is_beyond_repair(
     damage: &Damage,
 ) -> bool {
     let Some(topic) = metadata.topic_named(&name.topic) else { return false };
-    let of = (topic.id, name.index);
+    let partition_id = (topic.id, name.index);
     let key = (topic.id.to_string(), name.index);
     let has_topic_id = logs::read(&cluster.world.disk(broker)).contains_key(&key);
     // With most voters, the metadata has lost the deletions that would explain such a hole.
@@ -166,8 +172,9 @@ fn is_beyond_repair(
 
     let copies = lock(&cluster.world.copies);
     !has_topic_id
-        || copies.is_beyond_repair(of, broker, damage.hole)
-        || unexplained_hole.is_some_and(|hole| copies.is_in_no_other_log(of, broker, hole))
+        || copies.is_beyond_repair(partition_id, broker, damage.hole)
+        || unexplained_hole
+            .is_some_and(|hole| copies.is_in_no_other_log(partition_id, broker, hole))
 }
 
 /// Restarts a broker that has served a damaged log for some time, as the only member of its ISR.
@@ -225,16 +232,16 @@ fn lasting_damage(cluster: &Cluster, broker: MachineId) -> BTreeMap<PartitionNam
 }
 
 /// Whether every broker's current process last reported this partition as waiting for an operator.
-fn is_asked(cluster: &Cluster, name: &str) -> bool {
+fn waits_for_operator(cluster: &Cluster, name: &str) -> bool {
     let quoted = format!("\"{name}\"");
     cluster.brokers().all(|broker| {
         let uptime = cluster.state().incarnation(broker).machine.now();
         let now = cluster.world.now();
         let journal = lock(&cluster.world.journal);
 
-        let mut own =
+        let mut lines_of_process =
             journal.iter().filter(|entry| entry.machine_id == broker && entry.at + uptime >= now);
-        let last = own
+        let last = lines_of_process
             .rfind(|entry| entry.line.contains("partition-waits") && entry.line.contains(&quoted));
         last.is_some_and(|entry| entry.line.contains("for an operator"))
     })

@@ -1,5 +1,9 @@
 //! Checks that a healthy cluster is left in peace: every warning, election, fencing and file must
 //! have a cause.
+//!
+//! This runs during an *ordinary day*, which is a simulated run without failures. The operator sets
+//! the `Cause` while it does a job, such as a restart. The *journal* has the JSON lines that the
+//! brokers log, and a finding's *class* is the label that begins its text.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -61,21 +65,21 @@ impl Cause {
 }
 
 /// What a broker may log while it waits for other brokers, or for its name.
-const OF_OUTAGE: [&str; 5] =
+const EVENTS_OF_OUTAGE: [&str; 5] =
     ["active-controller", "broker-fenced", "no-quorum", "partition-waits", "cannot-start-yet"];
 
 /// The words with which a broker asks the operator to accept a loss.
-const OF_LOSS: [&str; 3] = ["--accept-loss", "quorum recover", "for an operator"];
+const WORDS_OF_LOSS: [&str; 3] = ["--accept-loss", "quorum recover", "for an operator"];
 
 /// Returns the class of finding that a broker's log line is, unless it is harmless or has this
 /// cause.
 fn disturbance(speaker: MachineId, line: &Value, cause: Option<Cause>) -> Option<&'static str> {
     let message = line["message"].as_str().unwrap_or_default();
-    if OF_LOSS.iter().any(|words| message.contains(words)) {
+    if WORDS_OF_LOSS.iter().any(|words| message.contains(words)) {
         return Some("asks-for-a-loss");
     }
     match (line["event"].as_str()?, cause) {
-        (event, Some(Cause::Outage)) if OF_OUTAGE.contains(&event) => None,
+        (event, Some(Cause::Outage)) if EVENTS_OF_OUTAGE.contains(&event) => None,
         ("active-controller", Some(Cause::Restart { was_controller: true, .. })) => None,
         ("active-controller", _) => Some("needless-election"),
         ("broker-fenced", Some(Cause::Restart { broker, .. })) if line["fenced"] == broker => None,

@@ -1,4 +1,9 @@
 //! Damages, removes or restores the files of a broker, and changes or loses voters.
+//!
+//! `Tamper` says how the files are changed, and `Stop` how the broker is stopped for that. Each
+//! change to a disk goes through `Cluster::change`, which recounts the copies of committed records.
+//! A broker's *slot* is the supervisor's state for it. An *empty voter* is one that may lack the
+//! metadata log. `heals_at` is the time by which every failure ends.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -49,20 +54,20 @@ async fn alter_while_down(
     if let Tamper::Restore { age_ms, .. } = how {
         cluster.note(format!("{}: the operator takes a backup", names(brokers)));
         backups.extend(brokers.iter().map(|broker| (*broker, cluster.back_up(*broker))));
-        cluster.pass(millis(age_ms)).await;
+        cluster.sleep_at_most(millis(age_ms)).await;
     }
 
     let alter = async {
         for broker in brokers {
             cluster.alter(*broker, how, backups.remove(broker));
         }
-        cluster.pass(time).await;
+        cluster.sleep_at_most(time).await;
     };
     cluster.while_down(brokers, stop, alter).await;
 
     if let Tamper::Unmount { .. } = how {
         for broker in brokers {
-            cluster.pass(time).await;
+            cluster.sleep_at_most(time).await;
             cluster.while_down(&[*broker], Stop::ShutDown, async { cluster.mount(*broker) }).await;
         }
     }
@@ -94,7 +99,7 @@ async fn roll_back(
         Snapshots { broker, whole, without_quorum, quorum_folder }
     };
     let snapshots: Vec<_> = brokers.iter().map(take_snapshots).collect();
-    cluster.pass(millis(age_ms)).await;
+    cluster.sleep_at_most(millis(age_ms)).await;
 
     let restore = async {
         for Snapshots { broker, whole, without_quorum, quorum_folder } in snapshots {
@@ -112,7 +117,7 @@ async fn roll_back(
             cluster.note(format!("b{broker}: its data folders silently go back to the snapshot"));
             cluster.note_tried(Tamper::RollBack { age_ms }.kind());
         }
-        cluster.pass(time).await;
+        cluster.sleep_at_most(time).await;
     };
     cluster.while_down(brokers, stop, restore).await;
 }
@@ -135,7 +140,7 @@ async fn fake_flushes(
         cluster.state().slot(voter).fakes_quorum_log = true;
         cluster.world.disk(voter).faked_quorum_log = Some(cluster.quorum_folder(voter).join("log"));
     }
-    cluster.pass(millis(age_ms)).await;
+    cluster.sleep_at_most(millis(age_ms)).await;
 
     let lose_power = async {
         cluster.note(format!("{}: the disk loses power", names(brokers)));
@@ -147,7 +152,7 @@ async fn fake_flushes(
             cluster.state().slot(voter).fakes_quorum_log = false;
             cluster.state().slot(voter).loses_quorum_log();
         }
-        cluster.pass(time).await;
+        cluster.sleep_at_most(time).await;
     };
     cluster.while_down(brokers, stop, lose_power).await;
 }
@@ -157,7 +162,7 @@ type Backups = Vec<(PathBuf, Backup)>;
 
 impl Cluster {
     /// Sleeps for `time`, but not beyond the end of the failures.
-    async fn pass(&self, time: Duration) {
+    async fn sleep_at_most(&self, time: Duration) {
         let heals_at = self.state().heals_at;
         self.host.sleep_until(heals_at.min(self.host.now() + time)).await;
     }
@@ -297,8 +302,8 @@ impl Cluster {
         folders.iter().flat_map(|folder| self.world.disk(broker).files_below(folder)).collect()
     }
 
-    /// Restores the data folders. The operator takes the manual's step, which a strict voter may do
-    /// without.
+    /// Restores the data folders. The operator also removes the quorum's file `folder-ids`, as the
+    /// manual says. With `klog.quorum.strict` it does so only after restoring a snapshot.
     fn restore(&self, broker: MachineId, backups: Backups, is_snapshot: bool) {
         let quorum_folder = self.quorum_folder(broker);
         let folders = self.folders(broker);
@@ -407,7 +412,7 @@ pub async fn move_voters(cluster: &Cluster, clients: &Clients) {
     if cluster.state().observer.is_some() || cluster.state().has_lost_majority {
         return;
     }
-    let all: Vec<_> = cluster.brokers().collect();
+    let brokers: Vec<_> = cluster.brokers().collect();
 
     let change_port = async {
         cluster.state().quorum_port += 1;
@@ -415,7 +420,7 @@ pub async fn move_voters(cluster: &Cluster, clients: &Clients) {
         cluster.note(format!("the operator moves every voter to port {port}"));
         cluster.note_tried(What::MoveVoters.kind());
     };
-    cluster.while_down(&all, Stop::ShutDown, change_port).await;
+    cluster.while_down(&brokers, Stop::ShutDown, change_port).await;
 
     // A change of the voters logs the new addresses, so that the next move has more to remember.
     if cluster.host.now() < cluster.state().heals_at {
@@ -426,9 +431,9 @@ pub async fn move_voters(cluster: &Cluster, clients: &Clients) {
 /// Kills all brokers, takes the metadata log from a majority of the voters, and recovers the
 /// quorum. `survivor` keeps its metadata log, however stale that is.
 pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: MachineId, time: Duration) {
-    let all: Vec<_> = cluster.brokers().collect();
+    let brokers: Vec<_> = cluster.brokers().collect();
     let all_have_metadata_log =
-        all.iter().all(|broker| !cluster.state().slot(*broker).is_empty_voter());
+        brokers.iter().all(|broker| !cluster.state().slot(*broker).is_empty_voter());
     if !all_have_metadata_log
         || cluster.state().observer.is_some()
         || cluster.state().has_lost_majority
@@ -438,8 +443,8 @@ pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: MachineId, time: Du
 
     cluster.state().has_lost_majority = true;
     cluster.note_tried(What::LoseMajority.kind());
-    let others = all.iter().copied().filter(|broker| *broker != survivor);
-    let lost: Vec<_> = others.take(all.len() / 2 + 1).collect();
+    let others = brokers.iter().copied().filter(|broker| *broker != survivor);
+    let lost: Vec<_> = others.take(brokers.len() / 2 + 1).collect();
     // No other failure may take the survivor's log, not even while the brokers are being killed.
     for broker in &lost {
         cluster.state().slot(*broker).loses_quorum_log();
@@ -453,14 +458,14 @@ pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: MachineId, time: Du
             cluster.change(*broker, |disk| disk.remove(dead_disk));
         }
         // A log that has deleted more than the surviving metadata allows is reported as damaged.
-        for broker in &all {
+        for broker in &brokers {
             cluster.state().slot(*broker).is_altered = true;
         }
         cluster.state().forget_metadata();
         lock(&cluster.world.copies).forget_metadata();
-        cluster.pass(time).await;
+        cluster.sleep_at_most(time).await;
     };
-    cluster.while_down(&all, Stop::Kill, wipe).await;
+    cluster.while_down(&brokers, Stop::Kill, wipe).await;
 
     // The operator recovers the quorum only after the other failures have ended.
     let heals_at = cluster.state().heals_at;

@@ -54,8 +54,8 @@ fn outcomes(
         world.end(&process, termination.clone());
         found(&world)
     };
-    let all: io::Result<BTreeSet<_>> = (0..200).map(outcome).collect();
-    all.expect("no call fails").into_iter().collect()
+    let contents: io::Result<BTreeSet<_>> = (0..200).map(outcome).collect();
+    contents.expect("no call fails").into_iter().collect()
 }
 
 #[test]
@@ -89,11 +89,11 @@ fn a_directory_that_a_dead_process_did_not_flush_is_flushed_by_the_next() {
 
 #[test]
 fn a_power_loss_leaves_holes_if_it_is_asked_to() {
-    let all = outcomes(&Termination::PowerLoss, |world, _, file| {
+    let contents = outcomes(&Termination::PowerLoss, |world, _, file| {
         world.disk(1).makes_holes = true;
         file.append(&[2; 1024])
     });
-    assert!(all.contains(&"a102".to_owned()), "{all:?}");
+    assert!(contents.contains(&"a102".to_owned()), "{contents:?}");
 }
 
 #[test]
@@ -109,26 +109,26 @@ fn a_power_loss_may_undo_truncations_and_changes_of_names() {
 
 #[test]
 fn a_process_that_dies_at_a_write_may_tear_it_and_writes_no_more() {
-    let all = outcomes(&Termination::PowerLoss, |world, _, file| {
+    let contents = outcomes(&Termination::PowerLoss, |world, _, file| {
         world.disk(1).fuse =
             Some(Fuse { calls: 1, skips_appends: false, termination: Termination::Crash });
         file.append(&[2])?;
         assert!(file.append(&[3, 4]).is_err() && file.append(&[5]).is_err());
         Ok(())
     });
-    assert_eq!(all, ["a12", "a123", "a1234"]);
+    assert_eq!(contents, ["a12", "a123", "a1234"]);
 }
 
 #[test]
 fn a_full_disk_takes_a_part_and_a_failed_flush_makes_nothing_durable() {
-    let all = outcomes(&Termination::PowerLoss, |world, _, file| {
+    let contents = outcomes(&Termination::PowerLoss, |world, _, file| {
         world.disk(1).room = Some(1);
         assert_eq!(file.append(&[2, 3]).map_err(|error| error.kind()), Err(ErrorKind::StorageFull));
         world.disk(1).good_flushes = Some(0);
         assert!(file.sync().is_err());
         Ok(())
     });
-    assert_eq!(all, ["a1", "a10", "a12"]);
+    assert_eq!(contents, ["a1", "a10", "a12"]);
 }
 
 #[test]

@@ -1,4 +1,7 @@
 //! Flips one bit in each file of each broker, with a run for each.
+//!
+//! Each run is a seed's simulated plan whose failures are replaced. It must have no finding, and
+//! lose no committed record.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,8 +14,8 @@ const STOPS: [Stop; 2] = [Stop::ShutDown, Stop::Kill];
 
 /// The first seeds with three brokers, on which every topic has three replicas.
 fn plans() -> impl Iterator<Item = Plan> {
-    let all = (1..).map(|seed| Plan::of_seed(seed, &["pause".to_owned()]).unwrap());
-    all.filter(|plan| plan.brokers() == 3 && plan.stage.work.keeps_replicas(3))
+    let every_plan = (1..).map(|seed| Plan::of_seed(seed, &["pause".to_owned()]).unwrap());
+    every_plan.filter(|plan| plan.brokers() == 3 && plan.stage.work.keeps_replicas(3))
 }
 
 /// Returns the name of the file that was hit, or `None` if the broker has no `nth` file.

@@ -57,11 +57,11 @@ fn a_paused_process_goes_on_later_and_a_killed_one_is_dropped() {
     let seen = in_world(0, |world, host| async move {
         let process = world.boot(1);
         let woke = Arc::new(Mutex::new(None));
-        let own = process.clone();
+        let process_in_task = process.clone();
         let woke_in_task = woke.clone();
         spawn(&process, async move {
-            own.sleep_until(SECOND).await;
-            *lock(&woke_in_task) = Some(own.now());
+            process_in_task.sleep_until(SECOND).await;
+            *lock(&woke_in_task) = Some(process_in_task.now());
             pending::<()>().await;
         });
         for is_paused in [true, false] {

@@ -1,5 +1,9 @@
 //! The requests sent to a partition. They identify the topic by name, so a delayed request may
 //! reach a recreated topic.
+//!
+//! The clients record each batch and each DeleteRecords here before they send it. The other checks
+//! use this to tell what a log may contain, and how far it may be deleted. The `Verdict` has the
+//! current time, and collects the counts and the anomalies.
 
 use std::time::Duration;
 

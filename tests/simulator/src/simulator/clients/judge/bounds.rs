@@ -4,6 +4,11 @@
 //!
 //! A leader that does not know it was deposed returns stale offsets. So an offset is compared only
 //! with offsets from the same or an earlier leader epoch.
+//!
+//! A `Ledger` has what clients know of one partition: `asked` has the batches and deletions that
+//! they sent, `log` has what the responses showed, and `verdict` has the time and collects the
+//! findings. A `Committed` batch is at the offsets `base..end`, and `batch` is its index in
+//! `asked.batches`. A topic with `keys` is compacted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -112,6 +117,8 @@ impl Ledger<'_> {
 
     /// Checks that DeleteRecords or retention explains why the log start has risen to `start`.
     fn check_start_advance(&mut self, start: u64) {
+        // An explicit offset of a DeleteRecords explains everything below it. Retention by size
+        // explains any start that leaves at least `retention.bytes`.
         let requested = self.deletions().filter_map(|deletion| deletion.to).max().unwrap_or(0);
         let unexplained = requested.max(self.log.start)..start;
         let retention = self.asked.topic.retention;

@@ -1,4 +1,10 @@
 //! Checks that the cleaner removes only superseded records and expiring tombstones.
+//!
+//! A `Ledger` has what clients know of one partition: `asked` has the batches that they sent, `log`
+//! has what the responses showed, and `verdict` collects the findings. `log.bases` maps a batch's
+//! number to its base offset, and `log.gaps` has the offsets that consumers found empty.
+//! `log.losses` lists the times when failures destroyed every copy of some records, which is no
+//! broker's fault.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,7 +24,7 @@ struct Candidate {
 
 impl Candidate {
     fn may_follow(&self, offset: u64) -> bool {
-        self.offset.is_none_or(|own| own > offset)
+        self.offset.is_none_or(|known| known > offset)
     }
 
     /// Whether this record may have superseded the one at `offset` by the time `by`.
@@ -103,14 +109,15 @@ impl Ledger<'_> {
             let may_be_deleted = is_tombstone
                 || same_key().any(|other| other.is_tombstone && other.may_follow(offset));
             // A failure may have destroyed the record that superseded this one.
-            let is_excused = self
-                .lost_after(offset)
-                .is_some_and(|at| same_key().any(|other| other.may_supersede(offset, at)));
+            let is_excused = self.lost_after(offset).is_some_and(|lost_at| {
+                same_key().any(|other| other.may_supersede(offset, lost_at))
+            });
             // If a loss lowers the log start again, the deleted records come back, except for those
             // that the cleaner has removed.
             let is_deleted = !self.log.losses.is_empty()
                 && self.deletions().any(|deletion| deletion.to > Some(offset));
 
+            // The first four arms are the cases in which the broker is not at fault.
             let (class, what) = match read.get(&key) {
                 Some(found) if found.offset == offset => continue,
                 _ if is_excused => {
@@ -126,9 +133,9 @@ impl Ledger<'_> {
                 {
                     continue;
                 }
-                Some(LastRecord { offset: at, is_tombstone: false }) if is_tombstone => (
+                Some(LastRecord { offset: value_offset, is_tombstone: false }) if is_tombstone => (
                     "deleted-key-back",
-                    format!("has a key's value at {at}, but not its tombstone"),
+                    format!("has a key's value at {value_offset}, but not its tombstone"),
                 ),
                 _ => ("last-value-missing", "does not have a key's last record".to_owned()),
             };

@@ -1,6 +1,9 @@
 //! Checks the assignments and committed offsets that group members receive.
 //!
 //! Each commit uses its own number as the offset, so a fetched offset identifies the commit.
+//!
+//! The `Judge` checks the responses of all clients. Its `verdict` has the current time, and
+//! collects the findings. A `Place` is a partition of a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -130,10 +133,11 @@ impl Judge {
     ) {
         let commits = &self.groups.commits;
         let place = Place { topic: 0, partition };
-        let is_here = |commit: &Commit| commit.group == group && commit.partition == partition;
+        let is_of_this_partition =
+            |commit: &Commit| commit.group == group && commit.partition == partition;
 
         let fetched = usize::try_from(offset).ok().and_then(|index| commits.get(index));
-        let fetched = fetched.filter(|commit| is_here(commit));
+        let fetched = fetched.filter(|commit| is_of_this_partition(commit));
         if offset != -1 && fetched.is_none_or(|commit| commit.is_rejected) {
             let text =
                 format!("{group} has offset {offset} in {place}, which nobody has committed");
@@ -143,12 +147,15 @@ impl Judge {
         // Look for a commit that must have overwritten the fetched offset. The order of two commits
         // is certain only if the second was sent after the first was acknowledged.
         let follows_fetched = |commit: &Commit| match fetched {
-            Some(fetched) => fetched.acknowledged.is_some_and(|at| at < commit.sent),
+            Some(fetched) => {
+                fetched.acknowledged.is_some_and(|acknowledged_at| acknowledged_at < commit.sent)
+            }
             None => true,
         };
         let overwriting = commits.iter().enumerate().rev().find_map(|(newer, commit)| {
             let when = commit.acknowledged?;
-            let must_be_visible = is_here(commit) && !commit.is_destroyed && when < as_of;
+            let must_be_visible =
+                is_of_this_partition(commit) && !commit.is_destroyed && when < as_of;
             (must_be_visible && follows_fetched(commit)).then_some((newer, when))
         });
         if let Some((newer, when)) = overwriting {

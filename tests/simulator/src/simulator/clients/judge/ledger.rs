@@ -1,5 +1,11 @@
 //! Tracks which batch is at which offset. A batch counts as committed once it is acknowledged with
 //! acks=all or polled, and is remembered even after it is deleted.
+//!
+//! The clients show each response to the `Ledger` of its partition. There `asked` has the batches
+//! that were sent, by number, and `verdict` has the time and collects the findings. A finding's
+//! *class* is a short label, such as `duplicate`. A polled record (`Seen`) names its batch and its
+//! index in it, so it can be compared with what was written. A batch has a `stamp` if its producer
+//! is idempotent, and a topic has `keys` if it is compacted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -75,7 +81,7 @@ impl Log {
 impl Committed {
     pub fn describe(&self) -> String {
         let (how, when) = match self.acknowledged {
-            Some(at) => ("acknowledged", at),
+            Some(acknowledged_at) => ("acknowledged", acknowledged_at),
             None => ("polled", self.since),
         };
         let Self { batch, base, end, .. } = self;
@@ -161,6 +167,7 @@ impl Ledger<'_> {
             return self.anomaly("read-uncommitted", &text);
         }
 
+        // A polled record shows that its batch is committed. That is noted once for each batch.
         let mut expected_offset = from;
         let mut last_committed = None;
         for seen in &polled.records {

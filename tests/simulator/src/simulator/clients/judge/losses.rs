@@ -1,6 +1,11 @@
 //! Makes the judge forget the tail of a log when failures have destroyed its last copy.
 //!
 //! The records before that tail are still checked, and so are all later responses.
+//!
+//! The simulator reports such a `Loss`, and the judge of the clients' responses *excuses* it. A
+//! loss has the lost `offsets`, the log `start` before it, and the batches that are `left`. If
+//! `is_at_front` is set, the records below `start` were destroyed. A `Ledger` has what clients know
+//! of one partition's log, and `bases` there maps a batch's number to its base offset.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +26,7 @@ impl Judge {
         self.losses_applied = losses.len();
 
         for loss in new_losses {
-            let (topic_id, partition) = loss.of;
+            let (topic_id, partition) = loss.partition_id;
             let mut topics = self.partitions.keys().map(|place| place.topic);
             let topic =
                 topics.find(|topic| Place::name(*topic) == loss.topic).unwrap_or(Place::OFFSETS);
@@ -29,9 +34,9 @@ impl Judge {
             self.lost_at.insert(place, loss.at);
 
             if topic == Place::OFFSETS {
-                let is_hit =
+                let is_affected =
                     |group: &str| partition_of_name(group, offsets_partitions) == partition;
-                self.groups.forget(is_hit, &commits_in(&loss.left));
+                self.groups.forget(is_affected, &commits_in(&loss.left));
             } else if let Some(incarnation) = self.identify(topic, topic_id) {
                 self.ledger(place, incarnation).forget(loss);
             }
@@ -40,7 +45,7 @@ impl Judge {
 
     /// Whether the response to a request sent at `sent` may refer to destroyed records.
     pub fn is_outdated(&self, place: Place, sent: Duration) -> bool {
-        self.lost_at.get(&place).is_some_and(|at| sent <= *at)
+        self.lost_at.get(&place).is_some_and(|lost_at| sent <= *lost_at)
     }
 }
 

@@ -3,6 +3,10 @@
 //! There is one exception, as in Kafka: a replica that does not know a producer accepts any
 //! sequence from it. That happens if the replica's log began after all of the producer's batches,
 //! if failures have destroyed them all, or if the partition has had too many producers to remember.
+//!
+//! A `Ledger` has what clients know of one partition: `asked` has the batches that they sent, and
+//! `log` has those that are known to be `Committed`, at the offsets `base..end`. A `Stamp` is a
+//! batch's producer id, epoch and first sequence. A topic with `keys` is compacted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

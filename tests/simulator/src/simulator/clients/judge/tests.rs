@@ -1,4 +1,8 @@
 //! Tests that each check finds a planted anomaly, and accepts the closest valid history.
+//!
+//! Each test plays a short history of one partition to the judge of the clients' responses. Batches
+//! are numbered from 0 in the order in which they are sent. An expected finding is its kind with
+//! the label that begins its text.
 
 use std::time::Duration;
 
@@ -122,7 +126,7 @@ impl History {
             at: self.now(),
             is_forced: false,
             topic: Place::name(topic),
-            of: (TopicId([1; 16]), 0),
+            partition_id: (TopicId([1; 16]), 0),
             offsets: from..9,
             start: 0,
             is_at_front: false,
@@ -142,16 +146,18 @@ fn expect(topic: Topic, expected: &[(Kind, &str)], steps: impl FnOnce(&mut Histo
     let mut history = History { judge: Judge::new(&[topic]), batches: Vec::new() };
     steps(&mut history);
     history.judge.close();
-    let all = history.judge.verdict.findings();
-    let found: Vec<_> =
-        all.iter().map(|finding| (finding.kind, finding.text.split(':').next().unwrap())).collect();
-    assert_eq!(found, expected, "{all:#?}");
+    let findings = history.judge.verdict.findings();
+    let found: Vec<_> = findings
+        .iter()
+        .map(|finding| (finding.kind, finding.text.split(':').next().unwrap()))
+        .collect();
+    assert_eq!(found, expected, "{findings:#?}");
     history.judge
 }
 
 /// Asserts that the history passes with `good`, and yields the finding `found` with `bad`.
 #[track_caller]
-fn differs<T>(
+fn assert_only_bad_is_found<T>(
     topic: Topic,
     [good, bad]: [T; 2],
     found: (Kind, &str),
@@ -193,7 +199,7 @@ fn an_acknowledged_record_that_is_replaced_is_lost() {
 
 #[test]
 fn a_polled_record_stays() {
-    differs(PLAIN, [1, 0], (Anomaly, "two-values"), |history, base| {
+    assert_only_bad_is_found(PLAIN, [1, 0], (Anomaly, "two-values"), |history, base| {
         history.send(&[1], None);
         history.poll(0, &[(0, 0)]);
         history.send(&[1], None);
@@ -203,7 +209,7 @@ fn a_polled_record_stays() {
 
 #[test]
 fn a_later_write_is_at_a_higher_offset() {
-    differs(PLAIN, [6, 3], (Lost, "log-went-back"), |history, base| {
+    assert_only_bad_is_found(PLAIN, [6, 3], (Lost, "log-went-back"), |history, base| {
         history.write(&[1], 5);
         history.write(&[1], base);
     });
@@ -211,7 +217,7 @@ fn a_later_write_is_at_a_higher_offset() {
 
 #[test]
 fn a_retry_is_not_acknowledged_where_a_deleted_record_was() {
-    differs(PLAIN, [1, 0], (Lost, "two-values"), |history, base| {
+    assert_only_bad_is_found(PLAIN, [1, 0], (Lost, "two-values"), |history, base| {
         let retried = history.sequence(0, 0);
         history.write(&[1], 0);
         history.delete(Some(1), None);
@@ -222,7 +228,7 @@ fn a_retry_is_not_acknowledged_where_a_deleted_record_was() {
 
 #[test]
 fn a_record_is_read_as_it_was_written() {
-    differs(PLAIN, [0, 1], (Lost, "changed"), |history, change| {
+    assert_only_bad_is_found(PLAIN, [0, 1], (Lost, "changed"), |history, change| {
         history.write(&[1], 0);
         let mut polled = history.log(&[(0, 0)]);
         polled.records[0].digest ^= change;
@@ -238,16 +244,16 @@ fn a_poll_rises_without_a_gap_up_to_the_high_watermark() {
         history.ledger().polled(1, &polled, end);
     };
     let good = (&[(1, 1), (2, 2)][..], 3);
-    differs(PLAIN, [good, (&[(2, 2)], 3)], (Lost, "skipped"), poll);
-    differs(PLAIN, [good, (&[(2, 2), (1, 1)], 3)], (Anomaly, "poll-order"), poll);
-    differs(PLAIN, [good, (&[(0, 0)], 3)], (Anomaly, "poll-order"), poll);
-    differs(PLAIN, [good, (good.0, 2)], (Anomaly, "read-uncommitted"), poll);
+    assert_only_bad_is_found(PLAIN, [good, (&[(2, 2)], 3)], (Lost, "skipped"), poll);
+    assert_only_bad_is_found(PLAIN, [good, (&[(2, 2), (1, 1)], 3)], (Anomaly, "poll-order"), poll);
+    assert_only_bad_is_found(PLAIN, [good, (&[(0, 0)], 3)], (Anomaly, "poll-order"), poll);
+    assert_only_bad_is_found(PLAIN, [good, (good.0, 2)], (Anomaly, "read-uncommitted"), poll);
 }
 
 #[test]
 fn a_rejected_record_is_not_read() {
     let errors = [ErrorCode::NotEnoughReplicasAfterAppend, ErrorCode::NotEnoughReplicas];
-    differs(PLAIN, errors, (Anomaly, "rejected-read"), |history, error| {
+    assert_only_bad_is_found(PLAIN, errors, (Anomaly, "rejected-read"), |history, error| {
         history.send(&[1], None);
         let (asked, _) = history.judge.asked(PLACE);
         asked.record_failure(0, error);
@@ -257,7 +263,7 @@ fn a_rejected_record_is_not_read() {
 
 #[test]
 fn a_batch_with_acks_1_is_where_it_was_acknowledged_or_nowhere() {
-    differs(PLAIN, [0, 4], (Anomaly, "duplicate"), |history, base| {
+    assert_only_bad_is_found(PLAIN, [0, 4], (Anomaly, "duplicate"), |history, base| {
         (0..2).for_each(|_| _ = history.send(&[1], None));
         history.ledger().appended(0, 0);
         history.ledger().appended(1, base);
@@ -267,7 +273,7 @@ fn a_batch_with_acks_1_is_where_it_was_acknowledged_or_nowhere() {
 
 #[test]
 fn a_producer_is_forgotten_only_with_all_its_batches() {
-    differs(PLAIN, [2, 1], (Anomaly, "duplicate"), |history, deleted| {
+    assert_only_bad_is_found(PLAIN, [2, 1], (Anomaly, "duplicate"), |history, deleted| {
         for sequence in 0..2 {
             let batch = history.sequence(0, sequence);
             history.ledger().acknowledged(batch, batch as u64);
@@ -285,17 +291,22 @@ fn a_producers_batches_are_in_order() {
         history.ledger().acknowledged(batches[0], 0);
         history.ledger().acknowledged(batches[1], base);
     };
-    differs(PLAIN, [(1, 1, 1), (0, 1, 1)], (Anomaly, "reordered"), write);
-    differs(PLAIN, [(2, 0, 1), (2, 1, 1)], (Anomaly, "sequence-gap"), write);
+    assert_only_bad_is_found(PLAIN, [(1, 1, 1), (0, 1, 1)], (Anomaly, "reordered"), write);
+    assert_only_bad_is_found(PLAIN, [(2, 0, 1), (2, 1, 1)], (Anomaly, "sequence-gap"), write);
     // A sequence gap is allowed if the missing batch could be at an offset that no client has seen.
-    differs(PLAIN, [(1, 2, 2), (1, 2, 1)], (Anomaly, "sequence-gap"), write);
-    differs(PLAIN, [true, false], (Anomaly, "sequence-gap"), |history, is_created_again| {
-        if is_created_again {
-            history.judge.begin_incarnation(0);
-        }
-        let batch = history.sequence(0, 5);
-        history.ledger().acknowledged(batch, 0);
-    });
+    assert_only_bad_is_found(PLAIN, [(1, 2, 2), (1, 2, 1)], (Anomaly, "sequence-gap"), write);
+    assert_only_bad_is_found(
+        PLAIN,
+        [true, false],
+        (Anomaly, "sequence-gap"),
+        |history, is_created_again| {
+            if is_created_again {
+                history.judge.begin_incarnation(0);
+            }
+            let batch = history.sequence(0, 5);
+            history.ledger().acknowledged(batch, 0);
+        },
+    );
 }
 
 #[test]
@@ -307,12 +318,12 @@ fn a_log_starts_no_later_than_was_asked() {
         history.starts_at(0, start);
     };
     let (found, refused) = ((Lost, "start-too-high"), Some((ErrorCode::OffsetOutOfRange, None)));
-    differs(PLAIN, [(Some(1), None, 1), (Some(1), None, 2)], found, delete);
-    differs(PLAIN, [(Some(3), None, 3), (Some(3), refused, 3)], found, delete);
+    assert_only_bad_is_found(PLAIN, [(Some(1), None, 1), (Some(1), None, 2)], found, delete);
+    assert_only_bad_is_found(PLAIN, [(Some(3), None, 3), (Some(3), refused, 3)], found, delete);
     let late = Some((ErrorCode::RequestTimedOut, None));
-    differs(PLAIN, [(None, late, 2), (None, late, 3)], found, delete);
+    assert_only_bad_is_found(PLAIN, [(None, late, 2), (None, late, 3)], found, delete);
     let done = |low| (Some(2), Some((ErrorCode::None, Some(low))), 0);
-    differs(PLAIN, [done(2), done(1)], (Anomaly, "not-deleted"), delete);
+    assert_only_bad_is_found(PLAIN, [done(2), done(1)], (Anomaly, "not-deleted"), delete);
 }
 
 #[test]
@@ -324,14 +335,19 @@ fn retention_deletes_only_what_is_old_or_too_much() {
     };
     let found = (Lost, "start-too-high");
     let by_time = Topic { retention: Retention::Ms(4500), ..PLAIN };
-    differs(by_time, [(2, 0), (3, 0)], found, delete);
-    differs(by_time, [(3, 2), (3, 1)], found, delete);
-    differs(Topic { retention: Retention::Bytes(150), ..PLAIN }, [(1, 0), (2, 0)], found, delete);
+    assert_only_bad_is_found(by_time, [(2, 0), (3, 0)], found, delete);
+    assert_only_bad_is_found(by_time, [(3, 2), (3, 1)], found, delete);
+    assert_only_bad_is_found(
+        Topic { retention: Retention::Bytes(150), ..PLAIN },
+        [(1, 0), (2, 0)],
+        found,
+        delete,
+    );
 }
 
 #[test]
 fn only_a_deposed_leader_returns_an_older_start_or_end() {
-    differs(PLAIN, [3, 5], (Anomaly, "start-fell"), |history, epoch| {
+    assert_only_bad_is_found(PLAIN, [3, 5], (Anomaly, "start-fell"), |history, epoch| {
         history.ledger().record_deletion(4, 9);
         history.starts_at(epoch, 0);
     });
@@ -341,13 +357,13 @@ fn only_a_deposed_leader_returns_an_older_start_or_end() {
         let sent = if is_concurrent { before } else { history.now() };
         history.ledger().check_latest_offset(epoch, 8, sent);
     };
-    differs(PLAIN, [(3, false), (5, false)], (Anomaly, "latest-fell"), latest);
-    differs(PLAIN, [(4, true), (4, false)], (Anomaly, "latest-fell"), latest);
+    assert_only_bad_is_found(PLAIN, [(3, false), (5, false)], (Anomaly, "latest-fell"), latest);
+    assert_only_bad_is_found(PLAIN, [(4, true), (4, false)], (Anomaly, "latest-fell"), latest);
 }
 
 #[test]
 fn an_epoch_ends_after_what_was_committed_in_it() {
-    differs(PLAIN, [3, 4], (Anomaly, "epoch-cut"), |history, epoch| {
+    assert_only_bad_is_found(PLAIN, [3, 4], (Anomaly, "epoch-cut"), |history, epoch| {
         history.ledger().record_high_watermark(4, 9);
         let sent = history.now();
         history.ledger().check_epoch_end(epoch, 8, sent);
@@ -357,7 +373,7 @@ fn an_epoch_ends_after_what_was_committed_in_it() {
 #[test]
 fn a_lookup_by_time_finds_the_first_record() {
     for bad in [(0, 1000), (1, 3001), (2, 5000)] {
-        differs(
+        assert_only_bad_is_found(
             PLAIN,
             [(1, 3000), bad],
             (Anomaly, "wrong-time"),
@@ -378,9 +394,9 @@ fn the_cleaner_removes_only_what_is_superseded_or_expired() {
         history.write(&keys[2..], 2);
     };
     let found = (Lost, "compacted-too-much");
-    differs(COMPACTED, [[1, 1, 2], [1, 2, 1]], found, clean);
-    differs(COMPACTED, [[1, -1, 2], [-1, 2, 2]], found, clean);
-    differs(EXPIRING, [[-1, 2, 2], [1, 2, 2]], found, clean);
+    assert_only_bad_is_found(COMPACTED, [[1, 1, 2], [1, 2, 1]], found, clean);
+    assert_only_bad_is_found(COMPACTED, [[1, -1, 2], [-1, 2, 2]], found, clean);
+    assert_only_bad_is_found(EXPIRING, [[-1, 2, 2], [1, 2, 2]], found, clean);
 }
 
 #[test]
@@ -390,23 +406,43 @@ fn a_whole_log_gives_each_key_its_last_value() {
         let records = history.log(batches).records;
         history.ledger().check_last_values(1, 0..4, &records);
     };
-    differs(EXPIRING, [&[(3, 3)][..], &[(0, 0), (3, 3)]], (Lost, "deleted-key-back"), read);
-    differs(EXPIRING, [&[(3, 3)][..], &[(2, 2)]], (Lost, "last-value-missing"), read);
-    differs(COMPACTED, [&[(1, 1), (3, 3)][..], &[(3, 3)]], (Lost, "last-value-missing"), read);
+    assert_only_bad_is_found(
+        EXPIRING,
+        [&[(3, 3)][..], &[(0, 0), (3, 3)]],
+        (Lost, "deleted-key-back"),
+        read,
+    );
+    assert_only_bad_is_found(
+        EXPIRING,
+        [&[(3, 3)][..], &[(2, 2)]],
+        (Lost, "last-value-missing"),
+        read,
+    );
+    assert_only_bad_is_found(
+        COMPACTED,
+        [&[(1, 1), (3, 3)][..], &[(3, 3)]],
+        (Lost, "last-value-missing"),
+        read,
+    );
 }
 
 #[test]
 fn a_requested_deletion_excuses_a_missing_key_only_after_a_failure() {
-    differs(COMPACTED, [true, false], (Lost, "last-value-missing"), |history, has_failed| {
-        history.write(&[1], 0);
-        history.write(&[2], 1);
-        history.delete(Some(1), None);
-        if has_failed {
-            history.destroy(0, 2, Vec::new());
-        }
-        let records = history.log(&[(1, 1)]).records;
-        history.ledger().check_last_values(1, 0..2, &records);
-    });
+    assert_only_bad_is_found(
+        COMPACTED,
+        [true, false],
+        (Lost, "last-value-missing"),
+        |history, has_failed| {
+            history.write(&[1], 0);
+            history.write(&[2], 1);
+            history.delete(Some(1), None);
+            if has_failed {
+                history.destroy(0, 2, Vec::new());
+            }
+            let records = history.log(&[(1, 1)]).records;
+            history.ledger().check_last_values(1, 0..2, &records);
+        },
+    );
 }
 
 #[test]
@@ -429,22 +465,47 @@ fn only_the_first_batch_of_a_fetch_exceeds_its_limits() {
         history.judge.verdict.check_fetch_size(1, 150, &shares.map(share));
     };
     let found = (Anomaly, "fetch-too-large");
-    differs(PLAIN, [[(9, 900, 1), (9, 0, 0)], [(9, 900, 1), (9, 9, 1)]], found, fetch);
-    differs(PLAIN, [[(9, 120, 1), (9, 30, 1)], [(9, 30, 1), (9, 120, 1)]], found, fetch);
-    differs(PLAIN, [[(9, 100, 2), (9, 50, 1)], [(9, 101, 2), (9, 0, 0)]], found, fetch);
+    assert_only_bad_is_found(
+        PLAIN,
+        [[(9, 900, 1), (9, 0, 0)], [(9, 900, 1), (9, 9, 1)]],
+        found,
+        fetch,
+    );
+    assert_only_bad_is_found(
+        PLAIN,
+        [[(9, 120, 1), (9, 30, 1)], [(9, 30, 1), (9, 120, 1)]],
+        found,
+        fetch,
+    );
+    assert_only_bad_is_found(
+        PLAIN,
+        [[(9, 100, 2), (9, 50, 1)], [(9, 101, 2), (9, 0, 0)]],
+        found,
+        fetch,
+    );
     let found = (Anomaly, "fetch-starved");
-    differs(PLAIN, [[(0, 0, 0), (9, 900, 1)], [(9, 0, 0), (9, 900, 1)]], found, fetch);
+    assert_only_bad_is_found(
+        PLAIN,
+        [[(0, 0, 0), (9, 900, 1)], [(9, 0, 0), (9, 900, 1)]],
+        found,
+        fetch,
+    );
 }
 
 #[test]
 fn a_generation_has_one_assignment() {
     for bad in ["b 8", "a 7", ""] {
-        differs(PLAIN, ["b 7", bad], (Anomaly, "two-assignments"), |history, assignment| {
-            history.judge.check_assignment("g", 1, "a", "a 7");
-            history.judge.check_assignment("g", 1, "b", assignment);
-        });
+        assert_only_bad_is_found(
+            PLAIN,
+            ["b 7", bad],
+            (Anomaly, "two-assignments"),
+            |history, assignment| {
+                history.judge.check_assignment("g", 1, "a", "a 7");
+                history.judge.check_assignment("g", 1, "b", assignment);
+            },
+        );
     }
-    differs(PLAIN, [2, 1], (Anomaly, "fenced-commit"), |history, generation| {
+    assert_only_bad_is_found(PLAIN, [2, 1], (Anomaly, "fenced-commit"), |history, generation| {
         history.judge.check_assignment("g", 2, "a", "a 7");
         history.commit(generation, ErrorCode::None);
     });
@@ -459,16 +520,16 @@ fn a_group_has_its_last_acknowledged_offset() {
         }
         history.judge.check_fetched_offset("g", 0, offset, Duration::from_secs(as_of));
     };
-    differs(PLAIN, [(2, 9), (1, 9)], (Lost, "commit-lost"), fetch);
-    differs(PLAIN, [(-1, 1), (-1, 3)], (Lost, "commit-lost"), fetch);
-    differs(PLAIN, [(0, 9), (3, 9)], (Anomaly, "commit-invented"), fetch);
-    differs(PLAIN, [(1, 3), (4, 3)], (Anomaly, "commit-invented"), fetch);
+    assert_only_bad_is_found(PLAIN, [(2, 9), (1, 9)], (Lost, "commit-lost"), fetch);
+    assert_only_bad_is_found(PLAIN, [(-1, 1), (-1, 3)], (Lost, "commit-lost"), fetch);
+    assert_only_bad_is_found(PLAIN, [(0, 9), (3, 9)], (Anomaly, "commit-invented"), fetch);
+    assert_only_bad_is_found(PLAIN, [(1, 3), (4, 3)], (Anomaly, "commit-invented"), fetch);
 }
 
 #[test]
 fn only_the_offsets_of_destroyed_records_are_given_out_again_and_only_once() {
     for bad in [[0, 1], [1, 1]] {
-        differs(PLAIN, [[1, 2], bad], (Lost, "two-values"), |history, bases| {
+        assert_only_bad_is_found(PLAIN, [[1, 2], bad], (Lost, "two-values"), |history, bases| {
             history.write(&[1], 0);
             history.write(&[1], 1);
             history.destroy(0, 1, Vec::new());
@@ -481,7 +542,7 @@ fn only_the_offsets_of_destroyed_records_are_given_out_again_and_only_once() {
 
 #[test]
 fn a_log_starts_no_later_than_its_destroyed_front_ends() {
-    differs(PLAIN, [3, 4], (Anomaly, "start-too-high"), |history, start| {
+    assert_only_bad_is_found(PLAIN, [3, 4], (Anomaly, "start-too-high"), |history, start| {
         history.write(&[1], 0);
         history.destroy_front(3, 1);
         history.starts_at(0, start);
@@ -490,7 +551,7 @@ fn a_log_starts_no_later_than_its_destroyed_front_ends() {
 
 #[test]
 fn a_producer_is_forgotten_only_if_the_destroyed_front_had_its_last_batch() {
-    differs(PLAIN, [2, 1], (Anomaly, "sequence-gap"), |history, start| {
+    assert_only_bad_is_found(PLAIN, [2, 1], (Anomaly, "sequence-gap"), |history, start| {
         let batches = [0, 1, 3].map(|sequence| history.sequence(0, sequence));
         history.poll(0, &[(batches[0], 0), (batches[1], 1)]);
         history.destroy_front(start, 2);
@@ -501,18 +562,23 @@ fn a_producer_is_forgotten_only_if_the_destroyed_front_had_its_last_batch() {
 #[test]
 fn a_producer_goes_on_after_its_last_batch_that_survived() {
     for good in [(1, 1), (0, 2)] {
-        differs(PLAIN, [good, (1, 2)], (Anomaly, "sequence-gap"), |history, (end, next)| {
-            let batches = [0, 1, 2].map(|sequence| history.sequence(0, sequence));
-            history.poll(0, &[(batches[0], 0), (batches[1], 1)]);
-            history.destroy(0, end, Vec::new());
-            history.ledger().acknowledged(batches[next], end);
-        });
+        assert_only_bad_is_found(
+            PLAIN,
+            [good, (1, 2)],
+            (Anomaly, "sequence-gap"),
+            |history, (end, next)| {
+                let batches = [0, 1, 2].map(|sequence| history.sequence(0, sequence));
+                history.poll(0, &[(batches[0], 0), (batches[1], 1)]);
+                history.destroy(0, end, Vec::new());
+                history.ledger().acknowledged(batches[next], end);
+            },
+        );
     }
 }
 
 #[test]
 fn a_group_has_its_last_offset_that_survived() {
-    differs(PLAIN, [1, 0], (Lost, "commit-lost"), |history, offset| {
+    assert_only_bad_is_found(PLAIN, [1, 0], (Lost, "commit-lost"), |history, offset| {
         (0..3).for_each(|_| history.commit(1, ErrorCode::None));
         let (key, value) = (Some(&[0, 1][..]), Some(&[0, 4, 0, 0, 0, 0, 0, 0, 0, 1][..]));
         let left = batch::build(&[batch::NewRecord { key, value, ..Default::default() }]);
@@ -523,24 +589,29 @@ fn a_group_has_its_last_offset_that_survived() {
 
 #[test]
 fn ids_are_not_reused_or_replaced() {
-    differs(PLAIN, [2, 1], (Anomaly, "producer-id-reused"), |history, id| {
+    assert_only_bad_is_found(PLAIN, [2, 1], (Anomaly, "producer-id-reused"), |history, id| {
         history.judge.check_producer_id(1);
         history.judge.check_producer_id(id);
     });
-    differs(PLAIN, [true, false], (Anomaly, "topic-replaced"), |history, is_deleted| {
-        history.judge.identify(0, TopicId([1; 16]));
-        if is_deleted {
-            history.judge.begin_incarnation(0);
-        }
-        assert_eq!(history.judge.identify(0, TopicId([2; 16])), is_deleted.then_some(1));
-    });
+    assert_only_bad_is_found(
+        PLAIN,
+        [true, false],
+        (Anomaly, "topic-replaced"),
+        |history, is_deleted| {
+            history.judge.identify(0, TopicId([1; 16]));
+            if is_deleted {
+                history.judge.begin_incarnation(0);
+            }
+            assert_eq!(history.judge.identify(0, TopicId([2; 16])), is_deleted.then_some(1));
+        },
+    );
 }
 
 #[test]
 fn a_gap_is_excused_only_beyond_the_limit_on_producers() {
     let limits = [(klog_host::Limit::Producers, 2)].into();
     klog_host::limit::lowered(&limits, || {
-        differs(PLAIN, [3, 2], (Anomaly, "sequence-gap"), |history, producers| {
+        assert_only_bad_is_found(PLAIN, [3, 2], (Anomaly, "sequence-gap"), |history, producers| {
             for producer in 1..=producers {
                 let stamp = Stamp { producer, epoch: 0, sequence: i32::from(producer == 2) };
                 let batch = history.send(&[1], Some(stamp));

@@ -1,5 +1,10 @@
 //! The jobs in which several brokers are down at once. Each is stopped cleanly while it is in
 //! sync, so every partition must serve soon after a majority of the voters is back.
+//!
+//! A *job* is a task of the operator in a simulated run without failures. `Restart` says what a
+//! broker finds when it returns: a rebooted machine or a new container, and perhaps a slow name
+//! server, or one that lacks its name for a while. `peace` reports every warning or election that
+//! its current `Cause` does not explain. A method that returns `None` has recorded a finding.
 
 use std::time::Duration;
 
@@ -22,6 +27,7 @@ const SOON: Duration = Duration::from_secs(15);
 const PROBE: Duration = Duration::from_secs(3);
 
 impl Operator<'_> {
+    /// Switches one machine off, and restarts each other broker in turn while it is away.
     pub(super) async fn reboot_others(&self, away: MachineId, restart: Restart) -> Option<()> {
         self.begin_outage(restart);
         self.stop(away, Restart { is_reboot: true, ..restart }).await;
@@ -37,6 +43,7 @@ impl Operator<'_> {
         self.end_outage().await
     }
 
+    /// Stops all brokers one by one, and starts them in another order. `order` seeds both orders.
     pub(super) async fn restart_site(
         &self,
         order: u32,
@@ -54,6 +61,8 @@ impl Operator<'_> {
         // which a partition may wait.
         let left_off = if leaves_one_off { Some(stopped.remove(0)) } else { None };
         let returning = shuffled(stopped, rng);
+
+        // Sometimes the first broker waits for the quorum in vain, and its container is restarted.
         if rng.ratio(1, 2) {
             self.start(returning[0], restart);
             self.cluster.host.sleep(PROBE).await;

@@ -1,4 +1,7 @@
 //! The operations that every client runs, and their expected results.
+//!
+//! A *driver* is a small program around one Kafka client library. It takes requests as JSON arrays,
+//! such as `["produce", topic, codec, records]`. Each topic has three partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -52,7 +55,7 @@ impl Client {
         for name in [topic, &other] {
             driver.ask::<()>(&json!(["create", name, "flush.ms", "70000"]));
         }
-        driver.ask_until(&json!(["topics"]), |all: &Vec<String>| all.contains(&other));
+        driver.ask_until(&json!(["topics"]), |topics: &Vec<String>| topics.contains(&other));
 
         let setting = json!(["setting", topic, "flush.ms"]);
         driver.ask_until(&setting, |value: &String| value == "70000");
@@ -60,7 +63,7 @@ impl Client {
         driver.ask_until(&setting, |value: &String| value == "80000");
 
         driver.ask::<()>(&json!(["delete", other]));
-        driver.ask_until(&json!(["topics"]), |all: &Vec<String>| !all.contains(&other));
+        driver.ask_until(&json!(["topics"]), |topics: &Vec<String>| !topics.contains(&other));
     }
 
     /// Waits until the set of leaders is `brokers`, and each ISR has `brokers.len()` members.

@@ -24,6 +24,8 @@ fn clients_log_in_over_tls_and_have_no_error_in_a_rolling_restart() {
     let dir = temporary.path();
     let ports = reserved.each_ref().map(|port| port.address.port());
     configure(dir, ports);
+    // Each broker has three ports. The first three use SASL, the next three are the quorum's, and
+    // the last three take a client's certificate.
     let servers = server_list(&ports[..3]);
     let by_certificate = server_list(&ports[6..]);
     a_host_that_the_certificate_does_not_name_is_refused(dir);
@@ -173,11 +175,11 @@ fn strangers_are_refused(dir: &Path, servers: &str, ports: [u16; 2]) {
 
     // Use TLS 1.2, where the handshake itself fails if the client's certificate is rejected.
     let is_accepted = |port: u16, name: Option<&str>| {
-        let own = match name {
+        let identity = match name {
             Some(name) => format!("-cert {name}.pem -key {name}.key"),
             None => String::new(),
         };
-        let arguments = format!("s_client -tls1_2 -connect localhost:{port} {own}");
+        let arguments = format!("s_client -tls1_2 -connect localhost:{port} {identity}");
         let mut openssl = Command::new("openssl");
         openssl.args(arguments.split_whitespace()).current_dir(dir);
         openssl.output().unwrap().status.success()

@@ -14,6 +14,7 @@ impl Tools {
         Self(driver::start("java", servers, None))
     }
 
+    /// Runs the tool with this class name on the topic `tools`, and returns what it prints.
     fn run(&mut self, tool: &str, arguments: &str, input: &str) -> String {
         self.0.ask(&json!(["tool", tool, format!("--topic tools {arguments}").trim(), input]))
     }
@@ -55,9 +56,11 @@ impl Tools {
         let request = json!(["tool", GROUPS, format!("--describe --group {group}"), ""]);
         self.0.ask_until(&request, |printed: &String| {
             let words = printed.split_whitespace().collect::<Vec<_>>().join(" ");
-            let row = |(index, at)| format!("{group} {group} {index} {at} {at} 0 ");
-            let has = |row: String| words.contains(&row) && !words.contains(&(row + "- "));
-            offsets.iter().enumerate().map(row).all(has)
+            // The columns are the group, the topic of the same name, the partition, the committed
+            // offset, the log end and the lag. A dash after them means that no member has it.
+            let row = |(index, offset)| format!("{group} {group} {index} {offset} {offset} 0 ");
+            let is_assigned = |row: String| words.contains(&row) && !words.contains(&(row + "- "));
+            offsets.iter().enumerate().map(row).all(is_assigned)
         });
     }
 
@@ -85,10 +88,12 @@ impl Tools {
         self.run("LeaderElectionCommand", "--partition 0 --election-type preferred", "");
         self.until_it_prints("TopicCommand", "--describe", "Leader: 1\t");
         assert_eq!(self.run("GetOffsetShell", "", ""), "tools:0:1003\n");
+
         let deleted: String = self.0.ask(&json!(["tool", GROUPS, "--delete --group tools", ""]));
         assert!(deleted.contains("was successful"), "{deleted}");
         let groups: String = self.0.ask(&json!(["tool", GROUPS, "--list", ""]));
         assert!(groups.contains("java\n") && !groups.contains("tools"), "{groups}");
+
         self.run("TopicCommand", "--delete", "");
         let list = json!(["tool", "TopicCommand", "--list", ""]);
         self.0.ask_until(&list, |all: &String| all.contains("java\n") && !all.contains("tools"));

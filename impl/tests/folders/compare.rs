@@ -1,4 +1,9 @@
 //! `klog compare` on replicas that have diverged, lag, or are compacted differently.
+//!
+//! `batch_at(base, epoch, records)` builds a batch, and `klog` runs the program and returns its
+//! exit code, standard output and standard error. In the report, a *range* is a run of offsets that
+//! only some replicas have, with their indexes and what becomes of those records. A *cut* is the
+//! offset to which one replica would truncate if it followed another.
 
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
@@ -23,10 +28,10 @@ fn compared(folder: &TempDir, names: &str) -> (i32, Value, Value) {
     let paths: String =
         names.chars().flat_map(|name| [name.to_string(), "/orders-0 ".into()]).collect();
     let (code, out, err) = klog(folder.path(), &format!("compare {paths}--format json"));
-    let all: Value = serde_json::from_str(&out).expect(&err);
+    let report: Value = serde_json::from_str(&out).expect(&err);
 
-    let list = |name: &str, of: fn(&Value) -> Value| {
-        all[name].as_array().unwrap().iter().map(of).collect()
+    let list = |name: &str, convert: fn(&Value) -> Value| {
+        report[name].as_array().unwrap().iter().map(convert).collect()
     };
     let range = |range: &Value| json!([range["first"], range["last"], range["on"], range["fate"]]);
     (code, list("ranges", range), list("cuts", |cut| cut["offset"].clone()))
@@ -146,12 +151,12 @@ fn an_open_transaction_is_marked_in_the_table_and_in_the_export() {
 #[test]
 fn a_link_finds_its_high_watermark_and_a_renamed_copy_says_that_it_has_none() {
     let folder = after_an_unclean_election();
-    let at = |name| folder.path().join(name);
-    std::os::unix::fs::symlink("a/orders-0", at("link")).unwrap();
+    let path_of = |name| folder.path().join(name);
+    std::os::unix::fs::symlink("a/orders-0", path_of("link")).unwrap();
     let out = klog(folder.path(), "compare link b/orders-0").1;
     assert!(out.contains("Committed records that the leader lacks: 3."), "{out}");
 
-    write(&at("copy"), &files(&at("a/orders-0")));
+    write(&path_of("copy"), &files(&path_of("a/orders-0")));
     let out = klog(folder.path(), "compare copy b/orders-0").1;
     assert!(out.contains("lacks: 4. Any may have been committed: copy has no high"), "{out}");
 }

@@ -47,14 +47,18 @@ fn read(files: &Files, accept_loss: bool) -> Result<Started, (String, Files)> {
 fn no_damage_loses_an_acknowledged_record_in_silence() {
     let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[26; 32]);
     let mut outcomes = BTreeMap::<&str, u32>::new();
+    // The two bits of `kind` select the four kinds of folder.
     for kind in 0..4 {
         let is_compacted = kind & 1 != 0;
         let is_clean = kind & 2 != 0;
         let good = original(is_compacted, is_clean);
-        let all = records(&read(&good, false).unwrap().logs[&orders()].log);
+        let original_records = records(&read(&good, false).unwrap().logs[&orders()].log);
         for _ in 0..250 {
             let mut bad = good.clone();
             let what = format!("folder {kind}: {}", damage(&mut bad, &mut rng));
+
+            // A refusal must change nothing, and must say where the damage is. If it offers
+            // `--accept-loss`, the test goes on with that.
             let (started, outcome) = match read(&bad, false) {
                 Ok(started) => (started, "opened"),
                 Err((error, after)) => {
@@ -72,9 +76,10 @@ fn no_damage_loses_an_acknowledged_record_in_silence() {
                 }
             };
 
+            // A committed record may be gone only with a note, and with an unclean start.
             let log = &started.logs[&orders()].log;
             let left = records(log);
-            let is_gone = all
+            let is_gone = original_records
                 .iter()
                 .any(|record @ (offset, _)| *offset < HIGH_WATERMARK && !left.contains(record));
             let is_reported = !started.notes.is_empty() && started.clean_shutdown.is_none();
@@ -83,8 +88,11 @@ fn no_damage_loses_an_acknowledged_record_in_silence() {
             let is_deletion = what.contains("log-start") && what.contains("flipped");
             assert!(is_reported || !is_gone || is_deletion, "{what}: {:?}", started.notes);
             for record @ (offset, _) in &left {
-                // The original log starts at offset 3, so `all` has no earlier record.
-                assert!(*offset < 3 || all.contains(record), "{what}: a record has changed");
+                // The original log starts at offset 3, so it has no earlier record.
+                assert!(
+                    *offset < 3 || original_records.contains(record),
+                    "{what}: a record has changed"
+                );
             }
 
             let outcome =

@@ -18,14 +18,14 @@ pub fn damage(files: &mut Files, rng: &mut TestRng) -> String {
     let name = names[below(names.len())].clone();
 
     let bytes = files.get_mut(&name).unwrap();
-    let at = below(bytes.len());
+    let position = below(bytes.len());
     // An empty file can only be removed.
     let kind = if bytes.is_empty() { 3 } else { below(4) };
     match kind {
-        0 => bytes.truncate(at),
-        1 => bytes[at] ^= 1 << below(8),
-        2 => bytes.iter_mut().skip(at).take(1 + below(200)).for_each(|byte| *byte = 0),
+        0 => bytes.truncate(position),
+        1 => bytes[position] ^= 1 << below(8),
+        2 => bytes.iter_mut().skip(position).take(1 + below(200)).for_each(|byte| *byte = 0),
         _ => drop(files.remove(&name)),
     }
-    format!("{} {} at {at}", name.display(), ["cut", "flipped", "zeroed", "missing"][kind])
+    format!("{} {} at {position}", name.display(), ["cut", "flipped", "zeroed", "missing"][kind])
 }

@@ -17,7 +17,8 @@ fn is_refused_to_another_process(folder: &std::path::Path) -> bool {
 #[test]
 fn a_second_lock_in_this_process_is_refused_and_does_not_release_the_first() {
     let root = tempdir().unwrap();
-    let (folder, link) = (root.path().join("data"), root.path().join("link"));
+    let folder = root.path().join("data");
+    let link = root.path().join("link");
     let first = create(&folder);
     std::os::unix::fs::symlink(&folder, &link).unwrap();
     for path in [&folder, &link] {

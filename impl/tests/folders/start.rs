@@ -1,4 +1,9 @@
 //! Startup on a data folder: Kafka's layout, migration, unclean shutdowns and refusals to start.
+//!
+//! `create` makes a data folder with the log `orders-0`, `append(log, epoch, batches)` adds batches
+//! of two records, and `start` opens a folder as a broker does. `klog` runs the program, and
+//! returns its exit code, standard output and standard error. The *marker* is the file
+//! `.kafka_cleanshutdown`.
 
 use klog::storage::data::layout::Identity;
 use tempfile::tempdir;

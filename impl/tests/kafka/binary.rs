@@ -15,7 +15,9 @@ pub fn klog(command: &str, paths: &[&Path], options: &[&str]) -> Output {
 /// Returns a command's standard output, or its status and error if it failed.
 pub fn printed(output: Output) -> Result<String, String> {
     let tells_of_loss = String::from_utf8_lossy(&output.stderr).contains(" gone");
-    if output.status.code() == Some(tells_of_loss.into()) {
+    // A command that reports lost records exits with 1, although it has done its job.
+    let expected_code = i32::from(tells_of_loss);
+    if output.status.code() == Some(expected_code) {
         return Ok(String::from_utf8(output.stdout).unwrap());
     }
     Err(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim()))

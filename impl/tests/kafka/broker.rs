@@ -12,14 +12,17 @@ use serde_json::{Value, json};
 
 use crate::binary::{difference, list};
 use crate::java::{self, Kafka};
-use crate::support::{Client, Process, TOPIC, alone, eventually, klog, signal};
+use crate::support::{Client, Process, TOPIC, eventually, klog, signal, single_broker_settings};
 use crate::{files, folders};
 
 const SERVE: [&str; 3] = ["serve", "--config", "settings"];
 
 fn configure(dir: &Path, data: &Path, more: &str) {
-    fs::write(dir.join("settings"), alone(data, &format!("klog.log.partitions=false\n{more}")))
-        .unwrap();
+    fs::write(
+        dir.join("settings"),
+        single_broker_settings(data, &format!("klog.log.partitions=false\n{more}")),
+    )
+    .unwrap();
 }
 
 fn serve(dir: &Path) -> (Process, String) {
@@ -43,10 +46,10 @@ pub fn takes_over(kafka: &mut Kafka, written: &Path) {
     assert!(code != 0 && said.contains("has an aborted or open transaction"), "{said}");
 
     let served = kafka.ask(&json!(["drop transactions", data]));
-    for life in 0..2 {
+    for start_number in 0..2 {
         let (broker, address) = serve(&dir);
         let read = kafka.ask(&json!(["consume", address]));
-        assert_eq!(difference(&served, &read), None, "life {life}");
+        assert_eq!(difference(&served, &read), None, "life {start_number}");
 
         let ask =
             |command: &[&str]| klog(&dir, &[command, &["--bootstrap-server", &address]].concat()).1;
@@ -107,7 +110,7 @@ fn copy_while_paused(pid: u32, data: &Path, moments: &[PathBuf]) {
     for moment in moments {
         let before = files::names(&partition);
         eventually("it works", || (files::names(&partition) != before).then_some(()));
-        crate::support::stop(pid);
+        crate::support::suspend(pid);
         fs::create_dir(moment).unwrap();
         files::copy(&partition, &moment.join("orders-0"));
         signal(pid, Signal::CONT);

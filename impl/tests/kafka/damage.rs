@@ -1,6 +1,10 @@
 //! Corrupts a partition that Kafka wrote in a thousand seeded ways, and compares klog's recovery
 //! with Kafka's. Checkpoint files are not corrupted, because one bad line would stop the whole
 //! broker. `tests/folders` covers corrupt checkpoints.
+//!
+//! `kafka.ask` sends a request to the Java program that runs Kafka. `blank` creates a data folder
+//! with a sample partition and this many others, and `serve` returns what a broker serves from a
+//! folder.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -50,13 +54,13 @@ fn damage_in(partition: &Path, rng: &mut TestRng) -> String {
     let mut names = files::names(partition);
     names.retain(|name| name.starts_with('0'));
     let read = |name: &String| (name.into(), fs::read(partition.join(name)).unwrap());
-    let mut all: Files = names.iter().map(read).collect();
+    let mut contents: Files = names.iter().map(read).collect();
     for name in names {
         fs::remove_file(partition.join(name)).unwrap();
     }
 
-    let what = damage(&mut all, rng);
-    for (name, bytes) in all {
+    let what = damage(&mut contents, rng);
+    for (name, bytes) in contents {
         fs::write(partition.join(name), bytes).unwrap();
     }
     what
@@ -72,6 +76,7 @@ fn damage_is_repaired_as_kafka_repairs_it_or_refused() {
     let sample = data.join("sample-0");
     let whole = recover(&sample, &scratch).log;
 
+    // Give each partition a damaged copy of the sample, and note what klog recovers from it.
     let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[26; 32]);
     let mut cases = Vec::new();
     for name in (0..DAMAGES).map(|number| format!("blank-{number}")) {
@@ -90,6 +95,7 @@ fn damage_is_repaired_as_kafka_repairs_it_or_refused() {
         cases.push((name, what, klog, is_unchecked));
     }
 
+    // Compare each case with what Kafka serves from the same files.
     let served = kafka.ask(&json!(["serve", data]))["read_uncommitted"].take();
     let mut outcomes = BTreeMap::<&str, usize>::new();
     let mut failures = Vec::new();
@@ -123,5 +129,6 @@ fn damage_is_repaired_as_kafka_repairs_it_or_refused() {
 
     println!("{outcomes:#?}");
     assert_eq!(failures.join("\n"), "");
+    // Each of the five acceptable outcomes must have occurred.
     assert_eq!(outcomes.len(), 5);
 }

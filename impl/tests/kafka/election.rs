@@ -1,5 +1,10 @@
 //! Runs `klog compare` on the logs of the old and the new leader after an unclean election in
 //! Kafka.
+//!
+//! The Java program that runs Kafka stages the election, and returns a *story*: the data folders of
+//! the `old` and the `elected` leader, and what a consumer read `before` and `after`. The *sides*
+//! of a partition are its two folders in that order. A *cut* is the offset to which a follower
+//! truncates.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -96,7 +101,7 @@ fn check_exports(kafka: &mut Kafka, sides: &[PathBuf; 2], lost: &[Value]) {
         assert_eq!(compare(sides, &["--export", file.to_str().unwrap()]).0, Some(1));
         fs::read(file).unwrap()
     };
-    let only = |fields: &[&str]| {
+    let lost_with_fields = |fields: &[&str]| {
         let part =
             |record: &Value| fields.iter().map(|&name| (name, record[name].clone())).collect();
         lost.iter().map::<Value, _>(part).collect::<Value>()
@@ -104,7 +109,7 @@ fn check_exports(kafka: &mut Kafka, sides: &[PathBuf; 2], lost: &[Value]) {
 
     let lines = String::from_utf8(export("lost.jsonl")).unwrap();
     let records = lines.lines().map(|line| binary::record(&serde_json::from_str(line).unwrap()));
-    let whole = only(&["offset", "timestamp", "key", "value", "headers"]);
+    let whole = lost_with_fields(&["offset", "timestamp", "key", "value", "headers"]);
     assert_eq!(difference(&whole, &records.collect()), None);
 
     // The exported segment is the tail of the old leader's log, and Kafka can read it.
@@ -122,7 +127,7 @@ fn check_exports(kafka: &mut Kafka, sides: &[PathBuf; 2], lost: &[Value]) {
     let batches = dump_log_segments::batches(&name, printed[&name].as_str().unwrap());
     let records = batches.iter().flat_map(|batch| list(&batch["contents"])).cloned();
     assert_eq!(
-        difference(&only(&["offset", "timestamp", "key", "value"]), &records.collect()),
+        difference(&lost_with_fields(&["offset", "timestamp", "key", "value"]), &records.collect()),
         None
     );
 }

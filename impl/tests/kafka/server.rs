@@ -1,4 +1,7 @@
 //! Connects a klog [`Node`] to loopback sockets.
+//!
+//! A `Node` is one replica without any I/O of its own. It takes frames, and returns the frames to
+//! send.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -61,10 +64,12 @@ impl Server {
 
     /// Runs one step of the node, and sends the resulting frames.
     pub fn step(&self, step: impl FnOnce(&mut State, i64, &mut Vec<Outgoing>)) {
-        let (mut state, mut out) = (self.state(), Vec::new());
+        let mut state = self.state();
+        let mut out = Vec::new();
         let now_ms = state.started.elapsed().as_millis() as i64;
         step(&mut state, now_ms, &mut out);
         state.node.complete_produces(now_ms, &mut out);
+
         for outgoing in out {
             let Outgoing::Frame { to, way, bytes } = outgoing else { panic!("{outgoing:?}") };
             if way == Direction::Request {
@@ -108,7 +113,8 @@ impl Server {
     }
 }
 
+/// Returns a request's API key and version, which follow the length of its frame.
 fn api(request: &[u8]) -> (i16, i16) {
-    let field = |at: usize| i16::from_be_bytes([request[at], request[at + 1]]);
+    let field = |position: usize| i16::from_be_bytes([request[position], request[position + 1]]);
     (field(4), field(6))
 }

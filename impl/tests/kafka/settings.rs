@@ -4,7 +4,7 @@ use klog::server::settings::{Settings, TopicConfig};
 use serde_json::json;
 
 use crate::java::{Kafka, LATEST};
-use crate::support::alone;
+use crate::support::single_broker_settings;
 
 #[test]
 #[ignore = "needs Java"]
@@ -13,7 +13,7 @@ fn every_setting_of_kafka_has_an_answer() {
     let defined = kafka.ask(&json!(["settings"]));
     let [of_broker, of_topic] = [0, 1].map(|index| defined[index].as_object().unwrap());
 
-    let required = alone("data".as_ref(), "");
+    let required = single_broker_settings("data".as_ref(), "");
     let mut refused = Vec::new();
     for (name, default) in of_broker {
         let text = format!("{name}={}\n{required}", default.as_str().unwrap_or_default());

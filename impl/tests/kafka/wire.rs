@@ -40,13 +40,13 @@ fn klog_follows_a_kafka_leader_and_kafka_follows_a_klog_leader() {
     // A node has one partition, so each topic gets a broker id of its own.
     for (id, topic) in (KAFKA + 1..).zip(topics) {
         let start = check_shape(&cluster, topic);
-        let mut story = Story::begin(&mut kafka, &cluster, id, topic);
-        let copied = story.klog_follows(start);
-        let copied_back = story.kafka_follows(start);
+        let mut pair = Pair::begin(&mut kafka, &cluster, id, topic);
+        let copied = pair.klog_follows(start);
+        let copied_back = pair.kafka_follows(start);
         println!("{topic}: from offset {start}, klog copied {copied} batches, Kafka {copied_back}");
 
-        let state = story.server.state();
-        let asks_offsets = |apis: &BTreeSet<_>| apis.iter().any(is(ApiId::ListOffsets));
+        let state = pair.server.state();
+        let asks_offsets = |apis: &BTreeSet<_>| apis.iter().any(has_api(ApiId::ListOffsets));
         assert_eq!(asks_offsets(&state.sent), start > 0, "{topic}: klog sent {:?}", state.sent);
         assert_eq!(asks_offsets(&state.received), start > 0, "{topic}: got {:?}", state.received);
         received.extend(&state.received);
@@ -58,7 +58,7 @@ fn klog_follows_a_kafka_leader_and_kafka_follows_a_klog_leader() {
     {
         let versions = |apis: &BTreeSet<_>| {
             apis.iter()
-                .filter(|request| is(api)(request))
+                .filter(|request| has_api(api)(request))
                 .map(|(_, version)| *version)
                 .collect::<Vec<_>>()
         };
@@ -81,6 +81,7 @@ fn check_shape(cluster: &Value, topic: &str) -> u64 {
     let base = |batch: &[u8]| u64::from_be_bytes(batch[..8].try_into().unwrap());
     let has_gap = !batches.is_sorted_by(|(last, _), (_, next)| last + 1 >= base(next));
     let starts_within = batches.iter().any(|(last, batch)| base(batch) < start && start <= *last);
+    // The codec is in the low three bits of a batch's attributes.
     let codecs: BTreeSet<u8> = batches.iter().map(|(_, batch)| batch[22] & 7).collect();
 
     assert_eq!(start > 0, topic.starts_with("starts"), "{topic}");
@@ -91,12 +92,12 @@ fn check_shape(cluster: &Value, topic: &str) -> u64 {
 }
 
 /// Tests whether a request, given as its API key and version, belongs to this API.
-fn is(api: ApiId) -> impl Fn(&(i16, i16)) -> bool {
+fn has_api(api: ApiId) -> impl Fn(&(i16, i16)) -> bool {
     move |(key, _)| *key == api.key()
 }
 
 /// A topic that has one replica on Kafka and one on klog.
-struct Story<'a> {
+struct Pair<'a> {
     kafka: &'a mut Kafka,
     id: i32,
     topic: &'a str,
@@ -106,7 +107,7 @@ struct Story<'a> {
     klogs_folder: PathBuf,
 }
 
-impl<'a> Story<'a> {
+impl<'a> Pair<'a> {
     fn begin(kafka: &'a mut Kafka, cluster: &Value, id: i32, topic: &'a str) -> Self {
         let text = |name: &str| cluster[name].as_str().unwrap().to_owned();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -225,6 +226,7 @@ impl<'a> Story<'a> {
         let record = NewRecord { key: Some(b"klog"), value: Some(b"led"), ..NewRecord::default() };
         // Reuse the log's last timestamp, so that Kafka's retention does not delete the record.
         let (_, newest) = files::batches(&self.klogs_folder).pop().unwrap();
+        // These bytes of a batch are its max timestamp.
         let timestamp = i64::from_be_bytes(newest[35..43].try_into().unwrap());
         let records = batch::build(&[NewRecord { timestamp, ..record }]).unwrap();
         let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&records) }];

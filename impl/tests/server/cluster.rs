@@ -6,19 +6,34 @@ use klog::types::ErrorCode;
 use rustix::process::Signal;
 use tempfile::tempdir;
 
-use crate::support::{Client, Process, TOPIC, eventually, klog, signal, stop, thread_states};
+use crate::support::{Client, Process, TOPIC, eventually, klog, signal, suspend, thread_states};
 
-/// Starts three brokers with [`TOPIC`]. Returns the cluster, and each broker's address and pid.
-pub fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<(String, u32)>) {
+/// A running broker.
+#[derive(Clone, Default)]
+pub struct BrokerHandle {
+    pub address: String,
+    pub pid: u32,
+}
+
+impl BrokerHandle {
+    /// Returns a handle without a pid, for a broker that the test does not signal through it.
+    pub fn at(address: String) -> Self {
+        Self { address, pid: 0 }
+    }
+}
+
+/// Starts three brokers with [`TOPIC`]. Returns the cluster, and its brokers in the order of their
+/// ids.
+pub fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<BrokerHandle>) {
     let mut arguments = vec!["cluster", "--nodes", "3", "--port", "0"];
     arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
     let mut cluster = Process::start(dir, &arguments);
     let brokers = [1, 2, 3].map(|id| {
         let line = cluster.line(&format!("broker {id} on "));
         let words: Vec<_> = line.split([' ', ',']).collect();
-        (words[3].to_owned(), words[6].parse().unwrap())
+        BrokerHandle { address: words[3].to_owned(), pid: words[6].parse().unwrap() }
     });
-    let addresses = brokers.clone().map(|(address, _)| address).join(",");
+    let addresses = brokers.clone().map(|broker| broker.address).join(",");
     assert_eq!(cluster.line("bootstrap"), format!("bootstrap.servers={addresses}"));
 
     // Exit code 69 means that the quorum was unavailable. After a restart the topic already exists.
@@ -36,35 +51,36 @@ pub fn restart(dir: &Path, cluster: &mut Process) -> Process {
 }
 
 /// Kills all brokers at once. They are paused first, so that none sees another one die.
-pub fn kill_all(cluster: &mut Process, brokers: &[(String, u32)]) {
-    for (_, pid) in brokers {
-        stop(*pid);
+pub fn kill_all(cluster: &mut Process, brokers: &[BrokerHandle]) {
+    for broker in brokers {
+        suspend(broker.pid);
     }
-    for (_, pid) in brokers {
-        signal(*pid, Signal::KILL);
+    for broker in brokers {
+        signal(broker.pid, Signal::KILL);
     }
     cluster.wait();
 }
 
 /// Produces a value, and returns the index of the broker that acknowledged it.
-pub fn produce(brokers: &[(String, u32)], value: &str) -> usize {
-    let acknowledges = |(address, _): &(String, u32)| Client::to(address).produce(0, value).is_ok();
+pub fn produce(brokers: &[BrokerHandle], value: &str) -> usize {
+    let acknowledges =
+        |broker: &BrokerHandle| Client::to(&broker.address).produce(0, value).is_ok();
     eventually("a leader acknowledges", || brokers.iter().position(acknowledges))
 }
 
 /// Waits until each broker's process is gone or a zombie.
-fn await_exit(brokers: &[(String, u32)]) {
+fn await_exit(brokers: &[BrokerHandle]) {
     let has_exited =
-        |(_, pid): &(String, u32)| thread_states(*pid).iter().all(|&state| state == 'Z');
+        |broker: &BrokerHandle| thread_states(broker.pid).iter().all(|&state| state == 'Z');
     eventually("no broker outlives its cluster", || brokers.iter().all(has_exited).then_some(()));
 }
 
 /// Waits until one of the brokers serves at least `count` values, and returns them.
-pub fn consume(brokers: &[(String, u32)], count: usize) -> Vec<String> {
-    let all = |(address, _): &(String, u32)| {
-        Client::to(address).consume().ok().filter(|values| values.len() >= count)
+pub fn consume(brokers: &[BrokerHandle], count: usize) -> Vec<String> {
+    let values_from = |broker: &BrokerHandle| {
+        Client::to(&broker.address).consume().ok().filter(|values| values.len() >= count)
     };
-    let mut values = eventually("a leader serves all", || brokers.iter().find_map(all));
+    let mut values = eventually("a leader serves all", || brokers.iter().find_map(values_from));
     // A record may have been appended twice if its produce request was retried.
     values.dedup();
     values
@@ -76,12 +92,15 @@ fn records_survive_a_killed_leader_and_a_restart_of_all() {
     // The session never expires, so only a refused connection can reveal the kill.
     let (mut cluster, mut brokers) = start(dir.path(), &["broker.session.timeout.ms=900000"]);
     let leader = produce(&brokers, "one");
-    let (killed_address, killed_pid) = brokers.remove(leader);
-    signal(killed_pid, Signal::KILL);
+    let killed = brokers.remove(leader);
+    signal(killed.pid, Signal::KILL);
     produce(&brokers, "two");
 
     let mut restarted = restart(dir.path(), &mut cluster);
-    assert_eq!(restarted.line("serves"), format!("broker {} serves {killed_address}", leader + 1));
+    assert_eq!(
+        restarted.line("serves"),
+        format!("broker {} serves {}", leader + 1, killed.address)
+    );
     let segment = |id| {
         std::fs::read(dir.path().join(format!("klog-data/broker-{id}/orders-0/{:020}.log", 0))).ok()
     };
@@ -112,10 +131,10 @@ fn a_produce_times_out_until_the_lag_check_drops_a_stopped_follower() {
     let settings = ["replica.lag.time.max.ms=1500", "broker.session.timeout.ms=900000"];
     let (cluster, brokers) = start(dir.path(), &settings);
     let leader = produce(&brokers, "one");
-    let mut client = Client::to(&brokers[leader].0);
-    let (_, follower) = brokers[(leader + 1) % 3];
+    let mut client = Client::to(&brokers[leader].address);
+    let follower = brokers[(leader + 1) % 3].pid;
 
-    stop(follower);
+    suspend(follower);
     client.send_produce(-1, 50, &[0], "two");
     client.send_produce(-1, 50_000, &[0], "three");
     let first = client.produced();
@@ -132,13 +151,13 @@ fn a_stopped_leader_loses_its_session_and_rejoins() {
     let settings = ["broker.session.timeout.ms=1000", "broker.heartbeat.interval.ms=100"];
     let (cluster, mut brokers) = start(dir.path(), &settings);
     let stopped = brokers.remove(produce(&brokers, "one"));
-    let (_, stopped_pid) = stopped;
-    stop(stopped_pid);
+    let stopped_pid = stopped.pid;
+    suspend(stopped_pid);
     let next = produce(&brokers, "two");
     signal(stopped_pid, Signal::CONT);
 
     // With min ISR 2, the next produce succeeds only if the paused broker has rejoined the ISR.
-    let (_, follower_pid) = brokers.remove(1 - next);
+    let follower_pid = brokers.remove(1 - next).pid;
     signal(follower_pid, Signal::KILL);
     brokers.push(stopped);
     produce(&brokers, "three");
@@ -166,7 +185,7 @@ fn a_broker_without_its_folder_gets_its_records_back() {
 fn a_test_that_drops_its_cluster_leaves_no_broker_not_even_a_paused_one() {
     let dir = tempdir().unwrap();
     let (cluster, brokers) = start(dir.path(), &[]);
-    stop(brokers[2].1);
+    suspend(brokers[2].pid);
     drop(cluster);
     await_exit(&brokers);
     assert!(!dir.path().join("klog-data/broker-1/.kafka_cleanshutdown").exists());

@@ -13,8 +13,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::cluster::{restart, start};
-use crate::operating::{run, until};
+use crate::cluster::{BrokerHandle, restart, start};
+use crate::operating::{await_partition, run};
 use crate::support::{Client, Process, broker, eventually, klog, signal};
 
 const COMPACTED: [&str; 4] = [
@@ -28,7 +28,7 @@ const COMPACTED: [&str; 4] = [
 type Records = BTreeMap<u64, (String, Option<String>)>;
 
 /// Produces a record to whichever of these brokers leads, and adds it to `sent`.
-fn put(brokers: &[(String, u32)], sent: &mut Records, key: &str, value: Option<String>) {
+fn put(brokers: &[BrokerHandle], sent: &mut Records, key: &str, value: Option<String>) {
     let record = NewRecord {
         key: Some(key.as_bytes()),
         value: value.as_ref().map(String::as_bytes),
@@ -36,8 +36,8 @@ fn put(brokers: &[(String, u32)], sent: &mut Records, key: &str, value: Option<S
     };
     let batch = batch::build(&[record]).unwrap();
 
-    let produce_to = |(address, _): &(String, u32)| {
-        let mut client = Client::to(address);
+    let produce_to = |broker: &BrokerHandle| {
+        let mut client = Client::to(&broker.address);
         client.send_batch(-1, 30_000, &[0], &batch);
         client.produced()[0].ok()
     };
@@ -46,7 +46,7 @@ fn put(brokers: &[(String, u32)], sent: &mut Records, key: &str, value: Option<S
 }
 
 /// Overwrites three keys often enough to fill several segments.
-fn overwrite(brokers: &[(String, u32)], sent: &mut Records) {
+fn overwrite(brokers: &[BrokerHandle], sent: &mut Records) {
     for n in 0..12 {
         put(brokers, sent, &format!("busy {}", n % 3), Some(format!("{:>300}", sent.len())));
     }
@@ -90,12 +90,12 @@ fn a_follower_that_was_away_gets_the_gaps_and_misses_no_tombstone() {
 
     put(&brokers, &mut sent, "deleted", Some("old".into()));
     put(&brokers, &mut sent, "kept", Some("only".into()));
-    signal(brokers[2].1, Signal::KILL);
+    signal(brokers[2].pid, Signal::KILL);
     put(&brokers[..2], &mut sent, "deleted", None);
 
-    let has = |id, value: Option<&str>| {
+    let has_deleted_key_with = |id, value: Option<&str>| {
         let wanted = ("deleted".to_owned(), value.map(str::to_owned));
-        stored(dir.path(), id).map(|all| all.values().any(|record| *record == wanted))
+        stored(dir.path(), id).map(|records| records.values().any(|record| *record == wanted))
     };
 
     // The tombstone must survive three rounds of compaction while a replica is down. Kafka would
@@ -108,15 +108,20 @@ fn a_follower_that_was_away_gets_the_gaps_and_misses_no_tombstone() {
         eventually("both have cleaned", || (is_clean(1) && is_clean(2)).then_some(()));
     }
     for id in [1, 2] {
-        let found = eventually("a dump", || has(id, Some("old")).zip(has(id, None)));
+        let found = eventually("a dump", || {
+            has_deleted_key_with(id, Some("old")).zip(has_deleted_key_with(id, None))
+        });
         assert_eq!(found, (false, true), "broker {id}");
     }
 
-    let mut back = restart(dir.path(), &mut cluster);
-    back.line("serves");
+    let mut restarted = restart(dir.path(), &mut cluster);
+    restarted.line("serves");
     eventually("with a full ISR the tombstone goes, and no value comes back", || {
         overwrite(&brokers, &mut sent);
-        let is_gone = |id| has(id, None) == Some(false) && has(id, Some("old")) == Some(false);
+        let is_gone = |id| {
+            has_deleted_key_with(id, None) == Some(false)
+                && has_deleted_key_with(id, Some("old")) == Some(false)
+        };
         (1..=3).all(is_gone).then_some(())
     });
 
@@ -128,7 +133,7 @@ fn a_follower_that_was_away_gets_the_gaps_and_misses_no_tombstone() {
             kept.iter().all(|(offset, record)| sent.get(offset).is_none_or(|sent| sent == record))
         );
     }
-    back.interrupt();
+    restarted.interrupt();
     cluster.interrupt();
 }
 
@@ -140,15 +145,16 @@ fn a_tombstone_stays_while_a_member_of_the_isr_has_an_older_value() {
     let (mut cluster, brokers) = start(dir.path(), &settings);
 
     // Broker 3 restarts with a cleaner that waits an hour, so it keeps the older value.
-    signal(brokers[2].1, Signal::KILL);
+    signal(brokers[2].pid, Signal::KILL);
     let ended = cluster.line("exited");
     let config_path = ended.split(['`', ' ']).find(|word| word.contains('/')).unwrap();
     let config = dir.path().join(config_path);
     let lazy = fs::read_to_string(&config).unwrap().replace("backoff.ms=20", "backoff.ms=3600000");
     fs::write(&config, lazy).unwrap();
-    let mut back = Process::start(dir.path(), &["serve", "--config", config.to_str().unwrap()]);
-    back.line("serves");
-    until(&brokers[0], &json!({"isr": [1, 2, 3]}));
+    let mut restarted =
+        Process::start(dir.path(), &["serve", "--config", config.to_str().unwrap()]);
+    restarted.line("serves");
+    await_partition(&brokers[0], &json!({"isr": [1, 2, 3]}));
 
     put(&brokers[..2], &mut sent, "key", Some("old".into()));
     put(&brokers[..2], &mut sent, "key", None);
@@ -160,12 +166,12 @@ fn a_tombstone_stays_while_a_member_of_the_isr_has_an_older_value() {
     }
 
     let values = |id| -> Vec<_> {
-        let all = eventually("a dump", || stored(dir.path(), id));
-        all.into_values().filter(|(key, _)| key == "key").map(|(_, value)| value).collect()
+        let records = eventually("a dump", || stored(dir.path(), id));
+        records.into_values().filter(|(key, _)| key == "key").map(|(_, value)| value).collect()
     };
     assert_eq!(values(3).first(), Some(&Some("old".to_owned())));
     assert_eq!([values(1), values(2)], [[None], [None]]);
-    back.interrupt();
+    restarted.interrupt();
     cluster.interrupt();
 }
 
@@ -183,7 +189,7 @@ fn a_replica_that_was_removed_and_put_back_while_it_was_down_brings_no_key_back(
         |id| stored(dir.path(), id).filter(|log| log.values().all(|(key, _)| key != "key"));
 
     put(&brokers, &mut sent, "key", Some("old".into()));
-    signal(brokers[2].1, Signal::KILL);
+    signal(brokers[2].pid, Signal::KILL);
     reassign("1,2");
     put(&brokers[..2], &mut sent, "key", None);
     eventually("the tombstone goes", || {
@@ -192,12 +198,12 @@ fn a_replica_that_was_removed_and_put_back_while_it_was_down_brings_no_key_back(
     });
 
     reassign("1,2,3");
-    let mut back = restart(dir.path(), &mut cluster);
-    back.line("serves");
-    until(&brokers[0], &json!({"isr": [1, 2, 3]}));
+    let mut restarted = restart(dir.path(), &mut cluster);
+    restarted.line("serves");
+    await_partition(&brokers[0], &json!({"isr": [1, 2, 3]}));
     let copied = eventually("a dump", || stored(dir.path(), 3));
     assert_eq!(latest(&copied), latest(&sent));
-    back.interrupt();
+    restarted.interrupt();
     cluster.interrupt();
 }
 
@@ -234,20 +240,23 @@ fn a_consumer_gets_a_record_from_every_offset_and_no_empty_batch() {
         (client.run("consume orders").lines().count() == 4).then_some(())
     });
 
-    let at = &mut client.connection();
+    let connection = &mut client.connection();
     for (from, max_bytes) in (0..79).flat_map(|from| [(from, 1), (from, 9999)]) {
         let response: wire::FetchByNameResponse<'_> =
-            at.call(11, &client.fetch_of(&[from], [0, max_bytes, 0])).unwrap();
-        let mut rest = response.topics[0].partitions[0].records.unwrap();
+            connection.call(11, &client.fetch_of(&[from], [0, max_bytes, 0])).unwrap();
+        let mut remaining = response.topics[0].partitions[0].records.unwrap();
         let first_surviving = [18, 58, 78].into_iter().find(|&base| base >= from);
-        assert_eq!(Some(batch::verify(rest).unwrap().base_offset.0), first_surviving);
-        while let Ok(header) = batch::verify(rest) {
+        assert_eq!(Some(batch::verify(remaining).unwrap().base_offset.0), first_surviving);
+        while let Ok(header) = batch::verify(remaining) {
             assert!(header.records > 0, "from {from}");
-            rest = &rest[header.bytes as usize..];
+            remaining = &remaining[header.bytes as usize..];
         }
     }
 
-    assert_eq!(crate::retention::delete(at, -1, 0), Err(ErrorCode::PolicyViolation));
+    assert_eq!(
+        crate::retention::delete_records(connection, -1, 0),
+        Err(ErrorCode::PolicyViolation)
+    );
     broker.shut_down().unwrap();
 }
 
@@ -258,7 +267,7 @@ fn the_tombstone_at_the_end_of_a_log_stays() {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
     let settings = format!("{}\nklog.fast.clock=10000@{now}", COMPACTED.join("\n"));
     let (broker, client) = broker(dir.path(), &settings, sync_file);
-    let brokers = [(client.address(), 0)];
+    let brokers = [BrokerHandle::at(client.address())];
     for key in ["a", "b"] {
         put(&brokers, &mut Records::new(), key, None);
     }

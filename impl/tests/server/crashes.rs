@@ -1,5 +1,9 @@
 //! Tests which logs a broker reports to the controller as intact after a crash, a reboot, or a
 //! change to its data folder.
+//!
+//! A log is *intact* if it has lost no record that the broker acknowledged. To know that after a
+//! crash, the broker keeps two files of notes. One is in shared memory, and says how far each log
+//! was acknowledged. The other, `.klog_acknowledged` in the data folder, has the boot id.
 #![cfg(target_os = "linux")]
 
 use std::fs;
@@ -10,34 +14,38 @@ use klog_host::os::OsFiles;
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
-use crate::cluster::produce;
+use crate::cluster::{BrokerHandle, produce};
 use crate::operating::run;
 use crate::strays::{await_line, serve};
-use crate::support::{Client, Process, alone, eventually};
+use crate::support::{Client, Process, eventually, single_broker_settings};
 
 const NOTES: &str = "data/.klog_acknowledged";
 
 /// A single broker with two partitions of one record each.
-struct Scene {
+struct Fixture {
     process: Option<Process>,
-    broker: (String, u32),
+    broker: BrokerHandle,
     folder: TempDir,
 }
 
-impl Scene {
+impl Fixture {
     fn new(settings: &str) -> Self {
         let folder = tempdir().unwrap();
         // Prevent high watermark checkpoints, so that the broker must detect a loss without them.
         let more = format!(
             "replica.high.watermark.checkpoint.interval.ms=900000\nnum.io.threads=1\n{settings}"
         );
-        fs::write(folder.path().join("one"), alone(&folder.path().join("data"), &more)).unwrap();
+        fs::write(
+            folder.path().join("one"),
+            single_broker_settings(&folder.path().join("data"), &more),
+        )
+        .unwrap();
 
-        let mut this = Self { process: None, broker: Default::default(), folder };
+        let mut this = Self { process: None, broker: BrokerHandle::default(), folder };
         this.start();
         this.klog("topic create orders --partitions 2");
         this.write();
-        eventually("it leads", || Client::to(&this.broker.0).produce(1, "other").ok());
+        eventually("it leads", || Client::to(&this.broker.address).produce(1, "other").ok());
         this
     }
 
@@ -56,23 +64,23 @@ impl Scene {
     fn start(&mut self) -> Vec<i32> {
         self.process = None;
         let mut process = Process::start(self.folder.path(), &["serve", "--config", "one"]);
-        self.broker.0 = process.address();
+        self.broker.address = process.address();
         self.process = Some(process);
 
         // The broker's report is in its registration, which is the last one in the metadata log.
         let log = fs::read(self.folder.path().join("data/__klog_quorum/log")).unwrap();
         let log = String::from_utf8_lossy(&log);
         let last = |field: &str| -> Value {
-            let (_, rest) = log.rsplit_once(&format!("\"{field}\":")).unwrap();
-            serde_json::Deserializer::from_str(rest).into_iter().next().unwrap().unwrap()
+            let (_, after_field) = log.rsplit_once(&format!("\"{field}\":")).unwrap();
+            serde_json::Deserializer::from_str(after_field).into_iter().next().unwrap().unwrap()
         };
         let epoch = last("clean_shutdown");
         let doubted = last("not_intact");
 
         let is_doubted =
             |index| doubted.as_array().unwrap().iter().any(|partition| partition[1] == index);
-        let is_former = epoch == log.matches("clean_shutdown").count() - 1;
-        (0..2).filter(|index| is_former && !is_doubted(*index)).collect()
+        let names_previous_epoch = epoch == log.matches("clean_shutdown").count() - 1;
+        (0..2).filter(|index| names_previous_epoch && !is_doubted(*index)).collect()
     }
 
     /// Runs a shell script in which `$LOG` is partition 0's first segment. Waits 50 ms first, so
@@ -90,7 +98,7 @@ impl Scene {
 
     /// Kills the broker, and flips a bit at position `byte` of the file `notes`. The affected block
     /// gets a new checksum, as if the broker had just written the block.
-    fn kill_with(&mut self, notes: &str, byte: usize) {
+    fn kill_and_flip(&mut self, notes: &str, byte: usize) {
         self.process = None;
         let path = self.folder.path().join(notes);
         let mut bytes = fs::read(&path).unwrap();
@@ -104,11 +112,11 @@ impl Scene {
 
     /// Simulates a reboot by changing the boot id in `.klog_acknowledged`.
     fn reboot(&mut self) {
-        self.kill_with(NOTES, 16);
+        self.kill_and_flip(NOTES, 16);
     }
 
     /// The file in memory that says how far each log was acknowledged.
-    fn entries(&self) -> String {
+    fn notes_in_memory(&self) -> String {
         let files = OsFiles::shared();
         let data = files.stamp(&self.folder.path().join("data")).unwrap();
         let memory = files.memory().unwrap();
@@ -118,18 +126,18 @@ impl Scene {
 
 #[test]
 fn a_crash_leaves_every_log_intact_and_a_reboot_does_not() {
-    let mut scene = Scene::new("");
-    assert_eq!(scene.start(), [0, 1]);
-    scene.write();
-    assert_eq!(scene.start(), [0, 1]);
+    let mut fixture = Fixture::new("");
+    assert_eq!(fixture.start(), [0, 1]);
+    fixture.write();
+    assert_eq!(fixture.start(), [0, 1]);
 
     // A remount changes nothing. Release 0.4 has the mount id at this place in the first entry.
-    scene.kill_with(&scene.entries(), 128 + 32);
-    assert_eq!(scene.start(), [0, 1]);
+    fixture.kill_and_flip(&fixture.notes_in_memory(), 128 + 32);
+    assert_eq!(fixture.start(), [0, 1]);
 
-    scene.reboot();
-    assert_eq!(scene.start(), [0; 0]);
-    assert_eq!(scene.start(), [0, 1]);
+    fixture.reboot();
+    assert_eq!(fixture.start(), [0; 0]);
+    assert_eq!(fixture.start(), [0, 1]);
 }
 
 #[test]
@@ -148,84 +156,84 @@ fn a_log_that_lacks_a_record_is_not_intact_however_it_is_restored() {
         ("rm -r data/orders-0", &[1]),
     ];
     for (restore, intact) in restores {
-        let mut scene = Scene::new("log.flush.interval.messages=1");
+        let mut fixture = Fixture::new("log.flush.interval.messages=1");
         // If the metadata went back too, no log would be intact.
-        scene.shell("cp -a data copy; rm -r copy/__klog_quorum");
-        scene.write();
-        scene.process = None;
-        scene.shell(restore);
-        assert_eq!(scene.start(), intact, "{restore}");
+        fixture.shell("cp -a data copy; rm -r copy/__klog_quorum");
+        fixture.write();
+        fixture.process = None;
+        fixture.shell(restore);
+        assert_eq!(fixture.start(), intact, "{restore}");
     }
 }
 
 #[test]
 fn a_copy_that_is_restored_over_a_clean_shutdown_voids_its_marker() {
-    let mut scene = Scene::new("");
-    scene.shell("cp -a data copy; rm -r copy/__klog_quorum");
-    scene.write();
-    assert_eq!(scene.process.take().unwrap().interrupt(), Some(0));
-    scene.shell("cp -a copy/. data");
-    assert_eq!(scene.start(), [0; 0]);
+    let mut fixture = Fixture::new("");
+    fixture.shell("cp -a data copy; rm -r copy/__klog_quorum");
+    fixture.write();
+    assert_eq!(fixture.process.take().unwrap().interrupt(), Some(0));
+    fixture.shell("cp -a copy/. data");
+    assert_eq!(fixture.start(), [0; 0]);
 }
 
 #[test]
 fn a_log_without_its_first_segment_is_not_intact() {
-    let mut scene = Scene::new("log.segment.bytes=1048576");
+    let mut fixture = Fixture::new("log.segment.bytes=1048576");
     for _ in 0..2 {
-        Client::to(&scene.broker.0).produce(0, &"x".repeat(600_000)).unwrap();
+        Client::to(&fixture.broker.address).produce(0, &"x".repeat(600_000)).unwrap();
     }
-    scene.process = None;
-    scene.shell("rm data/${LOG%log}*");
-    assert_eq!(scene.start(), [1]);
+    fixture.process = None;
+    fixture.shell("rm data/${LOG%log}*");
+    assert_eq!(fixture.start(), [1]);
 }
 
 #[test]
 fn after_a_reboot_even_a_flushed_log_is_not_intact_because_its_disk_may_have_gone_back() {
-    let mut scene = Scene::new("log.flush.interval.messages=1");
-    scene.reboot();
-    assert_eq!(scene.start(), [0; 0]);
+    let mut fixture = Fixture::new("log.flush.interval.messages=1");
+    fixture.reboot();
+    assert_eq!(fixture.start(), [0; 0]);
 }
 
 #[test]
 fn what_was_acknowledged_is_kept_off_the_disk_until_a_clean_shutdown() {
-    let mut scene = Scene::new("");
-    scene.shell("cp data/.klog_acknowledged before");
-    scene.write();
-    scene.shell("cmp data/.klog_acknowledged before");
-    scene.process = None;
-    fs::remove_file(scene.entries()).unwrap();
-    assert_eq!(scene.start(), [0; 0]);
-    assert_eq!(scene.process.take().unwrap().interrupt(), Some(0));
-    assert!(!fs::exists(scene.entries()).unwrap());
+    let mut fixture = Fixture::new("");
+    fixture.shell("cp data/.klog_acknowledged before");
+    fixture.write();
+    fixture.shell("cmp data/.klog_acknowledged before");
+    fixture.process = None;
+    fs::remove_file(fixture.notes_in_memory()).unwrap();
+    assert_eq!(fixture.start(), [0; 0]);
+    assert_eq!(fixture.process.take().unwrap().interrupt(), Some(0));
+    assert!(!fs::exists(fixture.notes_in_memory()).unwrap());
 }
 
 #[test]
 fn a_broker_whose_notes_are_cleaned_away_warns_once_and_serves() {
-    let mut scene = Scene::new("");
-    scene.process = None;
-    let mut broker = serve(scene.folder.path(), "one");
-    scene.broker.0 = broker.address();
+    let mut fixture = Fixture::new("");
+    fixture.process = None;
+    let mut broker = serve(fixture.folder.path(), "one");
+    fixture.broker.address = broker.address();
 
-    fs::remove_file(scene.entries()).unwrap();
-    await_line(scene.folder.path(), "one", "/dev/shm has been cleaned");
-    scene.write();
+    fs::remove_file(fixture.notes_in_memory()).unwrap();
+    await_line(fixture.folder.path(), "one", "/dev/shm has been cleaned");
+    fixture.write();
     assert_eq!(broker.interrupt(), Some(0));
-    let said = fs::read_to_string(scene.folder.path().join("one.log")).unwrap();
+    let said = fs::read_to_string(fixture.folder.path().join("one.log")).unwrap();
     assert_eq!(said.matches("/dev/shm").count(), 1, "{said}");
 }
 
 #[test]
 fn no_log_is_intact_after_a_failed_write() {
-    let mut scene = Scene::new("log.segment.bytes=1048576");
+    let mut fixture = Fixture::new("log.segment.bytes=1048576");
     // Make the next segment roll fail, by creating a directory with the segment's file name.
-    scene.shell("mkdir data/orders-0/00000000000000000002.log");
+    fixture.shell("mkdir data/orders-0/00000000000000000002.log");
 
-    let mut client = Client::to(&scene.broker.0);
+    let mut client = Client::to(&fixture.broker.address);
     let large = "x".repeat(600_000);
     client.produce(0, &large).unwrap();
     client.send_produce(-1, 30_000, &[0], &large);
-    assert_eq!(scene.process.take().unwrap().wait(), Some(74));
+    assert_eq!(fixture.process.take().unwrap().wait(), Some(74));
 
-    scene.shell("rmdir data/orders-0/00000000000000000002.log");
-    assert_eq!(scene.start(), [0; 0]);
+    fixture.shell("rmdir data/orders-0/00000000000000000002.log");
+    assert_eq!(fixture.start(), [0; 0]);
 }

@@ -1,4 +1,8 @@
 //! A damaged log is repaired from the other replicas. If it is the only copy, it is left unchanged.
+//!
+//! The cluster has three brokers and the topic `orders`. A broker's *index* is its id minus 1.
+//! `serve` starts a broker again from its settings file, and `await_line` waits for words in what
+//! it logs.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
@@ -8,10 +12,10 @@ use rustix::process::Signal;
 use serde_json::json;
 use tempfile::tempdir;
 
-use crate::cluster::{consume, produce, start};
-use crate::operating::{run, sums, until};
-use crate::strays::{await_line, member, partition, serve, with_a_record};
-use crate::support::{Client, Process, alone, eventually, klog, signal};
+use crate::cluster::{BrokerHandle, consume, produce, start};
+use crate::operating::{await_metrics, await_partition, run};
+use crate::strays::{await_line, partition_dir, serve, serve_with_a_record, settings_file};
+use crate::support::{Client, Process, eventually, klog, signal, single_broker_settings};
 
 const VALUES: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -36,27 +40,28 @@ fn flip(path: &Path, position: u64) -> Vec<u8> {
 }
 
 /// Starts a cluster and produces [`VALUES`]. Also returns the indexes of the leader and followers.
-fn filled(dir: &Path) -> (Process, Vec<(String, u32)>, [usize; 3]) {
+fn cluster_with_values(dir: &Path) -> (Process, Vec<BrokerHandle>, [usize; 3]) {
     let (cluster, brokers) = start(dir, &["log.retention.ms=-1"]);
     let leader = VALUES.map(|value| produce(&brokers, value))[3];
     (cluster, brokers, [0, 1, 2].map(|step| (leader + step) % 3))
 }
 
-fn kill(cluster: &mut Process, (_, pid): &(String, u32)) {
-    signal(*pid, Signal::KILL);
+fn kill(cluster: &mut Process, broker: &BrokerHandle) {
+    signal(broker.pid, Signal::KILL);
     cluster.line("exited");
 }
 
 /// Waits until this broker's metrics have the expected values.
-fn shows(dir: &Path, index: usize, expected: &[(&str, u64)]) {
-    let settings = fs::read_to_string(dir.join(member(index))).unwrap();
+fn await_broker_metrics(dir: &Path, index: usize, expected: &[(&str, u64)]) {
+    let settings = fs::read_to_string(dir.join(settings_file(index))).unwrap();
     let address = settings.lines().find_map(|line| line.strip_prefix("klog.metrics.listener="));
-    sums(&[address.unwrap().to_owned()], expected);
+    await_metrics(&[address.unwrap().to_owned()], expected);
 }
 
 /// Waits until the first segment of all three replicas has these bytes.
 fn await_healed(dir: &Path, sound: &[u8]) {
-    let is_sound = |index| fs::read(segment(dir, &partition(index))).is_ok_and(|log| log == sound);
+    let is_sound =
+        |index| fs::read(segment(dir, &partition_dir(index))).is_ok_and(|log| log == sound);
     eventually("all are sound", || (0..3).all(is_sound).then_some(()));
 }
 
@@ -66,21 +71,21 @@ fn a_leader_that_finds_damage_hands_over_and_repairs_it() {
     for position in [VALUE, 2 * BATCH + OFFSET, BATCH + OFFSET, 3 * BATCH + EPOCH, LENGTH] {
         let folder = tempdir().unwrap();
         let dir = folder.path();
-        let (mut cluster, brokers, [leader, follower, _]) = filled(dir);
+        let (mut cluster, brokers, [leader, follower, _]) = cluster_with_values(dir);
         kill(&mut cluster, &brokers[follower]);
 
-        let path = segment(dir, &partition(leader));
+        let path = segment(dir, &partition_dir(leader));
         let sound = fs::read(&path).unwrap();
         flip(&path, position);
         // Truncate the follower's log so that it fetches the damaged batch first. A wrong base
         // offset then looks like a gap.
         let front = &sound[..(position / BATCH * BATCH) as usize];
-        fs::write(segment(dir, &partition(follower)), front).unwrap();
+        fs::write(segment(dir, &partition_dir(follower)), front).unwrap();
 
-        let _back = serve(dir, &member(follower));
+        let _back = serve(dir, &settings_file(follower));
         await_healed(dir, &sound);
-        until(&brokers[follower], &json!({"isr": [1, 2, 3]}));
-        shows(dir, leader, &[("damaged_partitions", 0)]);
+        await_partition(&brokers[follower], &json!({"isr": [1, 2, 3]}));
+        await_broker_metrics(dir, leader, &[("damaged_partitions", 0)]);
     }
 }
 
@@ -94,15 +99,19 @@ fn a_follower_that_starts_on_a_damaged_file_loses_nothing() {
     ] {
         let folder = tempdir().unwrap();
         let dir = folder.path();
-        let (mut cluster, brokers, [_, follower, _]) = filled(dir);
+        let (mut cluster, brokers, [_, follower, _]) = cluster_with_values(dir);
         kill(&mut cluster, &brokers[follower]);
-        let sound = fs::read(segment(dir, &partition(follower))).unwrap();
-        flip(&dir.join(partition(follower)).join(file), position);
-        let _back = serve(dir, &member(follower));
-        await_line(dir, &member(follower), words);
+        let sound = fs::read(segment(dir, &partition_dir(follower))).unwrap();
+        flip(&dir.join(partition_dir(follower)).join(file), position);
+        let _back = serve(dir, &settings_file(follower));
+        await_line(dir, &settings_file(follower), words);
         await_healed(dir, &sound);
-        until(&brokers[follower], &json!({"isr": [1, 2, 3]}));
-        shows(dir, follower, &[("damaged_partitions", 0), ("set_aside_records_total", 0)]);
+        await_partition(&brokers[follower], &json!({"isr": [1, 2, 3]}));
+        await_broker_metrics(
+            dir,
+            follower,
+            &[("damaged_partitions", 0), ("set_aside_records_total", 0)],
+        );
     }
 }
 
@@ -111,32 +120,32 @@ fn a_follower_that_starts_on_a_damaged_file_loses_nothing() {
 fn an_epoch_checkpoint_that_contradicts_the_batches_deposes_nobody() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
-    let (mut cluster, brokers, [leader, follower, _]) = filled(dir);
-    signal(brokers[follower].1, Signal::TERM);
+    let (mut cluster, brokers, [leader, follower, _]) = cluster_with_values(dir);
+    signal(brokers[follower].pid, Signal::TERM);
     cluster.line("exited");
 
-    let sound = fs::read(segment(dir, &partition(leader))).unwrap();
-    let checkpoint = dir.join(partition(follower)).join("leader-epoch-checkpoint");
+    let sound = fs::read(segment(dir, &partition_dir(leader))).unwrap();
+    let checkpoint = dir.join(partition_dir(follower)).join("leader-epoch-checkpoint");
     fs::write(checkpoint, "0\n2\n0 0\n99 2\n").unwrap();
 
-    let _back = serve(dir, &member(follower));
-    await_line(dir, &member(follower), "expected leader epoch 99");
+    let _back = serve(dir, &settings_file(follower));
+    await_line(dir, &settings_file(follower), "expected leader epoch 99");
     await_healed(dir, &sound);
-    until(&brokers[follower], &json!({"isr": [1, 2, 3]}));
+    await_partition(&brokers[follower], &json!({"isr": [1, 2, 3]}));
 }
 
 #[test]
 fn three_logs_that_are_damaged_in_different_places_repair_each_other() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
-    let (cluster, brokers, _) = filled(dir);
-    let sound = fs::read(segment(dir, &partition(0))).unwrap();
+    let (cluster, brokers, _) = cluster_with_values(dir);
+    let sound = fs::read(segment(dir, &partition_dir(0))).unwrap();
     assert_eq!(cluster.interrupt(), Some(0));
     for index in 0..3 {
-        flip(&segment(dir, &partition(index)), index as u64 * BATCH + VALUE);
+        flip(&segment(dir, &partition_dir(index)), index as u64 * BATCH + VALUE);
     }
 
-    let _back = [0, 1, 2].map(|index| serve(dir, &member(index)));
+    let _back = [0, 1, 2].map(|index| serve(dir, &settings_file(index)));
     await_healed(dir, &sound);
     assert_eq!(consume(&brokers, 4), VALUES);
 }
@@ -145,11 +154,11 @@ fn three_logs_that_are_damaged_in_different_places_repair_each_other() {
 fn damage_that_only_a_consumer_meets_is_repaired() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
-    let (_cluster, brokers, [leader, ..]) = filled(dir);
-    let path = segment(dir, &partition(leader));
+    let (_cluster, brokers, [leader, ..]) = cluster_with_values(dir);
+    let path = segment(dir, &partition_dir(leader));
     let sound = fs::read(&path).unwrap();
     flip(&path, BATCH + VALUE);
-    assert_eq!(Client::to(&brokers[leader].0).consume().unwrap(), VALUES[..1]);
+    assert_eq!(Client::to(&brokers[leader].address).consume().unwrap(), VALUES[..1]);
     await_healed(dir, &sound);
     assert_eq!(consume(&brokers, 4), VALUES);
 }
@@ -158,9 +167,11 @@ fn damage_that_only_a_consumer_meets_is_repaired() {
 fn a_broker_does_not_start_without_a_folder_that_another_names() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
-    let configure = |folders: &str, more| fs::write(dir.join("one"), alone(folders.as_ref(), more));
+    let configure = |folders: &str, more| {
+        fs::write(dir.join("one"), single_broker_settings(folders.as_ref(), more))
+    };
     configure("first,second", "").unwrap();
-    assert_eq!(with_a_record(dir).interrupt(), Some(0));
+    assert_eq!(serve_with_a_record(dir).interrupt(), Some(0));
 
     fs::rename(dir.join("second"), dir.join("moved")).unwrap();
     for folders in ["first,second", "first"] {
@@ -184,8 +195,12 @@ fn a_broker_does_not_start_without_a_folder_that_another_names() {
 fn the_metadata_folder_and_a_data_folder_name_each_other() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
-    fs::write(dir.join("one"), alone("data".as_ref(), "metadata.log.dir=metadata")).unwrap();
-    assert_eq!(with_a_record(dir).interrupt(), Some(0));
+    fs::write(
+        dir.join("one"),
+        single_broker_settings("data".as_ref(), "metadata.log.dir=metadata"),
+    )
+    .unwrap();
+    assert_eq!(serve_with_a_record(dir).interrupt(), Some(0));
 
     for name in ["data", "metadata"] {
         fs::rename(dir.join(name), dir.join("unmounted")).unwrap();
@@ -200,33 +215,33 @@ fn the_metadata_folder_and_a_data_folder_name_each_other() {
 fn an_only_copy_is_served_up_to_the_damage_and_left_untouched_by_a_start() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
-    let (mut cluster, brokers, [only, other, _]) = filled(dir);
+    let (mut cluster, brokers, [only, other, _]) = cluster_with_values(dir);
     let reassign =
         |to| run(&brokers[other], &format!("topic reassign orders --partition 0 --replicas {to}"));
     reassign(format!("{}", only + 1));
-    eventually("it is moved", || (!dir.join(partition(other)).exists()).then_some(()));
+    eventually("it is moved", || (!dir.join(partition_dir(other)).exists()).then_some(()));
 
-    let path = segment(dir, &partition(only));
+    let path = segment(dir, &partition_dir(only));
     let damaged = flip(&path, BATCH + EPOCH);
     kill(&mut cluster, &brokers[other]);
-    let mut follower = serve(dir, &member(other));
+    let mut follower = serve(dir, &settings_file(other));
     follower.line("serves");
     reassign(format!("{},{}", only + 1, other + 1));
-    await_line(dir, &member(other), "has a corrupt batch at or after offset 1");
-    shows(dir, only, &[("damaged_partitions", 1), ("shutting_down", 0)]);
-    assert_eq!(Client::to(&brokers[only].0).consume().unwrap(), VALUES[..1]);
+    await_line(dir, &settings_file(other), "has a corrupt batch at or after offset 1");
+    await_broker_metrics(dir, only, &[("damaged_partitions", 1), ("shutting_down", 0)]);
+    assert_eq!(Client::to(&brokers[only].address).consume().unwrap(), VALUES[..1]);
 
-    signal(brokers[only].1, Signal::TERM);
+    signal(brokers[only].pid, Signal::TERM);
     cluster.line("exited");
-    let mut back = serve(dir, &member(only));
+    let mut back = serve(dir, &settings_file(only));
     back.line("serves");
-    await_line(dir, &member(only), "orders-0 is damaged, and stays offline");
-    shows(dir, only, &[("damaged_partitions", 1), ("partitions", 0)]);
-    assert!(Client::to(&brokers[only].0).consume().is_err());
+    await_line(dir, &settings_file(only), "orders-0 is damaged, and stays offline");
+    await_broker_metrics(dir, only, &[("damaged_partitions", 1), ("partitions", 0)]);
+    assert!(Client::to(&brokers[only].address).consume().is_err());
     assert_eq!(fs::read(&path).unwrap(), damaged);
 
     run(&brokers[other], "topic delete orders");
-    shows(dir, only, &[("damaged_partitions", 0), ("set_aside_records_total", 0)]);
+    await_broker_metrics(dir, only, &[("damaged_partitions", 0), ("set_aside_records_total", 0)]);
     assert!(!path.exists());
 }
 
@@ -235,8 +250,8 @@ fn an_only_copy_is_served_up_to_the_damage_and_left_untouched_by_a_start() {
 fn an_acknowledged_last_batch_is_no_torn_tail_and_waits_for_the_operator() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
-    fs::write(dir.join("one"), alone(&dir.join("data"), "")).unwrap();
-    drop(with_a_record(dir));
+    fs::write(dir.join("one"), single_broker_settings(&dir.join("data"), "")).unwrap();
+    drop(serve_with_a_record(dir));
     let path = segment(dir, "data/orders-0");
     let damaged = flip(&path, VALUE);
 

@@ -28,6 +28,7 @@ pub struct Fleet {
     pub addresses: BTreeMap<u64, [String; 2]>,
     /// A change to this field or the next three applies to brokers that start afterwards.
     pub voters: Vec<u64>,
+    /// These two are lines of settings that every broker gets. `more` comes last, so it prevails.
     pub base: &'static str,
     pub more: &'static str,
     pub program: PathBuf,
@@ -91,6 +92,7 @@ impl Fleet {
         }
     }
 
+    /// Waits until `klog may-stop` agrees, and shuts the broker down.
     pub fn stop(&mut self, id: u64) {
         self.succeed(&format!("may-stop {id} --wait 60"));
         self.shut_down(id);
@@ -116,6 +118,7 @@ impl Fleet {
         out
     }
 
+    /// Asserts that a command exits with code 2, and that its error has these words.
     pub fn refuse(&self, command: &str, words: &str) {
         let (code, _, error) = self.run(command);
         assert!(code == 2 && error.contains(words), "{command}: {code}: {error}");
@@ -149,30 +152,33 @@ fn produce(address: &str, value: &str) -> Option<u64> {
     let request =
         wire::ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 5000, topics };
 
-    let mut at = Connection::open(address, PATIENCE).ok()?;
-    let response: wire::ProduceResponse<'_> = at.call(9, &request).ok()?;
+    let mut connection = Connection::open(address, PATIENCE).ok()?;
+    let response: wire::ProduceResponse<'_> = connection.call(9, &request).ok()?;
     Some(response.topics[0].partitions[0].base_offset?.0)
 }
 
 impl Load {
     pub fn on(fleet: &Fleet) -> Self {
-        let all: Vec<_> = fleet.addresses.values().map(|[clients, _]| clients.clone()).collect();
+        let brokers: Vec<_> =
+            fleet.addresses.values().map(|[clients, _]| clients.clone()).collect();
         let values = Arc::new(Mutex::new(Vec::new()));
         let shared = Arc::downgrade(&values);
 
         let thread = thread::spawn(move || {
             for (number, values) in std::iter::from_fn(|| shared.upgrade()).enumerate() {
                 let value = number.to_string();
-                let offset =
-                    eventually("a leader", || all.iter().find_map(|at| produce(at, &value)));
+                let offset = eventually("a leader", || {
+                    brokers.iter().find_map(|address| produce(address, &value))
+                });
 
                 // Change the group regularly, so that later commits cannot hide the loss of an
                 // earlier one.
                 let group = format!("g{}", number / 50);
                 let offsets = offset as i64..=offset as i64;
-                let commit_via =
-                    |at: &String| commit(&mut connect(at, &group)?, &group, offsets.clone());
-                eventually("a coordinator", || all.iter().find_map(commit_via));
+                let commit_via = |address: &String| {
+                    commit(&mut connect(address, &group)?, &group, offsets.clone())
+                };
+                eventually("a coordinator", || brokers.iter().find_map(commit_via));
                 values.lock().unwrap().push((offset, value));
             }
         });
@@ -202,13 +208,13 @@ impl Load {
         let mut log = Vec::new();
         // A fetch response covers at most one segment.
         while log.len() as u64 <= last {
-            let more = |at: &&str| {
-                let mut client = Client::to(at);
+            let fetch_more = |address: &&str| {
+                let mut client = Client::to(address);
                 client.send_fetch(&[log.len() as u64], 0, i32::MAX, 0);
                 client.fetched().remove(0).ok().filter(|records| !records.is_empty())
             };
             let what = format!("a leader serves offset {} of {last}", log.len());
-            log.extend(eventually(&what, || serving.iter().find_map(more)));
+            log.extend(eventually(&what, || serving.iter().find_map(fetch_more)));
         }
 
         for (offset, value) in &values {

@@ -11,13 +11,13 @@ use rustix::process::Signal;
 use tempfile::tempdir;
 
 use crate::cluster::start;
-use crate::support::{PATIENCE, TOPIC, broker, eventually, klog, signal, stop};
+use crate::support::{PATIENCE, TOPIC, broker, eventually, klog, signal, suspend};
 
 /// Returns the address of a group's coordinator, as this broker knows it.
 fn coordinator(address: &str, group: &str) -> Option<String> {
     let request = wire::FindCoordinatorRequest { key: group, key_type: 0, keys: Vec::new() };
-    let mut at = Connection::open(address, PATIENCE).ok()?;
-    let found: wire::FindCoordinatorResponse<'_> = at.call(2, &request).ok()?;
+    let mut connection = Connection::open(address, PATIENCE).ok()?;
+    let found: wire::FindCoordinatorResponse<'_> = connection.call(2, &request).ok()?;
     (found.error == ErrorCode::None).then(|| format!("{}:{}", found.host, found.port))
 }
 
@@ -27,7 +27,7 @@ pub fn connect(address: &str, group: &str) -> Option<Connection> {
 
 /// Commits these offsets of partition 0, in one request.
 pub fn commit(
-    at: &mut Connection,
+    connection: &mut Connection,
     group_id: &str,
     offsets: impl Iterator<Item = i64>,
 ) -> Option<()> {
@@ -42,7 +42,7 @@ pub fn commit(
         topics: vec![wire::CommitTopic { name: TOPIC, partitions: offsets.map(part).collect() }],
     };
 
-    let response: wire::OffsetCommitResponse<'_> = at.call(8, &request).ok()?;
+    let response: wire::OffsetCommitResponse<'_> = connection.call(8, &request).ok()?;
     (response.topics[0].partitions[0].error == ErrorCode::None).then_some(())
 }
 
@@ -51,8 +51,8 @@ pub fn committed(address: &str, group_id: &str) -> i64 {
     let request =
         wire::OffsetFetchRequest { group_id, topics, groups: Vec::new(), require_stable: false };
     eventually("a coordinator tells the offset", || {
-        let mut at = connect(address, group_id)?;
-        let response: wire::OffsetFetchResponse<'_> = at.call(7, &request).ok()?;
+        let mut connection = connect(address, group_id)?;
+        let response: wire::OffsetFetchResponse<'_> = connection.call(7, &request).ok()?;
         (response.error == ErrorCode::None).then(|| response.topics[0].partitions[0].offset)
     })
 }
@@ -61,17 +61,17 @@ pub fn committed(address: &str, group_id: &str) -> i64 {
 fn no_acknowledged_commit_is_lost_with_its_coordinator() {
     let dir = tempdir().unwrap();
     let (cluster, mut brokers) = start(dir.path(), &["offsets.topic.num.partitions=1"]);
-    let address = eventually("a coordinator", || coordinator(&brokers[0].0, "g"));
-    let position = brokers.iter().position(|(other, _)| *other == address).unwrap();
-    let (_, coordinator_pid) = brokers.remove(position);
-    let mut at = Connection::open(&address, PATIENCE).unwrap();
-    eventually("it takes a commit", || commit(&mut at, "g", 0..1));
+    let address = eventually("a coordinator", || coordinator(&brokers[0].address, "g"));
+    let position = brokers.iter().position(|broker| broker.address == address).unwrap();
+    let coordinator_pid = brokers.remove(position).pid;
+    let mut connection = Connection::open(&address, PATIENCE).unwrap();
+    eventually("it takes a commit", || commit(&mut connection, "g", 0..1));
 
     let acknowledged = AtomicI64::new(0);
     thread::scope(|scope| {
         scope.spawn(|| {
             let mut offset = 1;
-            while commit(&mut at, "g", offset..=offset).is_some() {
+            while commit(&mut connection, "g", offset..=offset).is_some() {
                 acknowledged.store(offset, SeqCst);
                 offset += 1;
             }
@@ -82,7 +82,7 @@ fn no_acknowledged_commit_is_lost_with_its_coordinator() {
 
     // The commit that was in flight may have been stored, but not acknowledged.
     let last = acknowledged.into_inner();
-    assert!([last, last + 1].contains(&committed(&brokers[0].0, "g")));
+    assert!([last, last + 1].contains(&committed(&brokers[0].address, "g")));
     cluster.interrupt();
 }
 
@@ -91,14 +91,14 @@ fn a_commit_is_neither_acknowledged_nor_told_before_the_isr_has_it() {
     let dir = tempdir().unwrap();
     let settings = ["offsets.topic.num.partitions=1", "broker.session.timeout.ms=900000"];
     let (cluster, brokers) = start(dir.path(), &settings);
-    let address = eventually("a coordinator", || coordinator(&brokers[0].0, "g"));
+    let address = eventually("a coordinator", || coordinator(&brokers[0].address, "g"));
     let [mut writer, mut reader] = [0; 2].map(|_| Connection::open(&address, PATIENCE).unwrap());
     eventually("it takes a commit", || commit(&mut writer, "g", 1..2));
 
-    let &(_, follower) = brokers.iter().find(|(other, _)| *other != address).unwrap();
-    stop(follower);
-    for at in [&mut writer, &mut reader] {
-        at.set_timeout(std::time::Duration::from_millis(300));
+    let follower = brokers.iter().find(|broker| broker.address != address).unwrap().pid;
+    suspend(follower);
+    for connection in [&mut writer, &mut reader] {
+        connection.set_timeout(std::time::Duration::from_millis(300));
     }
     let acknowledged = commit(&mut writer, "g", 2..3);
     let request = wire::OffsetFetchRequest {
@@ -124,13 +124,13 @@ fn the_log_of_offsets_stays_short_and_keeps_the_latest_of_each() {
                     log.cleaner.backoff.ms=10";
     let (first, client) = broker(dir.path(), settings, sync_file);
     let address = client.address();
-    let mut at = eventually("a coordinator", || connect(&address, "idle"));
-    commit(&mut at, "idle", 7..8).unwrap();
+    let mut connection = eventually("a coordinator", || connect(&address, "idle"));
+    commit(&mut connection, "idle", 7..8).unwrap();
 
     let mut next = 0;
     // This writes about 900 kB.
     for _ in 0..100 {
-        commit(&mut at, "busy", next..next + 200).unwrap();
+        commit(&mut connection, "busy", next..next + 200).unwrap();
         next += 200;
     }
     let folder = dir.path().join("__consumer_offsets-0");

@@ -6,20 +6,21 @@ use std::time::Duration;
 use klog::wire::{ProduceRequest, ProduceTopic};
 use tempfile::tempdir;
 
-use crate::support::{Client, Process, TOPIC, alone, eventually, klog};
+use crate::support::{Client, Process, TOPIC, eventually, klog, single_broker_settings};
 
 const MIB: usize = 1 << 20;
 
 /// Starts a broker process, and returns it with its address.
 fn serve(dir: &std::path::Path, more: &str) -> (Process, String) {
-    std::fs::write(dir.join("server.properties"), alone(&dir.join("data"), more)).unwrap();
+    std::fs::write(dir.join("server.properties"), single_broker_settings(&dir.join("data"), more))
+        .unwrap();
     let mut broker = Process::start(dir, &["serve", "--config", "server.properties"]);
     let address = broker.address();
     (broker, address)
 }
 
 /// Returns the broker's peak resident memory, in MiB.
-fn peak(broker: &Process) -> usize {
+fn peak_mib(broker: &Process) -> usize {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.child.id())).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() / 1024
@@ -37,12 +38,15 @@ fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
     let dir = tempdir().unwrap();
     let (broker, address) = serve(dir.path(), "");
     assert_eq!(klog(dir.path(), &["topic", "create", TOPIC, "--bootstrap-server", &address]).0, 0);
-    let (mut client, at_start) = (Client::to(&address), peak(&broker));
+    let mut client = Client::to(&address);
+    let at_start = peak_mib(&broker);
 
     let mut idle: Vec<_> = (0..1000).map(|_| Client::to(&address)).collect();
     assert!(idle.iter_mut().all(|client| client.consume().is_ok()));
-    let with_idle = peak(&broker);
+    let with_idle = peak_mib(&broker);
 
+    // Each of these closes its connection: impossible lengths, HTTP, and requests with random
+    // bodies. A linear congruential generator makes the same noise in every run.
     let mut seed = 1u32;
     let mut noise = |_| {
         seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -63,18 +67,21 @@ fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
 
     // Start 212 frames that each declare a length of 100 MiB. The first 200 stall after the header,
     // and the rest stall after at most 60 MiB.
-    let (mut halves, filler) = (Vec::new(), vec![7; MIB]);
+    let mut halves = Vec::new();
+    let filler = vec![7; MIB];
     for nth in 0..212 {
         let mut half = Client::to(&address).stream;
         half.set_write_timeout(Some(Duration::from_millis(50))).unwrap();
         half.write_all(&head(100 * MIB, 0)).unwrap();
-        (0..if nth < 200 { 0 } else { 60 }).try_for_each(|_| half.write_all(&filler)).ok();
+        let body_mib = if nth < 200 { 0 } else { 60 };
+        (0..body_mib).try_for_each(|_| half.write_all(&filler)).ok();
         halves.push(half);
     }
+
     assert_eq!(client.produce(0, "small"), Ok(0));
     assert_eq!(client.produce(0, &"x".repeat(1_000_000)), Ok(1));
     assert_eq!(idle[999].consume().unwrap().len(), 2);
-    let at_last = peak(&broker);
+    let at_last = peak_mib(&broker);
     println!(
         "peak MiB: {at_start} at the start, {with_idle} with idle connections, {at_last} at last"
     );
@@ -99,10 +106,10 @@ fn megabytes_of_topic_names_close_only_that_connection() {
 fn connections_are_limited_in_number_and_idle_time() {
     let dir = tempdir().unwrap();
     let (_broker, address) = serve(dir.path(), "max.connections=3\nconnections.max.idle.ms=3000");
-    let mut all: Vec<_> = (0..4).map(|_| Client::to(&address)).collect();
-    all[3].stream.set_read_timeout(Some(Duration::from_millis(2500))).unwrap();
-    assert!(all[3].is_closed(), "one too many");
-    assert!(all[0].is_closed(), "idle");
+    let mut clients: Vec<_> = (0..4).map(|_| Client::to(&address)).collect();
+    clients[3].stream.set_read_timeout(Some(Duration::from_millis(2500))).unwrap();
+    assert!(clients[3].is_closed(), "one too many");
+    assert!(clients[0].is_closed(), "idle");
     let is_open = |client: &mut Client| {
         client.stream.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
         !client.is_closed()

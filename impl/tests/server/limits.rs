@@ -13,14 +13,14 @@ use tempfile::tempdir;
 
 use crate::fleet::{CURRENT, Fleet};
 use crate::intake::in_zstd;
-use crate::support::{Client, Process, TOPIC, alone, broker, eventually};
+use crate::support::{Client, Process, TOPIC, broker, eventually, single_broker_settings};
 
 #[test]
 fn it_has_more_partitions_and_clients_than_files() {
     let dir = tempdir().unwrap();
     fs::write(
         dir.path().join("one"),
-        alone("data".as_ref(), "num.partitions=300\nklog.log.partitions=false"),
+        single_broker_settings("data".as_ref(), "num.partitions=300\nklog.log.partitions=false"),
     )
     .unwrap();
     let lines = (0..3000).map(|n| format!("{n}:v")).collect::<Vec<_>>().join("\n");
@@ -46,12 +46,12 @@ fn a_follower_gets_in_while_clients_have_every_connection() {
     fleet.succeed("topic create orders --partitions 3");
     fleet.stop(1);
 
-    let mut all = Vec::new();
+    let mut kept_open = Vec::new();
     for id in [2, 3] {
         let mut idle: Vec<_> = (0..14).map(|_| Client::to(&fleet.addresses[&id][0])).collect();
         idle[12].send_fetch(&[0], 0, 1, 0);
         assert!(idle[12].is_closed() && idle[13].is_closed());
-        all.push(idle);
+        kept_open.push(idle);
     }
 
     fleet.start(&[1]);
@@ -80,11 +80,11 @@ fn large_requests_take_turns_and_unpacking_counts() {
 
     let halfway = Barrier::new(2);
     let send = || {
-        let mut own = client.another();
-        own.stream.write_all(&frame[..3 << 20]).unwrap();
+        let mut sender = client.another();
+        sender.stream.write_all(&frame[..3 << 20]).unwrap();
         halfway.wait();
-        own.stream.write_all(&frame[3 << 20..]).unwrap();
-        own.produce(0, "after").unwrap();
+        sender.stream.write_all(&frame[3 << 20..]).unwrap();
+        sender.produce(0, "after").unwrap();
     };
     thread::scope(|scope| {
         for _ in 0..2 {

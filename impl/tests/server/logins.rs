@@ -14,7 +14,7 @@ use klog::types::{BrokerId, ErrorCode};
 use klog::wire::FetchByNameResponse;
 use tempfile::tempdir;
 
-use crate::support::{Client, PATIENCE, alone, klog, reserved_address};
+use crate::support::{Client, PATIENCE, klog, reserved_address, single_broker_settings};
 
 fn settings(dir: &Path) -> Settings {
     let more = format!(
@@ -22,7 +22,8 @@ fn settings(dir: &Path) -> Settings {
          listener.security.protocol.map=CONTROLLER:PLAINTEXT",
         dir.display()
     );
-    let text = alone(&dir.join("data"), &more).replace("=PLAINTEXT", "=SASL_PLAINTEXT");
+    let text =
+        single_broker_settings(&dir.join("data"), &more).replace("=PLAINTEXT", "=SASL_PLAINTEXT");
     Settings::parse("test", &text).unwrap()
 }
 
@@ -99,10 +100,10 @@ fn only_a_broker_s_user_on_its_listener_may_fetch_as_that_broker() {
     fs::write(dir.join("users"), users.join("\n")).unwrap();
 
     let mut settings = settings(dir);
-    let own = settings.listeners[0].clone();
-    let inner = own.bound.to_string();
+    let inter_broker = settings.listeners[0].clone();
+    let inner = inter_broker.bound.to_string();
     let bound = Endpoint::parse(&other).unwrap();
-    settings.listeners.push(Listener { name: "CLIENTS".into(), bound, ..own });
+    settings.listeners.push(Listener { name: "CLIENTS".into(), bound, ..inter_broker });
     let broker = Broker::start(settings, sync_file).unwrap();
 
     let mut client = Client::to(&inner);
@@ -113,9 +114,9 @@ fn only_a_broker_s_user_on_its_listener_may_fetch_as_that_broker() {
         // This leaves the user's settings in the file `client`.
         log_in(dir, address, "SCRAM-SHA-256", (user, "first"));
         let dialer = Dialer::read(&dir.join("client")).unwrap();
-        let mut at = Connection::dial(address, PATIENCE, &dialer).unwrap();
+        let mut connection = Connection::dial(address, PATIENCE, &dialer).unwrap();
         let response: FetchByNameResponse<'_> =
-            at.call(11, &client.fetch_of(&[0], [0; 3])).unwrap();
+            connection.call(11, &client.fetch_of(&[0], [0; 3])).unwrap();
         assert_eq!(
             response.topics[0].partitions[0].error == ErrorCode::ClusterAuthorizationFailed,
             is_refused

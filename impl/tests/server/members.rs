@@ -1,5 +1,10 @@
 //! `klog quorum`: a cluster grows, shrinks and replaces a voter under load, and recovers from
 //! the loss of most voters.
+//!
+//! A `Fleet` is a set of `klog serve` processes, and removing one from `running` kills it.
+//! `succeed` and `refuse` run a `klog` command, and assert its outcome. `members` returns the
+//! voters and the observers. A `Load` produces and commits all the time, and `verify` checks that
+//! nothing acknowledged is lost.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -17,6 +22,7 @@ fn three_brokers_grow_to_five_and_shrink_to_three() {
     let mut fleet = Fleet::started(CURRENT);
     let load = Load::on(&fleet);
     fleet.refuse("quorum add-voter 4", "has not joined");
+
     fleet.start(&[4, 5]);
     assert_eq!(fleet.members(), [vec![1, 2, 3], vec![4, 5]]);
     for id in [4, 5] {
@@ -40,6 +46,7 @@ fn three_brokers_grow_to_five_and_shrink_to_three() {
             (described["partitions"][0]["replicas"] == json!([4, 5, 3])).then_some(())
         });
     }
+
     fleet.refuse("quorum unregister 1", "stop it first");
     for id in [1, 2] {
         fleet.stop(id);
@@ -74,7 +81,8 @@ fn a_voter_restarts_with_fewer_voters_than_replicas() {
 fn the_offsets_have_replicas_on_observers_too() {
     for (setting, waits) in [("offsets.topic.replication.factor=3", true), ("", false)] {
         let mut fleet = Fleet::new(CURRENT);
-        (fleet.voters, fleet.more) = (vec![1], setting);
+        fleet.voters = vec![1];
+        fleet.more = setting;
         let first = fleet.addresses[&1][0].clone();
         fleet.start(&[1]);
         if waits {
@@ -112,7 +120,8 @@ fn a_dead_voter_is_replaced_at_another_address() {
 #[test]
 fn adding_a_voter_that_is_behind_may_be_retried() {
     let mut fleet = Fleet::new(CURRENT);
-    (fleet.voters, fleet.base) = (vec![1], "");
+    fleet.voters = vec![1];
+    fleet.base = "";
     fleet.start(&[1, 2]);
     fleet.running.remove(&2);
     fleet.refuse("quorum add-voter 2", "has not caught up");
@@ -122,11 +131,14 @@ fn adding_a_voter_that_is_behind_may_be_retried() {
 
 /// Sends AddRaftVoter to broker 1, and returns the error code.
 fn add_raft_voter(fleet: &Fleet, id: u8) -> u8 {
+    // API key 80, version 0, correlation id 1, an empty client id and no tagged fields.
     let header = [0, 80, 0, 0, 0, 0, 0, 1, 0, 0, 0];
     // No cluster id, a timeout, the voter, no folder id and no listeners.
     let request = [&header[..], &[0], &[0, 0, 20, 0], &[0, 0, 0, id], &[0; 16], &[1, 0]].concat();
     let mut stream = TcpStream::connect(&fleet.addresses[&1][0]).unwrap();
     stream.write_all(&[&(request.len() as u32).to_be_bytes()[..], &request].concat()).unwrap();
+
+    // The error code is the last two of these bytes, and its high byte is 0.
     let mut response = [0; 15];
     stream.read_exact(&mut response).unwrap();
     response[14]
@@ -138,6 +150,8 @@ fn most_voters_are_lost_and_one_command_recovers_from_an_observer() {
     fleet.start(&[4]);
     let recover = "quorum recover --config 4.properties";
     assert!(fleet.succeed(recover).contains("nothing to recover"));
+
+    // Voter 3 misses a topic that the observer learns of.
     fleet.running.remove(&3);
     fleet.succeed("topic create later --replication-factor 1");
     let has_later = |fleet: &Fleet, id: u64| {
@@ -145,10 +159,12 @@ fn most_voters_are_lost_and_one_command_recovers_from_an_observer() {
         klog(fleet.dir.path(), &command).1.contains("later").then_some(())
     };
     eventually("the observer has the topic", || has_later(&fleet, 4));
+
     fleet.running.clear();
     let (code, _, error) = klog(fleet.dir.path(), &recover.split(' ').collect::<Vec<_>>());
     assert!(code == 69 && error.contains("no voter responds"), "{code}: {error}");
 
+    // Voters 1 and 2 return with empty disks, so only the observer still has that topic.
     for id in 1..=4 {
         if id <= 2 {
             fs::remove_dir_all(fleet.dir.path().join(format!("data-{id}"))).unwrap();
@@ -157,6 +173,7 @@ fn most_voters_are_lost_and_one_command_recovers_from_an_observer() {
         let process = Process::of(&fleet.program, fleet.dir.path(), &arguments, Stdio::inherit());
         fleet.running.insert(id, process);
     }
+
     let plan = eventually("all respond", || {
         let (code, out, _) = fleet.run(recover);
         (code == 1 && !out.contains("no response")).then_some(out)

@@ -8,23 +8,24 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::cluster::{consume, produce, restart, start};
+use crate::cluster::{BrokerHandle, consume, produce, restart, start};
 use crate::groups::{commit, connect};
-use crate::support::{Process, TOPIC, alone, eventually, klog, signal, stop};
+use crate::support::{Process, TOPIC, eventually, klog, signal, single_broker_settings, suspend};
 
 /// Runs a `klog` command against a broker. Returns its exit code and all its output.
-pub fn run(broker: &(String, u32), command: &str) -> (i32, String) {
-    let arguments: Vec<_> = command.split(' ').chain(["--bootstrap-server", &broker.0]).collect();
+pub fn run(broker: &BrokerHandle, command: &str) -> (i32, String) {
+    let arguments: Vec<_> =
+        command.split(' ').chain(["--bootstrap-server", &broker.address]).collect();
     let (code, out, err) = klog(Path::new("."), &arguments);
     (code, out + &err)
 }
 
 /// Waits until the first partition has these fields.
-pub fn until(broker: &(String, u32), fields: &Value) {
+pub fn await_partition(broker: &BrokerHandle, fields: &Value) {
     eventually(&fields.to_string(), || {
-        let (_, all) = run(broker, &format!("describe partitions {TOPIC} --format json"));
-        let all: Value = serde_json::from_str(&all).ok()?;
-        let has = |(name, value): (&String, &Value)| all["partitions"][0][name] == *value;
+        let (_, output) = run(broker, &format!("describe partitions {TOPIC} --format json"));
+        let described: Value = serde_json::from_str(&output).ok()?;
+        let has = |(name, value): (&String, &Value)| described["partitions"][0][name] == *value;
         fields.as_object()?.iter().all(has).then_some(())
     });
 }
@@ -39,12 +40,12 @@ fn get(address: &str, path: &str) -> String {
 }
 
 /// Waits until each metric in `expected`, summed over all `listeners`, has the expected value.
-pub fn sums(listeners: &[String], expected: &[(&str, u64)]) {
+pub fn await_metrics(listeners: &[String], expected: &[(&str, u64)]) {
     eventually(&format!("{expected:?}"), || {
-        let all: String = listeners.iter().map(|listener| get(listener, "/metrics")).collect();
+        let metrics: String = listeners.iter().map(|listener| get(listener, "/metrics")).collect();
         let sum = |name: &str| -> Option<u64> {
             let prefix = format!("klog_{name} ");
-            let values = all.lines().filter_map(|line| line.strip_prefix(&prefix));
+            let values = metrics.lines().filter_map(|line| line.strip_prefix(&prefix));
             values.map(|value| value.parse::<u64>().unwrap()).reduce(|sum, value| sum + value)
         };
         expected.iter().all(|&(name, value)| sum(name) == Some(value)).then_some(())
@@ -67,27 +68,33 @@ fn describe_may_stop_and_the_metrics_follow_a_broker_that_lags_dies_and_returns(
     assert!(get(&listeners[0], "/").starts_with("HTTP/1.1 404"));
 
     assert_eq!(produce(&brokers, "one"), 0);
-    until(&brokers[1], &json!({"high_watermark": 1, "log_ends": [1, 1, 1], "lags": [0, 0, 0]}));
+    await_partition(
+        &brokers[1],
+        &json!({"high_watermark": 1, "log_ends": [1, 1, 1], "lags": [0, 0, 0]}),
+    );
     let healthy = [("under_replicated_partitions", 0), ("preferred_replica_imbalance", 0)];
-    sums(&listeners, &[("leaders", 1), ("partitions", 3), ("records_in_total", 1), healthy[0]]);
+    await_metrics(
+        &listeners,
+        &[("leaders", 1), ("partitions", 3), ("records_in_total", 1), healthy[0]],
+    );
     assert_eq!(run(&brokers[1], "may-stop 1").0, 0);
     assert_eq!(run(&brokers[1], "may-stop 4").0, 2);
 
-    stop(brokers[2].1);
-    let mut client = crate::support::Client::to(&brokers[0].0);
+    suspend(brokers[2].pid);
+    let mut client = crate::support::Client::to(&brokers[0].address);
     client.send_produce(1, 30_000, &[0], "two");
     assert_eq!(client.produced(), [Ok(1)]);
     let lag = "follower_lag{topic=\"orders\",partition=\"0\",follower=\"3\"}";
     let mark = "high_watermark{topic=\"orders\",partition=\"0\"}";
-    sums(&listeners[..1], &[(lag, 1), (mark, 1)]);
-    signal(brokers[2].1, Signal::CONT);
-    until(&brokers[1], &json!({"high_watermark": 2}));
+    await_metrics(&listeners[..1], &[(lag, 1), (mark, 1)]);
+    signal(brokers[2].pid, Signal::CONT);
+    await_partition(&brokers[1], &json!({"high_watermark": 2}));
 
-    signal(brokers[0].1, Signal::KILL);
-    until(&brokers[1], &json!({"leader": 2, "isr": [2, 3], "log_ends": [null, 2, 2]}));
+    signal(brokers[0].pid, Signal::KILL);
+    await_partition(&brokers[1], &json!({"leader": 2, "isr": [2, 3], "log_ends": [null, 2, 2]}));
     let degraded = ["under_replicated_partitions", "at_min_isr_partitions", "fenced_brokers"];
-    sums(&listeners[1..], &degraded.map(|name| (name, 1)));
-    sums(&listeners[1..], &[("active_controller", 1), ("offline_partitions", 0)]);
+    await_metrics(&listeners[1..], &degraded.map(|name| (name, 1)));
+    await_metrics(&listeners[1..], &[("active_controller", 1), ("offline_partitions", 0)]);
 
     let no = "No. Without broker 2:\n  the quorum has 1 of 3 voters, which is not a majority\n  \
               orders-0 has the ISR {3}, and min ISR 2\n";
@@ -95,15 +102,17 @@ fn describe_may_stop_and_the_metrics_follow_a_broker_that_lags_dies_and_returns(
 
     let table = run(&brokers[2], "describe brokers").1;
     let row: Vec<_> = table.lines().nth(2).unwrap().split_whitespace().collect();
-    assert_eq!(row, ["1", &brokers[0].0, "fenced", "1", "0", "1", "1"], "{table}");
+    assert_eq!(row, ["1", &brokers[0].address, "fenced", "1", "0", "1", "1"], "{table}");
 
     let mut back = restart(dir.path(), &mut cluster);
     back.line("serves");
     assert_eq!(run(&brokers[2], "may-stop 2 --wait 60").0, 0);
-    until(&brokers[1], &json!({"leader": 1, "isr": [1, 2, 3]}));
-    sums(&listeners, &[healthy[0], healthy[1], ("isr_expands_total", 1)]);
+    await_partition(&brokers[1], &json!({"leader": 1, "isr": [1, 2, 3]}));
+    await_metrics(&listeners, &[healthy[0], healthy[1], ("isr_expands_total", 1)]);
 
-    eventually("a commit", || commit(&mut connect(&brokers[0].0, "billing")?, "billing", 1..2));
+    eventually("a commit", || {
+        commit(&mut connect(&brokers[0].address, "billing")?, "billing", 1..2)
+    });
     let groups = run(&brokers[0], "describe groups billing --format json").1;
     let position = &serde_json::from_str::<Value>(&groups).unwrap()["groups"][0]["partitions"][0];
     assert_eq!([&position["committed"], &position["high_watermark"], &position["lag"]], [1, 2, 1]);
@@ -116,17 +125,17 @@ fn no_replica_is_removed_in_favour_of_one_that_is_silent() {
     let dir = tempdir().unwrap();
     let (cluster, brokers) = start(dir.path(), &["broker.session.timeout.ms=600000"]);
     produce(&brokers, "precious");
-    until(&brokers[0], &json!({"isr": [1, 2, 3], "log_ends": [1, 1, 1]}));
+    await_partition(&brokers[0], &json!({"isr": [1, 2, 3], "log_ends": [1, 1, 1]}));
 
     let reassign =
         || run(&brokers[0], &format!("topic reassign {TOPIC} --partition 0 --replicas 2"));
-    stop(brokers[1].1);
+    suspend(brokers[1].pid);
     eventually("it is refused", || reassign().1.contains("broker 2, which keeps").then_some(()));
     assert!(dir.path().join("klog-data/broker-1/orders-0").exists());
 
-    signal(brokers[1].1, Signal::CONT);
+    signal(brokers[1].pid, Signal::CONT);
     eventually("it is done", || (reassign().0 == 0).then_some(()));
-    until(&brokers[0], &json!({"leader": 2, "replicas": [2]}));
+    await_partition(&brokers[0], &json!({"leader": 2, "replicas": [2]}));
     cluster.interrupt();
 }
 
@@ -145,22 +154,22 @@ fn a_partition_moves_with_its_records_and_a_move_can_be_cancelled() {
     }
 
     // The new replica cannot catch up, so the old one stays.
-    signal(brokers[2].1, Signal::KILL);
+    signal(brokers[2].pid, Signal::KILL);
     eventually("it begins", || (reassign("--replicas 3").0 == 0).then_some(()));
-    until(&brokers[0], &json!({"leader": 1, "replicas": [3, 1], "isr": [1]}));
+    await_partition(&brokers[0], &json!({"leader": 1, "replicas": [3, 1], "isr": [1]}));
     produce(&brokers[..2], "two");
     assert_eq!(reassign("--cancel").0, 0);
-    until(&brokers[0], &json!({"replicas": [1]}));
+    await_partition(&brokers[0], &json!({"replicas": [1]}));
 
     assert_eq!(reassign("--replicas 2").0, 0);
-    until(&brokers[0], &json!({"leader": 2, "replicas": [2], "isr": [2]}));
+    await_partition(&brokers[0], &json!({"leader": 2, "replicas": [2], "isr": [2]}));
     assert_eq!(produce(&brokers[..2], "three"), 1);
     assert_eq!(consume(&brokers[..2], 3), ["one", "two", "three"]);
     let old = dir.path().join("klog-data/broker-1/orders-0");
     eventually("the old replica is deleted", || (!old.exists()).then_some(()));
 
     assert_eq!(reassign("--replicas 1").0, 0);
-    until(&brokers[0], &json!({"leader": 1, "replicas": [1], "log_ends": [3]}));
+    await_partition(&brokers[0], &json!({"leader": 1, "replicas": [1], "log_ends": [3]}));
     assert_eq!(consume(&brokers[..1], 3), ["one", "two", "three"]);
     cluster.interrupt();
 }
@@ -168,14 +177,14 @@ fn a_partition_moves_with_its_records_and_a_move_can_be_cancelled() {
 #[test]
 fn each_line_of_the_log_can_be_json() {
     let dir = tempdir().unwrap();
-    let settings = alone(&dir.path().join("data"), "klog.log.format=json");
+    let settings = single_broker_settings(&dir.path().join("data"), "klog.log.format=json");
     std::fs::write(dir.path().join("settings"), settings).unwrap();
     let log = std::fs::File::create(dir.path().join("log")).unwrap();
     let mut broker = Process::logging(dir.path(), &["serve", "--config", "settings"], log.into());
 
-    let address = (broker.address(), 0);
-    assert_eq!(run(&address, &format!("topic create {TOPIC}")).0, 0);
-    TcpStream::connect(&address.0).unwrap().write_all(b"GET /\n\"no\" HTTP/1.1\r\n").unwrap();
+    let handle = BrokerHandle::at(broker.address());
+    assert_eq!(run(&handle, &format!("topic create {TOPIC}")).0, 0);
+    TcpStream::connect(&handle.address).unwrap().write_all(b"GET /\n\"no\" HTTP/1.1\r\n").unwrap();
 
     let events = || -> Vec<Value> {
         let log = std::fs::read_to_string(dir.path().join("log")).unwrap();

@@ -7,12 +7,12 @@ use std::path::Path;
 use rustix::process::Signal;
 use tempfile::tempdir;
 
-use crate::cluster::{consume, produce, start};
-use crate::strays::{await_line, member, partition, serve, with_a_record};
-use crate::support::{Client, alone, eventually, klog, signal};
+use crate::cluster::{BrokerHandle, consume, produce, start};
+use crate::strays::{await_line, partition_dir, serve, serve_with_a_record, settings_file};
+use crate::support::{Client, eventually, klog, signal, single_broker_settings};
 
 fn configure(dir: &Path, folders: &str) {
-    fs::write(dir.join("one"), alone(Path::new(folders), "")).unwrap();
+    fs::write(dir.join("one"), single_broker_settings(Path::new(folders), "")).unwrap();
 }
 
 #[test]
@@ -20,18 +20,19 @@ fn the_metadata_is_found_in_any_folder_and_a_second_copy_is_refused() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
     configure(dir, "old");
-    with_a_record(dir).interrupt();
+    serve_with_a_record(dir).interrupt();
     for folders in ["new,old", "old,new"] {
         configure(dir, folders);
         let mut broker = serve(dir, "one");
-        assert_eq!(consume(&[(broker.address(), 0)], 1), ["precious"]);
+        assert_eq!(consume(&[BrokerHandle::at(broker.address())], 1), ["precious"]);
         broker.interrupt();
         let said = fs::read_to_string(dir.join("one.log")).unwrap();
         assert!(!said.contains("WARN"), "{said}");
     }
+
     fs::create_dir(dir.join("new/__klog_quorum")).unwrap();
     for more in ["", "metadata.log.dir=new"] {
-        fs::write(dir.join("one"), alone(Path::new("old,new"), more)).unwrap();
+        fs::write(dir.join("one"), single_broker_settings(Path::new("old,new"), more)).unwrap();
         let (code, _, said) = klog(dir, &["serve", "--config", "one"]);
         assert!(code == 2 && said.contains("both hold metadata"), "{said}");
     }
@@ -40,15 +41,20 @@ fn the_metadata_is_found_in_any_folder_and_a_second_copy_is_refused() {
 #[test]
 fn only_a_marked_copy_goes_with_its_topic_and_a_half_deleted_log_goes_at_startup() {
     let folder = tempdir().unwrap();
-    let (dir, data) = (folder.path(), folder.path().join("data"));
+    let dir = folder.path();
+    let data = dir.join("data");
     configure(dir, "data");
-    with_a_record(dir).interrupt();
+    serve_with_a_record(dir).interrupt();
+
+    // A stray directory holds records that the broker has set aside. Only the first is marked as
+    // provisional.
     let left = ["orders-0.1-stray", "orders-0.2-stray", "deleted-0.klog-delete"]
         .map(|name| data.join(name));
     for directory in &left {
         fs::create_dir(directory).unwrap();
     }
     fs::write(left[0].join("klog-provisional"), "0\n1\norders 0 1 2 0 9\n").unwrap();
+
     let remaining = || left.each_ref().map(|directory| directory.exists());
     let mut broker = serve(dir, "one");
     let client = broker.client();
@@ -65,18 +71,22 @@ fn a_repair_writes_only_the_damaged_segment_again() {
     let large = "x".repeat(600_000);
     let leader = produce(&brokers, &large);
     for _ in 0..2 {
-        Client::to(&brokers[leader].0).produce(0, &large).unwrap();
+        Client::to(&brokers[leader].address).produce(0, &large).unwrap();
     }
+
+    // Each record has a segment of its own. Stop a follower, and damage its second segment.
     let follower = (leader + 1) % 3;
-    signal(brokers[follower].1, Signal::TERM);
+    signal(brokers[follower].pid, Signal::TERM);
     cluster.line("exited");
     let segments =
-        [0, 1, 2].map(|base| dir.join(partition(follower)).join(format!("{base:020}.log")));
+        [0, 1, 2].map(|base| dir.join(partition_dir(follower)).join(format!("{base:020}.log")));
     let inodes = || segments.each_ref().map(|path| path.metadata().unwrap().ino());
-    let (before, sound) = (inodes(), fs::read(&segments[1]).unwrap());
+    let before = inodes();
+    let sound = fs::read(&segments[1]).unwrap();
     fs::write(&segments[1], [&sound[..100], b"?", &sound[101..]].concat()).unwrap();
-    let _back = serve(dir, &member(follower));
-    await_line(dir, &member(follower), "is repaired, with offsets 0 up to 3");
+
+    let _back = serve(dir, &settings_file(follower));
+    await_line(dir, &settings_file(follower), "is repaired, with offsets 0 up to 3");
     assert_eq!([0, 1, 2].map(|nth| inodes()[nth] == before[nth]), [true, false, true]);
     assert!(fs::read(&segments[1]).unwrap() == sound);
 }

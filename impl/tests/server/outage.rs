@@ -1,4 +1,8 @@
 //! All brokers die at once, and some restart with part of their data missing.
+//!
+//! A broker's *index* is its id minus 1. A `Fleet` is a set of `klog serve` processes, and removing
+//! one from `running` kills it. A broker without its file `.klog_acknowledged` cannot tell what it
+//! has lost, as after a power loss. A *stray* directory holds records that a broker has set aside.
 
 use std::fs;
 use std::path::Path;
@@ -8,41 +12,41 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::cluster::{consume, kill_all, produce, start};
+use crate::cluster::{BrokerHandle, consume, kill_all, produce, start};
 use crate::fleet::{CURRENT, Fleet};
-use crate::operating::{metrics_listeners, run, sums, until};
-use crate::retention::delete;
-use crate::strays::{await_line, member, partition, serve};
-use crate::support::{Client, Process, eventually, klog, signal, stop};
+use crate::operating::{await_metrics, await_partition, metrics_listeners, run};
+use crate::retention::delete_records;
+use crate::strays::{await_line, partition_dir, serve, settings_file};
+use crate::support::{Client, Process, eventually, klog, signal, suspend};
 
 /// Starts three brokers, produces two records and kills all the brokers. Returns the brokers and
 /// their metrics addresses.
-fn outage(dir: &Path) -> (Vec<(String, u32)>, Vec<String>) {
+fn outage(dir: &Path) -> (Vec<BrokerHandle>, Vec<String>) {
     let (mut cluster, brokers) =
         start(dir, &["replica.high.watermark.checkpoint.interval.ms=900000"]);
     let metrics = metrics_listeners(&mut cluster);
     let leader = produce(&brokers, "first");
     fs::copy(dir.join(segment(leader)), dir.join("shorter")).unwrap();
     produce(&brokers, "second");
-    until(&brokers[0], &json!({"lags": [0, 0, 0]}));
+    await_partition(&brokers[0], &json!({"lags": [0, 0, 0]}));
     kill_all(&mut cluster, &brokers);
     (brokers, metrics)
 }
 
 fn segment(index: usize) -> String {
-    format!("{}/{:020}.log", partition(index), 0)
+    format!("{}/{:020}.log", partition_dir(index), 0)
 }
 
 /// Replaces a partition's folder with a copy. The broker detects the replacement, and tells the
 /// controller that the log may lack acknowledged records, as it would after a power loss.
-pub fn doubt(dir: &Path, index: usize) {
-    let script = format!("mv {0} old; cp -a old {0}; rm -r old", partition(index));
+pub fn replace_with_copy(dir: &Path, index: usize) {
+    let script = format!("mv {0} old; cp -a old {0}; rm -r old", partition_dir(index));
     assert!(Command::new("sh").args(["-ec", &script]).current_dir(dir).status().unwrap().success());
 }
 
 /// Starts these brokers together, and waits until each serves.
-pub fn started<const N: usize>(dir: &Path, indexes: [usize; N]) -> [Process; N] {
-    let mut brokers = indexes.map(|index| serve(dir, &member(index)));
+pub fn start_brokers<const N: usize>(dir: &Path, indexes: [usize; N]) -> [Process; N] {
+    let mut brokers = indexes.map(|index| serve(dir, &settings_file(index)));
     for broker in &mut brokers {
         broker.line("serves");
     }
@@ -56,10 +60,10 @@ fn one_copy_is_enough_wherever_it_is() {
         let dir = folder.path();
         let (brokers, _) = outage(dir);
 
-        doubt(dir, survivor);
+        replace_with_copy(dir, survivor);
         fs::copy(dir.join("shorter"), dir.join(segment((survivor + 1) % 3))).unwrap();
-        fs::remove_dir_all(dir.join(partition((survivor + 2) % 3)).parent().unwrap()).unwrap();
-        let _all = started(dir, [0, 1, 2]);
+        fs::remove_dir_all(dir.join(partition_dir((survivor + 2) % 3)).parent().unwrap()).unwrap();
+        let _all = start_brokers(dir, [0, 1, 2]);
         assert_eq!(consume(&brokers, 2), ["first", "second"]);
     }
 }
@@ -69,7 +73,7 @@ fn one_copy_is_enough_wherever_it_is() {
 fn two_that_only_crashed_do_not_wait_for_the_third() {
     let folder = tempdir().unwrap();
     let (brokers, _) = outage(folder.path());
-    let _two = started(folder.path(), [0, 1]);
+    let _two = start_brokers(folder.path(), [0, 1]);
     assert_eq!(consume(&brokers[..2], 2), ["first", "second"]);
 }
 
@@ -78,13 +82,16 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
     let folder = tempdir().unwrap();
     let dir = folder.path();
     let (brokers, metrics) = outage(dir);
-    fs::remove_dir_all(dir.join(partition(0))).unwrap();
+    fs::remove_dir_all(dir.join(partition_dir(0))).unwrap();
     fs::copy(dir.join("shorter"), dir.join(segment(1))).unwrap();
 
-    let _two = started(dir, [0, 1]);
-    await_line(dir, &member(0), "orders-0 has no leader, and waits for");
-    until(&brokers[0], &json!({"leader": null, "awaited": [3], "log_ends": [0, 1, null]}));
-    sums(&metrics[..2], &[("waiting_partitions{for=\"3\"}", 1)]);
+    let _two = start_brokers(dir, [0, 1]);
+    await_line(dir, &settings_file(0), "orders-0 has no leader, and waits for");
+    await_partition(
+        &brokers[0],
+        &json!({"leader": null, "awaited": [3], "log_ends": [0, 1, null]}),
+    );
+    await_metrics(&metrics[..2], &[("waiting_partitions{for=\"3\"}", 1)]);
 
     let (code, said) = run(&brokers[0], "elect");
     let holdings = "broker 1 nothing, broker 2 up to offset 1, broker 3 unknown";
@@ -96,8 +103,8 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
     assert!(code == 0 && said.ends_with("orders-0: broker 2 leads\n"), "{said}");
     assert_eq!(consume(&brokers[..2], 1), ["first"]);
     eventually("nothing waits", || (run(&brokers[1], "elect").0 == 0).then_some(()));
-    let _third = started(dir, [2]);
-    await_line(dir, &member(2), "orders-0.1-stray");
+    let _third = start_brokers(dir, [2]);
+    await_line(dir, &settings_file(2), "orders-0.1-stray");
 }
 
 #[test]
@@ -108,17 +115,17 @@ fn a_new_leader_sets_aside_what_a_forced_election_has_given_up() {
     for index in [0, 1] {
         fs::copy(dir.join("shorter"), dir.join(segment(index))).unwrap();
     }
-    let two = started(dir, [0, 1]);
-    until(&brokers[0], &json!({"leader": null, "awaited": [3]}));
+    let two = start_brokers(dir, [0, 1]);
+    await_partition(&brokers[0], &json!({"leader": null, "awaited": [3]}));
     assert_eq!(run(&brokers[0], "elect orders --accept-loss").0, 0);
     assert_eq!(consume(&brokers[..2], 1), ["first"]);
     drop(two);
 
     for index in [0, 1] {
-        fs::remove_dir_all(dir.join(partition(index))).unwrap();
+        fs::remove_dir_all(dir.join(partition_dir(index))).unwrap();
     }
-    let _all = started(dir, [0, 1, 2]);
-    await_line(dir, &member(2), "orders-0.1-stray");
+    let _all = start_brokers(dir, [0, 1, 2]);
+    await_line(dir, &settings_file(2), "orders-0.1-stray");
 }
 
 #[test]
@@ -210,22 +217,25 @@ fn after_a_forced_election_a_replica_fetches_the_offsets_that_it_had_deleted() {
     let dir = folder.path();
     let (mut cluster, brokers) = start(dir, &["min.insync.replicas=1"]);
     let leader = produce(&brokers, "old");
-    assert_eq!(delete(&mut Client::to(&brokers[leader].0).connection(), 1, 30_000), Ok(1));
+    assert_eq!(
+        delete_records(&mut Client::to(&brokers[leader].address).connection(), 1, 30_000),
+        Ok(1)
+    );
 
     kill_all(&mut cluster, &brokers);
     for index in [0, 1] {
-        fs::remove_dir_all(dir.join(partition(index))).unwrap();
+        fs::remove_dir_all(dir.join(partition_dir(index))).unwrap();
     }
-    let _two = started(dir, [0, 1]);
-    until(&brokers[0], &json!({"leader": null, "log_ends": [0, 0, null]}));
+    let _two = start_brokers(dir, [0, 1]);
+    await_partition(&brokers[0], &json!({"leader": null, "log_ends": [0, 0, null]}));
     eventually("it elects", || {
         (run(&brokers[0], "elect orders --accept-loss").0 == 0).then_some(())
     });
     produce(&brokers[..2], "acknowledged-later");
 
-    let _third = started(dir, [2]);
-    until(&brokers[0], &json!({"isr": [1, 2, 3]}));
-    let (_, records, _) = klog(dir, &["dump-log", &partition(2), "--records"]);
+    let _third = start_brokers(dir, [2]);
+    await_partition(&brokers[0], &json!({"isr": [1, 2, 3]}));
+    let (_, records, _) = klog(dir, &["dump-log", &partition_dir(2), "--records"]);
     assert!(records.contains("acknowledged-later"), "{records}");
 }
 
@@ -238,27 +248,27 @@ fn a_damaged_last_copy_is_not_given_up_for_a_leader_that_is_dead() {
     let (mut cluster, brokers) = start(dir, &[]);
     produce(&brokers, "first");
 
-    stop(brokers[2].1);
-    let id_file = |index| dir.join(partition(index)).join("partition.metadata");
+    suspend(brokers[2].pid);
+    let id_file = |index| dir.join(partition_dir(index)).join("partition.metadata");
     let id = fs::read(id_file(0)).unwrap();
     for index in [0, 1] {
-        signal(brokers[index].1, Signal::KILL);
+        signal(brokers[index].pid, Signal::KILL);
         cluster.line("exited");
         fs::write(id_file(index), "junk").unwrap();
     }
 
-    let two = started(dir, [0, 1]);
-    signal(brokers[2].1, Signal::KILL);
+    let two = start_brokers(dir, [0, 1]);
+    signal(brokers[2].pid, Signal::KILL);
     cluster.wait();
-    fs::remove_dir_all(dir.join(partition(2))).unwrap();
-    let _third = started(dir, [2]);
-    until(&brokers[2], &json!({"leader": null, "awaited": [1, 2]}));
+    fs::remove_dir_all(dir.join(partition_dir(2))).unwrap();
+    let _third = start_brokers(dir, [2]);
+    await_partition(&brokers[2], &json!({"leader": null, "awaited": [1, 2]}));
     assert!(run(&brokers[2], "elect").1.contains("broker 1 a damaged log"));
 
     drop(two);
     for index in [0, 1] {
         fs::write(id_file(index), &id).unwrap();
     }
-    let _two = started(dir, [0, 1]);
+    let _two = start_brokers(dir, [0, 1]);
     assert_eq!(consume(&brokers, 1), ["first"]);
 }

@@ -10,10 +10,10 @@ use klog::wire;
 use rustix::process::Signal;
 use tempfile::tempdir;
 
-use crate::cluster::{consume, kill_all, start};
-use crate::outage::{doubt, started};
-use crate::strays::{member, serve};
-use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, signal, stop};
+use crate::cluster::{BrokerHandle, consume, kill_all, start};
+use crate::outage::{replace_with_copy, start_brokers};
+use crate::strays::{serve, settings_file};
+use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, signal, suspend};
 
 fn producer_id(address: &str) -> i64 {
     let request = wire::InitProducerIdRequest {
@@ -22,9 +22,9 @@ fn producer_id(address: &str) -> i64 {
         producer_id: -1,
         producer_epoch: -1,
     };
-    let mut at = Connection::open(address, PATIENCE).unwrap();
+    let mut connection = Connection::open(address, PATIENCE).unwrap();
     eventually("an id", || {
-        let response: wire::InitProducerIdResponse = at.call(4, &request).unwrap();
+        let response: wire::InitProducerIdResponse = connection.call(4, &request).unwrap();
         (response.error == ErrorCode::None).then_some(response.producer_id)
     })
 }
@@ -42,11 +42,11 @@ fn send(address: &str, (id, sequence): (i64, i32), timeout_ms: i32) -> Result<u6
 
 /// Retries a batch on each broker in turn. Returns the index of the broker that acknowledges it,
 /// and the offset.
-fn insist(brokers: &[(String, u32)], batch: (i64, i32)) -> (usize, u64) {
+fn send_until_acknowledged(brokers: &[BrokerHandle], batch: (i64, i32)) -> (usize, u64) {
     let mut turns = brokers.iter().enumerate().cycle();
     eventually("a leader acknowledges", || {
-        let (at, (address, _)) = turns.next()?;
-        Some((at, send(address, batch, 30_000).ok()?))
+        let (index, broker) = turns.next()?;
+        Some((index, send(&broker.address, batch, 30_000).ok()?))
     })
 }
 
@@ -54,27 +54,30 @@ fn insist(brokers: &[(String, u32)], batch: (i64, i32)) -> (usize, u64) {
 fn a_retry_is_appended_once_and_acknowledged_only_when_committed() {
     let dir = tempdir().unwrap();
     let (cluster, mut brokers) = start(dir.path(), &["broker.session.timeout.ms=900000"]);
-    let mut ids: Vec<_> = brokers.iter().map(|(address, _)| producer_id(address)).collect();
+    let mut ids: Vec<_> = brokers.iter().map(|broker| producer_id(&broker.address)).collect();
     let id = ids[0];
-    let (position, _) = insist(&brokers, (id, 0));
-    let (leader, leader_pid) = brokers.remove(position);
+    let (position, _) = send_until_acknowledged(&brokers, (id, 0));
+    let BrokerHandle { address: leader, pid: leader_pid } = brokers.remove(position);
     assert_eq!(send(&leader, (id, 2), 30_000), Err(ErrorCode::OutOfOrderSequenceNumber));
 
-    let (_, follower_pid) = brokers[0];
-    stop(follower_pid);
+    let follower_pid = brokers[0].pid;
+    suspend(follower_pid);
     let attempts = [0; 2].map(|_| send(&leader, (id, 1), 50));
     signal(follower_pid, Signal::CONT);
     assert_eq!(attempts, [Err(ErrorCode::RequestTimedOut); 2]);
     assert_eq!(send(&leader, (id, 1), 30_000), Ok(1));
 
     signal(leader_pid, Signal::KILL);
-    assert_eq!([0, 1, 2].map(|sequence| insist(&brokers, (id, sequence)).1), [0, 1, 2]);
+    assert_eq!(
+        [0, 1, 2].map(|sequence| send_until_acknowledged(&brokers, (id, sequence)).1),
+        [0, 1, 2]
+    );
     cluster.interrupt();
 
     let (cluster, brokers) = start(dir.path(), &[]);
-    assert_eq!([2, 3].map(|sequence| insist(&brokers, (id, sequence)).1), [2, 3]);
+    assert_eq!([2, 3].map(|sequence| send_until_acknowledged(&brokers, (id, sequence)).1), [2, 3]);
     assert_eq!(consume(&brokers, 4), ["0", "1", "2", "3"]);
-    ids.extend(brokers.iter().map(|(address, _)| producer_id(address)));
+    ids.extend(brokers.iter().map(|broker| producer_id(&broker.address)));
     assert_eq!(ids.iter().collect::<std::collections::BTreeSet<_>>().len(), 6);
     cluster.interrupt();
 }
@@ -90,8 +93,8 @@ fn a_snapshot_knows_a_producer_whose_records_are_deleted() {
     }
 
     client.produce(0, &"x".repeat(900)).unwrap();
-    let mut at = Connection::open(&address, PATIENCE).unwrap();
-    assert_eq!(crate::retention::delete(&mut at, 8, 30_000), Ok(8));
+    let mut connection = Connection::open(&address, PATIENCE).unwrap();
+    assert_eq!(crate::retention::delete_records(&mut connection, 8, 30_000), Ok(8));
     first.shut_down().unwrap();
     assert!(!dir.path().join(format!("orders-0/{:020}.log", 0)).exists());
 
@@ -151,22 +154,25 @@ fn a_second_batch_does_not_overtake_the_first_after_a_topic_was_deleted() {
 fn after_an_unclean_election_an_unknown_producer_goes_on() {
     let dir = tempdir().unwrap();
     let (mut cluster, brokers) = start(dir.path(), &["min.insync.replicas=1"]);
-    let client = Client::to(&brokers[2].0);
+    let client = Client::to(&brokers[2].address);
     client.run("topic reassign orders --partition 0 --replicas 1,2");
     client.run("topic alter orders --config unclean.leader.election.enable=true");
-    let id = producer_id(&brokers[2].0);
+    let id = producer_id(&brokers[2].address);
 
-    signal(brokers[1].1, Signal::TERM);
+    signal(brokers[1].pid, Signal::TERM);
     cluster.line("exited");
-    eventually("it is written", || send(&brokers[0].0, (id, 0), 30_000).ok());
-    signal(brokers[0].1, Signal::TERM);
+    eventually("it is written", || send(&brokers[0].address, (id, 0), 30_000).ok());
+    signal(brokers[0].pid, Signal::TERM);
     cluster.line("exited");
 
-    let mut back = serve(dir.path(), &member(1));
+    let mut back = serve(dir.path(), &settings_file(1));
     back.line("serves");
-    assert_eq!(eventually("it goes on", || send(&brokers[1].0, (id, 1), 30_000).ok()), 0);
-    let later = producer_id(&brokers[1].0);
-    assert_eq!(send(&brokers[1].0, (later, 1), 30_000), Err(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!(eventually("it goes on", || send(&brokers[1].address, (id, 1), 30_000).ok()), 0);
+    let later = producer_id(&brokers[1].address);
+    assert_eq!(
+        send(&brokers[1].address, (later, 1), 30_000),
+        Err(ErrorCode::OutOfOrderSequenceNumber)
+    );
 }
 
 /// An election that compares the replicas' logs loses no committed record. If the new leader does
@@ -175,14 +181,14 @@ fn after_an_unclean_election_an_unknown_producer_goes_on() {
 fn after_an_election_by_logs_an_unknown_producer_begins_at_zero() {
     let dir = tempdir().unwrap();
     let (mut cluster, brokers) = start(dir.path(), &[]);
-    let [known, unknown] = [(); 2].map(|()| producer_id(&brokers[0].0));
-    insist(&brokers, (known, 0));
+    let [known, unknown] = [(); 2].map(|()| producer_id(&brokers[0].address));
+    send_until_acknowledged(&brokers, (known, 0));
 
     kill_all(&mut cluster, &brokers);
-    (0..3).for_each(|index| doubt(dir.path(), index));
-    let _all = started(dir.path(), [0, 1, 2]);
+    (0..3).for_each(|index| replace_with_copy(dir.path(), index));
+    let _all = start_brokers(dir.path(), [0, 1, 2]);
 
-    let (position, _) = insist(&brokers, (known, 1));
-    let (leader, _) = &brokers[position];
+    let (position, _) = send_until_acknowledged(&brokers, (known, 1));
+    let leader = &brokers[position].address;
     assert_eq!(send(leader, (unknown, 1), 30_000), Err(ErrorCode::OutOfOrderSequenceNumber));
 }

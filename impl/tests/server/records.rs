@@ -12,7 +12,7 @@ use klog::server::{Broker, ServerError, sync_file};
 use klog::types::ErrorCode;
 use tempfile::tempdir;
 
-use crate::support::{TOPIC, alone, broker, eventually};
+use crate::support::{TOPIC, broker, eventually, single_broker_settings};
 
 /// A max wait above the client's timeout, so a fetch that waits this long fails its test.
 const FOR_EVER: i32 = 500_000;
@@ -174,7 +174,7 @@ fn logs_without_their_metadata_stop_the_start_and_stay() {
     first.shut_down().unwrap();
 
     std::fs::remove_dir_all(dir.path().join("__klog_quorum")).unwrap();
-    let settings = Settings::parse("test", &alone(dir.path(), "")).unwrap();
+    let settings = Settings::parse("test", &single_broker_settings(dir.path(), "")).unwrap();
     let refusal = Broker::start(settings, sync_file).err().unwrap().to_string();
     assert!(refusal.contains("orders-0 belongs to no topic of this cluster"), "{refusal}");
     assert!(dir.path().join("orders-0/00000000000000000000.log").metadata().unwrap().len() > 0);
@@ -192,7 +192,7 @@ fn a_torn_tail_below_the_high_watermark_is_cut_unless_it_was_flushed() {
     segment.set_len(segment.metadata().unwrap().len() - 1).unwrap();
     let length = segment.metadata().unwrap().len();
 
-    let settings = Settings::parse("test", &alone(dir.path(), "")).unwrap();
+    let settings = Settings::parse("test", &single_broker_settings(dir.path(), "")).unwrap();
     let offline = Broker::start(settings, sync_file).unwrap();
     assert!(offline.damage().unwrap().contains("below the recovery point 3"));
     offline.shut_down().unwrap();

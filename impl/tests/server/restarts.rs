@@ -11,12 +11,12 @@ use klog::server::{Broker, sync_file};
 use tempfile::tempdir;
 
 use crate::cluster::{consume, produce, start};
-use crate::outage::started;
-use crate::strays::{await_line, member, partition, serve};
-use crate::support::{alone, broker, eventually, reserved_address};
+use crate::outage::start_brokers;
+use crate::strays::{await_line, partition_dir, serve, settings_file};
+use crate::support::{broker, eventually, reserved_address, single_broker_settings};
 
 fn is_marked_clean(dir: &Path, index: usize) -> bool {
-    dir.join(partition(index)).with_file_name(".kafka_cleanshutdown").exists()
+    dir.join(partition_dir(index)).with_file_name(".kafka_cleanshutdown").exists()
 }
 
 #[test]
@@ -27,19 +27,19 @@ fn a_clean_stop_needs_no_quorum_and_lasts_until_the_next_registration() {
     produce(&brokers, "precious");
     assert_eq!(cluster.interrupt(), Some(0));
 
-    let waiting = serve(dir, &member(0));
-    await_line(dir, &member(0), "waiting for a majority");
+    let waiting = serve(dir, &settings_file(0));
+    await_line(dir, &settings_file(0), "waiting for a majority");
     assert_eq!(waiting.interrupt(), Some(0));
     assert!(is_marked_clean(dir, 0));
 
-    let [first, second] = started(dir, [0, 1]);
+    let [first, second] = start_brokers(dir, [0, 1]);
     assert!(!is_marked_clean(dir, 0));
     assert_eq!(consume(&brokers[..2], 1), ["precious"]);
 
     drop(second);
     assert_eq!(first.interrupt(), Some(0));
     assert!(is_marked_clean(dir, 0));
-    let said = fs::read_to_string(dir.join(member(0) + ".log")).unwrap();
+    let said = fs::read_to_string(dir.join(settings_file(0) + ".log")).unwrap();
     assert!(said.contains("no partition is handed over") && !said.contains("may lack"), "{said}");
 }
 
@@ -49,7 +49,7 @@ fn a_broker_waits_for_a_port_that_is_about_to_be_free() {
     let dir = folder.path();
     let predecessor = TcpListener::bind(reserved_address()).unwrap();
     let metrics = format!("klog.metrics.listener={}", predecessor.local_addr().unwrap());
-    fs::write(dir.join("one"), alone(Path::new("data"), &metrics)).unwrap();
+    fs::write(dir.join("one"), single_broker_settings(Path::new("data"), &metrics)).unwrap();
 
     let mut broker = serve(dir, "one");
     await_line(dir, "one", "if that lasts, change klog.metrics.listener");
@@ -92,7 +92,7 @@ fn a_voter_does_not_wait_for_the_recovery_of_its_logs() {
     let segment = dir.join("orders-0/00000000000000000000.log");
     fs::write(&segment, [fs::read(&segment).unwrap(), vec![1; 9]].concat()).unwrap();
 
-    let settings = Settings::parse("test", &alone(dir, "")).unwrap();
+    let settings = Settings::parse("test", &single_broker_settings(dir, "")).unwrap();
     let port = settings.controller_listener.bound.to_string();
     let stalled_disk = DISK.lock().unwrap();
     let second = thread::spawn(|| Broker::start(settings, flush));

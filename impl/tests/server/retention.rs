@@ -13,8 +13,8 @@ use serde_json::json;
 use tempfile::tempdir;
 
 use crate::cluster::{produce, start};
-use crate::operating::until;
-use crate::support::{Client, TOPIC, broker, eventually, signal, stop, with_checksum};
+use crate::operating::await_partition;
+use crate::support::{Client, TOPIC, broker, eventually, signal, suspend, with_checksum};
 
 /// With these settings, two batches from [`produce_at`] fill a segment.
 const SEGMENTS: &str = "log.segment.bytes=1024\nlog.retention.check.interval.ms=1";
@@ -27,12 +27,13 @@ fn produce_at(client: &mut Client, timestamps: &[i64]) {
     let value = vec![b'x'; 400 / timestamps.len()];
     let record = |&timestamp| NewRecord { value: Some(&value), timestamp, ..NewRecord::default() };
     let mut batch = batch::build(&timestamps.iter().map(record).collect::<Vec<_>>()).unwrap();
+    // These bytes are the max timestamp.
     batch[35..43].fill(0xff);
     client.send_batch(-1, 30_000, &[0], &with_checksum(batch));
     client.produced()[0].unwrap();
 }
 
-fn offset_at(at: &mut Connection, timestamp: i64) -> Option<u64> {
+fn offset_at(connection: &mut Connection, timestamp: i64) -> Option<u64> {
     let partitions =
         vec![wire::ListPartition { partition: 0, current_leader_epoch: None, timestamp }];
     let request = wire::ListOffsetsRequest {
@@ -40,15 +41,19 @@ fn offset_at(at: &mut Connection, timestamp: i64) -> Option<u64> {
         isolation_level: wire::IsolationLevel::ReadUncommitted,
         topics: vec![wire::ListTopic { name: TOPIC, partitions }],
     };
-    let response: wire::ListOffsetsResponse<'_> = at.call(7, &request).unwrap();
+    let response: wire::ListOffsetsResponse<'_> = connection.call(7, &request).unwrap();
     response.topics[0].partitions[0].offset.map(|offset| offset.0)
 }
 
-pub fn delete(at: &mut Connection, offset: i64, timeout_ms: i32) -> Result<u64, ErrorCode> {
+pub fn delete_records(
+    connection: &mut Connection,
+    offset: i64,
+    timeout_ms: i32,
+) -> Result<u64, ErrorCode> {
     let partitions = vec![wire::DeleteRecordsPartition { partition: 0, offset }];
     let topics = vec![wire::DeleteRecordsTopic { name: TOPIC, partitions }];
     let response: wire::DeleteRecordsResponse<'_> =
-        at.call(2, &wire::DeleteRecordsRequest { topics, timeout_ms }).unwrap();
+        connection.call(2, &wire::DeleteRecordsRequest { topics, timeout_ms }).unwrap();
     let part = response.topics[0].partitions[0];
     part.low_watermark.map(|offset| offset.0).ok_or(part.error)
 }
@@ -72,19 +77,25 @@ fn a_lookup_finds_the_first_record_that_is_not_older_also_after_a_restart() {
         produce_at(&mut client, &batch);
     }
 
-    let check = |at: &mut Connection, start: usize| {
-        let all = batches.as_flattened();
+    let check = |connection: &mut Connection, start: usize| {
+        let timestamps = batches.as_flattened();
         for ms in 0..100 {
-            let expected = (start..all.len()).find(|offset| all[*offset] >= ms);
-            assert_eq!(offset_at(at, ms), expected.map(|offset| offset as u64), "at {ms}");
+            let expected = (start..timestamps.len()).find(|offset| timestamps[*offset] >= ms);
+            assert_eq!(offset_at(connection, ms), expected.map(|offset| offset as u64), "at {ms}");
         }
-        assert_eq!(offset_at(at, wire::MAX_TIMESTAMP), Some(if start <= 4 { 4 } else { 8 }));
+        assert_eq!(
+            offset_at(connection, wire::MAX_TIMESTAMP),
+            Some(if start <= 4 { 4 } else { 8 })
+        );
     };
 
-    let at = &mut client.connection();
-    check(at, 0);
-    assert_eq!((delete(at, 13, 0), delete(at, 5, 0)), (Err(ErrorCode::OffsetOutOfRange), Ok(5)));
-    check(at, 5);
+    let connection = &mut client.connection();
+    check(connection, 0);
+    assert_eq!(
+        (delete_records(connection, 13, 0), delete_records(connection, 5, 0)),
+        (Err(ErrorCode::OffsetOutOfRange), Ok(5))
+    );
+    check(connection, 5);
     first.shut_down().unwrap();
 
     let (second, client) = broker(dir.path(), &settings, sync_file);
@@ -147,26 +158,26 @@ fn followers_delete_too_and_nothing_above_the_high_watermark_goes() {
     let settings: Vec<_> = SEGMENTS.lines().chain(PATIENT).collect();
     let (cluster, brokers) = start(dir.path(), &settings);
     let leader = produce(&brokers, "of 1970");
-    let mut client = Client::to(&brokers[leader].0);
-    let (_, follower) = brokers[(leader + 1) % 3];
-    let at = &mut client.connection();
-    let hw = offset_at(at, wire::LATEST_TIMESTAMP).unwrap();
-    let begin_at = |start: u64| {
+    let mut client = Client::to(&brokers[leader].address);
+    let follower = brokers[(leader + 1) % 3].pid;
+    let connection = &mut client.connection();
+    let hw = offset_at(connection, wire::LATEST_TIMESTAMP).unwrap();
+    let await_single_segment_at = |start: u64| {
         let has = |id| segments(&dir.path().join(format!("klog-data/broker-{id}"))) == [start];
         eventually("all have deleted", || (1..=3).all(has).then_some(()));
     };
-    begin_at(hw);
+    await_single_segment_at(hw);
 
-    stop(follower);
+    suspend(follower);
     client.send_produce(-1, 300, &[0], "of 1970 too");
     let produced = client.produced();
-    let start = offset_at(at, wire::EARLIEST_TIMESTAMP);
-    let deleted = delete(at, hw as i64 + 1, 0);
+    let start = offset_at(connection, wire::EARLIEST_TIMESTAMP);
+    let deleted = delete_records(connection, hw as i64 + 1, 0);
     signal(follower, Signal::CONT);
 
     assert_eq!((produced[0], start), (Err(ErrorCode::RequestTimedOut), Some(hw)));
     assert_eq!(deleted, Err(ErrorCode::OffsetOutOfRange));
-    begin_at(hw + 1);
+    await_single_segment_at(hw + 1);
     cluster.interrupt();
 }
 
@@ -175,13 +186,16 @@ fn a_deletion_waits_for_the_isr() {
     let dir = tempdir().unwrap();
     let (cluster, brokers) = start(dir.path(), &PATIENT);
     let leader = produce(&brokers, "one");
-    let at = &mut Client::to(&brokers[leader].0).connection();
-    let (_, follower) = brokers[(leader + 1) % 3];
+    let connection = &mut Client::to(&brokers[leader].address).connection();
+    let follower = brokers[(leader + 1) % 3].pid;
 
-    stop(follower);
-    let deleted = delete(at, 1, 100);
+    suspend(follower);
+    let deleted = delete_records(connection, 1, 100);
     signal(follower, Signal::CONT);
-    assert_eq!((deleted, delete(at, 1, 30_000)), (Err(ErrorCode::RequestTimedOut), Ok(1)));
+    assert_eq!(
+        (deleted, delete_records(connection, 1, 30_000)),
+        (Err(ErrorCode::RequestTimedOut), Ok(1))
+    );
     cluster.interrupt();
 }
 
@@ -190,21 +204,21 @@ fn a_follower_whose_log_begins_within_a_batch_knows_its_time() {
     let dir = tempdir().unwrap();
     let (mut cluster, mut brokers) = start(dir.path(), &["log.retention.ms=-1"]);
     let leader = brokers.remove(produce(&brokers, "one"));
-    let mut client = Client::to(&leader.0);
-    let at = &mut client.connection();
-    let (late_address, late_pid) = brokers.remove(0);
+    let mut client = Client::to(&leader.address);
+    let connection = &mut client.connection();
+    let late = brokers.remove(0);
 
-    signal(late_pid, Signal::KILL);
+    signal(late.pid, Signal::KILL);
     produce_at(&mut client, &[10, 20, 30]);
-    let start = offset_at(at, 20).unwrap();
-    assert_eq!(delete(at, start as i64, 30_000), Ok(start));
+    let start = offset_at(connection, 20).unwrap();
+    assert_eq!(delete_records(connection, start as i64, 30_000), Ok(start));
     let again = crate::cluster::restart(dir.path(), &mut cluster);
-    until(&leader, &json!({"isr": [1, 2, 3]}));
+    await_partition(&leader, &json!({"isr": [1, 2, 3]}));
 
     // The restarted follower is the next replica in the assignment, so it becomes the leader.
-    signal(leader.1, Signal::KILL);
-    let at = &mut Client::to(&late_address).connection();
-    assert_eq!(eventually("it finds the record", || offset_at(at, 0)), start);
+    signal(leader.pid, Signal::KILL);
+    let connection = &mut Client::to(&late.address).connection();
+    assert_eq!(eventually("it finds the record", || offset_at(connection, 0)), start);
     again.interrupt();
     cluster.interrupt();
 }

@@ -8,7 +8,7 @@ use klog::storage::log::batch::{self, NewRecord};
 use tempfile::tempdir;
 
 use crate::strays::{await_line, serve};
-use crate::support::{Client, Process, alone, eventually};
+use crate::support::{Client, Process, eventually, single_broker_settings};
 
 const SEGMENT: u64 = 1 << 20;
 
@@ -33,7 +33,7 @@ fn a_start_reads_no_closed_segment_unless_it_has_reason_to() {
     let log = dir.join("data/orders-0");
     let more =
         format!("log.segment.bytes={SEGMENT}\nreplica.high.watermark.checkpoint.interval.ms=50");
-    fs::write(dir.join("one"), alone("data".as_ref(), &more)).unwrap();
+    fs::write(dir.join("one"), single_broker_settings("data".as_ref(), &more)).unwrap();
 
     let mut broker = serve(dir, "one");
     let mut client = broker.client();

@@ -40,7 +40,7 @@ pub fn reserved_address() -> String {
 }
 
 /// Returns the settings of a broker that is the only voter of its controller quorum.
-pub fn alone(dir: &Path, more: &str) -> String {
+pub fn single_broker_settings(dir: &Path, more: &str) -> String {
     let port = reserved_address();
     let quorum = reserved_address();
     format!(
@@ -52,7 +52,7 @@ pub fn alone(dir: &Path, more: &str) -> String {
 
 /// Starts a single broker in this process, and creates [`TOPIC`] with four partitions.
 pub fn broker(dir: &Path, more: &str, sync: fn(&Path) -> io::Result<()>) -> (Broker, Client) {
-    let settings = Settings::parse("test", &alone(dir, more)).unwrap();
+    let settings = Settings::parse("test", &single_broker_settings(dir, more)).unwrap();
     let address = settings.listeners[0].bound.to_string();
     let config = settings.topic;
     let broker = Broker::start(settings, sync).unwrap();
@@ -153,7 +153,7 @@ pub fn thread_states(pid: u32) -> Vec<char> {
 }
 
 /// Sends SIGSTOP, and waits until it has reached every thread.
-pub fn stop(pid: u32) {
+pub fn suspend(pid: u32) {
     signal(pid, Signal::STOP);
     eventually("the process is paused", || {
         let states = thread_states(pid);

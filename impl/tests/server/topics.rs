@@ -1,4 +1,7 @@
 //! Admin requests and `klog topic`, against real brokers.
+//!
+//! The `cluster` of a test is a `Fleet` of `klog serve` processes. The first argument of
+//! `Connection::call` is the API version.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -68,7 +71,7 @@ fn by_name(name: &str) -> MetadataTopic<'_> {
 }
 
 fn metadata<'a>(
-    at: &'a mut Connection,
+    connection: &'a mut Connection,
     version: i16,
     topics: Option<&[MetadataTopic<'_>]>,
     allow_auto_topic_creation: bool,
@@ -79,7 +82,7 @@ fn metadata<'a>(
         include_cluster_authorized_operations: false,
         include_topic_authorized_operations: false,
     };
-    at.call(version, &request)
+    connection.call(version, &request)
 }
 
 fn errors(response: &MetadataResponse<'_>) -> Vec<ErrorCode> {
@@ -104,19 +107,27 @@ fn assigned<'a>(name: &'a str, partitions: &[(i32, &[i32])]) -> CreatableTopic<'
     CreatableTopic { assignments, ..creatable(name, -1, -1) }
 }
 
-fn create(at: &mut Connection, topics: Vec<CreatableTopic<'_>>, validate: bool) -> Vec<ErrorCode> {
+fn create(
+    connection: &mut Connection,
+    topics: Vec<CreatableTopic<'_>>,
+    validate: bool,
+) -> Vec<ErrorCode> {
     let request = CreateTopicsRequest { topics, timeout_ms: 0, validate_only: validate };
-    let response: CreateTopicsResponse<'_> = at.call(7, &request).unwrap();
+    let response: CreateTopicsResponse<'_> = connection.call(7, &request).unwrap();
     response.topics.iter().map(|topic| topic.error).collect()
 }
 
 /// Asks for elections in these partitions of topic `t`, or in all partitions if `asked` is `None`.
 /// Election type 0 is for the preferred leader, and type 1 is unclean.
-fn elect(at: &mut Connection, election_type: i8, asked: Option<&[i32]>) -> Vec<(i32, ErrorCode)> {
+fn elect(
+    connection: &mut Connection,
+    election_type: i8,
+    asked: Option<&[i32]>,
+) -> Vec<(i32, ErrorCode)> {
     let topics =
         asked.map(|indexes| vec![TopicPartitions { name: "t", partitions: indexes.to_vec() }]);
     let request = ElectLeadersRequest { election_type, topics, timeout_ms: 0 };
-    let response: ElectLeadersResponse<'_> = at.call(2, &request).unwrap();
+    let response: ElectLeadersResponse<'_> = connection.call(2, &request).unwrap();
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|result| (result.partition, result.error)).collect()
 }
@@ -129,8 +140,9 @@ fn the_command_creates_lists_describes_and_deletes() {
     assert_eq!(cluster.topic("create --topic audit --replication-factor 1").0, 0);
     assert_eq!(cluster.topic("list").1, "audit\norders\n");
 
-    let at = &mut cluster.connect(1);
-    let id = metadata(at, 12, Some(&[by_name("orders")]), false).unwrap().topics[0].topic_id;
+    let connection = &mut cluster.connect(1);
+    let id =
+        metadata(connection, 12, Some(&[by_name("orders")]), false).unwrap().topics[0].topic_id;
     let table = format!(
         "topic orders, id {id}, flush.ms=5
   partition  leader  leader epoch  replicas  ISR  ELR  offline
@@ -187,17 +199,18 @@ fn the_command_passes_over_what_is_no_broker() {
 #[test]
 fn a_client_gives_up_on_a_silent_broker() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut at = Connection::open(&silent.local_addr().unwrap().to_string(), PATIENCE).unwrap();
-    at.set_timeout(Duration::from_millis(20));
-    assert!(matches!(metadata(&mut at, 1, None, false), Err(ClientError::TimedOut(_))));
+    let mut connection =
+        Connection::open(&silent.local_addr().unwrap().to_string(), PATIENCE).unwrap();
+    connection.set_timeout(Duration::from_millis(20));
+    assert!(matches!(metadata(&mut connection, 1, None, false), Err(ClientError::TimedOut(_))));
 }
 
 #[test]
 fn a_client_is_told_what_is_served_and_what_is_not() {
     let cluster = start(1, "");
-    let at = &mut cluster.connect(1);
+    let connection = &mut cluster.connect(1);
     let hello = ApiVersionsRequest { client_software_name: "a", client_software_version: "1" };
-    let served: ApiVersionsResponse = at.call(4, &hello).unwrap();
+    let served: ApiVersionsResponse = connection.call(4, &hello).unwrap();
     let range = |api: ApiId| {
         let versions = served.apis.iter().find(|versions| versions.key == api.key())?;
         Some(versions.min..=versions.max)
@@ -222,11 +235,11 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
     for (key_type, error) in [(0, ErrorCode::None), (1, fatal), (2, ErrorCode::UnsupportedVersion)]
     {
         let request = FindCoordinatorRequest { key: "k", key_type, keys: vec!["k"] };
-        let old: FindCoordinatorResponse<'_> = at.call(2, &request).unwrap();
+        let old: FindCoordinatorResponse<'_> = connection.call(2, &request).unwrap();
         assert_eq!(old.error, error);
 
         let error = if error == fatal { ErrorCode::UnsupportedVersion } else { error };
-        let new: FindCoordinatorResponse<'_> = at.call(6, &request).unwrap();
+        let new: FindCoordinatorResponse<'_> = connection.call(6, &request).unwrap();
         assert_eq!((new.coordinators[0].key, new.coordinators[0].error), ("k", error));
     }
 
@@ -237,7 +250,7 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
             producer_id: -1,
             producer_epoch: -1,
         };
-        let response: InitProducerIdResponse = at.call(5, &request).unwrap();
+        let response: InitProducerIdResponse = connection.call(5, &request).unwrap();
         assert_eq!((response.error, response.producer_id >= 0), (error, error == ErrorCode::None));
     }
 }
@@ -246,38 +259,38 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
 fn metadata_finds_topics_by_name_and_id_and_creates_them_where_allowed() {
     use ErrorCode::{InvalidTopicException, UnknownTopicId, UnknownTopicOrPartition};
     let cluster = start(1, "num.partitions=2");
-    let at = &mut cluster.connect(1);
+    let connection = &mut cluster.connect(1);
     let asked = [by_name("t"), by_name("a b"), by_name("t")];
-    let response = metadata(at, 12, Some(&asked), false).unwrap();
+    let response = metadata(connection, 12, Some(&asked), false).unwrap();
     assert_eq!(errors(&response), [UnknownTopicOrPartition, InvalidTopicException]);
 
     thread::scope(|scope| {
         for _ in 0..4 {
-            let mut at = cluster.connect(1);
+            let mut connection = cluster.connect(1);
             scope.spawn(move || {
-                let response = metadata(&mut at, 12, Some(&asked), true).unwrap();
+                let response = metadata(&mut connection, 12, Some(&asked), true).unwrap();
                 assert_eq!(errors(&response), [ErrorCode::None, InvalidTopicException]);
                 assert_eq!(response.topics[0].partitions.len(), 2);
             });
         }
     });
 
-    let topic_id = metadata(at, 12, None, false).unwrap().topics[0].topic_id;
+    let topic_id = metadata(connection, 12, None, false).unwrap().topics[0].topic_id;
     let ids =
         [topic_id, TopicId([0xff; 16])].map(|topic_id| MetadataTopic { topic_id, name: None });
-    let response = metadata(at, 13, Some(&ids), true).unwrap();
+    let response = metadata(connection, 13, Some(&ids), true).unwrap();
     let found: Vec<_> = response.topics.iter().map(|topic| (topic.name, topic.error)).collect();
     assert_eq!(found, [(Some("t"), ErrorCode::None), (None, UnknownTopicId)]);
 
     // An empty list asks for all topics in version 0, and for none in later versions.
     for (version, count) in [(0, 1), (1, 0)] {
-        assert_eq!(metadata(at, version, Some(&[]), false).unwrap().topics.len(), count);
+        assert_eq!(metadata(connection, version, Some(&[]), false).unwrap().topics.len(), count);
     }
 
     let strict = start(1, "auto.create.topics.enable=false");
-    let at = &mut strict.connect(1);
+    let connection = &mut strict.connect(1);
     assert_eq!(
-        errors(&metadata(at, 1, Some(&asked[..1]), true).unwrap()),
+        errors(&metadata(connection, 1, Some(&asked[..1]), true).unwrap()),
         [UnknownTopicOrPartition]
     );
 }
@@ -305,7 +318,7 @@ fn a_request_that_names_too_much_costs_only_its_connection() {
 #[test]
 fn each_new_topic_succeeds_or_fails_alone_and_validation_changes_nothing() {
     let cluster = start(1, "");
-    let at = &mut cluster.connect(1);
+    let connection = &mut cluster.connect(1);
     let (topics, expected): (Vec<_>, Vec<_>) = [
         (creatable("a", -1, -1), ErrorCode::None),
         (creatable("a", 1, 1), ErrorCode::TopicAlreadyExists),
@@ -326,14 +339,15 @@ fn each_new_topic_succeeds_or_fails_alone_and_validation_changes_nothing() {
     .unzip();
 
     for (validate_only, names) in [(true, ""), (false, "a\nb\n")] {
-        assert_eq!(create(at, topics.clone(), validate_only), expected);
+        assert_eq!(create(connection, topics.clone(), validate_only), expected);
         assert_eq!(cluster.topic("list").1, names);
     }
 
-    let topic_id = metadata(at, 12, Some(&[by_name("b")]), false).unwrap().topics[0].topic_id;
+    let topic_id =
+        metadata(connection, 12, Some(&[by_name("b")]), false).unwrap().topics[0].topic_id;
     let topics = [Some("a"), None, None].map(|name| DeletableTopic { name, topic_id }).to_vec();
     let request = DeleteTopicsRequest { topics, topic_names: vec![], timeout_ms: 0 };
-    let response: DeleteTopicsResponse<'_> = at.call(6, &request).unwrap();
+    let response: DeleteTopicsResponse<'_> = connection.call(6, &request).unwrap();
     let errors: Vec<_> = response.topics.iter().map(|topic| topic.error).collect();
     assert_eq!(errors, [ErrorCode::InvalidRequest, ErrorCode::None, ErrorCode::UnknownTopicId]);
     assert_eq!(cluster.topic("list").1, "a\n");
@@ -342,8 +356,8 @@ fn each_new_topic_succeeds_or_fails_alone_and_validation_changes_nothing() {
 #[test]
 fn a_topic_grows_and_is_described_in_pages() {
     let cluster = start(1, "");
-    let at = &mut cluster.connect(1);
-    create(at, vec![creatable("a", 1, 1), creatable("b", 2, 1)], false);
+    let connection = &mut cluster.connect(1);
+    create(connection, vec![creatable("a", 1, 1), creatable("b", 2, 1)], false);
 
     let one = CreatePartitionsAssignment { broker_ids: vec![1] };
     for (count, assignments, validate_only, error) in [
@@ -356,7 +370,7 @@ fn a_topic_grows_and_is_described_in_pages() {
     ] {
         let topics = vec![CreatePartitionsTopic { name: "a", count, assignments }];
         let request = CreatePartitionsRequest { topics, timeout_ms: 0, validate_only };
-        let response: CreatePartitionsResponse<'_> = at.call(3, &request).unwrap();
+        let response: CreatePartitionsResponse<'_> = connection.call(3, &request).unwrap();
         assert_eq!(response.topics[0].error, error, "{count}");
     }
 
@@ -369,7 +383,7 @@ fn a_topic_grows_and_is_described_in_pages() {
             let cursor = Some(Cursor { topic: &topic, partition });
             let request =
                 DescribeTopicPartitionsRequest { topics: vec![], response_partition_limit, cursor };
-            let page: DescribeTopicPartitionsResponse<'_> = at.call(0, &request).unwrap();
+            let page: DescribeTopicPartitionsResponse<'_> = connection.call(0, &request).unwrap();
 
             let names = page.topics.iter().flat_map(|topic| {
                 let indexes = topic.partitions.iter().map(|described| described.partition);
@@ -385,8 +399,8 @@ fn a_topic_grows_and_is_described_in_pages() {
 #[test]
 fn settings_change_together_or_not_at_all() {
     let cluster = start(1, "log.flush.interval.ms=7");
-    let at = &mut cluster.connect(1);
-    create(at, vec![creatable("t", 1, 1)], false);
+    let connection = &mut cluster.connect(1);
+    create(connection, vec![creatable("t", 1, 1)], false);
 
     let set = |name, value| AlterConfig { name, operation: SET, value: Some(value) };
     let without_value = |operation| AlterConfig { name: "flush.ms", operation, value: None };
@@ -408,7 +422,7 @@ fn settings_change_together_or_not_at_all() {
     ] {
         let resources = vec![AlterResource { resource_type: TOPIC_RESOURCE, name: "t", configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only };
-        let response: IncrementalAlterConfigsResponse<'_> = at.call(1, &request).unwrap();
+        let response: IncrementalAlterConfigsResponse<'_> = connection.call(1, &request).unwrap();
         assert_eq!(response.resources[0].error, error);
         assert_eq!(cluster.described("t")["config"], *config);
     }
@@ -421,7 +435,7 @@ fn settings_change_together_or_not_at_all() {
         include_synonyms: false,
         include_documentation: false,
     };
-    let response: DescribeConfigsResponse<'_> = at.call(4, &request).unwrap();
+    let response: DescribeConfigsResponse<'_> = connection.call(4, &request).unwrap();
     let configs = response.resources.iter().flat_map(|resource| &resource.configs);
     let described: Vec<_> = configs.map(|config| (config.name, config.value)).collect();
     assert_eq!(described, [("flush.ms", Some("7")), ("log.flush.interval.ms", Some("7"))]);
@@ -431,9 +445,12 @@ fn settings_change_together_or_not_at_all() {
 #[test]
 fn items_are_appended_to_a_list_and_subtracted() {
     let cluster = start(1, "");
-    let at = &mut cluster.connect(1);
+    let connection = &mut cluster.connect(1);
     let names = vec![creatable("a.b", 1, 1), creatable("a_b", 1, 1)];
-    assert_eq!(create(at, names, false), [ErrorCode::None, ErrorCode::InvalidTopicException]);
+    assert_eq!(
+        create(connection, names, false),
+        [ErrorCode::None, ErrorCode::InvalidTopicException]
+    );
 
     for (operation, item, after) in [
         (APPEND, "compact", "delete,compact"),
@@ -444,7 +461,7 @@ fn items_are_appended_to_a_list_and_subtracted() {
         let configs = vec![AlterConfig { name: "cleanup.policy", operation, value: Some(item) }];
         let resources = vec![AlterResource { resource_type: TOPIC_RESOURCE, name: "a.b", configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-        let _: IncrementalAlterConfigsResponse<'_> = at.call(1, &request).unwrap();
+        let _: IncrementalAlterConfigsResponse<'_> = connection.call(1, &request).unwrap();
         assert_eq!(cluster.described("a.b")["config"]["cleanup.policy"], after);
     }
 }
@@ -452,32 +469,32 @@ fn items_are_appended_to_a_list_and_subtracted() {
 #[test]
 fn a_retention_of_zero_is_for_one_topic_and_never_for_all() {
     let cluster = start(1, "");
-    let at = &mut cluster.connect(1);
+    let connection = &mut cluster.connect(1);
     cluster.topic("create t --config retention.ms=0");
 
     let configs = vec![AlterConfig { name: "log.retention.ms", operation: SET, value: Some("0") }];
     let resources = vec![AlterResource { resource_type: BROKER, name: "", configs }];
     let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-    let response: IncrementalAlterConfigsResponse<'_> = at.call(1, &request).unwrap();
+    let response: IncrementalAlterConfigsResponse<'_> = connection.call(1, &request).unwrap();
     assert_eq!(response.resources[0].error, ErrorCode::InvalidConfig);
 }
 
 #[test]
 fn a_value_is_described_with_each_of_its_sources() {
     let cluster = start(1, "log.retention.minutes=1");
-    let at = &mut cluster.connect(1);
+    let connection = &mut cluster.connect(1);
     cluster.topic("create t --config retention.ms=604800000");
 
     let configs = vec![AlterConfig { name: "log.retention.ms", operation: SET, value: Some("9") }];
     let resources = vec![AlterResource { resource_type: BROKER, name: "", configs }];
     let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-    let _: IncrementalAlterConfigsResponse<'_> = at.call(1, &request).unwrap();
+    let _: IncrementalAlterConfigsResponse<'_> = connection.call(1, &request).unwrap();
 
     let keys = Some(vec!["retention.ms"]);
     let resources = vec![DescribeResource { resource_type: TOPIC_RESOURCE, name: "t", keys }];
     let request =
         DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: false };
-    let response: DescribeConfigsResponse<'_> = at.call(4, &request).unwrap();
+    let response: DescribeConfigsResponse<'_> = connection.call(4, &request).unwrap();
     let synonyms = &response.resources[0].configs[0].synonyms;
     let by_source: Vec<_> =
         synonyms.iter().map(|synonym| (synonym.source, synonym.value.unwrap())).collect();
@@ -492,14 +509,14 @@ fn a_value_is_described_with_each_of_its_sources() {
 #[test]
 fn the_older_request_resets_the_settings_that_it_does_not_name() {
     let cluster = start(1, "log.flush.interval.ms=7");
-    let at = &mut cluster.connect(1);
-    assert_eq!(create(at, vec![creatable("t", 1, 1)], false), [ErrorCode::None]);
+    let connection = &mut cluster.connect(1);
+    assert_eq!(create(connection, vec![creatable("t", 1, 1)], false), [ErrorCode::None]);
 
     for (name, flush_ms) in [("flush.ms", "9"), ("flush.messages", "7")] {
         let configs = vec![ReplacedConfig { name, value: Some("9") }];
         let resource = ReplacedResource { resource_type: TOPIC_RESOURCE, name: "t", configs };
         let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
-        let response: AlterConfigsResponse<'_> = at.call(2, &request).unwrap();
+        let response: AlterConfigsResponse<'_> = connection.call(2, &request).unwrap();
         assert_eq!(response.resources[0].error, ErrorCode::None);
 
         let config = &cluster.described("t")["config"];
@@ -513,15 +530,18 @@ fn a_stopped_broker_is_offline_and_leads_again_on_request() {
     let topics = vec![assigned("t", &[(0, &[3, 1]), (1, &[1, 2])]), assigned("u", &[(0, &[3])])];
     assert_eq!(create(&mut cluster.connect(2), topics, false), [ErrorCode::None; 2]);
     // Another broker knows of the topic at once.
-    let at = &mut cluster.connect(1);
-    assert_eq!(create(at, vec![creatable("t", 1, 1)], true), [ErrorCode::TopicAlreadyExists]);
+    let connection = &mut cluster.connect(1);
+    assert_eq!(
+        create(connection, vec![creatable("t", 1, 1)], true),
+        [ErrorCode::TopicAlreadyExists]
+    );
 
     cluster.shut_down(3);
     eventually("3 is fenced", || {
-        (metadata(at, 12, None, false).unwrap().brokers.len() == 2).then_some(())
+        (metadata(connection, 12, None, false).unwrap().brokers.len() == 2).then_some(())
     });
 
-    let response = metadata(at, 12, None, false).unwrap();
+    let response = metadata(connection, 12, None, false).unwrap();
     let alone = &response.topics[1].partitions[0];
     assert_eq!(response.controller_id, Some(BrokerId(1)));
     assert_eq!((alone.error, alone.leader_id), (ErrorCode::LeaderNotAvailable, None));
@@ -544,7 +564,7 @@ fn a_stopped_broker_is_offline_and_leads_again_on_request() {
             endpoint_type: BROKER_ENDPOINTS,
             include_fenced_brokers,
         };
-        let response: DescribeClusterResponse<'_> = at.call(2, &request).unwrap();
+        let response: DescribeClusterResponse<'_> = connection.call(2, &request).unwrap();
         let found: Vec<_> = response.brokers.iter().map(|broker| broker.is_fenced).collect();
         assert_eq!(found, fenced);
     }
@@ -554,11 +574,13 @@ fn a_stopped_broker_is_offline_and_leads_again_on_request() {
         (1, ErrorCode::ElectionNotNeeded),
         (2, ErrorCode::UnknownTopicOrPartition),
     ];
-    assert_eq!(elect(at, 0, Some(&[0, 1, 2])), expected);
-    assert_eq!(elect(at, 1, None), [(0, ErrorCode::EligibleLeadersNotAvailable)]);
+    assert_eq!(elect(connection, 0, Some(&[0, 1, 2])), expected);
+    assert_eq!(elect(connection, 1, None), [(0, ErrorCode::EligibleLeadersNotAvailable)]);
 
     cluster.start(&[3]);
-    eventually("3 is elected", || (elect(at, 0, None) == [(0, ErrorCode::None)]).then_some(()));
+    eventually("3 is elected", || {
+        (elect(connection, 0, None) == [(0, ErrorCode::None)]).then_some(())
+    });
     assert_eq!(cluster.described("t")["partitions"][0]["leader"], 3);
 }
 

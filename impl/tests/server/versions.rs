@@ -1,4 +1,8 @@
 //! Tests compatibility with earlier and later releases of klog.
+//!
+//! A `Fleet` is a set of `klog serve` processes, which start from its `program`. A `Load` produces
+//! and commits all the time: `goes_on` waits for more acknowledgements, and `verify` checks that
+//! none is lost. A cluster moves to a new *metadata version* once every broker supports it.
 
 use std::process::Command;
 use std::time::Duration;
@@ -46,6 +50,8 @@ fn a_cluster_at_version_4_is_upgraded_one_broker_at_a_time() {
     upgrade_one_broker_at_a_time("8ba2680", "metadata version 5");
 }
 
+/// Upgrades a cluster from the release at `commit`, and downgrades one broker on the way. In the
+/// end that release must refuse to start, with the words `refusal`.
 fn upgrade_one_broker_at_a_time(commit: &str, refusal: &str) {
     let old = &*release(commit);
     let mut fleet = Fleet::started(old);
@@ -103,18 +109,23 @@ fn a_cluster_at_version_1_is_upgraded_one_broker_at_a_time() {
 #[ignore = "it builds a release from git's history"]
 fn a_grown_cluster_is_upgraded_and_then_moves() {
     let mut fleet = Fleet::new(&release("0f2bed2"));
-    (fleet.voters, fleet.base) = (vec![1], "");
+    fleet.voters = vec![1];
+    fleet.base = "";
     fleet.start(&[1, 2]);
     fleet.succeed("quorum add-voter 2");
     fleet.succeed("topic create kept --replication-factor 2");
+
     fleet.running.clear();
-    (fleet.voters, fleet.program) = (vec![1, 2], CURRENT.into());
+    fleet.voters = vec![1, 2];
+    fleet.program = CURRENT.into();
     fleet.start(&[1, 2]);
     eventually("both have recorded that no address was left", || {
         let log = |id| fs::read(fleet.dir.path().join(format!("data-{id}/__klog_quorum/log")));
         let has_it = |id| String::from_utf8_lossy(&log(id).unwrap()).contains(r#""former":[]"#);
         (has_it(1) && has_it(2)).then_some(())
     });
+
+    // Both voters move to new quorum addresses at once.
     fleet.running.clear();
     fleet.addresses.values_mut().for_each(|addresses| addresses[1] = reserved_address());
     fleet.start(&[1, 2]);

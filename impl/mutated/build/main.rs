@@ -27,6 +27,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     if std::env::var("PROFILE")? == "release" {
         return fail("the feature `mutants` adds deliberate bugs: build it without --release");
     }
+
+    // Read every source file. `owners` has the crate of each entry of `texts`, which is a pair of
+    // a relative path and the file's text.
     let is_checkout = Path::new("../core/src/replica.rs").exists();
     let mut owners = Vec::new();
     let mut texts = Vec::new();
@@ -41,10 +44,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             texts.push((name, fs::read_to_string(path)?));
         }
     }
+
     let names = match mutate(&mut texts) {
         Ok(names) => names,
         Err(message) => return fail(&message),
     };
+
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     for (owner, (name, text)) in owners.into_iter().zip(texts) {
         let text = within_one_crate(owner, &text);

@@ -36,6 +36,7 @@ struct Mutator<'a> {
 
 /// Formats tokens with roughly conventional spacing, shortened to 70 characters.
 fn display(tokens: &impl ToTokens) -> String {
+    // A placeholder protects the space after `&&` from the rule for `& `.
     let mut text = tokens.to_token_stream().to_string().replace("&& ", "&&\u{1}");
     for (wide, close) in [
         (" . ", "."),
@@ -143,7 +144,8 @@ impl Mutator<'_> {
             _ => return,
         };
         for (description, other) in others {
-            let (on, current) = (self.on(&description), expression.clone());
+            let on = self.on(&description);
+            let current = expression.clone();
             *expression = parse_quote!((if #on { #other } else { #current }));
         }
     }
@@ -157,12 +159,14 @@ impl Mutator<'_> {
             Expr::MethodCall(_) | Expr::Call(_) | Expr::Path(_) | Expr::Field(_) | Expr::Macro(_)
         );
         if is_plain {
-            let (on, current) =
-                (self.on(&format!("`!({})`", display(&original))), condition.clone());
+            let on = self.on(&format!("`!({})`", display(&original)));
+            let current = condition.clone();
             *condition = parse_quote!((#on != #current));
         }
     }
 
+    /// Adds mutants that skip an arm, or ignore its guard. An arm without a guard can be skipped
+    /// only if a wildcard keeps the match exhaustive.
     fn arms(&mut self, arms: &mut [Arm]) {
         let is_wildcard = |arm: &Arm| matches!(arm.pat, Pat::Wild(_)) && arm.guard.is_none();
         let has_wildcard = arms.iter().any(is_wildcard);
@@ -172,9 +176,13 @@ impl Mutator<'_> {
             match &mut arm.guard {
                 Some((_, guard)) if !has_let(guard) => {
                     self.condition(guard);
-                    let (off, current) = (self.on(&description), guard.clone());
+
+                    let off = self.on(&description);
+                    let current = guard.clone();
                     **guard = parse_quote!((!#off && #current));
-                    let (on, current) = (self.on("the arm without its guard"), guard.clone());
+
+                    let on = self.on("the arm without its guard");
+                    let current = guard.clone();
                     **guard = parse_quote!((#on || #current));
                 }
                 None if has_wildcard && !matches!(arm.pat, Pat::Wild(_)) => {
@@ -188,43 +196,49 @@ impl Mutator<'_> {
 
     fn subexpressions(&mut self, expression: &mut Expr) {
         match expression {
-            Expr::Binary(it) => {
-                self.expression(&mut it.left);
-                self.expression(&mut it.right);
+            Expr::Binary(binary) => {
+                self.expression(&mut binary.left);
+                self.expression(&mut binary.right);
             }
-            Expr::Unary(it) => self.expression(&mut it.expr),
-            Expr::If(it) => {
-                self.condition(&mut it.cond);
-                self.block(&mut it.then_branch);
-                if let Some((_, other)) = &mut it.else_branch {
+            Expr::Unary(unary) => self.expression(&mut unary.expr),
+            Expr::If(branch) => {
+                self.condition(&mut branch.cond);
+                self.block(&mut branch.then_branch);
+                if let Some((_, other)) = &mut branch.else_branch {
                     self.expression(other);
                 }
             }
-            Expr::Match(it) => {
-                self.expression(&mut it.expr);
-                self.arms(&mut it.arms);
+            Expr::Match(matching) => {
+                self.expression(&mut matching.expr);
+                self.arms(&mut matching.arms);
             }
-            Expr::MethodCall(it) => {
-                self.expression(&mut it.receiver);
-                it.args.iter_mut().for_each(|each| self.expression(each));
+            Expr::MethodCall(call) => {
+                self.expression(&mut call.receiver);
+                call.args.iter_mut().for_each(|element| self.expression(element));
             }
-            Expr::Call(it) => it.args.iter_mut().for_each(|each| self.expression(each)),
-            Expr::Tuple(it) => it.elems.iter_mut().for_each(|each| self.expression(each)),
-            Expr::Array(it) => it.elems.iter_mut().for_each(|each| self.expression(each)),
-            Expr::Struct(it) => {
-                it.fields.iter_mut().for_each(|each| self.expression(&mut each.expr));
+            Expr::Call(call) => call.args.iter_mut().for_each(|element| self.expression(element)),
+            Expr::Tuple(tuple) => {
+                tuple.elems.iter_mut().for_each(|element| self.expression(element));
             }
-            Expr::Closure(it) => self.expression(&mut it.body),
-            Expr::Block(it) => self.block(&mut it.block),
-            Expr::ForLoop(it) => self.block(&mut it.body),
-            Expr::While(it) => self.block(&mut it.body),
-            Expr::Paren(it) => self.expression(&mut it.expr),
-            Expr::Reference(it) => self.expression(&mut it.expr),
-            Expr::Return(it) => it.expr.iter_mut().for_each(|each| self.expression(each)),
-            Expr::Assign(it) => self.expression(&mut it.right),
-            Expr::Let(it) => self.expression(&mut it.expr),
-            Expr::Try(it) => self.expression(&mut it.expr),
-            Expr::Cast(it) => self.expression(&mut it.expr),
+            Expr::Array(array) => {
+                array.elems.iter_mut().for_each(|element| self.expression(element));
+            }
+            Expr::Struct(literal) => {
+                literal.fields.iter_mut().for_each(|element| self.expression(&mut element.expr));
+            }
+            Expr::Closure(closure) => self.expression(&mut closure.body),
+            Expr::Block(block) => self.block(&mut block.block),
+            Expr::ForLoop(for_loop) => self.block(&mut for_loop.body),
+            Expr::While(while_loop) => self.block(&mut while_loop.body),
+            Expr::Paren(paren) => self.expression(&mut paren.expr),
+            Expr::Reference(reference) => self.expression(&mut reference.expr),
+            Expr::Return(returning) => {
+                returning.expr.iter_mut().for_each(|element| self.expression(element));
+            }
+            Expr::Assign(assignment) => self.expression(&mut assignment.right),
+            Expr::Let(binding) => self.expression(&mut binding.expr),
+            Expr::Try(question) => self.expression(&mut question.expr),
+            Expr::Cast(cast) => self.expression(&mut cast.expr),
             _ => {}
         }
     }
@@ -250,8 +264,8 @@ fn is_removable(expression: &Expr) -> bool {
 }
 
 /// The replacements for an operator.
-fn operators(of: &BinOp) -> Vec<BinOp> {
-    match of {
+fn operators(operator: &BinOp) -> Vec<BinOp> {
+    match operator {
         BinOp::Lt(_) => vec![parse_quote!(<=), parse_quote!(>)],
         BinOp::Le(_) => vec![parse_quote!(<), parse_quote!(>)],
         BinOp::Gt(_) => vec![parse_quote!(>=), parse_quote!(<)],
@@ -268,8 +282,8 @@ fn operators(of: &BinOp) -> Vec<BinOp> {
 
 /// The trivial values that a function could return, each with its description.
 fn trivial_returns(output: &ReturnType) -> Vec<(proc_macro2::TokenStream, &'static str)> {
-    let ReturnType::Type(_, of) = output else { return vec![(quote!(), "nothing")] };
-    let text = of.to_token_stream().to_string();
+    let ReturnType::Type(_, return_type) = output else { return vec![(quote!(), "nothing")] };
+    let text = return_type.to_token_stream().to_string();
     let plain = ["Offset", "usize", "u32", "Vec <", "BTreeSet <", "BTreeMap <"];
     if text == "bool" {
         vec![(quote!(true), "true"), (quote!(false), "false")]

@@ -1,4 +1,8 @@
 //! Applies the substitutions of `table.rs` to a source file, each behind a run-time switch.
+//!
+//! A `Change` names a mutant, the original text (`was`), and its replacement (`becomes`). A *site*
+//! is the place of such a text in the file. Sites may nest, and the inner ones are then woven
+//! first.
 
 use super::table::Change;
 
@@ -23,9 +27,11 @@ pub fn weave(file: &str, text: &str, changes: &[Change], names: &[&str]) -> Resu
     // Sort outer changes before those nested in them.
     sites.sort_by_key(|site| (site.from, usize::MAX - site.upto));
     for pair in sites.windows(2) {
-        let [one, next] = pair else { continue };
-        if next.from < one.upto && next.upto > one.upto {
-            let (one, next) = (one.change.mutant, next.change.mutant);
+        let [first, second] = pair else { continue };
+        let overlaps_partly = second.from < first.upto && second.upto > first.upto;
+        if overlaps_partly {
+            let one = first.change.mutant;
+            let next = second.change.mutant;
             return Err(format!(
                 "{one} and {next} change parts of src/{file} that overlap; nest one in the \
                  other"
@@ -37,7 +43,7 @@ pub fn weave(file: &str, text: &str, changes: &[Change], names: &[&str]) -> Resu
 
 fn locate<'a>(text: &str, change: &'a Change) -> Result<Site<'a>, String> {
     let Change { mutant, file, was, .. } = change;
-    let from = match text.match_indices(was).map(|(at, _)| at).collect::<Vec<_>>()[..] {
+    let from = match text.match_indices(was).map(|(position, _)| position).collect::<Vec<_>>()[..] {
         [from] => from,
         ref found => {
             let first = was.lines().next().unwrap_or_default();
@@ -53,15 +59,20 @@ fn locate<'a>(text: &str, change: &'a Change) -> Result<Site<'a>, String> {
 
 /// Returns `text[from..upto]` with the changes in `sites` applied.
 fn render(text: &str, from: usize, upto: usize, sites: &[Site<'_>], names: &[&str]) -> String {
-    let (mut woven, mut at, mut rest) = (String::new(), from, sites);
-    while let Some((outer, following)) = rest.split_first() {
-        let nested = following.iter().take_while(|site| site.from < outer.upto).count();
-        let was = render(text, outer.from, outer.upto, &following[..nested], names);
-        woven += &text[at..outer.from];
+    let mut woven = String::new();
+    let mut position = from;
+    let mut remaining = sites;
+    while let Some((outer, following)) = remaining.split_first() {
+        let nested_count = following.iter().take_while(|site| site.from < outer.upto).count();
+        let (nested, later) = following.split_at(nested_count);
+        let was = render(text, outer.from, outer.upto, nested, names);
+
+        woven += &text[position..outer.from];
         woven += &switched(outer.change, &was, names);
-        (at, rest) = (outer.upto, &following[nested..]);
+        position = outer.upto;
+        remaining = later;
     }
-    woven + &text[at..upto]
+    woven + &text[position..upto]
 }
 
 /// Returns code that runs the replacement if the mutant is enabled, and the original otherwise.

@@ -58,8 +58,8 @@ pub fn enable<'a>(names: &[&'a str]) -> Vec<&'a str> {
 
 /// Enables exactly the mutant with this number.
 pub fn enable_one(number: usize) {
-    for (at, word) in ON.iter().enumerate() {
-        let bits = if at == number / 64 { 1 << (number % 64) } else { 0 };
+    for (index, word) in ON.iter().enumerate() {
+        let bits = if index == number / 64 { 1 << (number % 64) } else { 0 };
         word.store(bits, Ordering::Relaxed);
     }
 }

@@ -29,6 +29,10 @@ use crate::lockstep::{Difference, WalkSummary, walk_paths, walk_with_progress};
 const ANY: &str = "Every combination of failures";
 
 #[derive(Debug, clap::Args)]
+#[cfg_attr(
+    feature = "mutants",
+    expect(clippy::struct_excessive_bools, reason = "independent flags")
+)]
 pub struct Args {
     /// A scenario from `check list scenarios`; repeatable [default: six varied ones].
     #[arg(long, value_name = "NAME")]

@@ -143,6 +143,7 @@ pub fn main() -> ExitCode {
         Err(error) => error.exit(),
     };
     klog::storage::disk::raise_file_limit();
+
     ExitCode::from(match refusal::guard(|| run(&args)) {
         Ok(code) => code,
         Err(Some(sentence)) => {

@@ -1,4 +1,9 @@
 //! `conform accept`: validates process logs against the model.
+//!
+//! A *run* is a set of logs, one for each process of a cluster. Logs of real broker processes go to
+//! the simulator's judge. Those of `conform simulate` go to the [`Validator`], which is built for
+//! the *bounds* in their header: the cluster's size and its budgets of failures. The *controls* are
+//! deliberate changes to valid logs, which the validator should reject.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -264,8 +269,8 @@ fn judge_one(document: &mut Document, files: &[PathBuf]) {
 
 /// Validates a group of runs, reusing a validator until the bounds change or its cache is full.
 fn validate_all(document: &mut Document, group: &[&Vec<PathBuf>]) {
-    let mut rest = group.iter().map(|files| (*files, read_run(files))).peekable();
-    while let Some((files, run)) = rest.next() {
+    let mut runs = group.iter().map(|files| (*files, read_run(files))).peekable();
+    while let Some((files, run)) = runs.next() {
         let run = match run {
             Ok(run) => run,
             Err(what) => {
@@ -282,7 +287,7 @@ fn validate_all(document: &mut Document, group: &[&Vec<PathBuf>]) {
             next.as_ref().is_ok_and(|run| *run.bounds() == system.bounds)
         };
         while validator.cached_states() < MAX_CACHED_STATES
-            && let Some((files, Ok(run))) = rest.next_if(has_same_bounds)
+            && let Some((files, Ok(run))) = runs.next_if(has_same_bounds)
         {
             validate_one(document, &mut validator, files, &run);
         }
@@ -342,7 +347,7 @@ fn describe(document: &Document) -> String {
     );
 
     if !document.clusters.is_empty() {
-        let sum = |of: fn(&Allowed) -> u64| document.clusters.iter().map(of).sum::<u64>();
+        let sum = |count: fn(&Allowed) -> u64| document.clusters.iter().map(count).sum::<u64>();
         let _ = writeln!(
             out,
             "{} processes, {} killed, {} partitions, {} elections, {} records acknowledged, \

@@ -1,4 +1,8 @@
 //! `conform anomalies`: finds client-visible anomalies in the model and the implementation.
+//!
+//! An anomaly is a violation that clients can observe, such as a lost write. A *fault* is a
+//! deliberately broken rule of the model, and its *mutant* is the same bug in the real code. The
+//! command either checks stored traces, or searches the model with each fault in turn.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -62,6 +66,8 @@ fn by_class(anomalies: &[Anomaly]) -> Value {
     Value::Object(anomalies.iter().map(entry).collect())
 }
 
+/// Finds the anomalies along each trace, in the model and in the code, and prints a line for each
+/// trace. Returns the exit code.
 fn check_traces(args: &Args) -> Result<u8, String> {
     let mut text = String::new();
     let mut rows = Vec::new();
@@ -196,11 +202,11 @@ fn search_faults(args: &Args) -> Result<u8, String> {
 
 /// A line naming the fault that causes this class in the fewest steps, or why none does.
 fn quickest_fault(class: Class, rows: &[Row]) -> String {
-    let steps = |row: &Row| {
+    let steps_to_class = |row: &Row| {
         let (_, steps) = row.steps().find(|(found, _)| *found == class)?;
         Some(steps)
     };
-    let seen = rows.iter().filter_map(|row| Some((steps(row)?, row)));
+    let seen = rows.iter().filter_map(|row| Some((steps_to_class(row)?, row)));
     let name = class.name();
     match seen.min_by_key(|(steps, _)| *steps) {
         Some((steps, row)) => format!("{name}: {} in {steps} steps\n", row.name()),

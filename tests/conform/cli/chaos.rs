@@ -1,5 +1,10 @@
 //! `conform chaos`: runs real brokers under faults, and reports client anomalies and events that
 //! the model rejects.
+//!
+//! A *schedule* lists the failures of one run, such as kills and cut links. It is generated from a
+//! seed, out of *episodes*, which are named series of failures. A run's *reach* says which kinds of
+//! failure it planned, and which it really tried. A run that has tried none is *vacuous*, and does
+//! not pass. A *mutant* is a build of the broker with a known bug switched on.
 
 #[cfg(feature = "mutants")]
 mod mutants;
@@ -141,11 +146,11 @@ impl RunResult {
 
 /// The failures that these runs planned and tried, taken together.
 fn reach(runs: &[&RunResult]) -> Reach {
-    let mut all = Reach::default();
+    let mut total = Reach::default();
     for run in runs {
-        all.add(&run.reach);
+        total.add(&run.reach);
     }
-    all
+    total
 }
 
 /// The verdict on these runs, which must have tried the failures that the user asked for.

@@ -1,4 +1,8 @@
 //! `conform core`: generates the core set, a few traces that cover every class of step.
+//!
+//! A *class* groups the steps of the model that differ only in numbers. The set has three parts:
+//! paths that cover every class, counterexamples for the faults that those paths do not expose, and
+//! walks under the rules of `klog serve`, which the name `shipped` selects.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -62,13 +66,14 @@ pub fn run(args: &Args) -> u8 {
     let threads = args.threads.count();
     let CoreSet { classes, ways: paths, untold: counterexamples } =
         if scenarios.is_empty() { CoreSet::default() } else { core_set(&scenarios, threads) };
-    let of_klog = if has_shipped { shipped::traces(threads) } else { Vec::new() };
+    let shipped_traces = if has_shipped { shipped::traces(threads) } else { Vec::new() };
 
-    let of_klog = (1..).zip(of_klog).map(|(number, trace)| (format!("klog-{number:03}"), trace));
+    let shipped_traces =
+        (1..).zip(shipped_traces).map(|(number, trace)| (format!("klog-{number:03}"), trace));
     let numbered = (1..).zip(&paths).map(|(number, path)| (format!("{number:03}"), path.trace()));
     let texts: BTreeMap<String, String> = numbered
         .chain(counterexamples)
-        .chain(of_klog)
+        .chain(shipped_traces)
         .map(|(name, trace)| (format!("{name}.jsonl"), trace.to_text()))
         .collect();
     let changed = match sync_folder(&args.to, &texts, args.check) {

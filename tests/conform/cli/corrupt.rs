@@ -1,4 +1,8 @@
 //! `conform corrupt`: alters traces on purpose, and checks that the replay rejects them.
+//!
+//! Each field and each step of a trace is changed in turn. The parser, the replay or the check of
+//! the header should reject the result. A change may pass only for a known reason, for example
+//! because the changed trace is another valid behaviour of the model.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -84,11 +88,11 @@ pub fn run(args: &Args) -> u8 {
     }
 
     let found = survey_all(&traces);
-    let counted = |name, changes: &[Change]| row(&found, name, changes);
+    let row_for = |name, changes: &[Change]| row(&found, name, changes);
     let mut rows: Vec<Row> =
-        Change::OF_FIELDS.map(|change| counted(change.name(), &[change])).into();
-    rows.push(counted("all fields", &Change::OF_FIELDS));
-    rows.push(counted("whole steps", &[Change::OfStep]));
+        Change::OF_FIELDS.map(|change| row_for(change.name(), &[change])).into();
+    rows.push(row_for("all fields", &Change::OF_FIELDS));
+    rows.push(row_for("whole steps", &[Change::OfStep]));
 
     let [.., fields, steps] = &rows[..] else { unreachable!("two rows were added") };
     let refused_percent = percent(fields.rejected(), fields.changes);
@@ -160,25 +164,25 @@ fn survey_all(traces: &[Trace]) -> Survey {
     let workers: Vec<Survey> = thread::scope(|scope| {
         let worker = |core| {
             scope.spawn(move || {
-                let mut all = Survey::default();
+                let mut of_worker = Survey::default();
                 let share = traces.iter().skip(core).step_by(cores);
                 for trace in share {
                     let number = begun.fetch_add(1, Ordering::Relaxed) + 1;
                     super::progress::status(format!("trace {number} of {}", traces.len()));
-                    all.merge(survey(trace));
+                    of_worker.merge(survey(trace));
                 }
-                all
+                of_worker
             })
         };
         let workers: Vec<_> = (0..cores).map(worker).collect();
         workers.into_iter().map(|worker| worker.join().expect("a worker panicked")).collect()
     });
 
-    let mut all = Survey::default();
+    let mut merged = Survey::default();
     for worker in workers {
-        all.merge(worker);
+        merged.merge(worker);
     }
-    all
+    merged
 }
 
 fn describe(document: &Document) -> String {

@@ -1,4 +1,8 @@
 //! `conform cover`: covers every transition (edge) in the fewest steps, and replays those traces.
+//!
+//! The model's state graph is explored, and paths from its initial state are chosen that together
+//! take every edge. Each path is then replayed on the real code, which must have the model's state
+//! after every step.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -156,7 +160,7 @@ fn covering_paths(system: &System, threads: usize) -> (u64, Vec<Vec<Action>>) {
 
     let Cover { ways: paths, least } = cover(graph.states() + 1, &ends, MAX_TRACE_STEPS);
     let actions =
-        |path: Vec<u32>| path.iter().map(|at| graph.edges()[*at as usize].action).collect();
+        |path: Vec<u32>| path.iter().map(|edge| graph.edges()[*edge as usize].action).collect();
     (least, paths.into_iter().map(actions).collect())
 }
 

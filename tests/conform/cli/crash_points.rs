@@ -1,4 +1,8 @@
 //! `conform crash-points`: crashes brokers at every write and flush, and checks each recovery.
+//!
+//! A *crash point*, or *moment*, is a point between two disk operations of a replayed trace, where
+//! the first has changed the disk. The broker is restarted from what its disk could hold then. A
+//! *nested* recovery follows a second crash, during the first recovery.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -40,7 +44,7 @@ pub fn run(args: &Args) -> u8 {
     };
 
     let started = Instant::now();
-    let mut all = CrashPointCounts::default();
+    let mut total = CrashPointCounts::default();
     let mut traces = 0;
     let mut steps = 0;
     let mut has_record = false;
@@ -64,9 +68,9 @@ pub fn run(args: &Args) -> u8 {
 
         match check(&trace) {
             Ok(CrashPointCounts { moments, recoveries, nested }) => {
-                all.moments += moments;
-                all.recoveries += recoveries;
-                all.nested += nested;
+                total.moments += moments;
+                total.recoveries += recoveries;
+                total.nested += nested;
             }
             Err(error) => {
                 print_error(&format!("{}: {error}", path.display()));
@@ -80,7 +84,7 @@ pub fn run(args: &Args) -> u8 {
         return complain("all of these traces are expected to diverge; name a conforming one");
     }
 
-    let CrashPointCounts { moments, recoveries, nested } = all;
+    let CrashPointCounts { moments, recoveries, nested } = total;
     let seconds = started.elapsed().as_secs_f64();
     let schema = "klog-conform-crash-points/1";
     let wrong = failures.len();

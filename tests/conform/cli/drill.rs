@@ -1,4 +1,10 @@
 //! `conform drill`: runs the model's drills on a real cluster.
+//!
+//! A *drill* is a short list of steps, such as writes, pauses and kills, with which some faulty
+//! protocol loses a record in the model. A *script* is a drill, or steps that the user has typed. A
+//! *driver* is a child process that carries the steps out on a real system, and its *greeting* says
+//! which steps it offers. The *trial* of a script consists of one or more attempts, each on a new
+//! cluster.
 
 mod report;
 
@@ -130,6 +136,7 @@ impl BuiltIn {
     }
 
     /// The name of the system's model.
+    /// For klog, that is `klog` with the planted faults, as in `klog+truncate-to-hw`.
     fn protocol(&self) -> Option<String> {
         Some(match self.system? {
             System::Klog => [&["klog".to_owned()], &self.mutant[..]].concat().join("+"),
@@ -255,6 +262,7 @@ fn chosen_protocol(args: &Args) -> Result<Option<Protocol>, String> {
     Ok(Some(protocol))
 }
 
+/// Runs the scripts, up to `--jobs` at once, prints the report, and returns the exit code.
 fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
     let protocol = chosen_protocol(args)?;
     let driver: Box<dyn Fn() -> Command + Sync> = match (&args.driver, args.built_in.system) {
@@ -270,6 +278,7 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
         (None, None) => return Err("name a --system, or give the --driver of your own".into()),
     };
 
+    // Writing the empty report finds a bad `--junit` path before any cluster starts.
     write_junit(args, &Report::new(args, &scripts, protocol.as_ref()))?;
     let patience = Duration::from_secs(args.timeout_seconds);
     progress::status("starting the driver".into());
@@ -277,10 +286,11 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
 
     // A driver is complete without the optional steps, unless the user asks for them.
     let is_chosen = !args.names.is_empty() || args.steps.is_some();
-    let is_beyond = |script: &Script| script.needs().into_iter().any(|need| greeting.lacks(need));
-    let may_leave_out = !is_chosen && !scripts.iter().all(is_beyond);
+    let needs_unoffered_step =
+        |script: &Script| script.needs().into_iter().any(|need| greeting.lacks(need));
+    let may_leave_out = !is_chosen && !scripts.iter().all(needs_unoffered_step);
     let left_out: Vec<Script> =
-        scripts.extract_if(.., |script| may_leave_out && is_beyond(script)).collect();
+        scripts.extract_if(.., |script| may_leave_out && needs_unoffered_step(script)).collect();
 
     let mut report = Report::new(args, &scripts, protocol.as_ref());
     report.system.clone_from(&greeting.system);
@@ -297,23 +307,24 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
 
     let report = Mutex::new(report);
     let failure = OnceLock::new();
-    let run = |at: usize| {
-        let script = &scripts[at];
-        let place = format!("drill {} of {} ({})", at + 1, scripts.len(), script.name());
-        let progress = |what: &str| progress::status(format!("{place}, {what}"));
+    let run_script = |index: usize| {
+        let script = &scripts[index];
+        let label = format!("drill {} of {} ({})", index + 1, scripts.len(), script.name());
+        let progress = |what: &str| progress::status(format!("{label}, {what}"));
         let prediction =
             script.drill().zip(protocol.as_ref()).map(|(drill, protocol)| predict(drill, protocol));
         let trial = plan.run(script, prediction, &progress)?;
         let mut report = report.lock().expect("no holder panics");
-        report.add(at, Row { script, trial, prediction });
+        report.add(index, Row { script, trial, prediction });
         write_junit(args, &report)
     };
+
     let order: Vec<usize> = (0..scripts.len()).collect();
-    let ended = parallel_map(args.jobs.into(), "drill", &order, |at| {
+    let ended = parallel_map(args.jobs.into(), "drill", &order, |index| {
         if failure.get().is_some() || report.lock().expect("no holder panics").gives_up() {
             return None;
         }
-        run(at).map_err(|error| failure.set(error)).ok()
+        run_script(index).map_err(|error| failure.set(error)).ok()
     });
 
     let report = report.into_inner().expect("no holder panics");

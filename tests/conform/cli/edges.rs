@@ -1,4 +1,9 @@
 //! `conform edges`: compares model and implementation on every transition (edge) of a scenario.
+//!
+//! A *scope* is the bounds of one search: the cluster, and how many failures of each kind may
+//! happen. To *walk* it is to take each of its edges in the model and in the real code, and to
+//! compare the two. `--failures` gives too many edges for that. So the edges in which nodes in the
+//! same states get the same input count as one *distinct step*, which runs once.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -159,10 +164,10 @@ pub fn run(args: &Args) -> u8 {
 
     let mut runs = Vec::new();
     let mut failures = Vec::new();
-    let all = scenarios.len();
+    let scope_count = scenarios.len();
     for (number, (name, scope)) in (1..).zip(scenarios) {
         let file = if scope.failures.is_some() { scope.name() } else { name.to_owned() };
-        let label = format!("{file} ({number} of {all})");
+        let label = format!("{file} ({number} of {scope_count})");
         let system = Arc::new(System::new(Protocol::klog_with(&faults), scope));
         let walked = if refusal::is_endless(&system.protocol, &system.scope()) {
             Ok(Walked::Endless)
@@ -190,7 +195,7 @@ pub fn run(args: &Args) -> u8 {
     }
 
     let document = Document { schema: "klog-conform-edges/1", runs: &runs };
-    verdict(args, failures).report(args.format, &describe(&runs, all, args), &document)
+    verdict(args, failures).report(args.format, &describe(&runs, scope_count, args), &document)
 }
 
 /// A search that stops early is among the failures. A named scenario needs no record, because its
@@ -199,6 +204,9 @@ fn verdict(args: &Args, failures: Vec<u8>) -> Verdict {
     let unwritten = "no record is written, so none is acknowledged; give --records 1 or more";
     let unseen = "the fault changes no step within these bounds; allow more failures, or name \
                   another --scenario";
+
+    // A fault in the model alone must make it differ from the code. If no difference is among the
+    // failures, the fault was never exercised.
     let must_differ = !args.fault.is_empty();
     #[cfg(feature = "mutants")]
     let must_differ = must_differ && !args.in_both;

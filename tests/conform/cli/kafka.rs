@@ -1,4 +1,10 @@
 //! `conform kafka`: reproduces the findings on Apache Kafka and compares it with the model.
+//!
+//! `kafka-4.x` is the model with the *faults*, or broken rules, that Kafka has. A *gap* is one of
+//! the flaws X1 to X8 that docs/findings.md reports. A replay drives Kafka's own Java classes
+//! through the steps of a trace. Where they differ from it, the cause must be a fault or a *limit*,
+//! which is a known difference between the model and Kafka. The *core set* is a few traces that
+//! cover every *class* of step, where steps of one class differ only in numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -181,6 +187,8 @@ fn exec(_: &mut process::Command) -> Failure {
     Failure::Usage("brokers are paused by Unix signals; run this on Linux or in WSL".to_owned())
 }
 
+/// Replays each trace on Kafka's classes, prints its verdict and the totals of each folder, and
+/// returns the exit code.
 fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result<u8, Failure> {
     let committed = ["traces", TRACES, "traces/kafka-config"].map(|folder| root.join(folder));
     let paths = if args.traces.is_empty() { &committed[..] } else { &args.traces };
@@ -203,6 +211,7 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
             reruns.get_or_insert_default().add(under_kafka);
         }
 
+        // After a difference, the same steps were run again with `kafka-4.x` as the model.
         let last = replayed.under_kafka.as_deref().unwrap_or(&replayed);
         if args.corrupt && last.verdict.mismatch().is_none() {
             let (altered_here, detected_here) = corrupt(&last.trace, &last.run);
@@ -320,6 +329,8 @@ fn print_verdict(name: &str, replayed: &Replay, out: &mut impl Write) -> io::Res
         writeln!(out, "  Kafka does not take the step: {why}")?;
     }
 
+    // Without an action, the initial states differ. These rules make the first leader and
+    // followers.
     let rules = match action {
         Some(action) => rules_of(action),
         None => "L3, M1",

@@ -1,4 +1,9 @@
 //! `conform mutants`: reports which checks kill each mutant of the implementation.
+//!
+//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code,
+//! behind a switch. A check *kills* a mutant if it fails with that switch on. The *corpus* is the
+//! traces and scenarios that the checks use. A known *bug* is a stored trace of a fault, which the
+//! fault's mutant should follow to its end.
 
 use clap::ValueEnum;
 use klog_terms::usage::print_error;
@@ -44,6 +49,7 @@ pub fn run(args: &Args) -> u8 {
     if cfg!(feature = "syntax") {
         return run_generated(args);
     }
+
     let mut faults: Vec<_> = mutants().collect();
     let named = match super::faults(&args.mutant) {
         Ok(named) => named,
@@ -58,12 +64,12 @@ pub fn run(args: &Args) -> u8 {
     };
 
     let threads = args.threads.count();
-    let is_all = args.mutant.is_empty();
-    let tests_every_mutant = is_all && !args.bugs;
+    let names_no_mutant = args.mutant.is_empty();
+    let tests_every_mutant = names_no_mutant && !args.bugs;
     if !tests_every_mutant {
         faults.retain(|fault| named.contains(fault));
     }
-    let bugs = if is_all { bugs(&corpus.committed) } else { Vec::new() };
+    let bugs = if names_no_mutant { bugs(&corpus.committed) } else { Vec::new() };
     let verdicts = kill::run(&faults, &corpus, threads, |verdict| {
         print_progress(args.format, &report::describe_verdict(verdict));
     });

@@ -1,4 +1,8 @@
 //! `conform replay`: replays traces on the implementation and reports each result.
+//!
+//! A trace lists the model's steps, with the state after each. The real code takes the same steps,
+//! in memory and on files, and must have the same states. A trace of a deliberately broken rule
+//! instead predicts the step in which the code *parts* from it.
 
 mod account;
 mod exec;
@@ -120,8 +124,8 @@ pub fn run(args: &Args) -> u8 {
     }
 
     let paths = super::progress::counted("trace", found);
-    let all: Vec<Replayed> = paths.map(|path| replay_file(&path, args.disk)).collect();
-    let outcomes: Vec<&Outcome> = all.iter().flat_map(|replayed| &replayed.outcomes).collect();
+    let replays: Vec<Replayed> = paths.map(|path| replay_file(&path, args.disk)).collect();
+    let outcomes: Vec<&Outcome> = replays.iter().flat_map(|replayed| &replayed.outcomes).collect();
 
     // A replay cannot be vacuous, because a folder without traces and a trace without steps fail.
     let verdict = Verdict::of(worst(outcomes.iter().copied()).map(|outcome| outcome.exit));
@@ -134,7 +138,7 @@ pub fn run(args: &Args) -> u8 {
     };
 
     if args.format == Format::Human && !args.verbose {
-        let (text, reports) = text::brief(&all, &verdict);
+        let (text, reports) = text::brief(&replays, &verdict);
         let exit = verdict.report(args.format, &text, &document);
         for report in reports {
             print_error(report.trim_end());

@@ -1,5 +1,9 @@
 //! `conform results`: measures the figures that are marked in a Markdown page, and updates the
 //! page.
+//!
+//! A *figure* is a sentence or a table, with the commands that measure it. A *mark* is a pair of
+//! HTML comments in the page, between which the figure is written. A slow figure keeps the output
+//! of its *finished* commands in a folder, so that an interrupted run can resume.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -15,7 +19,10 @@ use super::{UNEXPECTED, complain, exit_after_output, print_text};
 use crate::figures::{FIGURES, Figure, Kind, drills};
 
 const PAGE: &str = "docs/results.md";
+/// Holds the output of the finished commands of slow figures.
 const FINISHED: &str = "target/results";
+
+// A mark is `OPEN`, a figure's name, `TOTAL` for its one-line form, and `-->`. `END` closes it.
 const OPEN: &str = "<!-- conform ";
 const TOTAL: &str = ": total";
 const END: &str = "<!-- end -->";
@@ -63,13 +70,13 @@ pub fn run(args: &Args) -> u8 {
 fn update(args: &Args) -> Result<u8, String> {
     let path = args.page.display();
     let in_page = |error: String| format!("{path}: {error}");
-    let read = || {
+    let read_page = || {
         fs::read_to_string(&args.page)
             .map_err(|e| format!("{path}: {e}; name the page, or go to the root of the project"))
     };
 
     let mut exit = 0;
-    let all_marks = marks(&read()?).map_err(in_page)?;
+    let all_marks = marks(&read_page()?).map_err(in_page)?;
     for figure in select(args, &all_marks)? {
         let commit = Commit::checked_out(&args.page);
         let note = commit.as_ref().map(|commit| commit.note(figure)).unwrap_or_default();
@@ -80,15 +87,15 @@ fn update(args: &Args) -> Result<u8, String> {
         let values = measure(figure, finished.as_deref())?;
 
         // The page may have been edited meanwhile.
-        let mut page = read()?;
-        let mut places = marks(&page).map_err(in_page)?;
-        places.retain(|mark| mark.name == figure.name);
-        if places.is_empty() {
+        let mut page = read_page()?;
+        let mut figure_marks = marks(&page).map_err(in_page)?;
+        figure_marks.retain(|mark| mark.name == figure.name);
+        if figure_marks.is_empty() {
             exit = exit_after_output(print_text(&figure.full(&values)), exit);
             continue;
         }
 
-        let text = |mark: &Mark| {
+        let body_for = |mark: &Mark| {
             if mark.is_total {
                 figure.one_line(&values)
             } else {
@@ -96,7 +103,10 @@ fn update(args: &Args) -> Result<u8, String> {
             }
         };
         if args.check {
-            if places.iter().any(|mark| without_note(&page[mark.body.clone()]) != text(mark)) {
+            if figure_marks
+                .iter()
+                .any(|mark| without_note(&page[mark.body.clone()]) != body_for(mark))
+            {
                 let long = if figure.kind == Kind::Long { " --long" } else { "" };
                 print_error(&format!(
                     "{path}: `{}` is out of date; run `conform results{long}`",
@@ -109,13 +119,14 @@ fn update(args: &Args) -> Result<u8, String> {
 
         // Update the marks in reverse order, so that the byte ranges of the remaining ones stay
         // valid.
-        for mark in places.iter().rev() {
-            page.replace_range(mark.body.clone(), &(text(mark) + &note));
+        for mark in figure_marks.iter().rev() {
+            page.replace_range(mark.body.clone(), &(body_for(mark) + &note));
         }
         // Write now: the next figure may take minutes, and may fail.
         fs::write(&args.page, &page)
             .map_err(|e| format!("{path}: {e}; name a page that can be written"))?;
 
+        // The results of the drills are also stored for `check site`.
         if let Some(observed) = drills::observed(&values)
             && is_of_checkout(&args.page)
         {
@@ -143,6 +154,7 @@ fn select(args: &Args, marks: &[Mark]) -> Result<Vec<&'static Figure>, String> {
         return Err(format!("`{}` is in none of: {}", args.only, figure_names()));
     };
 
+    // Without `--only`, or if it matches a quick figure of the page, only marked figures count.
     let is_marked = |figure: &&Figure| marks.iter().any(|mark| mark.name == figure.name);
     let has_mark = figures.iter().any(|figure| figure.kind != Kind::Long && is_marked(figure));
     let may_be_unmarked = !args.only.is_empty() && !has_mark;

@@ -1,4 +1,9 @@
 //! `conform simulate`: runs the implementation on a seeded random schedule and logs each process.
+//!
+//! The *bounds* of a run are its cluster and its budget for each kind of failure. The logs are
+//! written to files, or validated at once: the model must be able to take the logged steps, with
+//! the same results. A run's *reach* is the kinds of failure that it has really tried. The *core
+//! set* is the stored traces that cover every class of step.
 
 use std::collections::BTreeSet;
 use std::env::current_dir;
@@ -263,13 +268,13 @@ fn compare_coverage(args: &Args, bounds: &[Bounds]) -> Result<u8, Failure> {
     // Outside a checkout there is no core set to compare with.
     let core = current_dir().ok().and_then(|here| core_set::committed(&here).ok());
     let core = core.unwrap_or_default();
-    let of_core = |coverage: &Coverage| coverage.classes.intersection(&core).count();
+    let classes_in_core = |coverage: &Coverage| coverage.classes.intersection(&core).count();
     let as_json = |coverage: &Coverage| {
         json!({
             "steps": coverage.steps,
             "kinds": coverage.kinds.len(),
             "classes": coverage.classes.len(),
-            "of_core_set": of_core(coverage),
+            "of_core_set": classes_in_core(coverage),
         })
     };
     let as_text = |coverage: &Coverage| {
@@ -279,7 +284,7 @@ fn compare_coverage(args: &Args, bounds: &[Bounds]) -> Result<u8, Failure> {
             coverage.kinds.len(),
             Action::kinds().len(),
             coverage.classes.len(),
-            of_core(coverage),
+            classes_in_core(coverage),
             core.len(),
         )
     };

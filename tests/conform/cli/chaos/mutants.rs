@@ -1,4 +1,8 @@
 //! `conform chaos --mutants`: runs brokers that have a known bug, and reports which check finds it.
+//!
+//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the broker, behind
+//! a switch. Each mutant runs under random failures, one seed after another. A *finding* is
+//! something that went wrong in a run, and `KINDS` lists the kinds from the most serious down.
 
 use std::fmt::Write as _;
 use std::io;

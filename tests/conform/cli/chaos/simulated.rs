@@ -1,4 +1,9 @@
 //! `conform chaos --simulated`: runs seeds in the simulator, and explains the first failed run.
+//!
+//! The simulator runs whole brokers on a simulated clock, network and disk. A seed generates a
+//! *plan* of failures, and so repeats a run exactly. A *finding* is something that went wrong in a
+//! run. The `Survival` counters say how close a run came to losing a record, and how often its
+//! checks excused a loss. To *shrink* a run is to find a smaller plan that still fails.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

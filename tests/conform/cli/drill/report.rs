@@ -1,4 +1,10 @@
 //! The results of `conform drill`, as text, JSON and JUnit XML.
+//!
+//! A *drill* is a list of steps with which a faulty model loses a record, and a *script* is a drill
+//! or the user's own steps. Each script has a *trial* of one or more attempts on a real cluster. A
+//! `Record` is the account of one attempt, and the *decisive* one gives the trial its result. An
+//! attempt is *off course* once the cluster has reacted otherwise than the model, and the records
+//! that it then keeps are no evidence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -106,7 +112,7 @@ impl Row<'_> {
     }
 
     /// Why the drill has neither lost nor kept a record on its course.
-    fn excuse(&self) -> String {
+    fn why_inconclusive(&self) -> String {
         let why = self.trial.decisive().missed.as_deref().unwrap_or_default();
         format!("{}: {why}", self.trial.outcome().words())
     }
@@ -183,12 +189,12 @@ impl<'a> Report<'a> {
     }
 
     /// Adds a row, and shows it as progress.
-    pub fn add(&mut self, at: usize, row: Row<'a>) {
+    pub fn add(&mut self, index: usize, row: Row<'a>) {
         print_error(&format!("conform: {}: {}", row.script.name(), row.result()));
-        self.rows.insert(at, row);
+        self.rows.insert(index, row);
     }
 
-    fn with(&self, outcome: Outcome) -> impl Iterator<Item = &Row<'a>> {
+    fn rows_with(&self, outcome: Outcome) -> impl Iterator<Item = &Row<'a>> {
         self.rows.values().filter(move |row| row.trial.outcome() == outcome)
     }
 
@@ -204,7 +210,7 @@ impl<'a> Report<'a> {
             (Outcome::NotSetUp, "could not be set up"),
         ];
         let clause = |(outcome, words)| {
-            let count = self.with(outcome).count() as u64;
+            let count = self.rows_with(outcome).count() as u64;
             (count > 0).then(|| format!("{} {words}", counted(count, "drills")))
         };
         kinds.into_iter().filter_map(clause).collect()
@@ -212,8 +218,8 @@ impl<'a> Report<'a> {
 
     /// The drills that have no row, because the command has not reached them or has failed.
     pub fn unfinished(&self) -> Vec<&str> {
-        let open = (0..self.scripts.len()).filter(|at| !self.rows.contains_key(at));
-        open.map(|at| self.scripts[at].name()).collect()
+        let without_row = (0..self.scripts.len()).filter(|index| !self.rows.contains_key(index));
+        without_row.map(|index| self.scripts[index].name()).collect()
     }
 
     /// Gives up if no cluster has ever started, although a drill has used up its attempts. Further
@@ -235,7 +241,7 @@ impl<'a> Report<'a> {
         let has_failed = !self.unfinished().is_empty() && !self.has_given_up;
         let failure = if has_failed {
             Some(USAGE)
-        } else if self.with(Outcome::Lost).next().is_some() {
+        } else if self.rows_with(Outcome::Lost).next().is_some() {
             Some(DIFFERS)
         } else {
             None
@@ -250,7 +256,7 @@ impl<'a> Report<'a> {
 
     /// The kinds of failure in the drills that have kept every record.
     fn survived(&self) -> BTreeSet<&'static str> {
-        self.with(Outcome::Kept)
+        self.rows_with(Outcome::Kept)
             .flat_map(|row| &row.trial.decisive().failures_tried)
             .copied()
             .collect()
@@ -258,7 +264,7 @@ impl<'a> Report<'a> {
 
     pub fn text(&self) -> String {
         let mut text = self.summary() + "\n" + &self.table();
-        let mut parts = vec![self.excuses()];
+        let mut parts = vec![self.inconclusive_reasons()];
         parts.extend(self.losses());
         if self.args.verbose || self.args.steps.is_some() {
             parts.extend(self.attempts());
@@ -275,13 +281,13 @@ impl<'a> Report<'a> {
     }
 
     /// Says why drills are inconclusive.
-    fn excuses(&self) -> String {
+    fn inconclusive_reasons(&self) -> String {
         let mut text = String::new();
         for row in self.inconclusive() {
             let record = row.trial.decisive();
             let is_notable = record.has_idle_step || record.outcome != Outcome::KeptOffCourse;
             if self.explains_every_drill() || is_notable {
-                text += &wrap("", &format!("{} {}.", row.script.name(), row.excuse()));
+                text += &wrap("", &format!("{} {}.", row.script.name(), row.why_inconclusive()));
             }
         }
         text
@@ -290,7 +296,7 @@ impl<'a> Report<'a> {
     /// The paragraphs about the losses, beginning with the one that took the fewest steps. In a
     /// long report, only that one has its details.
     fn losses(&self) -> Vec<String> {
-        let mut losses: Vec<_> = self.with(Outcome::Lost).collect();
+        let mut losses: Vec<_> = self.rows_with(Outcome::Lost).collect();
         losses.sort_by_key(|row| row.trial.decisive().steps.steps.len());
         let detailed = if self.explains_every_drill() { losses.len() } else { 1 };
         let mut parts: Vec<_> = losses.iter().take(detailed).map(|row| self.details(row)).collect();
@@ -329,7 +335,7 @@ impl<'a> Report<'a> {
 
     /// Whether records were looked for, and none was missing.
     fn shows_no_loss(&self) -> bool {
-        let has = |outcome| self.with(outcome).next().is_some();
+        let has = |outcome| self.rows_with(outcome).next().is_some();
         let is_all_readable = has(Outcome::KeptOffCourse) && !has(Outcome::DidNotRecover);
         !has(Outcome::Lost) && (has(Outcome::Kept) || is_all_readable)
     }
@@ -346,11 +352,12 @@ impl<'a> Report<'a> {
         verdict.warning() + &headline
     }
 
+    /// The first paragraph: whether the system has lost a record, and what weakens that result.
     fn headline(&self, verdict: &Verdict) -> String {
         let system = &self.system;
         let drills = counted(self.scripts.len() as u64, "drills");
-        let lost = self.with(Outcome::Lost).count();
-        let evidence = self.with(Outcome::Kept).filter(|row| !row.is_vacuous()).count();
+        let lost = self.rows_with(Outcome::Lost).count();
+        let evidence = self.rows_with(Outcome::Kept).filter(|row| !row.is_vacuous()).count();
 
         let mut text = if lost > 0 {
             format!("{system} LOSES a record in {lost} of {drills}")
@@ -404,6 +411,7 @@ impl<'a> Report<'a> {
         align(&rows, &[2])
     }
 
+    /// Describes a loss: its events, the fault that would explain it, and how to repeat it.
     fn details(&self, row: &Row<'_>) -> String {
         let record = row.trial.decisive();
         let session = Duration::from_millis(record.session_ms).as_secs_f64();
@@ -492,7 +500,7 @@ impl<'a> Report<'a> {
     pub fn junit(&self) -> String {
         let verdict = self.verdict();
         let verdict_cases = usize::from(verdict.reason().is_some());
-        let failures = self.with(Outcome::Lost).count() + verdict_cases;
+        let failures = self.rows_with(Outcome::Lost).count() + verdict_cases;
         let skipped = self.inconclusive();
         let file = html! {
             (PreEscaped("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"))
@@ -509,7 +517,7 @@ impl<'a> Report<'a> {
                             Outcome::Lost => {
                                 failure type="loss" message=(loss(record)) { (self.details(row)) }
                             },
-                            _ => { skipped message=(row.excuse()) {} },
+                            _ => { skipped message=(row.why_inconclusive()) {} },
                         }
                     }
                 }

@@ -1,5 +1,9 @@
 //! Describes one replay in plain words: the trace's rules, and how far the implementation follows
 //! the trace.
+//!
+//! A trace may have been recorded under *faults*, which are deliberately broken rules of the model.
+//! Its header then predicts the step in which the real code diverges. In a `Difference`, `left` is
+//! the trace's value and `right` is the code's, both as JSON.
 
 use klog::storage::disk::MemDisk;
 use klog_protocol::Protocol;
@@ -100,6 +104,7 @@ pub fn divergence(trace: &Trace, step: usize) -> Vec<String> {
         format!("{source_file} does not follow it in step {step}, as the model predicted."),
         format!("Step {step}: {}.", trace.steps[step - 1].action),
     ];
+
     sentences.extend(new_leader(trace, step));
     // With this many faults, `origin` has described none of them.
     if trace.header.faults.len() > DESCRIBED_FAULTS

@@ -1,4 +1,9 @@
 //! `conform replay --exec`: replays traces on a replica in any language.
+//!
+//! The replica is a child process that exchanges lines of JSON. It is compared with the model of
+//! the chosen protocol, and may *decline* an input that it does not implement, which ends that
+//! trace. A *milestone* is a step that any check of replication must reach, such as a commit. A
+//! *suspect* is a known bug with which the model behaves as the replica does.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -86,9 +91,9 @@ fn steps(summary: &Summary) -> u64 {
 /// Says whether the replica agrees with the model, and if not, where it differs first.
 fn answer(summary: &Summary, protocol: &Protocol, paths: &[PathBuf], verdict: &Verdict) -> String {
     let traces = counted(paths.len() as u64, "traces");
-    let Some((at, failure)) = &summary.difference else {
-        if let Some((at, property)) = summary.violation {
-            let place = format!("{} in the steps of {}", property.id(), paths[at].display());
+    let Some((index, failure)) = &summary.difference else {
+        if let Some((index, property)) = summary.violation {
+            let place = format!("{} in the steps of {}", property.id(), paths[index].display());
             return wrap("", &format!("The replica follows your protocol, but VIOLATES {place}."));
         }
         if steps(summary) == 0 {
@@ -114,6 +119,7 @@ fn answer(summary: &Summary, protocol: &Protocol, paths: &[PathBuf], verdict: &V
         None => "No known bug behaves the same.\n".to_owned(),
     };
 
+    // The model's suite finds no violation with such a fault, so it may be a choice of design.
     if let Some(suspect) = &summary.suspect
         && let Some(fault) = Fault::by_name(suspect.name)
         && fault.info().caught.hit().is_none()
@@ -121,7 +127,7 @@ fn answer(summary: &Summary, protocol: &Protocol, paths: &[PathBuf], verdict: &V
         let allowing = spelled(&protocol.clone().with_faults(&[fault]));
         let _ = writeln!(text, "If that is intended, use --protocol '{allowing}'.");
     }
-    let _ = write!(text, "\n{}", failure.describe(&paths[*at].display().to_string()));
+    let _ = write!(text, "\n{}", failure.describe(&paths[*index].display().to_string()));
     text
 }
 
@@ -164,11 +170,11 @@ fn document(summary: &Summary, protocol: &Protocol, paths: &[PathBuf]) -> Value 
             "declined": declined,
         })
     });
-    let difference = summary.difference.as_ref().map(|(at, failure)| {
-        json!({"trace": paths[*at].display().to_string(), "failure": super::summarize(failure)})
+    let difference = summary.difference.as_ref().map(|(index, failure)| {
+        json!({"trace": paths[*index].display().to_string(), "failure": super::summarize(failure)})
     });
-    let violation = summary.violation.map(|(at, property)| {
-        json!({"trace": paths[at].display().to_string(), "property": property.id()})
+    let violation = summary.violation.map(|(index, property)| {
+        json!({"trace": paths[index].display().to_string(), "property": property.id()})
     });
     let bug = summary.suspect.as_ref();
     json!({

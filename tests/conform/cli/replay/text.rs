@@ -1,5 +1,8 @@
 //! The text output of `conform replay`. It explains a few traces one by one, summarizes many, or
 //! prints a table.
+//!
+//! A trace has one `Outcome` for each kind of disk. A trace of a deliberately broken rule predicts
+//! the step in which the code diverges, and `parted` is that step if the code did so.
 
 use std::fmt::Write as _;
 
@@ -15,18 +18,18 @@ const MAX_EXPLAINED_TRACES: usize = 4;
 const MAX_LISTED_FAILURES: usize = 10;
 
 /// What to print on standard output, and the failure reports for standard error.
-pub fn brief<'a>(all: &'a [Replayed], verdict: &Verdict) -> (String, Vec<&'a str>) {
-    let mut failures: Vec<&Outcome> = all.iter().filter_map(Replayed::failure).collect();
-    let headline = format!("{}: {}", verdict.word(), finding(all, failures.len()));
+pub fn brief<'a>(replays: &'a [Replayed], verdict: &Verdict) -> (String, Vec<&'a str>) {
+    let mut failures: Vec<&Outcome> = replays.iter().filter_map(Replayed::failure).collect();
+    let headline = format!("{}: {}", verdict.word(), finding(replays, failures.len()));
 
-    if all.len() <= MAX_EXPLAINED_TRACES {
-        let accounts: String = all.iter().map(account_of).collect();
+    if replays.len() <= MAX_EXPLAINED_TRACES {
+        let accounts: String = replays.iter().map(account_of).collect();
         let reports = failures.iter().map(|failure| failure.report.as_str()).collect();
         return (accounts + &headline, reports);
     }
 
     failures.sort_by_key(|failure| failure.steps);
-    let text = headline + &summary(all, &failures);
+    let text = headline + &summary(replays, &failures);
     let earliest_report = failures.iter().take(1).map(|failure| failure.report.as_str()).collect();
     (text, earliest_report)
 }
@@ -79,13 +82,13 @@ fn account_of(replayed: &Replayed) -> String {
 }
 
 /// Counts the traces by their result, and lists the first of `failures`.
-fn summary(all: &[Replayed], failures: &[&Outcome]) -> String {
-    let passed = all.iter().filter(|replayed| replayed.failure().is_none());
+fn summary(replays: &[Replayed], failures: &[&Outcome]) -> String {
+    let passed = replays.iter().filter(|replayed| replayed.failure().is_none());
     let first_outcomes = passed.map(|replayed| &replayed.outcomes[0]);
     let (diverging, agreeing): (Vec<_>, Vec<_>) =
         first_outcomes.partition(|outcome| outcome.parted.is_some());
     let steps: usize = agreeing.iter().map(|outcome| outcome.steps).sum();
-    let traces = all.iter().filter_map(|replayed| replayed.trace.as_ref());
+    let traces = replays.iter().filter_map(|replayed| replayed.trace.as_ref());
     let without_safeguards = traces.filter(|trace| !trace.header.has_safeguards()).count();
 
     let mut text = String::new();
@@ -124,14 +127,15 @@ fn summary(all: &[Replayed], failures: &[&Outcome]) -> String {
 }
 
 /// Says in one line what the replays have found.
-fn finding(all: &[Replayed], failed: usize) -> String {
-    let traces = match all.len() {
+fn finding(replays: &[Replayed], failed: usize) -> String {
+    let traces = match replays.len() {
         1 => "1 trace".to_owned(),
         count => format!("{count} traces"),
     };
 
     if failed > 0 {
-        let shared_violations = all.iter().filter(|replayed| is_shared_violation(replayed)).count();
+        let shared_violations =
+            replays.iter().filter(|replayed| is_shared_violation(replayed)).count();
         if shared_violations == failed {
             return format!(
                 "the code agrees with the model, and both violate a property in {failed} of \
@@ -143,7 +147,7 @@ fn finding(all: &[Replayed], failed: usize) -> String {
 
     // Every trace was replayed on the same kinds of disk, so the first one stands for all.
     let mut disks = Vec::new();
-    if let Some(first) = all.first() {
+    if let Some(first) = replays.first() {
         for outcome in &first.outcomes {
             disks.push(if outcome.disk == "files" { "on files" } else { "in memory" });
         }
@@ -167,18 +171,18 @@ fn is_shared_violation(replayed: &Replayed) -> bool {
 }
 
 fn what_failed(failure: &Outcome) -> String {
-    let at = match failure.steps {
+    let when = match failure.steps {
         0 => "at the start".to_owned(),
         step => format!("in step {step}"),
     };
     match failure.result {
-        "differs" => format!("the code differs {at}"),
-        "violates" => format!("the code violates a property {at}"),
-        "not-enabled" => format!("the code cannot take the action {at}"),
-        "not-parted" => format!("the code follows the broken rule {at}"),
+        "differs" => format!("the code differs {when}"),
+        "violates" => format!("the code violates a property {when}"),
+        "not-enabled" => format!("the code cannot take the action {when}"),
+        "not-parted" => format!("the code follows the broken rule {when}"),
         "unreadable" => "this file cannot be read as a trace".to_owned(),
         "invalid" => "this is not a valid trace".to_owned(),
-        _ => format!("the replay itself failed {at}"),
+        _ => format!("the replay itself failed {when}"),
     }
 }
 

@@ -155,7 +155,8 @@ impl<N: Number, C: Copy + Ord> History<N, C> {
     pub fn anomalies(&self) -> Vec<Anomaly<N, C>> {
         let checker = Checker::new(self);
         let mut found = Vec::new();
-        checker.check_values(&mut found);
+        checker.check_outcomes(&mut found);
+        checker.check_duplicates(&mut found);
         checker.check_offsets(&mut found);
         for (consumer, polls) in &self.polls {
             checker.check_polls(*consumer, polls, &mut found);
@@ -210,11 +211,14 @@ pub struct Anomaly<N = u8, C = Consumer> {
 /// before it is lost. The loss shows only when a later consumer is checked alone.
 pub fn check(history: &History) -> Vec<Anomaly> {
     let mut found = check_combined(history);
-    for &consumer in history.polls.keys().filter(|_| history.polls.len() > 1) {
-        // It is not an anomaly if a single consumer has not seen a record yet.
-        let alone = check_combined(&history.only(consumer)).into_iter();
-        found.extend(alone.filter(|anomaly| anomaly.class != Class::Unseen));
+    if history.polls.len() > 1 {
+        for &consumer in history.polls.keys() {
+            // It is not an anomaly if a single consumer has not seen a record yet.
+            let alone = check_combined(&history.only(consumer)).into_iter();
+            found.extend(alone.filter(|anomaly| anomaly.class != Class::Unseen));
+        }
     }
+
     found.sort_by_key(|anomaly| anomaly.class);
     found.dedup_by_key(|anomaly| anomaly.class);
     found
@@ -231,7 +235,8 @@ struct Checker<'a, N, C> {
     offsets_by_value: BTreeMap<N, BTreeSet<N>>,
     /// The observed values at each offset.
     log: BTreeMap<N, BTreeSet<N>>,
-    read: BTreeSet<N>,
+    /// The values that any consumer has polled.
+    polled_values: BTreeSet<N>,
 }
 
 impl<'a, N: Number, C: Copy + Ord> Checker<'a, N, C> {
@@ -243,57 +248,72 @@ impl<'a, N: Number, C: Copy + Ord> Checker<'a, N, C> {
                 log.entry(*offset).or_default().insert(*value);
             }
         }
-        let read = history.polled().map(|(_, value)| value).collect();
-        Self { history, offsets_by_value, log, read }
+        let polled_values = history.polled().map(|(_, value)| value).collect();
+        Self { history, offsets_by_value, log, polled_values }
     }
 
+    /// The operation that sent this value, as evidence of an anomaly.
     fn sent(&self, value: N) -> Operation<N, C> {
         let outcome = self.history.sends.get(&value).copied();
         Operation::Send(value, outcome.unwrap_or(Outcome::Unknown))
     }
 
+    /// The first poll that returned a matching record, as evidence of an anomaly.
     fn poll_of(&self, matches: impl Fn(Record<N>) -> bool) -> Option<Operation<N, C>> {
-        let polls = self.history.polls.iter();
-        let mut polls = polls.flat_map(|(who, polls)| polls.iter().map(move |poll| (who, poll)));
-        let found = polls.find(|(_, poll)| poll.iter().any(|record| matches(*record)))?;
-        Some(Operation::Poll(*found.0, found.1.clone()))
+        for (consumer, polls) in &self.history.polls {
+            for poll in polls {
+                if poll.iter().any(|record| matches(*record)) {
+                    return Some(Operation::Poll(*consumer, poll.clone()));
+                }
+            }
+        }
+        None
     }
 
-    /// Finds lost, unseen and duplicate values, and aborted reads.
-    fn check_values(&self, found: &mut Vec<Anomaly<N, C>>) {
+    /// Finds lost and unseen values, and aborted reads.
+    fn check_outcomes(&self, found: &mut Vec<Anomaly<N, C>>) {
         // If a polled value is observed at several offsets, assume only that consumers have read as
         // far as the lowest one.
-        let first = |value| self.offsets_by_value.get(value).and_then(BTreeSet::first);
-        let read_upto = self.read.iter().filter_map(first).max().copied();
+        let lowest_offset = |value| self.offsets_by_value.get(value).and_then(BTreeSet::first);
+        let highest_polled = self.polled_values.iter().filter_map(lowest_offset).max().copied();
+
         for (&value, &outcome) in &self.history.sends {
-            let was_read = self.read.contains(&value);
+            let was_polled = self.polled_values.contains(&value);
             match outcome {
-                Outcome::Refused if was_read => {
-                    let polled = self.poll_of(|record| record.1 == value);
-                    let shown_by = [Some(self.sent(value)), polled].into_iter().flatten().collect();
+                Outcome::Refused if was_polled => {
+                    let mut shown_by = vec![self.sent(value)];
+                    shown_by.extend(self.poll_of(|(_, polled)| polled == value));
                     found.push(Anomaly { class: Class::AbortedRead, shown_by });
                 }
-                Outcome::Acknowledged(at) if !was_read && at >= self.history.deleted => {
-                    let shown_by = vec![self.sent(value)];
+                Outcome::Acknowledged(offset) if !was_polled && offset >= self.history.deleted => {
+                    let mut shown_by = vec![self.sent(value)];
                     found.push(Anomaly { class: Class::Unseen, shown_by: shown_by.clone() });
-                    if read_upto.is_some_and(|upto| at <= upto) {
-                        let later = self.poll_of(|record| record.0 >= at);
-                        let shown_by = shown_by.into_iter().chain(later).collect();
+
+                    let was_passed_over = highest_polled.is_some_and(|highest| offset <= highest);
+                    if was_passed_over {
+                        shown_by.extend(self.poll_of(|(polled_offset, _)| polled_offset >= offset));
                         found.push(Anomaly { class: Class::LostWrite, shown_by });
                     }
                 }
                 _ => {}
             }
         }
-        for (&value, offsets) in
-            self.offsets_by_value.iter().filter(|(_, offsets)| offsets.len() > 1)
-        {
-            let polls = offsets.iter().filter_map(|at| self.poll_of(|r| r == (*at, value)));
-            let shown_by = [self.sent(value)].into_iter().chain(polls).collect();
-            found.push(Anomaly { class: Class::Duplicate, shown_by });
+    }
+
+    /// Finds the values that are observed at several offsets.
+    fn check_duplicates(&self, found: &mut Vec<Anomaly<N, C>>) {
+        for (&value, offsets) in &self.offsets_by_value {
+            if offsets.len() > 1 {
+                let mut shown_by = vec![self.sent(value)];
+                for &offset in offsets {
+                    shown_by.extend(self.poll_of(|record| record == (offset, value)));
+                }
+                found.push(Anomaly { class: Class::Duplicate, shown_by });
+            }
         }
     }
 
+    /// Finds the offsets at which several values are observed.
     fn check_offsets(&self, found: &mut Vec<Anomaly<N, C>>) {
         for (&offset, values) in self.log.iter().filter(|(_, values)| values.len() > 1) {
             let evidence = |value: &N| {
@@ -311,44 +331,62 @@ impl<'a, N: Number, C: Copy + Ord> Checker<'a, N, C> {
         for poll in polls {
             for pair in poll.windows(2) {
                 let classes = [Class::IntPollSkip, Class::IntNonmonotonicPoll];
-                let class = self.order(pair[0], pair[1], classes);
-                found.extend(class.map(|class| Anomaly { class, shown_by: vec![operation(poll)] }));
+                if let Some(class) = self.misorder(pair[0], pair[1], classes) {
+                    found.push(Anomaly { class, shown_by: vec![operation(poll)] });
+                }
             }
         }
+
         for pair in polls.windows(2) {
             let (Some(last), Some(next)) = (pair[0].last(), pair[1].first()) else { continue };
-            let class = self.order(*last, *next, [Class::PollSkip, Class::NonmonotonicPoll]);
-            let shown_by = || pair.iter().map(operation).collect();
-            found.extend(class.map(|class| Anomaly { class, shown_by: shown_by() }));
+            let classes = [Class::PollSkip, Class::NonmonotonicPoll];
+            if let Some(class) = self.misorder(*last, *next, classes) {
+                found.push(Anomaly { class, shown_by: pair.iter().map(operation).collect() });
+            }
         }
     }
 
-    /// Checks two consecutive records. Skipping deleted or unobserved offsets is allowed.
-    fn order(
+    /// Returns the class `nonmonotonic` if the offsets of two consecutive records do not increase,
+    /// and `skip` if a record lies between them. Skipping deleted or unobserved offsets is allowed.
+    fn misorder(
         &self,
-        last: Record<N>,
-        next: Record<N>,
+        (last_offset, _): Record<N>,
+        (next_offset, _): Record<N>,
         [skip, nonmonotonic]: [Class; 2],
     ) -> Option<Class> {
-        if next.0 <= last.0 {
+        if next_offset <= last_offset {
             return Some(nonmonotonic);
         }
-        let from = (last.0 + N::from(1)).max(self.history.deleted);
-        (from < next.0 && self.log.range(from..next.0).next().is_some()).then_some(skip)
+        let gap = (last_offset + N::from(1)).max(self.history.deleted)..next_offset;
+        let skips_record = !gap.is_empty() && self.log.range(gap).next().is_some();
+        skips_record.then_some(skip)
     }
 
     /// Checks that observed values are in the order in which they were sent.
     fn check_sends(&self, found: &mut Vec<Anomaly<N, C>>) {
-        let known =
-            self.offsets_by_value.iter().filter_map(|(value, at)| Some((*value, *at.first()?)));
-        let known: Vec<(N, N)> = known.collect();
-        for pair in known.windows(2).filter(|pair| pair[1].1 <= pair[0].1) {
-            // Only a poll gives the offset of an unacknowledged value.
-            let evidence = |(value, at): &(N, N)| match self.sent(*value) {
-                Operation::Send(_, Outcome::Acknowledged(_)) => [Some(self.sent(*value)), None],
-                sent => [Some(sent), self.poll_of(|record| record == (*at, *value))],
-            };
-            let shown_by = pair.iter().flat_map(evidence).flatten().collect();
+        // Values are numbered in the order sent. Each counts at its lowest offset.
+        let mut records: Vec<Record<N>> = Vec::new();
+        for (&value, offsets) in &self.offsets_by_value {
+            records.extend(offsets.first().map(|&lowest| (lowest, value)));
+        }
+
+        for pair in records.windows(2) {
+            let (earlier_offset, _) = pair[0];
+            let (later_offset, _) = pair[1];
+            if later_offset > earlier_offset {
+                continue;
+            }
+
+            let mut shown_by = Vec::new();
+            for &(offset, value) in pair {
+                let sent = self.sent(value);
+                let is_acknowledged = matches!(sent, Operation::Send(_, Outcome::Acknowledged(_)));
+                shown_by.push(sent);
+                // Only a poll gives the offset of an unacknowledged value.
+                if !is_acknowledged {
+                    shown_by.extend(self.poll_of(|record| record == (offset, value)));
+                }
+            }
             found.push(Anomaly { class: Class::NonmonotonicSend, shown_by });
         }
     }

@@ -97,10 +97,12 @@ impl Clients {
         if self.is_outside_claim {
             return Ok(());
         }
+
         self.produce(step);
         if let Action::DeleteRecords { broker, .. } = step.action {
             self.history.deleted = self.history.deleted.max(world.broker(broker).log_start);
         }
+
         let leader = world.controller().image.leader.filter(|leader| world.leads_now(*leader));
         if let Some(leader) = leader {
             self.poll(Consumer::Subscriber, leader, &mut poll)?;
@@ -155,17 +157,17 @@ impl Clients {
 /// The client history of a path of the model. An error names the step that is not enabled.
 pub fn model_history(system: &System, actions: &[Action]) -> Result<History, String> {
     let mut clients = Clients::default();
-    let mut row: State<'_> = system.initial();
+    let mut state: State<'_> = system.initial();
     let mut enabled = Vec::new();
     for (number, action) in (1..).zip(actions) {
         enabled.clear();
-        system.enabled(&row, &mut enabled);
+        system.enabled(&state, &mut enabled);
         if !enabled.contains(action) {
             return Err(format!("step {number}: not enabled in the model ({action})"));
         }
-        let outcome = system.step(&row, *action);
+        let outcome = system.step(&state, *action);
         after_model_step(&mut clients, system, *action, &outcome);
-        row = outcome.row;
+        state = outcome.row;
     }
     Ok(clients.history)
 }
@@ -180,8 +182,9 @@ pub fn after_model_step(
     let world = system.view(&outcome.row);
     let produced = outcome.row.client().produced;
     let step = Step { action, answers: &outcome.answers, produced };
-    let Ok(()) = clients
-        .record_step(step, &world, |at, from| Ok::<_, Infallible>(poll_model(&world, at, from)));
+    let Ok(()) = clients.record_step(step, &world, |broker, from| {
+        Ok::<_, Infallible>(poll_model(&world, broker, from))
+    });
 }
 
 /// The response of a leader in the model to a consumer.
@@ -192,23 +195,26 @@ fn poll_model(world: &impl World, broker: Node, from: u8) -> PollResponse {
         return PollResponse::OutOfRange(view.log_start);
     }
     let readable = from..world.readable(broker).min(end).max(from);
-    PollResponse::Records(readable.map(|at| (at, view.log[usize::from(at)].value)).collect())
+    PollResponse::Records(
+        readable.map(|offset| (offset, view.log[usize::from(offset)].value)).collect(),
+    )
 }
 
 /// Replays a trace on the implementation, and returns the client history. `on_ready` is called once
 /// the partition is set up. An error names the step that failed.
 pub fn code_history<D: Storage>(trace: &Trace, on_ready: impl FnOnce()) -> Result<History, String> {
     let bounds = &trace.header.bounds;
-    let at = |step: usize| move |fault: AdapterError| format!("step {step}: {fault}");
-    let mut cluster = Cluster::<D>::for_trace(trace).map_err(at(0))?;
-    let mut clients = ClusterClients::for_cluster(&cluster, bounds).map_err(at(0))?;
+    let error_in_step = |step: usize| move |fault: AdapterError| format!("step {step}: {fault}");
+    let mut cluster = Cluster::<D>::for_trace(trace).map_err(error_in_step(0))?;
+    let mut clients = ClusterClients::for_cluster(&cluster, bounds).map_err(error_in_step(0))?;
     on_ready();
+
     for step in &trace.steps {
         let effects = cluster.apply(step, IdleSource::AsTold).and_then(|effects| {
             clients.record_step(&mut cluster, step.action, &effects.answers)?;
             cluster.discard(&step.discarded)
         });
-        effects.map_err(at(step.step))?;
+        effects.map_err(error_in_step(step.step))?;
     }
     Ok(clients.inner.history)
 }
@@ -335,12 +341,16 @@ pub fn check_trace(trace: &Trace) -> Result<TraceAnomalies, TraceError> {
     let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
     let system = system_of(trace).map_err(TraceError::UnknownRule)?;
     let recorded = model_history(&system, &actions).map_err(TraceError::NotPossible)?;
+
     // Test `header.faults`, not `header.expect`. A trace with a fault can still expect conformance,
     // if the fault changes only what consumers can read, which traces do not record.
     if header.faults.is_empty() {
         let actual = compare(&recorded, trace)?;
         return Ok(TraceAnomalies { model: check(&recorded), code: check(&actual) });
     }
+
+    // The code does not have the trace's faults, so compare it with the correct model, on those of
+    // the steps that the correct rules enable.
     let purpose =
         Purpose { scenario: &header.scenario, property: &header.property, verdict: "holds" };
     let corrected = record_corrected(&system, &actions, &purpose);

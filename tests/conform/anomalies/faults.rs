@@ -1,4 +1,8 @@
 //! Searches the model for the shortest trace in which a fault causes each anomaly.
+//!
+//! An anomaly, such as a lost write, is something that clients can observe, and [`Class`] names its
+//! kinds. The search is breadth first. Its states pair the model's state with the history that the
+//! clients have recorded, since the same model state can follow different histories.
 
 use std::ops::ControlFlow::{Break, Continue};
 
@@ -50,13 +54,13 @@ impl FaultSearch {
     /// Like [`Self::shortest_traces`], and also returns whether `max_states` ended the search.
     pub(crate) fn run(&self, wanted: &[Class], max_states: usize) -> (Vec<(Class, Trace)>, bool) {
         let system = self.system();
-        let trace = |(class, path): (Class, Vec<_>)| {
+        let record_path = |(class, path): (Class, Vec<_>)| {
             let purpose =
                 Purpose { scenario: self.scenario, property: class.name(), verdict: "violated" };
             (class, record(&system, &path, &purpose))
         };
         let (paths, is_cut_short) = search(&system, wanted, max_states);
-        (paths.into_iter().map(trace).collect(), is_cut_short)
+        (paths.into_iter().map(record_path).collect(), is_cut_short)
     }
 }
 
@@ -78,41 +82,46 @@ fn search(
     let mut found = Vec::<(Class, Vec<Action>)>::new();
     let mut actions = Vec::new();
     let mut level = 0;
-    let key =
+
+    // A `row` is a model state in packed form. The queue holds it with its depth and its clients.
+    let fingerprint_of =
         |row: &[u32], clients: &Clients| fingerprint(&(system.space().fingerprint(row), clients));
     let row = system.initial().row();
     let clients = Clients::default();
-    let start = (key(&row, &clients), (1, row, clients));
+    let start = (fingerprint_of(&row, &clients), (1, row, clients));
 
-    Bfs::default().explore(start, |(depth, row, before), at| {
+    Bfs::default().explore(start, |(depth, row, clients_before), visit| {
         // The limit is checked only when a new level begins.
-        if depth > level && at.found().states() >= max_states {
+        if depth > level && visit.found().states() >= max_states {
             is_cut_short = true;
             return Break(());
         }
         level = depth;
 
-        let row = system.state(&row);
+        let state = system.state(&row);
         actions.clear();
-        system.enabled(&row, &mut actions);
+        system.enabled(&state, &mut actions);
         for &action in &actions {
-            let outcome = system.step(&row, action);
-            let mut clients = before.clone();
+            let outcome = system.step(&state, action);
+            let mut clients = clients_before.clone();
             after_model_step(&mut clients, system, action, &outcome);
             let row = outcome.row.row();
-            let Some(number) = at.discover(action, key(&row, &clients)) else { continue };
+            let Some(number) = visit.discover(action, fingerprint_of(&row, &clients)) else {
+                continue;
+            };
 
-            if clients.history != before.history {
+            // Anomalies depend on the history alone.
+            if clients.history != clients_before.history {
                 for anomaly in check(&clients.history) {
                     if found.iter().all(|(class, _)| *class != anomaly.class) {
-                        found.push((anomaly.class, at.path_with(action)));
+                        found.push((anomaly.class, visit.path_with(action)));
                     }
                 }
                 if wanted.iter().all(|class| found.iter().any(|(known, _)| known == class)) {
                     return Break(());
                 }
             }
-            at.enqueue(number, (depth + 1, row, clients));
+            visit.enqueue(number, (depth + 1, row, clients));
         }
         Continue(())
     });

@@ -1,4 +1,9 @@
 //! Simulates and validates many runs in parallel, in memory.
+//!
+//! A *run* takes the real code through random steps from a seed, within *bounds* that give the
+//! cluster and its budgets of failures. Each process writes a log, and the [`Validator`] checks
+//! that the model allows the logged events. A `Reach` says which kinds of failure really happened,
+//! and whether a record was acknowledged.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -115,10 +120,11 @@ pub fn run(batch: &Batch) -> Result<Tally, AdapterError> {
 /// Like [`run`], and also returns what the runs have reached.
 pub(crate) fn run_with_reach(batch: &Batch) -> Result<(Tally, Reach), AdapterError> {
     let workers: Vec<_> = thread::scope(|scope| {
-        let worker = |nth| scope.spawn(move || worker(batch, nth));
-        let workers: Vec<_> = (0..batch.threads.max(1)).map(worker).collect();
+        let spawn_worker = |nth| scope.spawn(move || worker(batch, nth));
+        let workers: Vec<_> = (0..batch.threads.max(1)).map(spawn_worker).collect();
         workers.into_iter().map(|worker| worker.join().expect("a worker panicked")).collect()
     });
+
     let mut tally = Tally::default();
     let mut reach = Reach::default();
     for worker in workers {
@@ -126,6 +132,7 @@ pub(crate) fn run_with_reach(batch: &Batch) -> Result<(Tally, Reach), AdapterErr
         tally.add(counted);
         reach.add(&reached);
     }
+
     tally.refused.sort_by_key(|refused| refused.seed);
     tally.anomalies.sort_by_key(|(seed, _)| *seed);
     Ok((tally, reach))
@@ -140,6 +147,8 @@ fn worker(batch: &Batch, nth: usize) -> Result<(Tally, Reach), AdapterError> {
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
         let has_bounds = |seed: &u64| seed % batch.bounds.len() as u64 == index as u64;
         let mut seeds = batch.seeds.clone().filter(has_bounds).peekable();
+
+        // A new system and validator take over whenever the cache is full.
         while seeds.peek().is_some() {
             let system = System::new(Protocol::plain(), bounds.clone());
             let mut validator = Validator::new(&system);
@@ -170,6 +179,7 @@ fn simulate_with_clients(
     Ok((run.finish(), taken))
 }
 
+/// Simulates and validates the run of one seed, and adds it to `tally`.
 fn validate_one(
     tally: &mut Tally,
     validator: &mut Validator<'_>,
@@ -184,6 +194,7 @@ fn validate_one(
     tally.runs += 1;
     tally.steps += taken;
     tally.fingerprint = tally.fingerprint.wrapping_add(fingerprint(&logs));
+
     let timer = CpuTimer::start();
     let run = parse_run(&run_name(seed), &logs).map_err(AdapterError::Internal)?;
     let mut reach = Reach::default();
@@ -193,9 +204,12 @@ fn validate_one(
     });
     tally.judging += timer.elapsed();
     tally.events += run.events();
+
     let report = match verdict {
         Verdict::Allowed { searched, .. } => {
-            tally.reordered += usize::from(searched > 0);
+            if searched > 0 {
+                tally.reordered += 1;
+            }
             return Ok(reach);
         }
         Verdict::Refused(rejection) => rejection.report(&run),

@@ -1,4 +1,7 @@
 //! Bounds for simulations, which run far longer than an exhaustive search could.
+//!
+//! [`Bounds`] give the cluster, and a budget for each kind of failure, which is how often it may
+//! happen in one run.
 
 use klog_check::names::arguments::switch;
 use klog_terms::Acks;
@@ -66,22 +69,14 @@ pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
     let (name, value) = flag
         .split_once('=')
         .ok_or_else(|| format!("`{flag}` is not NAME=VALUE; try crashes=3 or clock=exact"))?;
+
+    // The bound is replaced in the JSON form, so that serde checks its name and its type.
     let Ok(Value::Object(mut fields)) = serde_json::to_value(bounds) else {
         return Err("bounds are not plain data; report this".to_owned());
     };
     let known = names();
     let name = klog_terms::usage::spelled(name, known.iter().map(String::as_str)).unwrap_or(name);
-    let value = &value.trim().to_ascii_lowercase().replace(['_', ' '], "-");
-    let word = |word: &str| word.parse().map_or_else(|_| Value::from(word), |n: u8| Value::from(n));
-    let value = match (name, switch(value)) {
-        ("elr", Some(is_on)) => word(if is_on { "on" } else { "off" }),
-        ("unclean", Some(is_on)) => word(if is_on { "allowed" } else { "forbidden" }),
-        ("acks", _) => {
-            value.split(',').map(|acks| if acks == "-1" { "all" } else { acks }).collect()
-        }
-        _ => word(value),
-    };
-    fields.insert(name.replace('-', "_"), value);
+    fields.insert(name.replace('-', "_"), json_value(name, value));
     let changed: Result<Bounds, _> = serde_json::from_value(Value::Object(fields));
     let changed = changed.map_err(|error| {
         if known.iter().any(|known| known == name) {
@@ -90,11 +85,8 @@ pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
             format!("`{flag}`: there is no such bound; the bounds are {}", known.join(", "))
         }
     })?;
-    if changed.brokers == 0
-        || changed.brokers > 5
-        || changed.min_isr == 0
-        || changed.acks.is_empty()
-    {
+
+    if !(1..=5).contains(&changed.brokers) || changed.min_isr == 0 || changed.acks.is_empty() {
         return Err(format!("`{flag}`: brokers must be 1 to 5, min_isr 1 or more, acks not empty"));
     }
     if !changed.has_fixed_replicas() {
@@ -110,16 +102,34 @@ pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
     Ok(changed)
 }
 
+/// Converts what the user has typed for the bound `name` into its form in a log's header.
+fn json_value(name: &str, typed: &str) -> Value {
+    let typed = &typed.trim().to_ascii_lowercase().replace(['_', ' '], "-");
+    // `switch` recognises the usual words for on and off.
+    match (name, switch(typed)) {
+        ("elr", Some(is_on)) => Value::from(if is_on { "on" } else { "off" }),
+        ("unclean", Some(is_on)) => Value::from(if is_on { "allowed" } else { "forbidden" }),
+        ("acks", _) => {
+            typed.split(',').map(|acks| if acks == "-1" { "all" } else { acks }).collect()
+        }
+        _ => match typed.parse::<u8>() {
+            Ok(number) => Value::from(number),
+            Err(_) => Value::from(typed.as_str()),
+        },
+    }
+}
+
+/// The names of all bounds, sorted.
 fn names() -> Vec<String> {
     // Serialization omits some bounds when they have their default value. To get their names, give
-    // them another value in `full` or list them in `rest`.
+    // them another value in `full` or list them in `omitted`.
     let full = Bounds { leader_epochs: 1, ..all()[5].clone() };
     let fields: Map<String, Value> = match serde_json::to_value(full) {
         Ok(Value::Object(fields)) => fields,
         _ => Map::new(),
     };
-    let rest = ["clock", "elr", "flush", "metadata", "unclean"].map(str::to_owned);
-    let mut names: Vec<String> = fields.into_iter().map(|(name, _)| name).chain(rest).collect();
+    let omitted = ["clock", "elr", "flush", "metadata", "unclean"].map(str::to_owned);
+    let mut names: Vec<String> = fields.into_iter().map(|(name, _)| name).chain(omitted).collect();
     names.sort_unstable();
     names.dedup();
     names

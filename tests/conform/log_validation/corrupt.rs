@@ -2,6 +2,11 @@
 //!
 //! The changed logs are kept self-consistent: after an event or message is removed, messages are
 //! renumbered and the footer is corrected.
+//!
+//! Each process has a log: a header line, one line of JSON for each event, and a footer that counts
+//! the events. An event says what the process `took` as input, which messages it `sent`, and last,
+//! under the key `shows`, its state afterwards. A message is known by its sender and its number.
+//! Event 0 is the start of the process.
 
 use std::collections::BTreeMap;
 
@@ -50,8 +55,10 @@ pub fn control(validator: &mut Validator<'_>, logs: &Logs) -> Controls {
     let mut controls = Controls::default();
     for change in editable.changes() {
         controls.changes += 1;
-        let verdict = parse_run("control", &editable.with(&change))
-            .map_or_else(Verdict::Unreadable, |run| validator.validate(&run, &mut |_, _, _| {}));
+        let verdict = match parse_run("control", &editable.with(&change)) {
+            Ok(run) => validator.validate(&run, &mut |_, _, _| {}),
+            Err(what) => Verdict::Unreadable(what),
+        };
         match verdict {
             Verdict::Unreadable(_) => controls.unreadable += 1,
             Verdict::Refused(_) => controls.refused += 1,
@@ -64,11 +71,58 @@ pub fn control(validator: &mut Validator<'_>, logs: &Logs) -> Controls {
     controls
 }
 
-/// One log: its header line, and each event with its state as JSON.
+/// One log, without its footer.
 #[derive(Clone, Debug)]
 struct EditableLog {
     header: String,
-    events: Vec<(EventData, String)>,
+    events: Vec<EditableEvent>,
+}
+
+impl EditableLog {
+    fn parse(text: &str) -> Self {
+        let mut lines = text.lines();
+        let header = lines.next().unwrap_or_default().to_owned();
+        Self { header, events: lines.filter_map(EditableEvent::parse).collect() }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct EditableEvent {
+    data: EventData,
+    /// The state of the process after the event, as JSON.
+    state: String,
+}
+
+impl EditableEvent {
+    /// Returns `None` for a line that is no event, such as the footer.
+    fn parse(line: &str) -> Option<Self> {
+        let (data, state) = line.split_once(STATE_KEY)?;
+        let data = serde_json::from_str(&format!("{data}}}")).ok()?;
+        Some(Self { data, state: state.strip_suffix('}')?.to_owned() })
+    }
+
+    /// The event's line with the value at the JSON pointer `field` replaced by the JSON text `to`.
+    /// It is raw text, because it may no longer parse as an event.
+    fn line_with(&self, field: &str, to: &str) -> String {
+        let (mut data_json, mut state_json) = to_values(&self.data, &self.state);
+        let target = match field.strip_prefix("/shows") {
+            Some(path) => state_json.pointer_mut(path),
+            None => data_json.pointer_mut(field),
+        };
+        if let Some(target) = target {
+            *target = serde_json::from_str(to).unwrap_or(Value::Null);
+        }
+
+        let head = data_json.to_string();
+        format!("{}{STATE_KEY}{state_json}}}", head.strip_suffix('}').unwrap_or(&head))
+    }
+}
+
+/// A line that is written in place of one event.
+struct ReplacedLine {
+    process: usize,
+    event: usize,
+    line: String,
 }
 
 /// The logs of a run in a form that can be changed and written again.
@@ -78,41 +132,27 @@ pub struct EditableLogs(Vec<EditableLog>);
 impl EditableLogs {
     /// Parses logs that a simulation wrote.
     pub fn parse(logs: &Logs) -> Self {
-        let lines = |text: &String| {
-            let mut lines = text.lines();
-            let header = lines.next().unwrap_or_default().to_owned();
-            let event = |line: &str| {
-                let (data, state) = line.split_once(STATE_KEY)?;
-                let data = serde_json::from_str(&format!("{data}}}")).ok()?;
-                Some((data, state.strip_suffix('}')?.to_owned()))
-            };
-            EditableLog { header, events: lines.filter_map(event).collect() }
-        };
-        Self(logs.iter().map(lines).collect())
+        Self(logs.iter().map(|text| EditableLog::parse(text)).collect())
     }
 
     /// Every possible single change.
     pub fn changes(&self) -> Vec<Change> {
         let mut changes = Vec::new();
-        for (process, lines) in self.0.iter().enumerate() {
-            for (event, (data, state)) in lines.events.iter().enumerate() {
-                changes.extend(fields(data, state).into_iter().map(|(field, to)| Change::Field {
-                    process,
-                    event,
-                    field,
-                    to: to.to_string(),
-                }));
+        for (process, log) in self.0.iter().enumerate() {
+            for (event, current) in log.events.iter().enumerate() {
+                for (field, to) in fields(&current.data, &current.state) {
+                    changes.push(Change::Field { process, event, field, to: to.to_string() });
+                }
+                // The start of a process is never removed or moved.
                 if event == 0 {
                     continue;
                 }
+
                 changes.push(Change::Dropped { process, event });
-                let messages = 0..data.sent.len();
-                changes.extend(messages.map(|message| Change::Forgotten {
-                    process,
-                    event,
-                    message,
-                }));
-                if lines.events.get(event + 1).is_some_and(|next| next != &lines.events[event]) {
+                for message in 0..current.data.sent.len() {
+                    changes.push(Change::Forgotten { process, event, message });
+                }
+                if log.events.get(event + 1).is_some_and(|next| next != current) {
                     changes.push(Change::Swapped { process, event });
                 }
             }
@@ -122,48 +162,41 @@ impl EditableLogs {
 
     /// The logs with one change.
     pub fn with(&self, change: &Change) -> Logs {
-        let mut all = self.clone();
+        let mut changed = self.clone();
         match change {
             Change::Field { process, event, field, to } => {
-                let (data, state) = &mut all.0[*process].events[*event];
-                let (mut data_json, mut state_json) = to_values(data, state);
-                let to = serde_json::from_str(to).unwrap_or(Value::Null);
-                let target = match field.strip_prefix("/shows") {
-                    Some(path) => state_json.pointer_mut(path),
-                    None => data_json.pointer_mut(field),
-                };
-                if let Some(target) = target {
-                    *target = to;
-                }
-                // Write the changed event as raw text, because it may not parse.
-                let head = data_json.to_string();
-                let line =
-                    format!("{}{STATE_KEY}{state_json}}}", head.strip_suffix('}').unwrap_or(&head));
-                return all.text(Some(&(*process, *event, line)));
+                let line = changed.0[*process].events[*event].line_with(field, to);
+                return changed.text(Some(&ReplacedLine {
+                    process: *process,
+                    event: *event,
+                    line,
+                }));
             }
             Change::Dropped { process, event } => {
-                all.0[*process].events.remove(*event);
+                changed.0[*process].events.remove(*event);
             }
-            Change::Swapped { process, event } => all.0[*process].events.swap(*event, event + 1),
+            Change::Swapped { process, event } => {
+                changed.0[*process].events.swap(*event, event + 1);
+            }
             Change::Forgotten { process, event, message } => {
-                all.0[*process].events[*event].0.sent.remove(*message);
+                changed.0[*process].events[*event].data.sent.remove(*message);
             }
         }
-        all.renumber();
-        all.text(None)
+        changed.renumber();
+        changed.text(None)
     }
 
     /// Applies `edit` to every event and state, so that all processes agree on the changed values.
     pub fn rewritten(&self, mut edit: impl FnMut(&mut Value)) -> Logs {
-        let mut all = self.clone();
-        for (data, state) in all.0.iter_mut().flat_map(|lines| &mut lines.events) {
+        let mut changed = self.clone();
+        for EditableEvent { data, state } in changed.0.iter_mut().flat_map(|log| &mut log.events) {
             let (mut data_json, mut state_json) = to_values(data, state);
             edit(&mut data_json);
             edit(&mut state_json);
             *data = serde_json::from_value(data_json).unwrap_or_else(|_| data.clone());
             *state = state_json.to_string();
         }
-        all.text(None)
+        changed.text(None)
     }
 
     /// Why a run with this change can still be valid. These texts are keys in the JSON of
@@ -174,23 +207,28 @@ impl EditableLogs {
         | Change::Swapped { process, event }
         | Change::Forgotten { process, event, .. }) = *change;
         let events = &self.0[process].events;
-        let (data, state) = &events[event];
-        let same_as = |at: usize| events.get(at).is_some_and(|other| other.1 == *state);
-        let dies = |at: usize| events.get(at).is_some_and(|other| ends_incarnation(other.0.took));
+        let EditableEvent { data, state } = &events[event];
+        let has_same_state =
+            |index: usize| events.get(index).is_some_and(|other| other.state == *state);
+        let is_exit =
+            |index: usize| events.get(index).is_some_and(|other| ends_incarnation(other.data.took));
+
         match change {
             Change::Field { field, .. } if field == "/took/records" => {
                 "fewer metadata records, which say the same to this broker"
             }
-            Change::Swapped { .. } if same_as(event + 1) || same_as(event - 1) => {
+            Change::Swapped { .. } if has_same_state(event + 1) || has_same_state(event - 1) => {
                 "two events that show the same in either order"
             }
             Change::Dropped { .. } if event + 1 == events.len() => {
                 "the last event of a log: the run ended before it"
             }
-            Change::Dropped { .. } if dies(event + 1) || dies(event) && dies(event - 1) => {
+            Change::Dropped { .. }
+                if is_exit(event + 1) || is_exit(event) && is_exit(event - 1) =>
+            {
                 "a death beside it left the same"
             }
-            Change::Dropped { .. } if same_as(event - 1) && data.answers.is_empty() => {
+            Change::Dropped { .. } if has_same_state(event - 1) && data.answers.is_empty() => {
                 "it changed nothing, and nobody read what it sent, if anything"
             }
             _ => UNEXPLAINED,
@@ -199,40 +237,43 @@ impl EditableLogs {
 
     /// Renumbers each process's messages from 1, and updates the events that receive them.
     fn renumber(&mut self) {
-        let mut new = BTreeMap::new();
-        for (from, lines) in (0..).zip(&mut self.0) {
-            let sent = lines.events.iter_mut().flat_map(|event| &mut event.0.sent);
+        let mut new_numbers = BTreeMap::new();
+        for (from, log) in (0..).zip(&mut self.0) {
+            let sent = log.events.iter_mut().flat_map(|event| &mut event.data.sent);
             for (number, sent) in (1..).zip(sent) {
-                new.insert((from, sent.number), number);
+                new_numbers.insert((from, sent.number), number);
                 sent.number = number;
             }
         }
-        let events = self.0.iter_mut().flat_map(|lines| &mut lines.events);
-        for (data, _) in events {
+
+        let events = self.0.iter_mut().flat_map(|log| &mut log.events);
+        for EditableEvent { data, .. } in events {
             if let EventKind::Message { from, number } | EventKind::OldMessage { from, number } =
                 &mut data.took
             {
                 // An event that received a removed message now names a message that does not exist.
-                *number = new.get(&(*from, *number)).copied().unwrap_or(u32::MAX);
+                *number = new_numbers.get(&(*from, *number)).copied().unwrap_or(u32::MAX);
             }
         }
     }
 
-    fn text(&self, other: Option<&(usize, usize, String)>) -> Logs {
-        let text = |(process, lines): (usize, &EditableLog)| {
-            let mut text = format!("{}\n", lines.header);
-            for (event, (data, state)) in lines.events.iter().enumerate() {
-                match other {
-                    Some((one, at, line)) if (*one, *at) == (process, event) => {
-                        text.push_str(line);
+    /// Writes the logs, each with a footer that matches its events.
+    fn text(&self, replaced: Option<&ReplacedLine>) -> Logs {
+        let mut logs = Vec::new();
+        for (process, log) in self.0.iter().enumerate() {
+            let mut text = format!("{}\n", log.header);
+            for (event, EditableEvent { data, state }) in log.events.iter().enumerate() {
+                match replaced {
+                    Some(replaced) if replaced.process == process && replaced.event == event => {
+                        text.push_str(&replaced.line);
                         text.push('\n');
                     }
                     _ => write_event(&mut text, data, state),
                 }
             }
-            text + &format!("{{\"events\":{}}}\n", lines.events.len())
-        };
-        self.0.iter().enumerate().map(text).collect()
+            logs.push(text + &format!("{{\"events\":{}}}\n", log.events.len()));
+        }
+        logs
     }
 }
 
@@ -250,6 +291,7 @@ fn fields(data: &EventData, state: &str) -> Vec<(String, Value)> {
     found
 }
 
+/// Adds each leaf below `path` to `found`, with another value for it. An empty array is a leaf.
 fn leaves(path: &str, value: &Value, found: &mut Vec<(String, Value)>) {
     match value {
         Value::Object(fields) => {
@@ -258,19 +300,23 @@ fn leaves(path: &str, value: &Value, found: &mut Vec<(String, Value)>) {
             }
         }
         Value::Array(items) => {
-            for (at, value) in items.iter().enumerate() {
-                leaves(&format!("{path}/{at}"), value, found);
+            for (index, value) in items.iter().enumerate() {
+                leaves(&format!("{path}/{index}"), value, found);
             }
             if items.is_empty() {
                 found.push((path.to_owned(), Value::from(vec![1])));
             }
         }
         Value::Number(number) => {
-            let other = number.as_i64().map_or(0, |n| if n == 0 { 1 } else { n - 1 });
+            let other = match number.as_i64() {
+                Some(0) => 1,
+                Some(old) => old - 1,
+                None => 0,
+            };
             found.push((path.to_owned(), other.into()));
         }
         Value::Null => found.push((path.to_owned(), 1.into())),
-        Value::Bool(is) => found.push((path.to_owned(), (!is).into())),
+        Value::Bool(old) => found.push((path.to_owned(), (!old).into())),
         Value::String(word) => found.push((path.to_owned(), other_variant(word).into())),
     }
 }

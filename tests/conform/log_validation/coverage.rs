@@ -3,6 +3,10 @@
 //! The model runs in lockstep with the cluster and classifies each step. The guided schedule also
 //! looks ahead: it takes a few random walks in the model and steers the cluster along the shortest
 //! one that ends in a new class.
+//!
+//! Steps of one [`Class`] differ only in numbers. A [`Walk`] is the model's current state:
+//! `try_step` computes a step without taking it, `go` takes that step, and `go_to` returns to a
+//! saved state.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -114,8 +118,8 @@ impl Explorer<'_, '_> {
 
     /// Returns the class of the step that `action` would take from the current state.
     fn class_of(&mut self, action: Action) -> Class {
-        let shown = self.walk.try_step(action);
-        Class::of_step(self.walk.here(), action, &self.walk.outcome(&shown))
+        let output = self.walk.try_step(action);
+        Class::of_step(self.walk.here(), action, &self.walk.outcome(&output))
     }
 
     /// Takes a few random walks, and returns the shortest one that ends in an uncovered class. The

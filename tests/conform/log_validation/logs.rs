@@ -6,6 +6,10 @@
 //!
 //! Each log is in the order of its own process. There is no global clock or sequence number; logs
 //! are related only by message numbers and shared events ([`EventKind`]).
+//!
+//! An event says what the process `took` as input, which messages it `sent`, and last, under the
+//! key `shows`, its state afterwards. The *bounds* of a run have a *budget* for each kind of
+//! failure, which is how often it may happen.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -272,11 +276,11 @@ impl Log {
         let mut events = Vec::new();
         let mut sent = Vec::new();
         let mut scratch = String::new();
-        let mut end = None;
+        let mut footer = None;
         let mut line_start = first.len() + 1;
         for line in lines {
             let number = line_of(events.len());
-            if end.is_some() {
+            if footer.is_some() {
                 return Err(error_at(name, number + 1, "a line follows the event count", RESTORE));
             }
             if let Some(state) = line.find(STATE_KEY) {
@@ -286,9 +290,9 @@ impl Log {
                 scratch.push('}');
                 let did: EventData = serde_json::from_str(&scratch)
                     .map_err(|error| error_in_line(name, number, &error, line))?;
-                for (index, SentMessage { number: of, .. }) in (0..).zip(&did.sent) {
-                    if *of as usize != sent.len() + 1 {
-                        let what = format!("message number {of}, expected {}", sent.len() + 1);
+                for (index, SentMessage { number: actual, .. }) in (0..).zip(&did.sent) {
+                    if *actual as usize != sent.len() + 1 {
+                        let what = format!("message number {actual}, expected {}", sent.len() + 1);
                         return Err(error_at(name, number, &what, RESTORE));
                     }
                     sent.push((events.len() as u32, index));
@@ -298,13 +302,13 @@ impl Log {
                 let until = (line.len() - 1).max(from);
                 events.push(Event { did, state: line_start + from..line_start + until });
             } else {
-                let footer = serde_json::from_str(line);
-                end = Some(footer.map_err(|error| error_in_line(name, number, &error, line))?);
+                let parsed = serde_json::from_str(line);
+                footer = Some(parsed.map_err(|error| error_in_line(name, number, &error, line))?);
             }
             line_start += line.len() + 1;
         }
 
-        match end {
+        match footer {
             Some(Footer { events: 0 }) if events.is_empty() => {
                 Err(error_at(name, 2, "the log has no events", RESTORE))
             }
@@ -328,8 +332,8 @@ impl Log {
 
     /// The message with this number, and the index of the event that sent it.
     pub fn sent(&self, number: u32) -> Option<(usize, &SentMessage)> {
-        let (event, at) = *self.sent.get(number.checked_sub(1)? as usize)?;
-        Some((event as usize, &self.events[event as usize].did.sent[at as usize]))
+        let (event, index) = *self.sent.get(number.checked_sub(1)? as usize)?;
+        Some((event as usize, &self.events[event as usize].did.sent[index as usize]))
     }
 }
 
@@ -394,15 +398,16 @@ impl Run {
         }
 
         for process in 0..=bounds.brokers {
-            let is_own = |log: &&Log| log.header.process == process;
-            match logs.iter().filter(is_own).count() {
+            let is_of_process = |log: &&Log| log.header.process == process;
+            match logs.iter().filter(is_of_process).count() {
                 1 => {}
                 0 => {
                     let who = process_name(process);
                     return Err(format!("run `{run}`: the log of {who} is missing; name it too"));
                 }
                 _ => {
-                    let duplicate = logs.iter().filter(is_own).nth(1).map_or("", |log| &log.name);
+                    let duplicate =
+                        logs.iter().filter(is_of_process).nth(1).map_or("", |log| &log.name);
                     return Err(error_at(
                         duplicate,
                         1,
@@ -415,9 +420,9 @@ impl Run {
 
         let mut shared: BTreeMap<EventKind, Vec<_>> = BTreeMap::new();
         for (process, log) in (0..).zip(&logs) {
-            for (at, event) in log.events.iter().enumerate() {
+            for (index, event) in log.events.iter().enumerate() {
                 if event.did.took.is_shared() {
-                    shared.entry(event.did.took).or_default().push((process, at));
+                    shared.entry(event.did.took).or_default().push((process, index));
                 }
             }
         }
@@ -458,7 +463,8 @@ impl Run {
     /// Checks the logs against each other, without the model: a message is received at most once
     /// and by its addressee, a shared event has all its participants, and no budget is exceeded.
     pub fn cross_check(&self) -> Result<(), Rejection> {
-        let mut read: Vec<Vec<bool>> =
+        // For each sender, whether each of its messages has been received.
+        let mut received: Vec<Vec<bool>> =
             self.logs.iter().map(|log| vec![false; log.sent.len()]).collect();
         let mut used = [0; Budget::ALL.len()];
         // Fencing a dead broker does not count against the budget, so allow one extra fencing for
@@ -467,10 +473,10 @@ impl Run {
         let exits = events.filter(|event| ends_incarnation(event.did.took)).count();
 
         for (process, log) in (0..).zip(&self.logs) {
-            for (at, event) in log.events.iter().enumerate() {
-                let reject = |why| Rejection::new(process, at, why);
+            for (index, event) in log.events.iter().enumerate() {
+                let reject = |why| Rejection::new(process, index, why);
                 let took = event.did.took;
-                if (took == EventKind::Start) != (at == 0) {
+                if (took == EventKind::Start) != (index == 0) {
                     return Err(reject(Reason::Impossible(
                         "`start` must be the first event, and only the first".into(),
                     )));
@@ -488,12 +494,12 @@ impl Run {
                     if sent.is_none_or(|(_, message)| message.to != process) {
                         return Err(reject(Reason::NeverSent { from, number }));
                     }
-                    let read = &mut read[usize::from(from)][number as usize - 1];
-                    if std::mem::replace(read, true) {
+                    let was_received = &mut received[usize::from(from)][number as usize - 1];
+                    if std::mem::replace(was_received, true) {
                         return Err(reject(Reason::ReadTwice { from, number }));
                     }
                 }
-                if let Some(why) = self.check_participants(process, at, took) {
+                if let Some(why) = self.check_participants(process, index, took) {
                     return Err(reject(why));
                 }
 
@@ -511,14 +517,14 @@ impl Run {
     }
 
     /// Checks that the right processes logged a shared event, once each.
-    fn check_participants(&self, process: Node, at: usize, took: EventKind) -> Option<Reason> {
+    fn check_participants(&self, process: Node, event: usize, took: EventKind) -> Option<Reason> {
         if !took.is_shared() {
             return None;
         }
-        let all = self.participants(took);
+        let participants = self.participants(took);
         let brokers = self.bounds().brokers;
-        let duplicate = all.iter().any(|&(node, index)| node == process && index != at);
-        let has_logged = |other: Node| all.iter().any(|(node, _)| *node == other);
+        let duplicate = participants.iter().any(|&(node, index)| node == process && index != event);
+        let has_logged = |other: Node| participants.iter().any(|(node, _)| *node == other);
         let absent =
             (0..=brokers).find(|&other| took.requires(other, brokers) && !has_logged(other));
         match absent {

@@ -2,6 +2,11 @@
 //!
 //! The enabled actions are derived from the real processes and the messages in flight. The model is
 //! never consulted.
+//!
+//! An [`Action`] is one step, such as the delivery of a message or a crash. The *bounds* of a run
+//! have a *budget* for each kind of failure, which is how often it may happen. A *view* is a node's
+//! state as the logs show it, and the controller's `image` is its metadata of the partition. The
+//! controller is process 0.
 
 use klog::storage::disk::MemDisk;
 use klog_replay::adapter::{AdapterError, Cluster, FrameId, InFlightMessage, StepOutput, Storage};
@@ -47,15 +52,15 @@ pub struct Simulation {
 impl Simulation {
     /// A new cluster within these bounds.
     pub fn new(run: &str, bounds: &Bounds) -> Result<Self, AdapterError> {
-        Self::with(bounds, Some(run))
+        Self::create(bounds, Some(run))
     }
 
     /// Like [`Self::new`], but logs no events.
     pub fn unlogged(bounds: &Bounds) -> Result<Self, AdapterError> {
-        Self::with(bounds, None)
+        Self::create(bounds, None)
     }
 
-    fn with(bounds: &Bounds, run: Option<&str>) -> Result<Self, AdapterError> {
+    fn create(bounds: &Bounds, run: Option<&str>) -> Result<Self, AdapterError> {
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
         let cluster = Cluster::under(RuleSet::plain_at(MetadataVersion::V1), &bounds, 0)?;
         let recorder = Recorder::for_cluster(&cluster, run, &bounds)?;
@@ -322,7 +327,9 @@ impl Simulation {
             self.left[budget as usize] -= 1;
         }
 
-        let effects = match self.cluster.step(action, Some(false)) {
+        // A fetch response is always delivered in a step of its own.
+        let is_idle = Some(false);
+        let effects = match self.cluster.step(action, is_idle) {
             Err(AdapterError::NotEnabled(_)) => return Ok(false),
             effects => effects?,
         };
@@ -358,7 +365,7 @@ impl Simulation {
             | Action::FenceRunning { .. }
             | Action::ControllerFailover
             | Action::StepDown => vec![CONTROLLER],
-            _ => action.nodes().map(|[_, at]| at).into_iter().collect(),
+            _ => action.nodes().map(|[_, acting]| acting).into_iter().collect(),
         }
     }
 
@@ -371,6 +378,8 @@ impl Simulation {
         Some((message.envelope.from, self.recorder.number_of(message.frame)?))
     }
 
+    /// Logs a step that was taken at each participant. Returns false if it had no effect and is
+    /// left out. `delivered` is the sender and number of the message that it delivered.
     fn write(
         &mut self,
         action: Action,
@@ -640,8 +649,8 @@ impl Recorder {
 
         for envelope in reported {
             let number = self.send(&mut outputs, envelope);
-            if let Some(at) = new.iter().position(|(_, unnumbered)| *unnumbered == envelope) {
-                let (frame, _) = new.remove(at);
+            if let Some(index) = new.iter().position(|(_, unnumbered)| *unnumbered == envelope) {
+                let (frame, _) = new.remove(index);
                 numbered.push((frame, number));
             }
         }

@@ -9,6 +9,11 @@
 //! exception is a broker's exit, whose effect on other brokers depends on whether they are still
 //! running. An exit is delayed until no other event can be taken. If that leads to a dead end, the
 //! last few hundred events are tried in other orders.
+//!
+//! Each process has a log, and process 0 is the controller. An event says what the process `took`
+//! as input, and what it `did`. A *shared* event, such as a broken connection, is in the logs of
+//! all its participants. The [`Walk`] is the model's current state: `try_step` computes a step
+//! without taking it, `go` takes that step, and `go_to` returns to a state that `row` has saved.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;
@@ -115,6 +120,7 @@ impl<'a> Validator<'a> {
                 Err(verdict) => return verdict,
             }
 
+            // Every process is blocked. Try other orders of the recent events before rejecting one.
             let here = self.walk.row();
             let (mut rejection, action) = self.blocked_event(run, &mut progress.cursor);
             // If the event's cause is missing from the logs, no reordering can unblock the event,
@@ -254,13 +260,13 @@ impl<'a> Validator<'a> {
             return Attempt::Later(why, Some(action));
         }
 
-        let shown = self.walk.try_step(action);
+        let output = self.walk.try_step(action);
         let single = [(process, cursor.next[usize::from(process)] as usize)];
         let participants = if took.is_shared() { run.participants(*took) } else { &single };
         for node in 0..run.logs.len() as Node {
             let participant = participants.iter().find(|(participant, _)| *participant == node);
             let compared = match participant {
-                Some(&(_, event)) => self.compare(run, (node, event), *took, &shown),
+                Some(&(_, event)) => self.compare(run, (node, event), *took, &output),
                 None if self.walk.changes(node) => Err(Attempt::Never(
                     Reason::Impossible(format!("it would also change {}", process_name(node))),
                     None,
@@ -274,7 +280,7 @@ impl<'a> Validator<'a> {
             }
         }
 
-        visit(&self.walk, action, &shown);
+        visit(&self.walk, action, &output);
         self.walk.go();
         cursor.take(run, process, *took);
         Attempt::Taken
@@ -394,10 +400,10 @@ impl<'a> Validator<'a> {
     /// Checks that every process starts in the model's initial state.
     fn check_start(&mut self, run: &Run, cursor: &mut Cursor) -> Result<(), (Node, Attempt)> {
         let sent = self.walk.in_flight().map(|sent| &sent.envelope).collect();
-        let mut shown = WalkOutput::default();
-        shown.sent = sent;
+        let mut output = WalkOutput::default();
+        output.sent = sent;
         for node in 0..run.logs.len() as Node {
-            self.compare(run, (node, 0), EventKind::Start, &shown).map_err(|why| (node, why))?;
+            self.compare(run, (node, 0), EventKind::Start, &output).map_err(|why| (node, why))?;
         }
         cursor.next.fill(1);
         Ok(())
@@ -409,11 +415,12 @@ impl<'a> Validator<'a> {
         run: &Run,
         (node, event): (Node, usize),
         took: EventKind,
-        shown: &WalkOutput<'a>,
+        output: &WalkOutput<'a>,
     ) -> Result<(), Attempt> {
         let did = &run.log(node).events[event].did;
-        let own = shown.sent.iter().filter(|envelope| envelope.from == node);
-        let mut sent: Vec<_> = own.map(|envelope| (envelope.to, &*envelope.message)).collect();
+        let from_node = output.sent.iter().filter(|envelope| envelope.from == node);
+        let mut sent: Vec<_> =
+            from_node.map(|envelope| (envelope.to, &*envelope.message)).collect();
         if let EventKind::Registered { broker, .. } = took
             && sent.is_empty()
         {
@@ -431,7 +438,7 @@ impl<'a> Validator<'a> {
             }
         }
 
-        let answers = if node == CONTROLLER { &[][..] } else { &shown.answers[..] };
+        let answers = if node == CONTROLLER { &[][..] } else { &output.answers[..] };
         let expected = Outputs { sent, answers };
         let logged = || did.sent.iter().map(|sent| (sent.to, &*sent.message));
         let same = expected.sent.iter().copied().eq(logged()) && expected.answers == did.answers;
@@ -462,8 +469,8 @@ impl<'a> Validator<'a> {
         let Outputs { sent, answers } = expected;
         let expected = Observation { sent: sent.clone(), answers, shows: state };
         match diff(&expected, &found) {
-            all if all.is_empty() => Ok(()),
-            all => Err(Attempt::Never(Reason::Differs(all), None)),
+            differences if differences.is_empty() => Ok(()),
+            differences => Err(Attempt::Never(Reason::Differs(differences), None)),
         }
     }
 }
@@ -611,12 +618,16 @@ impl Cursor {
             }
             _ if took.is_shared() => {
                 let mut participants = run.participants(took).iter();
-                let &(late, at) = participants.find(|(other, at)| next(*other) != *at)?;
+                let &(late, event_index) =
+                    participants.find(|(other, event_index)| next(*other) != *event_index)?;
                 if late == process {
                     return None;
                 }
                 let late = process_name(late);
-                Some(format!("{late} does not reach this event until line {}", line_of(at)))
+                Some(format!(
+                    "{late} does not reach this event until line {}",
+                    line_of(event_index)
+                ))
             }
             _ => None,
         }
@@ -629,18 +640,18 @@ impl Cursor {
             EventKind::Produce { .. } => self.produces += 1,
             EventKind::Disconnected { one, other, .. } => {
                 for (from, to) in [(one, other), (other, one)] {
-                    let at = self.next[usize::from(from)];
+                    let event_index = self.next[usize::from(from)];
                     let channel = self.channel(from, to);
-                    channel.broken = at;
-                    channel.reset = at;
+                    channel.broken = event_index;
+                    channel.reset = event_index;
                 }
             }
             EventKind::Registered { broker, .. } => {
-                for &(other, at) in run.participants(took) {
+                for &(other, event_index) in run.participants(took) {
                     let channel = self.channel(other, broker);
-                    channel.reset = at as u32;
-                    if !run.log(other).events[at].did.sent.is_empty() {
-                        channel.gone = at as u32;
+                    channel.reset = event_index as u32;
+                    if !run.log(other).events[event_index].did.sent.is_empty() {
+                        channel.gone = event_index as u32;
                     }
                 }
             }
@@ -650,9 +661,9 @@ impl Cursor {
         if ends_incarnation(took) {
             let dead =
                 if let EventKind::Heartbeat { broker, .. } = took { broker } else { process };
-            let at = self.next[usize::from(dead)];
+            let event_index = self.next[usize::from(dead)];
             for to in 0..nodes {
-                self.channel(dead, to).broken = at;
+                self.channel(dead, to).broken = event_index;
             }
         }
 
@@ -816,7 +827,7 @@ impl Rejection {
             Reason::Alone(absent) => format!("{} did not log this event", process_name(*absent)),
             Reason::Spent(budget) => format!("more {} than the run's bounds allow", budget.label()),
             Reason::Impossible(what) | Reason::Waits(what) | Reason::NotNext(what) => what.clone(),
-            Reason::Differs(all) => match &all[..] {
+            Reason::Differs(differences) => match &differences[..] {
                 [Difference { field, left, right }, ..] => {
                     format!("{field}: the model shows {left}, the log {right}")
                 }
@@ -832,8 +843,8 @@ impl Rejection {
     /// The whole report, ending with a line feed.
     pub fn report(&self, run: &Run) -> String {
         let mut text = self.headline(run) + "\n";
-        if let Reason::Differs(all) = &self.why {
-            for Difference { field, left, right } in all.iter().skip(1) {
+        if let Reason::Differs(differences) = &self.why {
+            for Difference { field, left, right } in differences.iter().skip(1) {
                 _ = writeln!(text, "  {field}: the model shows {left}, the log {right}");
             }
         }

@@ -2,6 +2,9 @@
 //!
 //! Two steps of one class differ only in numbers. [`Class::of_step`] reduces each fact that a rule
 //! reads to what matters: which of two epochs is newer, not how large they are.
+//!
+//! An *image* is the controller's metadata of the partition: its leader, epochs, ISR and eligible
+//! leader replicas (ELR). The core set of traces is chosen to have a step of every class.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -131,35 +134,40 @@ impl Class {
         sent: &[Envelope],
         answers: &[ClientResponse],
     ) -> Self {
+        // The views are the acting broker's state before and after the step. There are none if no
+        // broker acts.
         let acting = action.nodes().map(|[_, acting]| acting);
-        let views = acting.map(|n| (before.view_of(n), after.view_of(n)));
+        let views = acting.map(|broker| (before.view_of(broker), after.view_of(broker)));
         let receiver = views.map(|(old, _)| old);
+
         let delivery = Delivery::of(before, action);
-        let own = match action {
+        let receiver_epoch = match action {
             Action::DeliverAlterPartition { .. } | Action::AskOldController { .. } => {
                 Some(before.image().leader_epoch)
             }
             _ => receiver.and_then(|view| view.role.epoch()),
         };
-        let epoch = delivery.epoch.map(|epoch| Some(epoch).cmp(&own));
+        let epoch = delivery.epoch.map(|epoch| Some(epoch).cmp(&receiver_epoch));
         let response = response(action, &delivery, sent, answers);
+
         // Ignore what cannot affect the step. The fetch position matters only if the receiver leads
         // in the fetch's epoch. The ISR matters to a fetch only if the leader serves that fetch.
         let same_epoch = epoch == Some(Ordering::Equal);
         let leader = receiver.filter(|view| same_epoch && view.leads().is_some());
         let is_fetch = matches!(action, Action::DeliverFetch { .. });
         let served = leader.is_some() && matches!(response, Response::Records | Response::Code(0));
+        let has_relevant_isr = served || !is_fetch;
+        let fetch_at_leader = leader.zip(delivery.fetch);
+
         Self {
             kind: action.kind_index() as u8,
             acks: if let Action::Produce { acks, .. } = action { Some(acks) } else { None },
             response,
             status: views.map(|(old, new)| [status(old), status(new)]),
-            isr: views.filter(|_| served || !is_fetch).map(|(old, new)| [isr(old), isr(new)]),
+            isr: views.filter(|_| has_relevant_isr).map(|(old, new)| [isr(old), isr(new)]),
             epoch,
-            position: leader
-                .zip(delivery.fetch)
-                .and_then(|(leader, fetch)| position(leader, fetch.offset?)),
-            last: leader.zip(delivery.fetch).map(|(leader, fetch)| last_epoch(leader, fetch.last)),
+            position: fetch_at_leader.and_then(|(leader, fetch)| position(leader, fetch.offset?)),
+            last: fetch_at_leader.map(|(leader, fetch)| last_epoch(leader, fetch.last)),
             log: views.map_or(LogChange::Same, |(old, new)| log(old, new)),
             hw: views.map_or(Ordering::Equal, |(old, new)| new.hw.cmp(&old.hw)),
             change: change(before.image(), after.image()),
@@ -180,20 +188,20 @@ impl Class {
     /// the condition's name, its value in this step, and all its possible values.
     fn causes(&self) -> Vec<(&'static str, &'static str, &'static [&'static str])> {
         let label = |order: Ordering, labels: &'static [&str]| labels[(order as i8 + 1) as usize];
-        let mut all = Vec::new();
+        let mut causes = Vec::new();
         if let Some([Some(isr), _]) = self.isr {
-            all.push(("ISR", isr.label(), Isr::LABELS));
+            causes.push(("ISR", isr.label(), Isr::LABELS));
         }
         if let Some(epoch) = self.epoch {
-            all.push(("leader epoch", label(epoch, EPOCHS), EPOCHS));
+            causes.push(("leader epoch", label(epoch, EPOCHS), EPOCHS));
         }
         for (name, order) in POSITION_FACTS.into_iter().zip(self.position.into_iter().flatten()) {
-            all.push((name, label(order, OFFSETS), OFFSETS));
+            causes.push((name, label(order, OFFSETS), OFFSETS));
         }
         if let Some(last) = self.last {
-            all.push(("last epoch", last.label(), LastEpoch::LABELS));
+            causes.push(("last epoch", last.label(), LastEpoch::LABELS));
         }
-        all
+        causes
     }
 }
 
@@ -210,6 +218,7 @@ impl fmt::Display for Class {
         for (name, value, _) in self.causes() {
             write!(f, ", {name} {value}")?;
         }
+
         write!(f, ":")?;
         match self.response {
             Response::Nothing => write!(f, " nobody is told anything")?,
@@ -355,12 +364,16 @@ fn response(
     answers: &[ClientResponse],
 ) -> Response {
     let requester = action.nodes().map(|[from, _]| from);
-    let sent = || {
-        let reply = sent.iter().find(|e| Some(e.to) == requester)?;
+    let sent_to_requester = || {
+        let reply = sent.iter().find(|envelope| Some(envelope.to) == requester)?;
         Some(response_in(&reply.message)).filter(|response| *response != Response::Nothing)
     };
-    let to_client = || answers.first().map(|reply| Response::Code(reply.error));
-    delivery.response.or_else(to_client).or_else(sent).unwrap_or(Response::Nothing)
+    let sent_to_client = || answers.first().map(|reply| Response::Code(reply.error));
+    delivery
+        .response
+        .or_else(sent_to_client)
+        .or_else(sent_to_requester)
+        .unwrap_or(Response::Nothing)
 }
 
 fn status(view: &BrokerView) -> Status {
@@ -378,7 +391,7 @@ fn status(view: &BrokerView) -> Status {
 fn isr(view: &BrokerView) -> Option<Isr> {
     let Role::Leader { isr, pending, .. } = &view.role else { return None };
     let Some(proposal) = pending else { return Some(Isr::Committed) };
-    let joins = |member: &(Node, Option<u8>)| !isr.contains(&member.0);
+    let joins = |(member, _): &(Node, Option<u8>)| !isr.contains(member);
     Some(match proposal.outcome {
         ProposalOutcome::Unknown => Isr::Unknown,
         ProposalOutcome::Open if proposal.isr.iter().any(joins) => Isr::Expanding,

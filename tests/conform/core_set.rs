@@ -4,6 +4,9 @@
 //! scenario. The paths run under wider bounds than any scenario, so that each can continue as long
 //! as an uncovered class is near. These paths have the rules of `plain-isr`, which any replica can
 //! follow; `shipped.rs` finds those with the rules of `klog serve`.
+//!
+//! *Bounds* give the cluster, and a *budget* for each kind of failure, which is how often it may
+//! happen. A *scenario* is a named set of bounds that is small enough to search exhaustively.
 
 mod cases;
 mod search;
@@ -70,8 +73,9 @@ impl ClassifiedPath {
         });
 
         let is_requested = |acks: &Acks| {
-            actions()
-                .any(|action| matches!(action, Action::Produce { acks: of, .. } if of == *acks))
+            actions().any(
+                |action| matches!(action, Action::Produce { acks: asked, .. } if asked == *acks),
+            )
         };
         let acks = self.bounds.acks.iter().copied().filter(is_requested).collect();
         let spent = |budget| {
@@ -190,6 +194,7 @@ fn guided_paths(
         for (scenario, finder) in scenarios.iter().zip(&mut *finders) {
             let system = System::new(protocol.clone(), widened(&scenario.bounds));
             loop {
+                // A class that is already covered is worth nothing to a further path.
                 let mut values = vec![0; costs.len()];
                 for class in uncovered.values() {
                     values[*class] = costs[*class];
@@ -205,15 +210,15 @@ fn guided_paths(
 }
 
 fn distinct_widened(scenarios: &[Scenario]) -> Vec<Bounds> {
-    let mut all: Vec<Bounds> = Vec::new();
+    let mut distinct: Vec<Bounds> = Vec::new();
     for scenario in scenarios {
         let bounds = widened(&scenario.bounds);
-        if !all.contains(&bounds) {
-            all.push(bounds);
+        if !distinct.contains(&bounds) {
+            distinct.push(bounds);
         }
     }
-    all.sort_by_key(|bounds| bounds.brokers);
-    all
+    distinct.sort_by_key(|bounds| bounds.brokers);
+    distinct
 }
 
 /// Returns bounds for the same cluster, with budgets far too large for an exhaustive search.
@@ -229,28 +234,28 @@ pub(crate) fn with_budgets(
     bounds: &Bounds,
     records: u8,
     acks: Vec<Acks>,
-    of: impl Fn(Budget) -> u8,
+    amount: impl Fn(Budget) -> u8,
 ) -> Bounds {
     Bounds {
         records,
         acks,
-        moves: of(Budget::Moves),
-        crashes: of(Budget::Crashes),
-        power_losses: of(Budget::PowerLosses),
-        lag_checks: of(Budget::LagChecks),
-        checkpoints: of(Budget::Checkpoints),
-        fences: of(Budget::Fences),
-        shutdowns: of(Budget::Shutdowns),
-        resets: of(Budget::Resets),
-        min_isr_changes: of(Budget::MinIsrChanges),
-        timeouts: of(Budget::Timeouts),
-        clock_jumps: of(Budget::ClockJumps),
-        clock_setbacks: of(Budget::ClockSetbacks),
-        deletions: of(Budget::Deletions),
-        controller_failovers: of(Budget::ControllerFailovers),
-        flushes: of(Budget::Flushes),
-        sends: if bounds.sends == 0 { 0 } else { of(Budget::Sends) },
-        reassignments: if bounds.has_fixed_replicas() { 0 } else { of(Budget::Reassignments) },
+        moves: amount(Budget::Moves),
+        crashes: amount(Budget::Crashes),
+        power_losses: amount(Budget::PowerLosses),
+        lag_checks: amount(Budget::LagChecks),
+        checkpoints: amount(Budget::Checkpoints),
+        fences: amount(Budget::Fences),
+        shutdowns: amount(Budget::Shutdowns),
+        resets: amount(Budget::Resets),
+        min_isr_changes: amount(Budget::MinIsrChanges),
+        timeouts: amount(Budget::Timeouts),
+        clock_jumps: amount(Budget::ClockJumps),
+        clock_setbacks: amount(Budget::ClockSetbacks),
+        deletions: amount(Budget::Deletions),
+        controller_failovers: amount(Budget::ControllerFailovers),
+        flushes: amount(Budget::Flushes),
+        sends: if bounds.sends == 0 { 0 } else { amount(Budget::Sends) },
+        reassignments: if bounds.has_fixed_replicas() { 0 } else { amount(Budget::Reassignments) },
         leader_epochs: 0,
         ..bounds.clone()
     }
@@ -268,7 +273,8 @@ fn prune(paths: &mut Vec<ClassifiedPath>) {
         for (_, class) in &path.steps {
             *in_path.entry(*class).or_default() += 1;
         }
-        let is_redundant = in_path.iter().all(|(class, own)| counts[class] > *own);
+        let is_redundant =
+            in_path.iter().all(|(class, in_this_path)| counts[class] > *in_this_path);
 
         // Remove steps from the end while their classes occur elsewhere. A redundant path loses all
         // of its steps here, so that `counts` no longer includes them.

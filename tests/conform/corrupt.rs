@@ -2,6 +2,10 @@
 //!
 //! [`value_corruptions`] and [`step_corruptions`] generate the corruptions; [`detect`] runs the
 //! same checks as `conform replay`.
+//!
+//! A trace has one line of JSON for its header, one for the initial state, and one for each step. A
+//! step lists its action, the states that it changes, and the messages that it sends or discards as
+//! stale.
 
 use std::collections::BTreeMap;
 
@@ -80,13 +84,13 @@ pub fn value_corruptions(root: &Value) -> Vec<Corruption> {
     let mut pointers = Vec::new();
     collect_pointers(root, String::new(), &mut pointers);
 
-    let mut all = Vec::new();
+    let mut corruptions = Vec::new();
     for at in pointers {
         let found = root.pointer(&at).expect("a collected pointer");
         for other in replacements(found) {
             let mut value = root.clone();
             *value.pointer_mut(&at).expect("a collected pointer") = other;
-            all.push(Corruption { at: at.clone(), change: Change::Flipped, value });
+            corruptions.push(Corruption { at: at.clone(), change: Change::Flipped, value });
         }
 
         let Some((parent, name)) = at.rsplit_once('/') else { continue };
@@ -94,11 +98,11 @@ pub fn value_corruptions(root: &Value) -> Vec<Corruption> {
             let mut value = root.clone();
             edit_container(value.pointer_mut(parent).expect("the parent exists"), name, change);
             if value != *root {
-                all.push(Corruption { at: at.clone(), change, value });
+                corruptions.push(Corruption { at: at.clone(), change, value });
             }
         }
     }
-    all
+    corruptions
 }
 
 /// Collects the JSON pointers of a value and everything in it, children first.
@@ -140,11 +144,11 @@ fn edit_container(parent: &mut Value, name: &str, change: Change) {
     match (parent, change) {
         (Value::Object(fields), Change::Dropped) => drop(fields.remove(name)),
         (Value::Array(items), _) => {
-            let at: usize = name.parse().expect("an array index");
+            let index: usize = name.parse().expect("an array index");
             match change {
-                Change::Dropped => drop(items.remove(at)),
-                Change::Duplicated => items.insert(at, items[at].clone()),
-                Change::Reordered if at + 1 < items.len() => items.swap(at, at + 1),
+                Change::Dropped => drop(items.remove(index)),
+                Change::Duplicated => items.insert(index, items[index].clone()),
+                Change::Reordered if index + 1 < items.len() => items.swap(index, index + 1),
                 _ => {}
             }
         }
@@ -155,15 +159,15 @@ fn edit_container(parent: &mut Value, name: &str, change: Change) {
 /// Every trace with one step dropped, duplicated or swapped with the next. Step numbers and the
 /// header's step count are adjusted.
 pub fn step_corruptions(trace: &Trace) -> Vec<(Change, Trace)> {
-    let mut all = Vec::new();
-    for at in 0..trace.steps.len() {
+    let mut corruptions = Vec::new();
+    for index in 0..trace.steps.len() {
         for change in [Change::Dropped, Change::Duplicated, Change::Reordered] {
             let mut changed = trace.clone();
             let steps = &mut changed.steps;
             match change {
-                Change::Dropped => drop(steps.remove(at)),
-                Change::Duplicated => steps.insert(at, steps[at].clone()),
-                Change::Reordered if at + 1 < steps.len() => steps.swap(at, at + 1),
+                Change::Dropped => drop(steps.remove(index)),
+                Change::Duplicated => steps.insert(index, steps[index].clone()),
+                Change::Reordered if index + 1 < steps.len() => steps.swap(index, index + 1),
                 _ => continue,
             }
 
@@ -171,10 +175,10 @@ pub fn step_corruptions(trace: &Trace) -> Vec<(Change, Trace)> {
                 step.step = number;
             }
             changed.header.steps = changed.steps.len();
-            all.push((change, changed));
+            corruptions.push((change, changed));
         }
     }
-    all
+    corruptions
 }
 
 /// Which check detects a corruption, or why none does.
@@ -221,12 +225,12 @@ pub fn detect(text: &str, original: &Trace) -> Option<Detection> {
 /// Classifies a trace that the implementation accepts by running the correct model on it.
 fn check_against_model(trace: &Trace) -> Detection {
     let system = System::new(Protocol::klog_for(trace), trace);
-    let mut row = system.initial();
+    let mut state = system.initial();
     let mut enabled = Vec::new();
     let mut verdict = Detection::True;
     for step in &trace.steps {
         enabled.clear();
-        system.enabled(&row, &mut enabled);
+        system.enabled(&state, &mut enabled);
         if !enabled.contains(&step.action) {
             if has_effect(step) {
                 return Detection::Never;
@@ -235,8 +239,8 @@ fn check_against_model(trace: &Trace) -> Detection {
             continue;
         }
 
-        let outcome = system.step(&row, step.action);
-        let mut expected = step_of(&system, step.step, &row, step.action, &outcome);
+        let outcome = system.step(&state, step.action);
+        let mut expected = step_of(&system, step.step, &state, step.action, &outcome);
         if expected.discarded != step.discarded {
             verdict = verdict.max(Detection::Doomed);
             expected.discarded.clone_from(&step.discarded);
@@ -259,7 +263,7 @@ fn check_against_model(trace: &Trace) -> Detection {
         if expected != *step {
             return Detection::Never;
         }
-        row = outcome.row;
+        state = outcome.row;
     }
     verdict
 }
@@ -312,23 +316,24 @@ pub fn survey(trace: &Trace) -> Survey {
     let lines: Vec<&str> = text.lines().collect();
     for (number, line) in lines.iter().enumerate() {
         let root: Value = serde_json::from_str(line).expect("a line of a trace");
-        let mut best: BTreeMap<(String, Change), Detection> = BTreeMap::new();
+        let mut detections: BTreeMap<(String, Change), Detection> = BTreeMap::new();
         for Corruption { at, change, value } in value_corruptions(&root) {
             let key = (at, change);
-            if best.get(&key).is_some_and(|detection| *detection != Detection::Read) {
+            // A string has several replacements. Stop at the first that the parser accepts.
+            if detections.get(&key).is_some_and(|detection| *detection != Detection::Read) {
                 continue;
             }
 
             let value = value.to_string();
             let detection = if parses_as_line(number, &value) {
-                let with = |at| if at == number { value.as_str() } else { lines[at] };
-                let changed: String = (0..lines.len()).flat_map(|at| [with(at), "\n"]).collect();
-                detect(&changed, trace)
+                let mut changed_lines = lines.clone();
+                changed_lines[number] = &value;
+                detect(&(changed_lines.join("\n") + "\n"), trace)
             } else {
                 Some(Detection::Read)
             };
             if let Some(detection) = detection {
-                best.insert(key, detection);
+                detections.insert(key, detection);
             }
         }
 
@@ -337,7 +342,7 @@ pub fn survey(trace: &Trace) -> Survey {
             1 => "start",
             _ => "step",
         };
-        for ((at, change), detection) in best {
+        for ((at, change), detection) in detections {
             let is_item = |name: &str| name.parse::<usize>().is_ok();
             let names = at.split('/').map(|name| if is_item(name) { "*" } else { name });
             let location = names.collect::<Vec<_>>().join(".");

@@ -1,4 +1,8 @@
 //! Covers every edge of a state graph with paths of minimum total length, and replays them.
+//!
+//! An edge is a pair of its source and its target node, and a path lists indices into the edges. A
+//! min-cost flow says how often each edge must be taken, and an Euler circuit puts those steps in
+//! order.
 
 mod flow;
 
@@ -59,9 +63,9 @@ const RESTART: u32 = u32::MAX;
 fn euler_paths(nodes: usize, edges: &[(u32, u32)], times: &[u64]) -> Vec<Vec<u32>> {
     let mut remaining = times.to_vec();
     let mut restarts = vec![0_i64; nodes];
-    let mut out = vec![Vec::new(); nodes];
+    let mut outgoing = vec![Vec::new(); nodes];
     for ((number, &(from, to)), times) in (0..).zip(edges).zip(times) {
-        out[from as usize].push(number);
+        outgoing[from as usize].push(number);
         restarts[to as usize] += times.cast_signed();
         restarts[from as usize] -= times.cast_signed();
     }
@@ -74,12 +78,13 @@ fn euler_paths(nodes: usize, edges: &[(u32, u32)], times: &[u64]) -> Vec<Vec<u32
     // For each node, the position of its first outgoing edge that may not be used up.
     let mut next = vec![0; nodes];
     while let Some(&(node, via)) = stack.last() {
-        let from = &out[node as usize];
-        let at = &mut next[node as usize];
-        while from.get(*at).is_some_and(|edge| remaining[*edge as usize] == 0) {
-            *at += 1;
+        let candidates = &outgoing[node as usize];
+        let position = &mut next[node as usize];
+        while candidates.get(*position).is_some_and(|edge| remaining[*edge as usize] == 0) {
+            *position += 1;
         }
-        if let Some(&edge) = from.get(*at) {
+
+        if let Some(&edge) = candidates.get(*position) {
             remaining[edge as usize] -= 1;
             let (_, to) = edges[edge as usize];
             stack.push((to, edge));
@@ -115,9 +120,9 @@ impl ShortestPaths {
         distance[0] = 0;
 
         let mut queue = vec![0];
-        let mut at = 0;
-        while let Some(&node) = queue.get(at) {
-            at += 1;
+        let mut head = 0;
+        while let Some(&node) = queue.get(head) {
+            head += 1;
             for &(edge, to) in &out[node] {
                 let to = to as usize;
                 if distance[to] == usize::MAX {
@@ -146,21 +151,22 @@ impl ShortestPaths {
     /// its first node. Splits at nodes close to the root.
     fn split(&self, path: &[u32], edges: &[(u32, u32)], longest: usize) -> Vec<Vec<u32>> {
         let mut pieces = Vec::new();
-        let mut rest = path;
-        while !rest.is_empty() {
-            let node = |at: usize| {
-                let (from, _) = edges[rest[at] as usize];
+        let mut remaining = path;
+        while !remaining.is_empty() {
+            let source_at = |position: usize| {
+                let (from, _) = edges[remaining[position] as usize];
                 from
             };
-            let distance_at = |at: &usize| (self.distance[node(*at) as usize], *at);
-            let end = match rest.len() {
+            let distance_at =
+                |position: &usize| (self.distance[source_at(*position) as usize], *position);
+            let end = match remaining.len() {
                 few if few <= longest => few,
                 _ => (longest.div_ceil(2)..=longest).min_by_key(distance_at).unwrap_or(longest),
             };
-            let mut piece = self.to(node(0), edges);
-            piece.extend(&rest[..end]);
+            let mut piece = self.to(source_at(0), edges);
+            piece.extend(&remaining[..end]);
             pieces.push(piece);
-            rest = &rest[end..];
+            remaining = &remaining[end..];
         }
         pieces
     }

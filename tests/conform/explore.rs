@@ -2,6 +2,9 @@
 //!
 //! The model decides which actions are enabled. The real code executes them, and everything shown
 //! is observed on the real code.
+//!
+//! The Explorer is the browser view that steps through a scenario. A *side* is one protocol that it
+//! runs, a *story* is a stored path that it shows, and the `Library` lists both.
 
 use std::sync::Arc;
 
@@ -25,8 +28,10 @@ struct CodeSide(ModelSide);
 /// The real cluster, and the model state that decides which actions are enabled.
 #[derive(Clone)]
 struct LockstepState {
+    /// The model's state, in packed form.
     row: Vec<u32>,
     cluster: Cluster<MemDisk>,
+    /// What has been observed of the cluster, to find what the next step changes.
     view: ClusterView,
 }
 
@@ -63,6 +68,8 @@ impl Side for CodeSide {
         self.0.enabled(&state.row)
     }
 
+    /// Takes an action on a copy of the cluster, and describes what was observed as step `number`
+    /// of a trace.
     fn take(
         &self,
         state: &LockstepState,
@@ -71,11 +78,15 @@ impl Side for CodeSide {
     ) -> Result<(LockstepState, Step), String> {
         let system = self.0.system();
         let outcome = system.step(&system.state(&state.row), action);
+        // The model says which stale messages are dropped, and whether a fetch response is `idle`:
+        // it only makes the follower fetch again, and is delivered within this step.
         let discarded = discarded(&outcome);
         let mut cluster = state.cluster.clone();
+
         let run = |cluster: &mut Cluster<MemDisk>| -> Result<Step, AdapterError> {
             let observed = cluster.step(action, Some(outcome.idle.is_some()))?;
             cluster.discard(&discarded)?;
+
             let mut step = Step::new(number, action);
             for (id, old) in (1..).zip(&state.view.brokers) {
                 let now = cluster.observe(id)?;
@@ -92,6 +103,7 @@ impl Side for CodeSide {
             step.answers = observed.answers;
             Ok(step)
         };
+
         let mut step = run(&mut cluster).map_err(|fault| fault.to_string())?;
         let view = state.view.after(&step);
         step.committed = view.ghost.committed_since(&state.view.ghost);

@@ -1,4 +1,7 @@
 //! The figures of docs/results.md: the commands that measure each, and how it is written.
+//!
+//! A *figure* is a sentence or a table in that page. Measuring it runs its commands, and reads
+//! their output into *values*, a JSON document from which its templates are filled.
 
 mod catalogue;
 pub mod drills;
@@ -82,8 +85,11 @@ impl Figure {
                 None => measure()?,
             });
         }
+
         let values = match self.reader {
-            Reader::Json(read) => reading::documents(&outputs).and_then(|all| read(&all)),
+            Reader::Json(read) => {
+                reading::documents(&outputs).and_then(|documents| read(&documents))
+            }
             Reader::Text(read) => read(&outputs.concat()),
             Reader::Words(words) => reading::numbers(&outputs.concat(), words).map(Value::from),
         };

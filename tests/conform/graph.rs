@@ -2,6 +2,9 @@
 //!
 //! States are numbered in breadth-first order from the initial state, 0. The numbering does not
 //! depend on the number of threads.
+//!
+//! A `row` is a state of the model in packed form, and its *fingerprint* is the hash by which the
+//! search recognises it.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -58,14 +61,14 @@ impl<M> Graph<M> {
         let mut ends = Vec::new();
 
         let expand = |found: &_, rows: Vec<_>| expand(&system.for_thread(), found, &rows, &label);
-        Bfs::default().explore_on_threads(start, threads, expand, |successors, at| {
+        Bfs::default().explore_on_threads(start, threads, expand, |successors, visit| {
             for Successor { action, fingerprint, label, row } in successors {
                 if let Some(row) = row
-                    && let Some(number) = at.discover((), fingerprint)
+                    && let Some(number) = visit.discover((), fingerprint)
                 {
-                    at.enqueue(number, row);
+                    visit.enqueue(number, row);
                 }
-                let to = at.found().number_of(&fingerprint).map_or(OUTSIDE, |to| to as u32);
+                let to = visit.found().number_of(&fingerprint).map_or(OUTSIDE, |to| to as u32);
                 edges.push(Edge { action, to, mark: to_mark(label) });
             }
             ends.push(edges.len());
@@ -106,11 +109,11 @@ fn expand<L>(
 ) -> Vec<Vec<Successor<L>>> {
     let mut actions = Vec::new();
     let mut queued = BTreeSet::new();
-    let successors = |row: &Vec<u32>| {
+    let successors_of = |row: &Vec<u32>| {
         let before = system.state(row);
         actions.clear();
         system.enabled(&before, &mut actions);
-        let take = |&action: &Action| {
+        let successor_by = |&action: &Action| {
             let outcome = system.step(&before, action);
             let row = outcome.row.row();
             let fingerprint = system.space().fingerprint(&row);
@@ -120,7 +123,7 @@ fn expand<L>(
             let label = label(&before, action, &outcome);
             Successor { action, fingerprint, label, row: is_new.then_some(row) }
         };
-        actions.iter().map(take).collect()
+        actions.iter().map(successor_by).collect()
     };
-    rows.iter().map(successors).collect()
+    rows.iter().map(successors_of).collect()
 }

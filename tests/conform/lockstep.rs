@@ -8,6 +8,10 @@
 //!
 //! [`walk`] tests `klog`; [`crate::own`] tests user-supplied brokers. A graph with billions
 //! of edges is beyond it, so `walk_paths` runs only the paths to the graph's distinct steps.
+//!
+//! A `row` is a state of the model in packed form, and a *view* is a node's state as traces show
+//! it. A *product state* pairs a model state with a state of the system under test (`sut`). Both
+//! are recognised by their *fingerprints*, which are hashes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
@@ -235,7 +239,7 @@ pub(crate) fn walk_with<S: SystemUnderTest>(
     system: &System,
     sut: S,
     threads: usize,
-    mut add: impl FnMut(S::Tally, u64),
+    mut on_expanded: impl FnMut(S::Tally, u64),
 ) -> (WalkSummary, Option<Vec<Action>>) {
     let row = system.initial().row();
     let start = product_key(system, &row, &sut);
@@ -246,7 +250,7 @@ pub(crate) fn walk_with<S: SystemUnderTest>(
 
     let start = (start, ProductState { row, sut, is_first: true });
     let expand = |found: &_, share| expand(&system.for_thread(), found, share);
-    let differs = bfs.explore_on_threads(start, threads, expand, |expansion, at| {
+    let differs = bfs.explore_on_threads(start, threads, expand, |expansion, visit| {
         summary.steps += expansion.steps;
         if expansion.is_first {
             summary.edges += expansion.steps;
@@ -254,16 +258,16 @@ pub(crate) fn walk_with<S: SystemUnderTest>(
         for kind in expansion.not_supported {
             *summary.not_supported.entry(kind).or_default() += 1;
         }
-        add(expansion.tally, summary.edges);
+        on_expanded(expansion.tally, summary.edges);
 
         if let Some(action) = expansion.differs {
-            return Break(at.path_with(action));
+            return Break(visit.path_with(action));
         }
         for Successor { state, core, row, sut, action } in expansion.successors {
-            if let Some(number) = at.discover(action, state) {
+            if let Some(number) = visit.discover(action, state) {
                 cores.push((state.model, core));
                 let is_first = states.insert(state.model);
-                at.enqueue(number, ProductState { row, sut, is_first });
+                visit.enqueue(number, ProductState { row, sut, is_first });
             }
         }
         Continue(())

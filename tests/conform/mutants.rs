@@ -43,12 +43,13 @@ pub fn activate(faults: &[Fault]) -> Result<(), String> {
 /// former fault of the broker. Every fault of the model needs either a mutant or an entry in
 /// [`reasons::NO_MUTANT`], but not both.
 pub fn inconsistencies() -> Vec<String> {
-    let has_reason = |name: &str| reasons::NO_MUTANT.iter().any(|row| row.0 == name);
+    let has_reason = |name: &str| reasons::NO_MUTANT.iter().any(|(fault, _)| *fault == name);
     let unknown = NAMES
         .iter()
         .filter(|name| **name != UNWATCHED && !FORMER_FAULTS.contains(name))
         .filter(|name| klog_check::names::described(name).is_none());
     let unknown = unknown.map(|name| format!("{name} is not a fault of the model"));
+
     let faults = Fault::all().iter().map(|fault| fault.info().name);
     let unaccounted = faults.filter(|name| has_reason(name) == NAMES.contains(name));
     let unaccounted = unaccounted.map(|name| {
@@ -70,6 +71,7 @@ fn silence_panics<T>(run: impl FnOnce() -> T) -> T {
         let text = payload.downcast_ref::<&str>().copied();
         let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
         let first = text.and_then(|text| text.lines().next()).unwrap_or("panic");
+        // Keep only the custom message of a failed `assert_eq!`.
         let (_, message) = first.split_once("` failed: ").unwrap_or(("", first));
         PANIC_MESSAGE.set(message.to_owned());
     }));

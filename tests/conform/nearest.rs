@@ -41,33 +41,40 @@ pub fn nearest(trace: &Trace, failing: usize) -> Option<NearestStep> {
     let protocol = Protocol::of_trace(trace)?;
     let system = System::new(protocol, trace);
     let mut cluster = Cluster::<MemDisk>::for_trace(trace).ok()?;
-    let mut row = system.initial();
+    let mut state = system.initial();
     let mut enabled = Vec::new();
+
+    // The code takes the failing step too. The model stops before it.
     for step in trace.steps.iter().take(failing) {
         enabled.clear();
-        system.enabled(&row, &mut enabled);
+        system.enabled(&state, &mut enabled);
         cluster.apply(step, IdleSource::AsFound).ok()?;
         if step.step < failing {
             cluster.discard(&step.discarded).ok()?;
-            let taken = enabled.contains(&step.action).then_some(step.action)?;
-            row = system.step(&row, taken).row;
+            if !enabled.contains(&step.action) {
+                return None;
+            }
+            state = system.step(&state, step.action).row;
         }
     }
-    among(&system, &row, enabled, |outcome| differing_fields(outcome, &cluster))
+
+    among(&system, &state, enabled, |outcome| differing_fields(outcome, &cluster))
 }
 
 /// The action whose outcome has the smallest `distance`.
 pub(crate) fn among(
     system: &System,
-    row: &State<'_>,
+    state: &State<'_>,
     possible: Vec<Action>,
     distance: impl Fn(&Outcome<'_>) -> Option<usize>,
 ) -> Option<NearestStep> {
-    let distance =
-        possible.iter().map(|action| Some((distance(&system.step(row, *action))?, *action)));
+    let mut candidates = Vec::new();
+    for &action in &possible {
+        candidates.push((distance(&system.step(state, action))?, action));
+    }
+
     // Ties go to the first action, so the result is deterministic.
-    let (differs_in, action) =
-        distance.collect::<Option<Vec<_>>>()?.into_iter().min_by_key(|a| a.0)?;
+    let (differs_in, action) = candidates.into_iter().min_by_key(|(fields, _)| *fields)?;
     Some(NearestStep { possible, action, differs_in })
 }
 

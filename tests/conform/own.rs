@@ -173,7 +173,9 @@ pub(crate) fn check_under<B: Broker>(
     make: impl Fn(Node) -> B,
 ) -> CheckReport {
     let system = Arc::new(System::new(klog, bounds.clone()));
+    // An independent search counts the edges that the walk must take.
     let figures = search(&system, None, &Limits { threads, ..Limits::default() }).figures;
+
     let fresh = Brokers::new(bounds.brokers, make);
     let mut total_skipped = SkippedChecks::default();
     let (mut walked, path) = match fresh.started(&system) {
@@ -181,6 +183,7 @@ pub(crate) fn check_under<B: Broker>(
         // The brokers differ from the model before the first step.
         Err(_) => (WalkSummary::default(), Some(Vec::new())),
     };
+
     let found = path.map(|path| {
         let (difference, nearest) =
             fresh.difference_at(&system, &path).expect("a broker must be deterministic");
@@ -195,6 +198,7 @@ pub(crate) fn check_under<B: Broker>(
             mistake: mistake.filter(|mistake| mistake.everywhere || fields_differ),
         }
     });
+
     let with_count =
         |field: &&'static str| (*field, total_skipped.fields.get(field).copied().unwrap_or(0));
     let not_kept = B::NOT_KEPT.iter().map(with_count).collect();

@@ -18,8 +18,9 @@ const MOST_LINE_BYTES: usize = 1 << 20;
 /// How long a program may take to clean up after its input has ended.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Ends a process group and removes a folder once its own input ends. That happens however this
-/// process dies, and a paused broker could not notice it.
+/// A script that ends a process group and removes a folder once its own input ends. That happens
+/// however this process dies, and a paused broker could not notice it. `$1` is the group's leader,
+/// which gets ten seconds to end by itself, and `$2` is the folder.
 const WATCHDOG: &str = r#"
 trap '' HUP INT TERM
 read -r line
@@ -57,11 +58,14 @@ impl Pipe {
         let refusal = |error| format!("{name} does not start: {error}; check its command");
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = Supervised::spawn(&mut command).map_err(refusal)?;
+
         let mut watchdog = shell(WATCHDOG);
         watchdog.arg("watchdog").arg(child.id().to_string()).args(scratch).process_group(0);
         watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let watchdog = Supervised::spawn(&mut watchdog).map_err(refusal)?;
 
+        // Threads do the writing and the reading, so that a program that hangs only causes a
+        // timeout.
         let stdin = child.stdin.take();
         let stdout = child.stdout.take();
         let (requests, unwritten) = mpsc::channel();
@@ -87,7 +91,9 @@ impl Pipe {
         patience: Duration,
     ) -> Result<T, String> {
         // A program that has closed its input is reported when it does not respond.
-        self.requests.iter().for_each(|requests| drop(requests.send(format!("{line}\n"))));
+        if let Some(requests) = &self.requests {
+            drop(requests.send(format!("{line}\n")));
+        }
         self.receive(&format!("its response to {}", shortened(line)), patience)
     }
 
@@ -113,6 +119,8 @@ impl Pipe {
                 return Err(self.error(&format!("{ending} before {what}")));
             }
         };
+
+        // Ignore a byte order mark.
         let line = line.trim_start_matches('\u{feff}').trim();
         if !line.starts_with('{') {
             let problem = format!("printed `{}` as {what}", shortened(line));
@@ -150,6 +158,7 @@ impl Pipe {
 
 impl Drop for Pipe {
     fn drop(&mut self) {
+        // Dropping the sender closes the program's input, which asks it to end.
         self.requests = None;
         self.exit_within(if self.has_failed { GRACE / 10 } else { GRACE });
         self.child.kill_group();

@@ -30,14 +30,15 @@ impl<'a> TraceBuilder<'a> {
         mut visit: impl FnMut(&State<'_>, Action, &Outcome<'_>),
     ) -> Trace {
         let mut trace = self.empty.clone();
-        let mut row = self.system.initial();
+        let mut state = self.system.initial();
         for action in actions {
-            let outcome = self.system.step(&row, action);
-            visit(&row, action, &outcome);
+            let outcome = self.system.step(&state, action);
+            visit(&state, action, &outcome);
             let number = trace.steps.len() + 1;
-            trace.steps.push(step_of(self.system, number, &row, action, &outcome));
-            row = outcome.row;
+            trace.steps.push(step_of(self.system, number, &state, action, &outcome));
+            state = outcome.row;
         }
+
         trace.header.steps = trace.steps.len();
         trace.header.version = self.system.rule_set().metadata.trace_format();
         trace.header.version = trace.needed_version();

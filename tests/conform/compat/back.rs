@@ -1,4 +1,7 @@
 //! The former paths of [`super::log_validation`].
+//!
+//! Each module here has the name that an earlier release used, and re-exports today's items under
+//! their old names, so that programs written for that release still compile.
 
 use super::log_validation::{self as today, batch, coverage, logs, simulator, validator};
 

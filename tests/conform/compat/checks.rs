@@ -1,4 +1,10 @@
 //! The checks of an implementation against closed traces and systems.
+//!
+//! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
+//! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
+//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
+//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
+//! value that is converted on the way.
 
 pub mod corrupt {
     use klog_terms::compat::Trace;

@@ -1,5 +1,9 @@
 //! The conversions that leave out what the release did not have. Each module is a mark of
 //! [`klog_terms::closed`].
+//!
+//! The types of the releases up to 0.2 are *closed*: they cannot gain a field or a variant. Today's
+//! types are *open*. A field marked `as known_faults` or `as recorded` is converted between the two
+//! by the `to_open` and `from_open` of that module.
 
 /// A list of faults, without the newer ones and those of recovery.
 pub mod known_faults {
@@ -28,12 +32,13 @@ pub mod recorded {
     #[inline]
     pub fn from_open(open: &today::Trace) -> Trace {
         let mut trace: Trace = released(open);
-        let is_signed = trace.header.fingerprint == trace.fingerprint();
+        // The fingerprint covers the header. Renew it below, unless it was already stale.
+        let has_valid_fingerprint = trace.header.fingerprint == trace.fingerprint();
         let version = Protocol { name: trace.header.protocol.clone(), ..Protocol::klog() };
         for implied in version.recovery_faults() {
             trace.header.faults.retain(|name| name != implied.info().name);
         }
-        if is_signed {
+        if has_valid_fingerprint {
             trace.header.fingerprint = trace.fingerprint();
         }
         trace

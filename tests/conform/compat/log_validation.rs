@@ -1,4 +1,10 @@
 //! The simulation and the validation of logs, in closed actions.
+//!
+//! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
+//! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
+//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
+//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
+//! value that is converted on the way.
 
 pub use crate::log_validation::{bounds, coverage};
 
@@ -174,6 +180,7 @@ pub mod validator {
 
     pub type StepVisitor<'s, 'a> = dyn FnMut(&Walk<'a>, Action, &WalkOutput<'a>) + 's;
 
+    /// The open validator, and the closed system in whose terms the visitor sees each step.
     pub struct Validator<'a>(pub(super) OpenValidator<'a>, &'a System);
 
     // The release had these traits.

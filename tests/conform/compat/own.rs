@@ -1,4 +1,10 @@
 //! A user's broker that has the closed state, and its check against the rules of the release.
+//!
+//! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
+//! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
+//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
+//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
+//! value that is converted on the way.
 
 use klog_protocol::Protocol;
 use klog_terms::compat::action::Node;
@@ -26,6 +32,8 @@ pub trait Broker: Clone + std::hash::Hash + Send + Sync {
 #[derive(Clone, Hash)]
 struct Opened<B>(B);
 
+/// Defines the closed `Input`, and `Opened::pass`, which converts an open input and hands it to the
+/// closed broker. The listed variants have the same fields in both types.
 macro_rules! inputs {
     ($($variant:ident $({ $($field:ident: $type:ty),* })?,)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +142,8 @@ impl CheckReport {
 pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> B) -> CheckReport {
     let klog = Protocol::plain().with_former_rules();
     let mut report = today::check_under(klog, bounds, threads, |id| Opened(make(id)));
+
+    // The release cannot name a property that was added later, so leave such a violation out.
     if let Some(bug) = report.found.as_mut().and_then(|found| found.mistake.as_mut()) {
         bug.loss.take_if(|loss| Property::by_id(loss.property.id()).is_none());
     }

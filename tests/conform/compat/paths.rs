@@ -1,4 +1,10 @@
 //! The closed traces and graphs that the checks follow, and the classes of their steps.
+//!
+//! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
+//! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
+//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
+//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
+//! value that is converted on the way.
 
 pub mod class {
     use klog_studies::compat::network;
@@ -33,7 +39,8 @@ pub mod class {
         #[inline]
         pub fn of(before: &State<'_>, action: Action, after: &Outcome<'_>) -> Self {
             let Outcome { row, sent, answers, .. } = after;
-            let (before, after) = (Opened::new(before), Opened::new(row));
+            let before = Opened::new(before);
+            let after = Opened::new(row);
             released(&Self::between(&before, &after, action.to_open(), sent, answers))
         }
     }
@@ -41,25 +48,30 @@ pub mod class {
     /// A closed state, with the parts that are read of it converted.
     pub(in crate::compat) struct Opened<'b, 'a> {
         state: &'b State<'a>,
-        /// Each broker's state, and its unread images.
-        brokers: Vec<(BrokerView, Vec<Image>)>,
+        /// Each broker's state, b1 first.
+        views: Vec<BrokerView>,
+        /// For each broker, the controller's metadata images that it has not applied yet.
+        unread_images: Vec<Vec<Image>>,
         image: Image,
     }
 
     impl<'b, 'a> Opened<'b, 'a> {
         pub fn new(state: &'b State<'a>) -> Self {
             let image = state.controller().image.to_open();
-            let broker = |n: Node| {
-                let unread = network::unread(state, n).map(network::image_of);
-                (state.broker(n).to_open(), unread.map(Released::to_open).collect())
-            };
-            Self { state, brokers: (1..=image.brokers.len() as Node).map(broker).collect(), image }
+            let mut views = Vec::new();
+            let mut unread_images = Vec::new();
+            for broker in 1..=image.brokers.len() as Node {
+                views.push(state.broker(broker).to_open());
+                let unread = network::unread(state, broker).map(network::image_of);
+                unread_images.push(unread.map(Released::to_open).collect());
+            }
+            Self { state, views, unread_images, image }
         }
     }
 
     impl Snapshot for Opened<'_, '_> {
         fn view_of(&self, broker: Node) -> &BrokerView {
-            &self.brokers[usize::from(broker) - 1].0
+            &self.views[usize::from(broker) - 1]
         }
 
         fn image(&self) -> &Image {
@@ -67,7 +79,7 @@ pub mod class {
         }
 
         fn unread_image(&self, broker: Node, position: usize) -> Option<&Image> {
-            self.brokers[usize::from(broker) - 1].1.get(position)
+            self.unread_images[usize::from(broker) - 1].get(position)
         }
 
         fn delivered_by(&self, action: today::Action) -> Option<&Message> {
@@ -137,6 +149,9 @@ pub mod core_set {
         for (class, edges) in &set.classes {
             *classes.entry(released(class)).or_default() += edges;
         }
+
+        // `untold` has counterexamples by the name of their protocol. Keep those that the release
+        // knew.
         let known: BTreeSet<String> = catalogue().into_iter().map(|entry| entry.name).collect();
         let untold = set.untold.iter().filter(|(name, _)| known.contains(name));
         let untold = untold.map(|(name, trace)| (name.clone(), recorded::from_open(trace)));
@@ -186,6 +201,8 @@ pub mod graph {
         pub mark: M,
     }
 
+    /// The open graph, which has no marks, and its edges again with closed actions and the caller's
+    /// marks.
     #[derive(Clone, Debug)]
     pub struct Graph<M>(Open<()>, Vec<Edge<M>>);
 
@@ -206,6 +223,7 @@ pub mod graph {
                 },
                 |label| marks.push(to_mark(label)),
             );
+
             let marked = open.edges().iter().zip(marks);
             let edges = marked
                 .map(|(edge, mark)| Edge { action: released(&edge.action), to: edge.to, mark })

@@ -2,6 +2,15 @@
 //!
 //! A [`Class`] is the product of all its facts, which only small scenarios can exhaust. A step has
 //! several *cases* instead, one for each rule that it can call, so their number stays small.
+//!
+//! Facts are hashed, and only the equality of two cases matters. So the order of the facts in a
+//! tuple means nothing, and a number is reduced to a comparison or capped wherever its size does
+//! not matter.
+//!
+//! The *image* is the controller's metadata of the partition. It lists the *epoch starts*, the
+//! offsets at which leaders began their epochs, and its *history* is what else the controller
+//! remembers for an election by logs. A broker *objects* if it refuses to follow its leader, and
+//! the controller then has a *dispute* to settle.
 
 use std::cmp::Ordering;
 use std::hash::Hash;
@@ -30,9 +39,11 @@ pub fn of_step<'a>(before: &State<'a>, action: Action, after: &Outcome<'a>) -> V
         step.note("response", (response.error, sizes));
     }
 
-    for n in step.brokers().filter(|n| before.broker(*n) != after.row.broker(*n)) {
-        step.at_broker(n);
-        step.at_leader(n);
+    for broker in
+        step.brokers().filter(|broker| before.broker(*broker) != after.row.broker(*broker))
+    {
+        step.at_broker(broker);
+        step.at_leader(broker);
     }
     match action {
         Action::BeginEpoch { broker } => step.epoch_start(broker),
@@ -86,10 +97,16 @@ impl Step<'_, '_> {
     fn at_controller(&mut self) {
         let [old, new] = [self.before, self.after].map(|state| state.controller().clone());
         let kind = self.action.kind();
+        // Each part is a number, so that a change has a direction.
         let parts = |controller: &ControllerView| {
-            let (image, history) =
-                (&controller.image, controller.image.history.unwrap_or_default());
+            let image = &controller.image;
+            let history = image.history.unwrap_or_default();
             let assignment = image.assigned();
+            let dispute_stage = match controller.dispute {
+                None => 0,
+                Some(dispute) if dispute.has_restarted => 2,
+                Some(_) => 1,
+            };
             [
                 image.elr.len(),
                 image.epoch_starts.len(),
@@ -97,7 +114,7 @@ impl Step<'_, '_> {
                 assignment.adding.len(),
                 assignment.removing.len(),
                 controller.last_known_elr.len(),
-                controller.dispute.map_or(0, |dispute| 1 + usize::from(dispute.has_restarted)),
+                dispute_stage,
                 history.has_forked.into(),
                 history.had_records.into(),
                 history.reused.into(),
@@ -129,12 +146,13 @@ impl Step<'_, '_> {
     fn at_broker(&mut self, n: Node) {
         let [old, new] = [self.before, self.after].map(|state| state.broker(n).clone());
         let kind = self.action.kind();
-        let log = (new.log_start.cmp(&old.log_start), leo(&new).cmp(&leo(&old)));
+        let leo_change = leo(&new).cmp(&leo(&old));
+        let log = (new.log_start.cmp(&old.log_start), leo_change);
         let is_empty = |broker: &BrokerView| broker.log_start == leo(broker);
 
         self.note("log", (kind, log, is_empty(&old), is_empty(&new), old.doubts_log_start));
         self.note("doubt", (old.doubts_log_start, new.doubts_log_start, kind));
-        self.note("flush", (old.flushes_appends, new.flushes_appends, log.1));
+        self.note("flush", (old.flushes_appends, new.flushes_appends, leo_change));
         self.note("checkpoint", (kind, new.hw_checkpoint.cmp(&old.hw_checkpoint)));
         let grounds = |broker: &BrokerView| broker.objection.as_ref().map(std::mem::discriminant);
         self.note("objection", (kind, grounds(&old), grounds(&new)));
@@ -225,17 +243,18 @@ impl Step<'_, '_> {
         let history = self.history();
         let hw = log_report(n, broker).map_or(broker.hw, |report| report.hw);
         let last_epoch = broker.records().last().map(|(_, last)| last.epoch);
-        let is_before = |epoch| last_epoch.is_some_and(|last| last < epoch);
-        let later = self.image().epoch_starts.iter().filter(|start| is_before(start.epoch));
-        let below = |end| later.clone().filter(|start| start.offset < end).count();
+        let ends_before_epoch = |epoch| last_epoch.is_some_and(|last| last < epoch);
+        let later = self.image().epoch_starts.iter().filter(|start| ends_before_epoch(start.epoch));
+        let later_starts_below = |end| later.clone().filter(|start| start.offset < end).count();
 
         LogFacts {
             has_records: last_epoch.is_some(),
             has_deleted: broker.log_start > 0,
-            cut_by: below(leo(broker)).min(2),
-            is_cut_below_hw: below(hw) > 0,
-            is_outdated: is_before(history.horizon.oldest) && last_epoch != history.horizon.chosen,
-            predates_unclean_election: is_before(history.unclean_epoch),
+            cut_by: later_starts_below(leo(broker)).min(2),
+            is_cut_below_hw: later_starts_below(hw) > 0,
+            is_outdated: ends_before_epoch(history.horizon.oldest)
+                && last_epoch != history.horizon.chosen,
+            predates_unclean_election: ends_before_epoch(history.unclean_epoch),
             ends_among_reused_offsets: history.reused > 0 && leo(broker) <= history.reused,
             starts_above_deletable: Some(broker.log_start) > history.deletable,
         }

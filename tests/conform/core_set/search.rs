@@ -4,6 +4,11 @@
 //! The *cost* of a path is its length times the number of brokers. The *value* of an uncovered
 //! class is the cost of the cheapest trace that covers it, and a path's value is the sum over its
 //! classes.
+//!
+//! A *class* groups the steps that differ only in numbers, and is *uncovered* until a chosen path
+//! has a step of it. A `row` is a state of the model in packed form. In a graph, state 0 is the
+//! initial state, an edge's `mark` is the number of its class, and `OUTSIDE` is the target of an
+//! edge that leaves the bounds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow::{Break, Continue};
@@ -82,7 +87,7 @@ fn nearest_uncovered<T>(
     let mut explored = 0;
     let mut actions = Vec::new();
     let start = (system.space().fingerprint(from), from.to_vec());
-    let path = Bfs::default().explore(start, |row, at| {
+    let path = Bfs::default().explore(start, |row, visit| {
         if explored >= options.max_explored {
             return Break(Vec::new());
         }
@@ -95,11 +100,11 @@ fn nearest_uncovered<T>(
             explored += 1;
             let outcome = system.step(&before, action);
             if uncovered.contains_key(&Class::of_step(&before, action, &outcome)) {
-                return Break(at.path_with(action));
+                return Break(visit.path_with(action));
             }
             let row = outcome.row.row();
-            if let Some(number) = at.discover(action, system.space().fingerprint(&row)) {
-                at.enqueue(number, row);
+            if let Some(number) = visit.discover(action, system.space().fingerprint(&row)) {
+                visit.enqueue(number, row);
             }
         }
         Continue(())
@@ -169,8 +174,8 @@ impl PathFinder {
         let mut path = Vec::new();
         let mut extension = self.best(0, u64::MAX, values, threshold);
         while let Some(edges) = extension {
-            for at in edges {
-                let edge = self.graph.edges()[at];
+            for edge_index in edges {
+                let edge = self.graph.edges()[edge_index];
                 values[edge.mark as usize] = 0;
                 path.push(edge);
             }
@@ -205,15 +210,16 @@ impl PathFinder {
             if u64::from(steps) > max_depth {
                 break;
             }
-            for at in self.graph.span(state) {
-                let Edge { to, mark, .. } = self.graph.edges()[at];
-                let mut sum = here.value;
+            for edge_index in self.graph.span(state) {
+                let Edge { to, mark, .. } = self.graph.edges()[edge_index];
+                let mut path_value = here.value;
                 if values[mark as usize] > 0 && !self.path_covers(state, mark) {
-                    sum += values[mark as usize];
-                    let percent = sum * 100 / (self.step_cost * (u64::from(steps) + overhead));
+                    path_value += values[mark as usize];
+                    let percent =
+                        path_value * 100 / (self.step_cost * (u64::from(steps) + overhead));
                     if percent > best_percent || (best.is_none() && percent == best_percent) {
                         best_percent = percent;
-                        best = Some((state, at));
+                        best = Some((state, edge_index));
                     }
                 }
 
@@ -221,10 +227,10 @@ impl PathFinder {
                 let Some(there) = self.visits.get_mut(to as usize) else { continue };
                 if there.search != search {
                     queue.push_back(to);
-                } else if there.steps != steps || there.value >= sum {
+                } else if there.steps != steps || there.value >= path_value {
                     continue;
                 }
-                *there = Visit { search, steps, via: at, value: sum };
+                *there = Visit { search, steps, via: edge_index, value: path_value };
             }
         }
 
@@ -239,11 +245,14 @@ impl PathFinder {
     fn path_to(&self, state: u32) -> Vec<usize> {
         let via =
             |state: u32| Some(self.visits[state as usize].via).filter(|via| *via != usize::MAX);
-        std::iter::successors(via(state), |at| via(self.graph.state_of(*at))).collect()
+        std::iter::successors(via(state), |edge_index| via(self.graph.state_of(*edge_index)))
+            .collect()
     }
 
     /// Whether the path by which the current search reached a state has an edge of this class.
     fn path_covers(&self, state: u32, mark: u32) -> bool {
-        self.path_to(state).into_iter().any(|at| self.graph.edges()[at].mark == mark)
+        self.path_to(state)
+            .into_iter()
+            .any(|edge_index| self.graph.edges()[edge_index].mark == mark)
     }
 }

@@ -3,6 +3,10 @@
 //! Those rules matter only after many failures, where no search reaches every step. So seeded walks
 //! go on from the paths that have shown a new case (`cases.rs`), and a few short paths are then
 //! chosen that have every case which was seen.
+//!
+//! A *case* is one combination of the facts that a rule reads in a step. A *cluster* is the bounds
+//! of a walk: its brokers, and the failures that may happen. Its `Elections` say how many epoch
+//! starts the controller is `keeping`, and how often an operator is `forcing` an election.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +49,9 @@ pub fn traces(threads: usize) -> Vec<Trace> {
     let systems: Vec<_> =
         clusters().into_iter().map(|scope| System::new(Protocol::klog(), scope)).collect();
     let numbers: Vec<usize> = (0..systems.len()).collect();
-    let explored = parallel_map(threads, "walker", &numbers, |at| Some(explore(&systems[at], at)));
+    let explored = parallel_map(threads, "walker", &numbers, |cluster| {
+        Some(explore(&systems[cluster], cluster))
+    });
     let mut candidates: Vec<Path> = explored.into_iter().flatten().collect();
 
     let mut covered = BTreeSet::new();
@@ -66,14 +72,16 @@ pub fn traces(threads: usize) -> Vec<Trace> {
 
 /// The clusters in which the walks are taken.
 fn clusters() -> Vec<Scope> {
+    // Indices into the result of `Scope::any`, which has one scope for each kind of client.
     const PLAIN: usize = 0;
     const DELETING: usize = 1;
     const RETRYING: usize = 3;
-    let of = |brokers: Node, min_isr| {
+
+    let cluster_of = |brokers: Node, min_isr| {
         let acks = vec![Acks::Leader, Acks::All];
         Bounds { brokers, min_isr, records: 4, acks, ..Bounds::NOTHING }
     };
-    let any = |cluster: Bounds, producers: usize, elections| {
+    let with_any_failures = |cluster: Bounds, producers: usize, elections| {
         let most = Scope::each_kind(&cluster, FAILURES);
         Scope::any(FAILURES, &most, &[cluster.clock]).remove(producers).with_elections(elections)
     };
@@ -92,30 +100,31 @@ fn clusters() -> Vec<Scope> {
     };
 
     let usual = Elections::USUAL;
-    let unclean = Bounds { unclean: Unclean::Allowed, ..of(2, 1) };
-    let delayed = Bounds { interleaving: Interleaving::Full, ..of(2, 2) };
+    let unclean = Bounds { unclean: Unclean::Allowed, ..cluster_of(2, 1) };
+    let delayed = Bounds { interleaving: Interleaving::Full, ..cluster_of(2, 2) };
     // Only a broker that has stopped cleanly can be elected from the ELR with a wrong disk.
-    let stopping = Bounds { moves: 3, shutdowns: 2, ..of(2, 2) };
+    let stopping = Bounds { moves: 3, shutdowns: 2, ..cluster_of(2, 2) };
     // A forced leader writes at deleted offsets, and then the logs are compared.
-    let outage = Bounds { fences: 3, power_losses: 1, acks: vec![Acks::Leader], ..of(2, 1) };
+    let outage =
+        Bounds { fences: 3, power_losses: 1, acks: vec![Acks::Leader], ..cluster_of(2, 1) };
     let reusing = Bounds { deletions: 1, ..outage };
     vec![
-        recovering(of(2, 1), usual.forcing(2)),
-        recovering(of(2, 1), usual.keeping(1).forcing(2)),
-        recovering(of(3, 1), usual.keeping(2).forcing(1)),
-        recovering(of(3, 2), usual),
+        recovering(cluster_of(2, 1), usual.forcing(2)),
+        recovering(cluster_of(2, 1), usual.keeping(1).forcing(2)),
+        recovering(cluster_of(3, 1), usual.keeping(2).forcing(1)),
+        recovering(cluster_of(3, 2), usual),
         recovering(unclean.clone(), usual.keeping(1)),
-        recovering(of(2, 1), usual.forcing(1)).with_wrong_disks(Some(2)),
+        recovering(cluster_of(2, 1), usual.forcing(1)).with_wrong_disks(Some(2)),
         recovering(unclean, usual.keeping(1).forcing(1)).with_wrong_disks(Some(2)),
-        recovering(of(3, 2), usual).with_wrong_disks(Some(1)),
-        recovering(of(2, 1), usual.keeping(1).forcing(2)).with_wrong_disks(Some(2)),
+        recovering(cluster_of(3, 2), usual).with_wrong_disks(Some(1)),
+        recovering(cluster_of(2, 1), usual.keeping(1).forcing(2)).with_wrong_disks(Some(2)),
         Scope::new(stopping, None).with_elections(usual.keeping(1)).with_wrong_disks(Some(1)),
-        any(delayed, DELETING, usual),
-        any(of(2, 1), RETRYING, usual),
-        any(Bounds { clock: Clock::Exact, ..of(3, 3) }, PLAIN, usual),
-        any(Bounds { spares: 1, ..of(3, 2) }, DELETING, usual),
-        any(Bounds { spares: 1, ..of(4, 3) }, PLAIN, usual),
-        any(of(4, 2), PLAIN, usual),
+        with_any_failures(delayed, DELETING, usual),
+        with_any_failures(cluster_of(2, 1), RETRYING, usual),
+        with_any_failures(Bounds { clock: Clock::Exact, ..cluster_of(3, 3) }, PLAIN, usual),
+        with_any_failures(Bounds { spares: 1, ..cluster_of(3, 2) }, DELETING, usual),
+        with_any_failures(Bounds { spares: 1, ..cluster_of(4, 3) }, PLAIN, usual),
+        with_any_failures(cluster_of(4, 2), PLAIN, usual),
         Scope::new(reusing, None).with_elections(usual.forcing(1)),
     ]
 }
@@ -135,14 +144,14 @@ fn explore(system: &System, cluster: usize) -> Vec<Path> {
         };
         let steps = wander_on(system, start, walk as u64, (start.len() + STRETCH).min(LONGEST));
 
-        for (at, cases) in cases_along(system, &steps).into_iter().enumerate() {
+        for (index, cases) in cases_along(system, &steps).into_iter().enumerate() {
             for case in cases {
                 let known = shortest.get(&case).map(Vec::len);
                 if known.is_none() {
                     found.push(case);
                 }
-                if known.is_none_or(|length| at + 1 < length) {
-                    shortest.insert(case, steps[..=at].to_vec());
+                if known.is_none_or(|length| index + 1 < length) {
+                    shortest.insert(case, steps[..=index].to_vec());
                 }
             }
         }
@@ -177,18 +186,19 @@ fn cases_along(system: &System, steps: &[Action]) -> Vec<Vec<Case>> {
 /// Finds the path with the most new cases for the time that its replay takes.
 fn most_valuable(paths: &[Path], covered: &BTreeSet<Case>, systems: &[System]) -> Option<usize> {
     let value = |path: &Path| {
+        // Each trace also has a fixed cost, which counts as 20 steps.
         let cost = (path.steps.len() + 20) * usize::from(systems[path.cluster].bounds.brokers);
         path.cases.difference(covered).count() * 1_000_000 / cost
     };
     let valued = paths.iter().map(value).enumerate().filter(|(_, value)| *value > 0);
-    valued.max_by_key(|(_, value)| *value).map(|(at, _)| at)
+    valued.max_by_key(|(_, value)| *value).map(|(index, _)| index)
 }
 
 /// Leaves out every step that the wanted cases do not need.
 fn shortened(system: &System, mut steps: Vec<Action>, wanted: &BTreeSet<Case>) -> Vec<Action> {
-    for at in (0..steps.len()).rev() {
+    for index in (0..steps.len()).rev() {
         let mut shorter = steps.clone();
-        shorter.remove(at);
+        shorter.remove(index);
         let cases = cases_along(system, &shorter);
         if cases.len() == shorter.len() && wanted.is_subset(&cases.into_iter().flatten().collect())
         {

@@ -87,8 +87,8 @@ impl Network {
         }
 
         // The flow along an arc is the capacity that its reverse has gained.
-        let flow = |&(node, at): &(usize, usize)| {
-            let Arc { to, reverse, .. } = self.arcs[node][at];
+        let flow = |&(node, index): &(usize, usize)| {
+            let Arc { to, reverse, .. } = self.arcs[node][index];
             self.arcs[to][reverse].capacity
         };
         self.edge_arcs.iter().map(flow).collect()
@@ -156,7 +156,9 @@ impl Network {
 
     /// Augments along the level graph until no path is left.
     fn blocking_flow(&mut self, levels: &[u32]) {
+        // For each node, the index of its first arc that is not known to be a dead end.
         let mut next = vec![0; self.arcs.len()];
+        // The nodes from the source up to, but without, the current one.
         let mut path: Vec<usize> = Vec::new();
         let mut node = SOURCE;
         loop {
@@ -172,12 +174,13 @@ impl Network {
                     && levels[arc.to] == levels[node] + 1
                     && self.reduced_cost(node, arc) == 0
             };
-            let from = next[node];
-            if let Some(at) = self.arcs[node][from..].iter().position(is_admissible) {
-                next[node] = from + at;
+            let first_untried = next[node];
+            if let Some(skipped) = self.arcs[node][first_untried..].iter().position(is_admissible) {
+                next[node] = first_untried + skipped;
                 path.push(node);
-                node = self.arcs[node][from + at].to;
+                node = self.arcs[node][first_untried + skipped].to;
             } else {
+                // This node is a dead end. Go back, and skip the arc that led here.
                 next[node] = self.arcs[node].len();
                 let Some(before) = path.pop() else { return };
                 next[before] += 1;

@@ -1,4 +1,10 @@
 //! One drill on one new cluster: takes the steps, brings every broker back, and reads the log.
+//!
+//! A *script* is a drill that the model has found, or a line of steps that the user has typed. The
+//! *driver* is the child process that runs the cluster, and its *greeting* says what it can do. The
+//! `Operator` sends it the steps, and keeps the `Record` of the attempt. The *pace* is how long the
+//! brokers run undisturbed after a step, and `session` is their session timeout. An attempt is *off
+//! course* once the cluster has reacted otherwise than expected.
 
 use std::path::Path;
 use std::time::Duration;
@@ -66,6 +72,8 @@ impl Script {
         Duration::from_millis(session.as_millis() as u64)
     }
 
+    /// Whether the cluster needs links that can be cut. If the leader pushes records, a paused
+    /// follower is also cut off during a write, so that it does not get the record.
     fn may_cut(&self, greeting: &Greeting) -> bool {
         let withholds = greeting.pushes && greeting.offers.iter().any(|offer| offer == "cut");
         let writes = match self {
@@ -84,7 +92,8 @@ impl Script {
     }
 }
 
-/// Returns an error only if the driver breaks its protocol.
+/// Runs a script on a new cluster, and returns what happened. Returns an error only if the driver
+/// breaks its protocol.
 pub fn attempt(
     script: &Script,
     driver: &mut Driver,
@@ -94,6 +103,7 @@ pub fn attempt(
 ) -> Result<Record, String> {
     let session = script.session(setup.pace, &driver.greeting);
     let mut operator = Operator::new(driver, progress, setup.pace, session);
+
     progress("starting the cluster");
     let begun = begin(&mut operator, script, folder);
     let has_begun = begun.is_ok();
@@ -180,8 +190,9 @@ fn recover(operator: &mut Operator<'_>, script: &Script, order: &[Node]) -> Resu
     let mut operations = recovery(&operator.roles.done, order);
     operations.retain(|operation| !(script.ends_hurried() && *operation == Operation::Wait));
 
+    let is_hurried = false;
     for operation in operations {
-        operator.take(operation, false)?;
+        operator.take(operation, is_hurried)?;
         operator.rest(operation)?;
         if script.drill().is_none() {
             typed::check_effect(operator, operation)?;
@@ -191,6 +202,7 @@ fn recover(operator: &mut Operator<'_>, script: &Script, order: &[Node]) -> Resu
     if operator.isr.is_some() && operator.is_whole() {
         return Ok(());
     }
+
     for broker in operator.unstarted.clone() {
         operator.tell(&format!("kill b{broker}, and try its start again"));
         for request in [Request::Kill { broker }, Request::Start { broker }] {

@@ -2,6 +2,10 @@
 //!
 //! A read counts only if it reaches a new, acknowledged record, which shows that the high watermark
 //! has caught up. A record is lost if two such reads miss it, and the cluster settles between them.
+//!
+//! The `Operator` talks to the cluster. Its `writes` is the number of the latest record, and its
+//! *pace* is the unit of all waits. Each try to write record 3 has a value of its own: `r3`, then
+//! `r3-2`, and so on. `Obstacle::Missed` means that something did not work this time.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -61,6 +65,7 @@ pub fn audit(operator: &mut Operator<'_>) -> Result<(), Obstacle> {
 /// Writes the current record until it is acknowledged. Every broker must run.
 pub fn write(operator: &mut Operator<'_>) -> Result<(), Obstacle> {
     if !operator.until(operator.pace * SYNC_PATIENCE, |_| true)? {
+        // `until` has had no status from the driver at all.
         return Err(Obstacle::Missed(operator.error.take().unwrap_or_default()));
     }
     write_until(operator, |_, _| Ok(Some(())))

@@ -3,6 +3,12 @@
 //!
 //! Once the two differ, the drill is off course. It goes on, and whichever broker leads takes the
 //! part of the model's leader.
+//!
+//! The model's brokers b1, b2 and b3 are *parts*, and a `Cast` says which real broker plays each. A
+//! *situation* is the leader, the ISR and the acknowledged records. A step lists in `then` the
+//! situations on the way to the loss, and in `or` those that a system without the bug may be in.
+//! The `Operator` takes the steps, and `seen` is the last situation that it saw. After a *hurried*
+//! step the next comes at once, and after any other the brokers run for one *pace*.
 
 use klog_drill::drill::{Drill, Situation, Step};
 use klog_drill::operation::Operation;
@@ -31,11 +37,12 @@ pub fn follow(
         cast.0.swap(1, 2);
     }
 
-    for (at, step) in drill.steps.iter().enumerate() {
-        let is_hurried = drill.steps.get(at + 1).is_some_and(|next| next.at_once);
+    for (index, step) in drill.steps.iter().enumerate() {
+        let is_hurried = drill.steps.get(index + 1).is_some_and(|next| next.at_once);
         if !operator.is_on_course() {
-            cast.follow_leader(operator, &drill.steps[at.saturating_sub(1)]);
+            cast.follow_leader(operator, &drill.steps[index.saturating_sub(1)]);
         }
+
         let operation = step.operation.renamed(|part| cast.broker(part));
         let former_leader = operator.roles.leader;
         take(operator, operation, is_hurried)?;
@@ -50,18 +57,25 @@ pub fn follow(
             operator.rest(operation)?;
         }
 
+        // Note the first record that is acknowledged sooner than in the model.
         let is_due =
             |record: &u8| step.then.iter().any(|model| model.acknowledged.contains(record));
         let early = operator.seen.acknowledged.iter().copied().find(|record| !is_due(record));
         operator.record.early = operator.record.early.or(early);
+
         if operator.is_on_course() && !(operator.look()? && cast.reaches(operator, step)) {
             let expected = cast.situation(operator, &step.then[0]);
             operator.record.elected_another =
                 has_elected_another(operator, &expected, former_leader);
             let why = difference(&operator.seen, &expected);
-            operator.leave_course(format!("after step {} ({}), {why}", at + 1, operation.name()));
+            operator.leave_course(format!(
+                "after step {} ({}), {why}",
+                index + 1,
+                operation.name()
+            ));
         }
     }
+
     Ok(drill.returns.iter().chain(&[1, 2, 3]).map(|part| cast.broker(*part)).collect())
 }
 
@@ -174,7 +188,7 @@ impl Cast {
 
     /// Gives the part of the model's leader after this step to the real one, if neither is away.
     fn follow_leader(&mut self, operator: &Operator<'_>, step: &Step) {
-        let is_present = |at: &usize| !operator.roles.is_away(self.0[*at]);
+        let is_present = |index: &usize| !operator.roles.is_away(self.0[*index]);
         let parts = step.then.iter().filter_map(|model| model.leader);
         let part = parts.map(|part| usize::from(part) - 1).find(is_present);
         let real = self.0.iter().position(|broker| Some(*broker) == operator.seen.leader);

@@ -1,4 +1,8 @@
 //! `conform`'s side of the driver protocol.
+//!
+//! A *driver* is a child process that runs a cluster of the system under test. It first prints a
+//! greeting, and then answers each request with one line of JSON. Its responses are checked here,
+//! so that a bug in the driver is not taken for a lost record.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,6 +15,7 @@ use klog_terms::usage::in_plain_words;
 use super::protocol::{Greeting, Request, Response, VERSION};
 use crate::pipe::{Pipe, shortened};
 
+/// The optional operations that a greeting may offer.
 const OFFERS: [&str; 4] = ["cut", "heal", "drop-tail", "flush"];
 /// A reason may end with a server's output, or with a remedy.
 const MOST_REASON_CHARS: usize = 400;
@@ -21,6 +26,7 @@ const MOST_SESSION_MS: u32 = 3_600_000;
 pub enum Obstacle {
     /// The driver has broken the protocol, which ends the command.
     Broken(String),
+    /// The system can never take this step.
     Declined(String),
     /// It did not work this time.
     Missed(String),
@@ -37,7 +43,9 @@ pub struct Status {
 pub struct Driver {
     pub greeting: Greeting,
     pipe: Pipe,
+    /// How long the driver may take to respond.
     patience: Duration,
+    /// Every value that was sent, to recognise one that the driver makes up.
     written: Vec<String>,
 }
 
@@ -50,6 +58,7 @@ impl Driver {
     ) -> Result<Self, String> {
         let mut pipe = Pipe::spawn(command, ("the driver", "docs/drivers.md"), scratch)?;
         let mut greeting: Greeting = pipe.receive("its greeting", patience * 5)?;
+
         if !(1..=VERSION).contains(&greeting.protocol) {
             let theirs = greeting.protocol;
             return Err(
@@ -66,19 +75,24 @@ impl Driver {
         if greeting.min_session_ms > MOST_SESSION_MS {
             return Err(pipe.error("has a min_session_ms of more than an hour"));
         }
+
         greeting.system = shortened(&greeting.system);
         Ok(Self { greeting, pipe, patience, written: Vec::new() })
     }
 
+    /// Sends a request and waits for its response. A response that declines or fails is an
+    /// obstacle.
     pub fn ask(&mut self, request: &Request) -> Result<Response, Obstacle> {
         if let Request::Write { value, .. } = request {
             self.written.push(value.clone());
         }
+
         let is_slow = matches!(request, Request::Create { .. } | Request::Start { .. });
         let patience = self.patience * if is_slow { 5 } else { 1 };
         let json = serde_json::to_value(request).expect("plain data");
         let mut response: Response =
             self.pipe.ask(&json.to_string(), patience).map_err(Obstacle::Broken)?;
+
         let op = json["op"].as_str().unwrap_or_default();
         response.no_effect = response.no_effect.as_deref().map(reason);
         match (&response.declined, &response.error) {
@@ -93,20 +107,20 @@ impl Driver {
     pub fn status(&mut self) -> Result<Status, Obstacle> {
         let Response { leader, isr, acknowledged, .. } = self.ask(&Request::Status)?;
         let mut brokers = leader.iter().chain(isr.iter().flatten());
-        if let Some(stranger) = brokers.find(|broker| !(1..=BROKERS).contains(*broker)) {
-            return Err(self.broken(&format!("reports broker {stranger}, not 1 to {BROKERS}")));
+        if let Some(unknown) = brokers.find(|broker| !(1..=BROKERS).contains(*broker)) {
+            return Err(self.broken(&format!("reports broker {unknown}, not 1 to {BROKERS}")));
         }
-        let acknowledged = self.known(acknowledged, "acknowledged", "status")?;
+        let acknowledged = self.written_values(acknowledged, "acknowledged", "status")?;
         Ok(Status { leader, isr, acknowledged })
     }
 
     pub fn read(&mut self, broker: Node) -> Result<Vec<String>, Obstacle> {
         let values = self.ask(&Request::Read { broker })?.values;
-        self.known(values, "values", "read")
+        self.written_values(values, "values", "read")
     }
 
     /// Checks that a response has a list of values, and that each of them was written.
-    fn known(
+    fn written_values(
         &mut self,
         values: Option<Vec<String>>,
         field: &str,
@@ -115,8 +129,8 @@ impl Driver {
         let Some(values) = values else {
             return Err(self.broken(&format!("responds to {op} without a list in `{field}`")));
         };
-        if let Some(stranger) = values.iter().find(|value| !self.written.contains(value)) {
-            let value = shortened(stranger);
+        if let Some(unknown) = values.iter().find(|value| !self.written.contains(value)) {
+            let value = shortened(unknown);
             return Err(self.broken(&format!("has `{value}` in `{field}`, which nobody wrote")));
         }
         Ok(values)

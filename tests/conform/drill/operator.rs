@@ -1,6 +1,13 @@
 //! Takes one step on a real cluster, lets the cluster react, and keeps the record.
 //!
 //! Waits depend on the steps and not on the model, so `--steps` repeats a drill's timing.
+//!
+//! The *driver* is the child process that runs the cluster, and `roles` tracks which brokers lead,
+//! are paused, cut off or down. A broker is *heard* if it runs and can reach the controller. The
+//! *incumbent* is a leader that was paused or cut off, and whose successor has not been awaited
+//! yet. After a *hurried* step the next comes at once. The drill is *off course* once a step has
+//! failed, or the cluster has reacted otherwise than expected. `Obstacle::Missed` is a request that
+//! did not work this time.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;
@@ -91,13 +98,15 @@ impl<'a> Operator<'a> {
     /// A leader that pushes would put a record into a paused follower's socket. So that follower is
     /// also cut off, from the write until its return.
     fn withhold(&mut self, next: Operation) -> Result<(), Obstacle> {
+        // These cuts and heals are no steps of the drill, so nothing waits for a reaction to them.
+        let is_hurried = true;
         for broker in self.roles.initial.clone() {
             let cut = Operation::Cut(Link::new(broker, None));
             let heal = Operation::Heal(Link::new(broker, None));
 
             let returns = [heal, Operation::Resume(broker), Operation::Start(broker)];
             if returns.contains(&next) && self.withheld.remove(&broker) && next != heal {
-                self.take_alone(heal, true)?;
+                self.take_alone(heal, is_hurried)?;
             }
 
             let follows = self.roles.is_paused(broker) && !self.roles.left_as_leader(broker);
@@ -108,12 +117,13 @@ impl<'a> Operator<'a> {
                 self.note_idle(&format!("a pause withholds no record from b{broker}, and {why}"));
                 continue;
             }
-            self.take_alone(cut, true)?;
+            self.take_alone(cut, is_hurried)?;
             self.withheld.insert(broker);
         }
         Ok(())
     }
 
+    /// Takes exactly this operation, records it, and waits for the cluster's reaction.
     fn take_alone(&mut self, operation: Operation, is_hurried: bool) -> Result<(), Obstacle> {
         let what = match operation {
             Operation::Write => format!("write {}", value(self.writes + 1, 1)),
@@ -132,12 +142,16 @@ impl<'a> Operator<'a> {
         match self.operate(operation) {
             Ok(None) => self.record.failures_tried.extend(operation.failure()),
             Ok(Some(why)) => {
-                let idle = match operation {
+                // The driver can tell only at the heal that its cut had no effect.
+                let ineffective = match operation {
                     Operation::Heal(link) => Operation::Cut(link),
                     other => other,
                 };
-                let broker = idle.broker().unwrap_or(self.roles.meant_leader());
-                self.note_idle(&format!("the {} had no effect on b{broker}: {why}", idle.name()));
+                let broker = ineffective.broker().unwrap_or(self.roles.meant_leader());
+                self.note_idle(&format!(
+                    "the {} had no effect on b{broker}: {why}",
+                    ineffective.name()
+                ));
             }
             // A leader without its peers may rightly refuse to be read.
             Err(Obstacle::Missed(why))
@@ -320,7 +334,7 @@ impl<'a> Operator<'a> {
         mut holds: impl FnMut(&Self) -> bool,
     ) -> Result<bool, Obstacle> {
         let deadline = Instant::now() + patience;
-        let mut rest = self.pace / 300;
+        let mut poll_interval = self.pace / 300;
         loop {
             let is_last = Instant::now() >= deadline;
             if self.look()? && holds(self) {
@@ -329,8 +343,8 @@ impl<'a> Operator<'a> {
             if is_last {
                 return Ok(false);
             }
-            sleep(rest);
-            rest = (rest * 2).min(self.pace / 10);
+            sleep(poll_interval);
+            poll_interval = (poll_interval * 2).min(self.pace / 10);
         }
     }
 

@@ -46,6 +46,7 @@ pub struct Greeting {
 }
 
 impl Greeting {
+    /// Whether this operation is optional, and the driver does not offer it.
     pub fn lacks(&self, operation: Operation) -> bool {
         operation.is_optional() && self.offers.iter().all(|offer| offer != operation.name())
     }
@@ -56,10 +57,10 @@ impl Greeting {
         if self.lacks(operation) {
             return Some(format!("the driver does not offer {name}"));
         }
-        self.declines
-            .iter()
-            .any(|declined| declined == name)
-            .then(|| format!("the driver declines {name}"))
+        if self.declines.iter().any(|declined| declined == name) {
+            return Some(format!("the driver declines {name}"));
+        }
+        None
     }
 }
 
@@ -146,6 +147,7 @@ pub struct Response {
     pub no_effect: Option<String>,
 }
 
+/// The JSON schema of the protocol, as docs/driver.schema.json has it.
 pub fn schema() -> String {
     serde_json::to_string_pretty(&schemars::schema_for!(Line)).expect("plain data") + "\n"
 }

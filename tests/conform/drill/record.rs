@@ -1,4 +1,8 @@
 //! What happened in an attempt, and its result.
+//!
+//! An *attempt* is one run of a drill's steps on a new cluster. It is *off course* once the cluster
+//! has reacted otherwise than expected. A `Record` is the account of an attempt. The records in the
+//! cluster's log appear here as their values, such as `r3`.
 
 use std::collections::BTreeSet;
 
@@ -45,7 +49,9 @@ impl Outcome {
 pub struct Event {
     /// The time since the cluster was up.
     pub seconds: f64,
+    /// What was done.
     pub step: String,
+    /// What was seen afterwards.
     pub then: String,
 }
 

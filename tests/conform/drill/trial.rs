@@ -1,4 +1,9 @@
 //! Attempts a drill until it has a result.
+//!
+//! A *trial* is all attempts of one drill, each on a new cluster, and a `Record` is the account of
+//! one attempt. An attempt is *off course* if the cluster reacted otherwise than the model. The
+//! *prediction* says whether the model of this system keeps or loses the record. The *pace* is how
+//! long the brokers run undisturbed after each step.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -62,30 +67,32 @@ impl Trial {
         self.records.iter().any(|record| !record.acknowledged.is_empty())
     }
 
-    /// Another course is an answer too, so it is tried again only if there is reason for hope.
+    /// Whether no further attempt is needed. An attempt that was off course is an answer too, so it
+    /// is repeated only if there is reason to hope for another.
     ///
     /// No client can see whether a follower has had the time to fetch or to truncate. So a record
     /// that is kept against the prediction is such a reason.
     fn is_over(&self, plan: &Plan<'_>, prediction: Option<Prediction>) -> bool {
         let Some(last) = self.records.last() else { return false };
         let attempts = usize::from(plan.attempts.unwrap_or(ATTEMPTS));
-        let failed = self.count(Outcome::NotSetUp);
-        if last.is_declined || failed >= attempts {
+        let not_set_up = self.count(Outcome::NotSetUp);
+        if last.is_declined || not_set_up >= attempts {
             return true;
         }
 
         let is_reachable = matches!(prediction, Some(Prediction::Kept | Prediction::Lost));
-        let runs = match self.outcome() {
-            Outcome::Lost => failed + usize::from(plan.repeats),
+        let wanted_attempts = match self.outcome() {
+            Outcome::Lost => not_set_up + usize::from(plan.repeats),
             Outcome::NotSetUp => attempts,
             _ if prediction == Some(Prediction::Lost) => attempts,
             Outcome::KeptOffCourse if is_reachable || last.has_error || plan.attempts.is_some() => {
                 attempts
             }
+            // The second attempt swaps the two followers.
             Outcome::KeptOffCourse if last.elected_another => 2,
             _ => 1,
         };
-        self.records.len() >= runs
+        self.records.len() >= wanted_attempts
     }
 }
 

@@ -2,6 +2,11 @@
 //!
 //! No model says what should follow them. So a line stays on course only while each step fits a
 //! broker, and the cluster shows that it has noticed each failure.
+//!
+//! A *line* is the text of `--steps`. Its steps name brokers by role, such as `leader`, and one
+//! step can stand for operations on several brokers. The `Operator` takes those on the cluster.
+//! After a *hurried* step, written with `!`, the next comes at once. A broker is *away* while it is
+//! paused, cut off or down, and *heard* if it runs and can reach the controller.
 
 use std::thread::sleep;
 
@@ -18,8 +23,8 @@ use super::operator::Operator;
 /// Returns the order in which the brokers are to return. Those that left first know least, so they
 /// get the first chance to lead.
 pub fn follow(operator: &mut Operator<'_>, line: &Line) -> Result<Vec<Node>, Obstacle> {
-    for (at, step) in line.steps.iter().enumerate() {
-        take(operator, *step, line.steps.get(at + 1).copied())?;
+    for (index, step) in line.steps.iter().enumerate() {
+        take(operator, *step, line.steps.get(index + 1).copied())?;
     }
     Ok(remedies(&operator.roles.done).into_iter().filter_map(Operation::broker).collect())
 }
@@ -44,16 +49,19 @@ fn take(operator: &mut Operator<'_>, step: Step, next: Option<Step>) -> Result<(
     }
     let Some((&last, earlier)) = operations.split_last() else { return Ok(()) };
 
+    // The operations of one step happen together, so only the last is followed by a wait.
     for operation in earlier {
-        operator.take(*operation, true)?;
+        let is_hurried = true;
+        operator.take(*operation, is_hurried)?;
     }
     operator.take(last, step.is_hurried)?;
 
     // A resume can complete a pending write, and a failure is then to strike right after that.
-    let strikes = next.is_some_and(|next| next.has(|verb| verb == Verb::Pause || verb.kills()));
+    let is_failure_next =
+        next.is_some_and(|next| next.has(|verb| verb == Verb::Pause || verb.kills()));
     if !step.is_hurried {
         operator.rest(last)?;
-    } else if strikes && matches!(last, Operation::Resume(_)) {
+    } else if is_failure_next && matches!(last, Operation::Resume(_)) {
         operator.await_acknowledgement()?;
     }
 
@@ -137,8 +145,9 @@ fn unnoticed(operator: &Operator<'_>) -> Option<String> {
             return None;
         };
 
-        let own = roles.done.iter().rev().filter(|done| done.broker() == Some(broker));
-        let failure = own.filter(|done| !done.damages_disk()).find_map(|done| done.failure())?;
+        let on_broker = roles.done.iter().rev().filter(|done| done.broker() == Some(broker));
+        let failure =
+            on_broker.filter(|done| !done.damages_disk()).find_map(|done| done.failure())?;
         Some(format!("the {failure} had no effect on b{broker}: {sign} after the wait"))
     })
 }

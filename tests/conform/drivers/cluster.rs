@@ -2,6 +2,11 @@
 //!
 //! The cluster has one more node than the drill has brokers. That node is the controller, holds no
 //! replica, and is never disturbed.
+//!
+//! A driver is the child process through which `conform drill` runs a real cluster. It reads one
+//! request per line, such as to write a record or to kill a broker, and prints one response. To
+//! *cut* a link is to hold its bytes in a proxy. To *drop the tail* is to take from a killed
+//! broker's log what it had not flushed, as a power loss may.
 
 #![expect(clippy::disallowed_methods, reason = "real processes take real time")]
 
@@ -27,8 +32,10 @@ use super::wire::{Client, TOPIC};
 use super::zookeeper::ZooKeeper;
 use crate::drill::protocol::{Greeting, Request, Response, VERSION};
 
+// The ids of the nodes that hold no replica. The brokers are numbered from 1.
 pub const CONTROLLER: Node = 9;
 const ZOOKEEPER: Node = 0;
+
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// How a system is configured and started.
@@ -122,7 +129,7 @@ impl Layout {
     }
 
     /// Writes a node's settings file, with these lines after those that every system has.
-    pub fn write_settings(&self, node: Node, own: &str) -> io::Result<PathBuf> {
+    pub fn write_settings(&self, node: Node, system_lines: &str) -> io::Result<PathBuf> {
         let file = self.data(node).with_extension("properties");
         let data = escaped(&self.data(node));
         let address = self.links.towards(self.address(node), None);
@@ -134,15 +141,18 @@ impl Layout {
              replica.lag.time.max.ms={lag_ms}\n\
              auto.leader.rebalance.enable=false\n"
         );
-        fs::write(&file, common + own)?;
+        fs::write(&file, common + system_lines)?;
         Ok(file)
     }
 }
 
 /// Speaks the driver protocol on standard input and output, until the input ends.
 pub fn serve(system: &dyn System) -> io::Result<()> {
-    let offers = system.can_be_cut().then_some("cut").into_iter().chain(["drop-tail"]);
-    let offers = offers.map(String::from).collect();
+    let mut offers = Vec::new();
+    if system.can_be_cut() {
+        offers.push("cut".to_owned());
+    }
+    offers.push("drop-tail".to_owned());
     let greeting =
         Greeting { protocol: VERSION, system: system.name(), offers, ..Greeting::default() };
     print(&greeting)?;
@@ -178,7 +188,9 @@ struct Cluster<'a> {
     /// The length of each segment at the last flush or start. A stop flushes all of it.
     flushed: BTreeMap<Node, u64>,
     acknowledged: Vec<String>,
-    acknowledgements: (Sender<String>, Receiver<String>),
+    /// Each pending write has a thread, which sends its value here once it is acknowledged.
+    acknowledge: Sender<String>,
+    acknowledgements: Receiver<String>,
 }
 
 impl<'a> Cluster<'a> {
@@ -190,6 +202,7 @@ impl<'a> Cluster<'a> {
     ) -> io::Result<Self> {
         let reserve = |node| Ok((node, [ReservedPort::new()?, ReservedPort::new()?]));
         let ports = (ZOOKEEPER..=brokers).chain([CONTROLLER]).map(reserve);
+        let (acknowledge, acknowledgements) = mpsc::channel();
         Ok(Self {
             system,
             layout: Layout {
@@ -203,7 +216,8 @@ impl<'a> Cluster<'a> {
             zookeeper: None,
             flushed: BTreeMap::new(),
             acknowledged: Vec::new(),
-            acknowledgements: mpsc::channel(),
+            acknowledge,
+            acknowledgements,
         })
     }
 
@@ -249,7 +263,7 @@ impl<'a> Cluster<'a> {
             }
             Request::Write { broker, value } => {
                 let pending = self.client(broker).produce(&value)?;
-                let acknowledge = self.acknowledgements.0.clone();
+                let acknowledge = self.acknowledge.clone();
                 thread::spawn(move || pending.wait().map(|()| acknowledge.send(value)));
             }
             Request::Pause { broker } => self.signal(broker, Signal::STOP)?,
@@ -273,8 +287,8 @@ impl<'a> Cluster<'a> {
                 fs::remove_dir_all(self.layout.data(broker))?;
             }
             Request::Move { broker } => self.move_leader(broker.into())?,
-            Request::Cut { broker, peer } => self.layout.links.set(Link::new(broker, peer), true),
-            Request::Heal { broker, peer } => self.layout.links.set(Link::new(broker, peer), false),
+            Request::Cut { broker, peer } => self.layout.links.cut(Link::new(broker, peer)),
+            Request::Heal { broker, peer } => self.layout.links.heal(Link::new(broker, peer)),
             Request::Flush => {
                 for broker in 1..=self.replicas.len() as Node {
                     self.note_flush(broker);
@@ -319,7 +333,7 @@ impl<'a> Cluster<'a> {
 
     fn status(&mut self) -> io::Result<Response> {
         let (leader, isr) = self.leader_and_isr()?;
-        self.acknowledged.extend(self.acknowledgements.1.try_iter());
+        self.acknowledged.extend(self.acknowledgements.try_iter());
         Ok(Response {
             leader: leader.map(|id| id as Node),
             isr: Some(isr.into_iter().map(|id| id as Node).collect()),

@@ -22,7 +22,8 @@ pub fn prepare() -> Result<PathBuf, String> {
             fs::write(file, text).map_err(|error| java::unwritable(&folder, &error))?;
         }
     }
-    let script = folder.join(FILES[0].0);
+    let (script_name, _) = FILES[0];
+    let script = folder.join(script_name);
     let status = build_command(&script).status();
     if !status.map_err(|error| format!("`sh` does not start: {error}"))?.success() {
         let remedy = "check that Maven is installed, and that Maven Central is reachable";

@@ -1,4 +1,8 @@
 //! Stock Apache Kafka from Maven Central: on ZooKeeper before 3.7, and with KRaft from then on.
+//!
+//! This file tells the driver of `conform drill` how to configure and start the nodes. The `Layout`
+//! has their addresses and folders. The node `CONTROLLER` holds no replica, and is never disturbed.
+//! To let a drill *cut* a link, brokers reach each other through a proxy.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -172,8 +176,9 @@ impl System for Kafka {
         Ok(Some(server))
     }
 
+    /// Writes a node's settings, formats its disk if KRaft needs that, and returns its command.
     fn node(&self, layout: &Layout, node: Node) -> io::Result<Command> {
-        let mut own = if self.has_zookeeper() {
+        let mut lines = if self.has_zookeeper() {
             // ZooKeeper's client is silent for up to a third of its session even without a pause.
             format!(
                 "broker.id={node}\nzookeeper.connect={}\nzookeeper.session.timeout.ms={}\n\
@@ -185,21 +190,23 @@ impl System for Kafka {
             layout.quorum_settings(node)
         };
         // The cleaner's default buffer does not fit the small heap.
-        own += "log.cleaner.dedupe.buffer.size=2097152\n";
-        let _ = write!(own, "listeners=PLAINTEXT://{}", layout.address(node));
+        lines += "log.cleaner.dedupe.buffer.size=2097152\n";
+        let _ = write!(lines, "listeners=PLAINTEXT://{}", layout.address(node));
         if node == CONTROLLER && !self.has_zookeeper() {
-            let _ = write!(own, ",CONTROLLER://{}", layout.controller_address(node));
+            let _ = write!(lines, ",CONTROLLER://{}", layout.controller_address(node));
         }
         // The brokers learn this address from the controller, and would bypass a cut with any
         // other.
         if node == CONTROLLER && !self.release.is_before([3, 9]) {
             let clients = layout.address(node);
             let metadata = layout.metadata_address();
-            let _ =
-                write!(own, "\nadvertised.listeners=PLAINTEXT://{clients},CONTROLLER://{metadata}");
+            let _ = write!(
+                lines,
+                "\nadvertised.listeners=PLAINTEXT://{clients},CONTROLLER://{metadata}"
+            );
         }
 
-        let settings = layout.write_settings(node, &own)?;
+        let settings = layout.write_settings(node, &lines)?;
         if !self.has_zookeeper() {
             self.format(layout, node, &settings)?;
         }

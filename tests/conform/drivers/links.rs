@@ -1,4 +1,7 @@
 //! The links of a cluster, which pass through a proxy. A cut holds their bytes until it is healed.
+//!
+//! An *entrance* is a port of the proxy that forwards to one listener. A *lane* is one kind of
+//! traffic from one node to another, such as fetch requests. In a `Link`, the controller is node 0.
 
 use std::io;
 use std::net::SocketAddr;
@@ -28,22 +31,36 @@ impl Links {
 
     /// The address at which this broker, or else every follower, reaches the target.
     pub fn towards(&self, target: SocketAddr, from: Option<Node>) -> SocketAddr {
-        let leads =
-            |entrance: &&Entrance| (entrance.route.target, entrance.route.voter) == (target, from);
-        self.entrances.iter().find(leads).map_or(target, |entrance| entrance.port.address)
+        let is_on_route =
+            |entrance: &&Entrance| entrance.route.target == target && entrance.route.voter == from;
+        match self.entrances.iter().find(is_on_route) {
+            Some(entrance) => entrance.port.address,
+            None => target,
+        }
     }
 
-    pub fn set(&mut self, link: Link, is_cut: bool) {
+    pub fn cut(&mut self, link: Link) {
         self.cuts.retain(|cut| *cut != link);
-        self.cuts.extend(is_cut.then_some(link));
-        let nodes = || CONTROLLER..=BROKERS;
-        for (from, to) in nodes().flat_map(|from| nodes().map(move |to| (from, to))) {
-            let is_held = self.cuts.iter().any(|cut| cut.joins(from, to));
-            let flow = if is_held { Flow::HeldAfter(0) } else { Flow::Open };
-            for lane in
-                [Lane::Fetches, Lane::FetchResponses, Lane::QuorumRequests, Lane::QuorumResponses]
-            {
-                self.network.set((lane, from, to), flow);
+        self.cuts.push(link);
+        self.apply_cuts();
+    }
+
+    pub fn heal(&mut self, link: Link) {
+        self.cuts.retain(|cut| *cut != link);
+        self.apply_cuts();
+    }
+
+    /// Holds all traffic between the nodes that a cut separates, and lets all other traffic pass.
+    fn apply_cuts(&self) {
+        let lanes =
+            [Lane::Fetches, Lane::FetchResponses, Lane::QuorumRequests, Lane::QuorumResponses];
+        for from in CONTROLLER..=BROKERS {
+            for to in CONTROLLER..=BROKERS {
+                let is_held = self.cuts.iter().any(|cut| cut.joins(from, to));
+                let flow = if is_held { Flow::HeldAfter(0) } else { Flow::Open };
+                for lane in lanes {
+                    self.network.set((lane, from, to), flow);
+                }
             }
         }
     }

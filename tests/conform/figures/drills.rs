@@ -1,4 +1,8 @@
 //! The figure of the drills on real systems, which is also stored for `check site`.
+//!
+//! A *drill* is a list of steps with which a faulty protocol loses a record. Each command runs all
+//! drills on one system, and prints a JSON *report*. A *trial* is the result of one drill on one
+//! system. A drill is *off course* if the cluster reacted otherwise than the model.
 
 use serde_json::{Value, json};
 
@@ -67,23 +71,29 @@ pub fn observed(values: &Value) -> Option<&str> {
     values["observed"].as_str()
 }
 
+/// Turns the reports, in the order of `SYSTEMS`, into the figure's values: a summary of each
+/// system, the table of losses, and the text of the stored CSV file.
 fn read(reports: &[Value]) -> Result<Value, String> {
     // The exit code of a loss hides that of a driver that fails later.
     if let Some(report) = reports.iter().find(|report| entries(report, "unfinished").is_ok()) {
         return Err(format!("the driver of {} has failed", report["system"]));
     }
+
+    // The first report is klog's, and its drills are the rows.
     let drills = entries(&reports[0], "drills")?.iter().map(|trial| trial["drill"].as_str());
     let drills: Vec<&str> = drills.collect::<Option<_>>().ok_or("a drill lacks its name")?;
-    let trials = |report| drills.iter().map(|drill| Trial::read(report, drill)).collect();
-    let systems: Vec<Vec<Trial<'_>>> = reports.iter().map(trials).collect::<Result<_, _>>()?;
-    let systems = || SYSTEMS.iter().zip(&systems);
+    let trials_in = |report| drills.iter().map(|drill| Trial::read(report, drill)).collect();
+    let trials_by_system: Vec<Vec<Trial<'_>>> =
+        reports.iter().map(trials_in).collect::<Result<_, _>>()?;
+    let systems = || SYSTEMS.iter().zip(&trials_by_system);
 
     let mut losses: Vec<Loss<'_>> = Vec::new();
     let mut lines = vec![format!("drill,{}\n", SYSTEMS.join(","))];
-    for (at, drill) in drills.iter().enumerate() {
-        let words: Vec<_> = systems().map(|(_, trials)| trials[at].outcome.stored).collect();
+    for (index, drill) in drills.iter().enumerate() {
+        let words: Vec<_> = systems().map(|(_, trials)| trials[index].outcome.stored).collect();
         lines.push(format!("{drill},{}\n", words.join(",")));
-        let losers = systems().filter_map(|(system, trials)| trials[at].loss_on(system));
+
+        let losers = systems().filter_map(|(system, trials)| trials[index].loss_on(system));
         let losers = losers.collect::<Vec<_>>().join(", ");
         let title = klog_drill::title(drill).unwrap_or_default();
         match losses.iter_mut().find(|loss| loss.title == title && loss.systems == losers) {
@@ -92,6 +102,7 @@ fn read(reports: &[Value]) -> Result<Value, String> {
             None => losses.push(Loss { title, drills: vec![drill], systems: losers }),
         }
     }
+
     let losses: Vec<_> = losses.iter().map(Loss::row).collect();
     let summaries: Vec<_> = systems().map(|(system, trials)| summary(system, trials)).collect();
     let systems = verbatim(&summaries.join("\n"));
@@ -158,6 +169,7 @@ impl<'a> Trial<'a> {
     fn loss_on(&self, system: &str) -> Option<String> {
         match (self.losses, self.runs) {
             (0, _) => None,
+            // The commands repeat a loss three times, so this is the usual case.
             (3, 3) => Some(system.to_owned()),
             (losses, runs) => Some(format!("{system} ({losses} of {runs} runs)")),
         }
@@ -179,10 +191,10 @@ impl<'a> Trial<'a> {
 mod tests {
     use super::*;
 
-    fn report(predicted: &str, fates: &[&str]) -> Value {
-        let attempts: Vec<_> = fates.iter().map(|fate| json!({"outcome": fate})).collect();
+    fn report(predicted: &str, outcomes: &[&str]) -> Value {
+        let attempts: Vec<_> = outcomes.iter().map(|outcome| json!({"outcome": outcome})).collect();
         let trial = json!({
-            "drill": "X1", "outcome": fates[0], "predicted": predicted, "attempts": attempts,
+            "drill": "X1", "outcome": outcomes[0], "predicted": predicted, "attempts": attempts,
         });
         json!({"drills": [trial], "unfinished": []})
     }

@@ -1,4 +1,7 @@
 //! Writes a figure's values as a sentence and a table.
+//!
+//! A *figure* is a measured result in docs/results.md. Its *values* are a JSON document, which its
+//! templates and its table refer to by JSON pointers.
 
 use klog_studies::text::thousands;
 use serde_json::{Value, json};
@@ -49,19 +52,19 @@ impl Figure {
         // The parts alternate between plain text and placeholders.
         let mut parts = template.split(['{', '}']);
         let mut text = parts.next().unwrap_or_default().to_owned();
-        while let (Some(placeholder), Some(rest)) = (parts.next(), parts.next()) {
+        while let (Some(placeholder), Some(plain_text)) = (parts.next(), parts.next()) {
             let value = match placeholder.split_once(' ') {
-                Some(("sum", at)) => thousands(column(entries, at).sum()),
-                Some(("range", at)) => {
-                    let lowest = column(entries, at).min().unwrap_or_default();
-                    let highest = column(entries, at).max().unwrap_or_default();
+                Some(("sum", pointer)) => thousands(column(entries, pointer).sum()),
+                Some(("range", pointer)) => {
+                    let lowest = column(entries, pointer).min().unwrap_or_default();
+                    let highest = column(entries, pointer).max().unwrap_or_default();
                     format!("{} to {}", thousands(lowest), thousands(highest))
                 }
                 None if placeholder == "rows" => entries.len().to_string(),
                 _ => format_value(values, placeholder),
             };
             text += &value;
-            text += rest;
+            text += plain_text;
         }
         text
     }
@@ -74,22 +77,27 @@ impl Table {
 
     fn render(&self, values: &Value) -> String {
         let entries = self.entries(values);
-        let is_name =
-            |at: &str| entries.iter().any(|entry| !entry.pointer(at).is_some_and(Value::is_number));
-        let sum = |at: &str| column(entries, at).sum();
-        let line = |cell: &dyn Fn(&str, &str) -> String| {
-            let cells = self.columns.iter().map(|(name, at)| cell(name, at));
+        let is_name = |pointer: &str| {
+            entries.iter().any(|entry| !entry.pointer(pointer).is_some_and(Value::is_number))
+        };
+        let sum = |pointer: &str| column(entries, pointer).sum();
+        let render_row = |cell: &dyn Fn(&str, &str) -> String| {
+            let cells = self.columns.iter().map(|(name, pointer)| cell(name, pointer));
             format!("| {} |\n", cells.collect::<Vec<_>>().join(" | "))
         };
 
         let mut lines = vec![
-            line(&|name, _| name.to_owned()),
-            line(&|_, at| if is_name(at) { "---" } else { "--:" }.to_owned()),
+            render_row(&|name, _| name.to_owned()),
+            render_row(&|_, pointer| if is_name(pointer) { "---" } else { "--:" }.to_owned()),
         ];
-        lines.extend(entries.iter().map(|entry| line(&|_, at| format_value(entry, at))));
+        lines.extend(
+            entries.iter().map(|entry| render_row(&|_, pointer| format_value(entry, pointer))),
+        );
         if self.sums {
-            let all = |at: &str| if is_name(at) { "all".to_owned() } else { thousands(sum(at)) };
-            lines.push(line(&|_, at| all(at)));
+            let total = |pointer: &str| {
+                if is_name(pointer) { "all".to_owned() } else { thousands(sum(pointer)) }
+            };
+            lines.push(render_row(&|_, pointer| total(pointer)));
         }
         lines.concat()
     }

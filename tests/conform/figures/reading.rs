@@ -1,4 +1,8 @@
 //! Takes the values of figures from what their commands print.
+//!
+//! A *figure* is a measured result in docs/results.md. Each public function here reads the output
+//! of one kind of command, and returns the JSON values from which the figure's text is filled.
+//! `verbatim` marks a string that is not to be formatted as code.
 
 use serde_json::{Value, json};
 
@@ -91,6 +95,7 @@ pub fn kafka_replay(text: &str) -> Result<Value, String> {
     let (_, summary) = split(text, "On the classes of Apache Kafka ")?;
     let (release, summary) = split(summary, ":\n")?;
     let (folders, again) = split(summary, "differing traces")?;
+
     let mut stored = [0; 4];
     for folder in folders.lines() {
         for (total, count) in stored.iter_mut().zip(numbers(folder, TOTALS)?) {
@@ -110,6 +115,7 @@ pub fn throughput(text: &str) -> Result<Value, String> {
         let shown = ratio.map(|ratio| verbatim(&format!("{ratio:.1}×")));
         shown.ok_or_else(|| format!("the row `{head}` has no ratio"))
     };
+
     let heads = text.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(": produce,"));
     let mut workloads = Vec::new();
     for (workload, _) in heads {
@@ -119,6 +125,7 @@ pub fn throughput(text: &str) -> Result<Value, String> {
             "consume": ratio(workload, "consume")?,
         }));
     }
+
     if workloads.is_empty() {
         return Err("the output has no workload".into());
     }

@@ -1,4 +1,8 @@
 //! Evaluates the properties on the states of a run, and finds the faults behind a violation.
+//!
+//! `kafka-4.x` is the model with the *faults*, or broken rules, that Kafka has. A [`Run`] is the
+//! states that Kafka, or the model, went through in the steps of a trace. A *gap* is one of the
+//! flaws of Kafka that docs/findings.md reports.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -112,6 +116,7 @@ pub fn cause(finding: Finding, trace: &Trace) -> Option<Cause> {
     let steps = path_to(finding, &kafka, &actions(trace))?;
     let steps = minimize(finding, &kafka, steps);
 
+    // The faults of recovery are never removed, so they are not candidates.
     let mut faults = kafka.protocol.keeping(|fault| !fault.is_of_recovery()).faults;
     faults.sort_by_key(|fault| gap_of(*fault).is_none());
     // Each fault is tried twice, since removing a later one may make an earlier one unnecessary.

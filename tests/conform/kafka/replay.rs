@@ -4,6 +4,9 @@
 //! difference if it first departs from the trace in the same step, and either matches Kafka in
 //! every field of that step or does not enable the step. A difference also counts as explained if
 //! one of the [`limits`] applies.
+//!
+//! A *fault* is a broken rule of the model, and `kafka-4.x` is the model with those that Kafka has.
+//! A [`Run`] is what Kafka's classes did in the steps of a trace.
 
 use std::collections::BTreeMap;
 
@@ -183,7 +186,8 @@ fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
     let mut faults = protocol.faults.clone();
     let keeps_trace = |faults: &[Fault]| {
         let protocol = protocol.keeping(|_| false).with_faults(faults);
-        diverges_at(trace, &under(protocol, trace, step)).is_none_or(|at| at > step)
+        diverges_at(trace, &under(protocol, trace, step))
+            .is_none_or(|diverging_step| diverging_step > step)
     };
     if !keeps_trace(&faults) {
         return None;
@@ -252,19 +256,19 @@ pub fn corrupt(trace: &Trace, run: &Run) -> (usize, usize) {
     let mut changed = trace.clone();
     let mut tried = 0;
     let mut detected = 0;
-    for (at, step) in trace.steps.iter().enumerate() {
+    for (index, step) in trace.steps.iter().enumerate() {
         let original = (step.step, instruction(step));
         for variant in value_corruptions(&json!(step)) {
             let Ok(other) = serde_json::from_value::<Step>(variant.value) else { continue };
             if other != *step && (other.step, instruction(&other)) == original {
-                changed.steps[at] = other;
+                changed.steps[index] = other;
                 tried += 1;
                 if compare(&changed, run).is_some() {
                     detected += 1;
                 }
             }
         }
-        changed.steps[at] = step.clone();
+        changed.steps[index] = step.clone();
     }
     (tried, detected)
 }

@@ -1,4 +1,9 @@
 //! Generates traces of the protocol `kafka-4.x`: its core set, random walks, and scripts.
+//!
+//! `kafka-4.x` is the model with Kafka's own flaws, and its traces are replayed on Kafka's classes.
+//! The *core set* covers every *class* of step, where steps of one class differ only in numbers.
+//! *Bounds* give the cluster, and a *budget* for each kind of failure, which is how often it may
+//! happen.
 
 use std::collections::BTreeMap;
 
@@ -90,12 +95,13 @@ pub fn walk(seed: u64) -> Trace {
     // Races need a slow participant, so each kind of step gets a random weight at each node.
     let mut paces = BTreeMap::new();
     let pace_key = |action: &Action| (action.kind(), action.nodes());
-    let mut row = system.initial();
+    let mut state = system.initial();
     let mut taken = Vec::new();
-    while taken.len() < MAX_WALK_STEPS && !is_leaderless(&row.controller().image, &system.bounds) {
+    while taken.len() < MAX_WALK_STEPS && !is_leaderless(&state.controller().image, &system.bounds)
+    {
         let mut enabled = Vec::new();
-        system.enabled(&row, &mut enabled);
-        enabled.retain(|action| !limits::is_skipped(&row, *action));
+        system.enabled(&state, &mut enabled);
+        enabled.retain(|action| !limits::is_skipped(&state, *action));
 
         // An action is listed once for each unit of its weight. Actions of the same kind at the
         // same nodes share a weight, so that a kind is not more likely for having many variants.
@@ -110,7 +116,7 @@ pub fn walk(seed: u64) -> Trace {
 
         let chosen = rng.below(weighted.len().max(1));
         let Some(&action) = weighted.get(chosen) else { break };
-        row = system.step(&row, action).row;
+        state = system.step(&state, action).row;
         taken.push(action);
     }
     stored(scenario.name, &system.bounds, &taken)

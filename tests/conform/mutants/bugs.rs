@@ -2,6 +2,10 @@
 //!
 //! With its mutants on, the implementation follows a faulty trace to the end and gives clients the
 //! same history. With them off, it diverges at the step that the header predicts.
+//!
+//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code,
+//! behind a switch of the same name. The further switch `UNWATCHED` turns the code's own assertions
+//! off.
 
 use std::collections::BTreeMap;
 
@@ -112,12 +116,12 @@ pub fn compare_histories(trace: &Trace) -> Result<(), String> {
 /// fault has no mutant. A run that panics or fails is checked up to that point.
 pub fn count_anomalies(faults: &[Fault], runs: u64) -> Option<BTreeMap<Class, usize>> {
     let names = switches(faults).ok()?;
-    let all = bounds::all();
+    let all_bounds = bounds::all();
     let mut counts = BTreeMap::new();
     silence_panics(|| {
         for seed in 1..=runs {
-            let run =
-                Simulation::unlogged(bounds_of(&all, seed)).and_then(Simulation::with_clients);
+            let run = Simulation::unlogged(bounds_of(&all_bounds, seed))
+                .and_then(Simulation::with_clients);
             let Ok(mut run) = run else { continue };
             mutant::enable(&names);
             drop(catch_panic(|| run.run(&mut SplitMix64::new(seed), STEPS_PER_RUN)));

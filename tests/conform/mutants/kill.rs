@@ -1,4 +1,8 @@
 //! Runs each conformance check against each mutant, to find which ones kill it.
+//!
+//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code,
+//! behind a switch that affects the whole process. A check *kills* the mutant if the code then
+//! differs from the correct model. A `row` is a state of the model in packed form.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
@@ -78,14 +82,16 @@ impl Corpus {
     /// the fault, that one is under `plain-isr`, where the fault is known to show. A mutant
     /// that no check is expected to kill runs only in [`SCENARIOS`].
     pub fn graphs_for(&self, fault: Fault) -> Result<Vec<Graph>, String> {
-        let own = match fault.info().caught {
+        let catching_scenario = match fault.info().caught {
             _ if reasons::of_survivor(fault.info().name).is_some() => {
                 return Ok(self.graphs.clone());
             }
             Detection::Never(tried, _) => tried.first().copied().unwrap_or(SCENARIOS[0]),
             caught => caught.scenario(),
         };
-        Ok(std::iter::once(graph(own, Protocol::plain())?).chain(self.graphs.clone()).collect())
+        Ok(std::iter::once(graph(catching_scenario, Protocol::plain())?)
+            .chain(self.graphs.clone())
+            .collect())
     }
 }
 
@@ -128,17 +134,17 @@ fn random_walks(graphs: &[Graph], budget: usize) -> Vec<NamedTrace> {
 }
 
 fn random_walk(system: &System, mut rng: XorShift, length: usize) -> Vec<Action> {
-    let mut row = system.initial();
+    let mut state = system.initial();
     let mut path = Vec::new();
     let mut enabled = Vec::new();
     while path.len() < length {
         enabled.clear();
-        system.enabled(&row, &mut enabled);
+        system.enabled(&state, &mut enabled);
         if enabled.is_empty() {
             break;
         }
         let action = enabled[rng.below(enabled.len())];
-        row = system.step(&row, action).row;
+        state = system.step(&state, action).row;
         path.push(action);
     }
     path
@@ -253,8 +259,8 @@ fn in_traces(traces: &[NamedTrace], threads: usize) -> Kill {
             Err(_) => Some("panic".to_owned()),
         }
     };
-    let (at, how) = find_first(traces, threads, find)?;
-    Some(format!("{}: {how}", traces[at].name))
+    let (index, how) = find_first(traces, threads, find)?;
+    Some(format!("{}: {how}", traces[index].name))
 }
 
 fn in_states(graphs: &[Graph], threads: usize) -> Kill {
@@ -263,8 +269,8 @@ fn in_states(graphs: &[Graph], threads: usize) -> Kill {
         Ok(Err(fault)) => Some(fault.to_string()),
         Err(_) => Some("panic".to_owned()),
     };
-    let (at, how) = find_first(graphs, threads, find)?;
-    let (scenario, _) = &graphs[at];
+    let (index, how) = find_first(graphs, threads, find)?;
+    let (scenario, _) = &graphs[index];
     Some(format!("{scenario}: {how}"))
 }
 
@@ -272,6 +278,8 @@ fn in_states(graphs: &[Graph], threads: usize) -> Kill {
 /// reaches, ignoring the fields that no protocol rule reads.
 type StateCounts = BTreeMap<(&'static str, String), u64>;
 
+/// Compares code and model on every edge of each graph. If none differs, compares the number of the
+/// code's states, and then tries steps that the model disables.
 fn in_edges(graphs: &[Graph], threads: usize, counts: &mut StateCounts) -> Kill {
     graphs.iter().find_map(|(name, system)| {
         let how = match catch_panic(|| walk(system, threads)) {
@@ -324,25 +332,25 @@ pub(super) fn first_difference(
     let row = system.initial().row();
     let start = (system.space().fingerprint(&row), (row, crate::lockstep::cluster_for(system)?));
     let mut actions = Vec::new();
-    Ok(Bfs::default().explore(start, |(row, cluster), at| {
+    Ok(Bfs::default().explore(start, |(row, cluster), visit| {
         let before = system.state(&row);
         actions.clear();
         system.enabled(&before, &mut actions);
         if steps == Steps::Disabled && !rejects_disabled(&before, &actions, &cluster) {
-            return Break(at.path().len() + 1);
+            return Break(visit.path().len() + 1);
         }
 
         for &action in &actions {
             let outcome = system.step(&before, action);
             let row = outcome.row.row();
             if system.admits(&row)
-                && let Some(number) = at.discover((), system.space().fingerprint(&row))
+                && let Some(number) = visit.discover((), system.space().fingerprint(&row))
             {
                 let mut cluster = cluster.clone();
                 if !agrees(system, &before, action, &outcome, &mut cluster) {
-                    return Break(at.path().len() + 1);
+                    return Break(visit.path().len() + 1);
                 }
-                at.enqueue(number, (row, cluster));
+                visit.enqueue(number, (row, cluster));
             }
         }
         Continue(())
@@ -385,12 +393,12 @@ pub(super) fn find_first<T: Sync, R: Send>(
     let next = AtomicUsize::new(0);
     let best: Mutex<Option<(usize, R)>> = Mutex::new(None);
     let worker = || loop {
-        let at = next.fetch_add(1, Ordering::Relaxed);
-        let Some(item) = items.get(at) else { return };
+        let index = next.fetch_add(1, Ordering::Relaxed);
+        let Some(item) = items.get(index) else { return };
         let Some(found) = find(item) else { continue };
         let mut best = best.lock().expect("not poisoned");
-        if best.as_ref().is_none_or(|(earlier, _)| at < *earlier) {
-            *best = Some((at, found));
+        if best.as_ref().is_none_or(|(earlier, _)| index < *earlier) {
+            *best = Some((index, found));
         }
         // Stop the other threads: every item that they have not started comes after this one.
         next.store(items.len(), Ordering::Relaxed);

@@ -89,5 +89,5 @@ pub fn of_trace(name: &str) -> Option<&'static str> {
 }
 
 fn find(rows: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
-    rows.iter().find(|row| row.0 == name).map(|row| row.1)
+    rows.iter().find(|(listed, _)| *listed == name).map(|(_, reason)| *reason)
 }

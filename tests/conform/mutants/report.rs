@@ -1,4 +1,9 @@
 //! Formats the results of `conform mutants` as text and Markdown.
+//!
+//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code. A
+//! [`Verdict`] says which checks have killed (detected) one mutant. A [`Bug`] is a stored trace of
+//! a fault: the mutant should have `followed` it to the end, and the unmutated code should have
+//! `parted` from it.
 
 use std::fmt::Write as _;
 
@@ -69,7 +74,8 @@ impl Figures {
         let shown: Vec<&Bug> = bugs.iter().filter(|bug| bug.is_reproduced()).collect();
         // A bug is public if its fault cites an issue or a KIP. The other faults were derived from
         // the rules, or found by this project.
-        let is_ticket = |report: &str| ["KAFKA-", "KIP-", "#"].iter().any(|of| report.contains(of));
+        let is_ticket =
+            |report: &str| ["KAFKA-", "KIP-", "#"].iter().any(|prefix| report.contains(prefix));
         let is_public =
             |bug: &&&Bug| bug.faults.first().is_some_and(|fault| is_ticket(fault.info().report));
         Self {
@@ -190,6 +196,7 @@ pub fn markdown(verdicts: &[Verdict], bugs: &[Bug], corpus: &Corpus) -> String {
     let reason = |bug: &'_ Bug| reasons::of_trace(&bug.trace).unwrap_or("-");
     let missed = bugs.iter().filter(|bug| !bug.is_reproduced());
     add_table("Not reproduced:", "trace", &mut missed.map(|bug| (bug.trace.as_str(), reason(bug))));
+
     let names = verdicts
         .iter()
         .filter(|verdict| verdict.survives())

@@ -1,5 +1,10 @@
 //! User-supplied brokers as a system under test: turns each action into inputs, and compares the
 //! result with the model.
+//!
+//! The model supplies the controller and the network. A step of the model has an `Outcome`, whose
+//! `row` is the state after it. A broker's *view* is its state in the trace format, and the fields
+//! that it has *not kept* are left out of the comparison. The model discards *stale* messages,
+//! which must have no effect on a broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +28,7 @@ use crate::nearest::{self, NearestStep};
 /// The brokers under test, in order of id.
 #[derive(Clone)]
 pub struct Brokers<B> {
-    all: Vec<B>,
+    by_id: Vec<B>,
     /// The paths of the fields that are not compared.
     not_kept: Arc<[&'static str]>,
 }
@@ -72,7 +77,7 @@ pub struct ReplayedStep<'s, B> {
 
 impl<B: Broker> Brokers<B> {
     pub fn new(brokers: Node, make: impl Fn(Node) -> B) -> Self {
-        Self { all: (1..=brokers).map(make).collect(), not_kept: B::NOT_KEPT.into() }
+        Self { by_id: (1..=brokers).map(make).collect(), not_kept: B::NOT_KEPT.into() }
     }
 
     /// Replaces [`Broker::NOT_KEPT`], for a broker that tells its fields only at run time.
@@ -101,11 +106,11 @@ impl<B: Broker> Brokers<B> {
     }
 
     pub fn views(&self) -> Vec<BrokerView> {
-        self.all.iter().map(Broker::view).collect()
+        self.by_id.iter().map(Broker::view).collect()
     }
 
     pub fn consumers(&self) -> Vec<Option<ConsumerOffsets>> {
-        self.all.iter().map(Broker::consumers).collect()
+        self.by_id.iter().map(Broker::consumers).collect()
     }
 
     fn dispatch(
@@ -115,7 +120,7 @@ impl<B: Broker> Brokers<B> {
         output: &mut Output,
     ) -> Result<(), NotSupported> {
         output.from = to;
-        self.all[usize::from(to) - 1].take(input, output)
+        self.by_id[usize::from(to) - 1].take(input, output)
     }
 
     /// Takes the step that leads the model from `before` to `outcome`, and compares.
@@ -163,7 +168,7 @@ impl<B: Broker> Brokers<B> {
         skipped: &mut SkippedChecks,
     ) -> Vec<NodeDifference> {
         let mut differences = Vec::new();
-        for (id, broker) in (1..).zip(&self.all) {
+        for (id, broker) in (1..).zip(&self.by_id) {
             compare_field("", id, row.broker(id), &broker.view(), &mut differences);
         }
         differences.retain(|row| {
@@ -185,7 +190,7 @@ impl<B: Broker> Brokers<B> {
         skipped: &mut SkippedChecks,
         differences: &mut Vec<NodeDifference>,
     ) {
-        for (id, broker) in (1..).zip(&self.all).filter(|(id, _)| model.leads(*id).is_some()) {
+        for (id, broker) in (1..).zip(&self.by_id).filter(|(id, _)| model.leads(*id).is_some()) {
             let expected =
                 ConsumerOffsets { readable: model.readable(id), end: model.told_end(id) };
             match broker.consumers() {
@@ -226,7 +231,7 @@ impl<B: Broker> Brokers<B> {
         let mut output = Output::of(to);
         copy.dispatch(to, Input::Message(from, message), &mut output)?;
         let index = usize::from(to) - 1;
-        if copy.all[index].view() == self.all[index].view() {
+        if copy.by_id[index].view() == self.by_id[index].view() {
             Ok(output.sent)
         } else {
             Err(acts_on_stale(envelope, "changes"))
@@ -296,7 +301,7 @@ impl<B: Broker> Brokers<B> {
         system.enabled(&before, &mut enabled);
         let distance = |outcome: &Outcome<'_>| {
             let views = (1..)
-                .zip(&brokers.all)
+                .zip(&brokers.by_id)
                 .map(|(id, broker)| diff(outcome.row.broker(id), &broker.view()));
             let kept = |field: &str| !self.not_kept.iter().any(|outer| is_under(field, outer));
             Some(views.flatten().filter(|row| kept(&row.field)).count())
@@ -311,7 +316,7 @@ impl<B: Broker> SystemUnderTest for Brokers<B> {
     type Tally = SkippedChecks;
 
     fn fingerprint(&self, _: FingerprintScope) -> u64 {
-        fingerprint(&self.all)
+        fingerprint(&self.by_id)
     }
 
     fn step(
@@ -338,9 +343,10 @@ fn inputs<'a>(
     action: Action,
     after: &State<'_>,
 ) -> Option<Vec<(Node, Input<'a>)>> {
+    // `to_one` and `to_all` address an input to one broker, or to every running one.
     let delivered = |from, to, on, kind| delivered(before, (from, to, on, kind));
-    let one = |broker, input| Some(vec![(broker, input)]);
-    let all = |input| {
+    let to_one = |broker, input| Some(vec![(broker, input)]);
+    let to_all = |input| {
         let up = (1..).take(after.actors() - 2).filter(|n| before.is_reachable(*n));
         Some(up.map(|n| (n, input)).collect())
     };
@@ -348,7 +354,7 @@ fn inputs<'a>(
         Known::Produce { broker, acks } => {
             // The first values belong to the idempotent producer, if there is one beside this one.
             let batches = if bounds.has_two_producers() { bounds.records } else { 0 };
-            one(broker, Input::Produce { value: batches + before.client().produced + 1, acks })
+            to_one(broker, Input::Produce { value: batches + before.client().produced + 1, acks })
         }
         Known::DeliverFetch { from, to, connection } => {
             delivered(from, to, connection, Kind::Fetch)
@@ -361,27 +367,27 @@ fn inputs<'a>(
         }
         Known::ApplyMetadata { broker, records } => {
             let newest = network::unread(before, broker).nth(usize::from(records) - 1)?;
-            one(broker, Input::Metadata(network::image_of(newest)))
+            to_one(broker, Input::Metadata(network::image_of(newest)))
         }
-        Known::Verdict { broker } => one(broker, Input::AnswerProduces),
-        Known::TimeOut { broker } => one(broker, Input::TimeOut),
-        Known::LagCheck { broker } | Known::Tick { broker } => one(broker, Input::CheckLag),
-        Known::Resend { broker } => one(broker, Input::Resend),
+        Known::Verdict { broker } => to_one(broker, Input::AnswerProduces),
+        Known::TimeOut { broker } => to_one(broker, Input::TimeOut),
+        Known::LagCheck { broker } | Known::Tick { broker } => to_one(broker, Input::CheckLag),
+        Known::Resend { broker } => to_one(broker, Input::Resend),
         Known::Reset { one, other } => {
             let ends = [(one, other), (other, one)].into_iter().filter(|(me, _)| *me != CONTROLLER);
             Some(ends.map(|(me, from)| (me, Input::Disconnected { from })).collect())
         }
-        Known::DeleteRecords { broker, to } => one(broker, Input::DeleteRecords { to }),
-        Known::Checkpoint { broker } => one(broker, Input::Checkpoint),
-        Known::Flush { broker } => one(broker, Input::Flush),
-        Known::ClockJump => all(Input::ClockJump),
-        Known::ClockSetback => all(Input::ClockSetback),
-        Known::Crash { broker } => one(broker, Input::Crash),
-        Known::PowerLoss { broker, keep } => one(broker, Input::PowerLoss { keep }),
-        Known::Stop { broker } => one(broker, Input::Stop),
+        Known::DeleteRecords { broker, to } => to_one(broker, Input::DeleteRecords { to }),
+        Known::Checkpoint { broker } => to_one(broker, Input::Checkpoint),
+        Known::Flush { broker } => to_one(broker, Input::Flush),
+        Known::ClockJump => to_all(Input::ClockJump),
+        Known::ClockSetback => to_all(Input::ClockSetback),
+        Known::Crash { broker } => to_one(broker, Input::Crash),
+        Known::PowerLoss { broker, keep } => to_one(broker, Input::PowerLoss { keep }),
+        Known::Stop { broker } => to_one(broker, Input::Stop),
         Known::Restart { broker } => {
             let broker_epoch = after.controller().image.registered(broker).epoch;
-            one(broker, Input::Restart { broker_epoch })
+            to_one(broker, Input::Restart { broker_epoch })
         }
         Known::DeliverAlterPartition { .. }
         | Known::Fence { .. }

@@ -1,5 +1,9 @@
 //! Explains a difference: finds the known bug that the brokers have, and a property that they
 //! violate because of it.
+//!
+//! The brokers are a user's own, and have differed from the correct model. A *fault* is a known
+//! bug, as a broken rule of the model. Each is tried in turn, until the faulty model behaves as the
+//! brokers do. `fresh` brokers have taken no input yet.
 
 use std::fmt;
 use std::sync::Arc;
@@ -65,7 +69,7 @@ pub fn find_known_bug<B: Broker>(
     path: &[Action],
     threads: usize,
 ) -> Option<KnownBug> {
-    let mut first = None;
+    let mut best = None;
     for (name, what, protocol) in known_bugs(&correct.protocol) {
         let system = Arc::new(System::new(protocol, correct.bounds.clone()));
         let agreement = agreement_along(fresh, &system, path);
@@ -76,16 +80,16 @@ pub fn find_known_bug<B: Broker>(
         let Ok(brokers) = fresh.started(&system) else { continue };
         let (summary, differs) = walk_with(&system, brokers, threads, |_, _| ());
         let everywhere = differs.is_none() && summary.not_supported.is_empty();
-        let is_first_on_path = first.is_none() && agreement == Agreement::WholePath;
+        let is_first_on_path = best.is_none() && agreement == Agreement::WholePath;
         if everywhere || is_first_on_path {
-            first = Some((KnownBug { name, what, everywhere, loss: None }, system));
+            best = Some((KnownBug { name, what, everywhere, loss: None }, system));
         }
         if everywhere {
             break;
         }
     }
 
-    let (bug, system) = first?;
+    let (bug, system) = best?;
     Some(KnownBug { loss: find_violation(fresh, &system, threads), ..bug })
 }
 

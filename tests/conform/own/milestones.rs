@@ -1,4 +1,8 @@
 //! The steps that make up replication. A replica that declines them has not been checked.
+//!
+//! A replica in another program may *decline* an input that it does not implement, which ends the
+//! replay of that trace. These milestones show whether the replays still got far enough to mean
+//! something.
 
 use std::collections::BTreeMap;
 
@@ -44,6 +48,8 @@ pub fn along(system: &System, path: &[Action]) -> BTreeMap<Milestone, usize> {
     milestones
 }
 
+/// The milestone that the last step of `path` reaches, if any. That step leads from `before` to the
+/// state `outcome.row`.
 fn of_last_step(
     system: &System,
     path: &[Action],
@@ -56,6 +62,7 @@ fn of_last_step(
         let has_it = |broker: &u8| before.broker(*broker).log.contains(record);
         (1..=system.bounds.brokers).filter(has_it).count() > 1
     };
+
     match *path.last()? {
         Action::DeliverFetchAnswer { to, .. } => {
             let (old, new) = views(to);

@@ -3,6 +3,9 @@
 //!
 //! The program holds one state for each broker, and cannot copy it. So a [`Remote`] is a list of
 //! inputs, and the program is reset and given that list whenever it has last taken another.
+//!
+//! A *view* is a broker's state in the trace format. The program says in its greeting which fields
+//! of the view it *keeps*, and only those are compared with the model.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -171,16 +174,19 @@ impl Program {
             };
         }
 
+        // A field of the role is skipped if the current role has no such field.
         for field in &self.keeps {
-            let (slot, value) = match field.strip_prefix("role.") {
-                Some(part) if view["role"].get(part).is_none() => continue,
-                Some(part) => (&mut view["role"][part], reported["role"].get(part)),
+            let (target, value) = match field.strip_prefix("role.") {
+                Some(role_field) if view["role"].get(role_field).is_none() => continue,
+                Some(role_field) => {
+                    (&mut view["role"][role_field], reported["role"].get(role_field))
+                }
                 None => (&mut view[field], reported.get(field)),
             };
             let Some(value) = value else {
                 return Err(self.pipe.error(&format!("keeps `{field}`, but its view lacks that")));
             };
-            *slot = value.clone();
+            *target = value.clone();
         }
 
         serde_json::from_value(view).map_err(|error| {

@@ -2,6 +2,11 @@
 //!
 //! A trace supplies only its bounds and its actions. What must happen comes from a protocol, so
 //! the trace of a fault leads a correct replica through the situation in which that fault shows.
+//!
+//! The replica may *decline* an input that it does not implement, which ends that replay. A
+//! *milestone* is a step that any check of replication must reach, such as a commit. A known bug
+//! *explains* a difference if the model with that bug agrees with the replica in the differing
+//! step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,8 +117,8 @@ impl Summary {
     }
 }
 
-/// An error is one line about a program that breaks the protocol. `name` names a trace by its
-/// index.
+/// Replays every trace on the replica that `command` starts, and explains the differences. An error
+/// is one line about a program that breaks the protocol. `name` names a trace by its index.
 pub fn replay_all(
     command: &str,
     protocol: &Protocol,
@@ -121,16 +126,16 @@ pub fn replay_all(
     name: impl Fn(usize) -> String,
 ) -> Result<Summary, String> {
     let program = Shared::start(command)?;
-    let replays = traces.iter().enumerate().map(|(at, trace)| {
-        replay(&program, protocol, trace).map_err(|error| format!("{}: {error}", name(at)))
+    let replays = traces.iter().enumerate().map(|(index, trace)| {
+        replay(&program, protocol, trace).map_err(|error| format!("{}: {error}", name(index)))
     });
     let replays = replays.collect::<Result<Vec<_>, _>>()?;
 
     let mut differing: Vec<usize> = (0..traces.len()).collect();
-    differing.retain(|at| replays[*at].ending == Ending::Differs);
-    differing.sort_by_key(|at| replays[*at].steps);
-    let is_explained = |faulty: &Protocol, at: usize| {
-        gets_past(&program, protocol, faulty, &traces[at], replays[at].steps)
+    differing.retain(|index| replays[*index].ending == Ending::Differs);
+    differing.sort_by_key(|index| replays[*index].steps);
+    let is_explained = |faulty: &Protocol, index: usize| {
+        gets_past(&program, protocol, faulty, &traces[index], replays[index].steps)
     };
     let suspect = suspect(protocol, &differing, is_explained)?;
 
@@ -140,7 +145,9 @@ pub fn replay_all(
         None => &differing,
     };
     let difference = match candidates.first() {
-        Some(&at) => Some((at, difference(&program, protocol, &traces[at], &replays[at])?)),
+        Some(&index) => {
+            Some((index, difference(&program, protocol, &traces[index], &replays[index])?))
+        }
         None => None,
     };
 
@@ -159,11 +166,11 @@ fn violation(
         return None;
     }
     let mut found = Vec::new();
-    for (at, (trace, replayed)) in traces.iter().zip(replays).enumerate() {
+    for (index, (trace, replayed)) in traces.iter().zip(replays).enumerate() {
         let usual = violated(&Protocol::plain(), trace, trace.steps.len());
         for property in violated(protocol, trace, replayed.steps) {
             if !usual.contains(&property) {
-                found.push((at, property));
+                found.push((index, property));
             }
         }
     }
@@ -267,9 +274,9 @@ fn suspect(
 ) -> Result<Option<Suspect>, String> {
     let explained = |protocol: &Protocol, traces: &[usize]| -> Result<Vec<usize>, String> {
         let mut explained = Vec::new();
-        for &at in traces {
-            if is_explained(protocol, at)? {
-                explained.push(at);
+        for &index in traces {
+            if is_explained(protocol, index)? {
+                explained.push(index);
             }
         }
         Ok(explained)

@@ -115,5 +115,6 @@ const REASONS: &[(&[&str], &str)] = &[
 
 /// Why a mutant in this function can survive.
 pub fn of(function: &str) -> Option<&'static str> {
-    REASONS.iter().find(|row| row.0.contains(&function)).map(|row| row.1)
+    let (_, reason) = REASONS.iter().find(|(functions, _)| functions.contains(&function))?;
+    Some(reason)
 }

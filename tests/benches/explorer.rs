@@ -1,5 +1,9 @@
 //! The latency of the Explorer, in the profile of `cargo run`: `cargo bench -p klog-conform --bench
 //! explorer --profile dev`.
+//!
+//! The Explorer is the browser view of the model. A *story* is a stored path that it shows step by
+//! step, and in *free play* the page takes steps by itself. A *line* is one rule that a user types
+//! to change the protocol. Each latency is printed with its target.
 
 #[path = "../workspace/browser/long_path.rs"]
 mod long_path;
@@ -26,7 +30,9 @@ use long_path::Page;
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
+/// The target for rendering the page after one step.
 const STEP: Duration = Duration::from_millis(50);
+/// The target for deciding whether a typed rule loses a record.
 const VERDICT: Duration = Duration::from_secs(2);
 
 /// A losing line for each of the rules that the page's menu lists first.
@@ -75,15 +81,18 @@ fn render(models: &Models, query: &Query) -> (PageState, Duration) {
 fn steps_of_stories(models: &Models) -> Duration {
     let mut slowest = Duration::ZERO;
     for story in models.stories() {
-        let query = |at| Query { of: Some(story.name.clone()), at: Some(at), ..Query::default() };
-        render(models, &query(0));
-        for at in 1..=story.path.len() {
-            slowest = slowest.max(render(models, &query(at)).1);
+        let query_at =
+            |step| Query { of: Some(story.name.clone()), at: Some(step), ..Query::default() };
+        render(models, &query_at(0));
+        for step in 1..=story.path.len() {
+            let (_, taken) = render(models, &query_at(step));
+            slowest = slowest.max(taken);
         }
     }
     slowest
 }
 
+/// Lets the page extend its own path until that stops growing, and returns the slowest render.
 fn steps_of_free_play(models: &Models) -> Duration {
     let mut slowest = Duration::ZERO;
     let mut path = Vec::new();
@@ -108,10 +117,10 @@ fn steps_of_free_play(models: &Models) -> Duration {
 fn verdict(line: &str) -> Duration {
     let protocol = names::protocol(&format!("plain-isr+({line})")).expect("a line");
     let scope = names::scenario(question::SCENARIO).expect("a scenario").scope();
-    let own = Stage::named(question::SCENARIO, scope);
+    let first_stage = Stage::named(question::SCENARIO, scope);
 
     time(|| {
-        let verdict = judge(&protocol, Some(own), &Arc::default());
+        let verdict = judge(&protocol, Some(first_stage), &Arc::default());
         assert!(matches!(verdict, Verdict::Fails(_)), "{line} passes");
     })
 }

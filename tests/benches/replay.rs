@@ -26,11 +26,11 @@ const TARGET: f64 = 100_000.0;
 const ROUNDS: usize = 100;
 
 fn replay_all(traces: &[Trace]) -> usize {
-    let steps = |trace| {
+    let replayed_steps = |trace| {
         let result = replay::<MemDisk>(black_box(trace), StaleCheck::Once);
         result.expect("every committed trace replays").steps
     };
-    traces.iter().map(steps).sum()
+    traces.iter().map(replayed_steps).sum()
 }
 
 fn main() {
@@ -39,12 +39,12 @@ fn main() {
     let traces: Vec<Trace> = paths.iter().map(|path| files::read(path).expect("a trace")).collect();
     let steps = replay_all(&traces);
 
-    let round = |_| {
+    let time_round = |_| {
         let began = Instant::now();
         black_box(replay_all(&traces));
         began.elapsed()
     };
-    let fastest = (0..ROUNDS).map(round).min().expect("a round");
+    let fastest = (0..ROUNDS).map(time_round).min().expect("a round");
     let rate = f64::from(u32::try_from(steps).expect("few steps")) / fastest.as_secs_f64();
     let verdict = if rate >= TARGET { "reached" } else { "MISSED" };
     println!(

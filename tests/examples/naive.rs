@@ -8,6 +8,13 @@ use klog_trace::open::bounds::Bounds;
 use klog_trace::open::view::{DelayedProduce, Role};
 use klog_trace::open::{Acks, BrokerView, ClientResponse, EpochStart, Image, Message, Record};
 
+// Kafka's error codes.
+const NONE: i16 = 0;
+const OFFSET_OUT_OF_RANGE: i16 = 1;
+const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+const FENCED_LEADER_EPOCH: i16 = 74;
+const UNKNOWN_LEADER_EPOCH: i16 = 75;
+
 /// A broker that stores its state as a [`BrokerView`], which saves a conversion.
 #[derive(Clone, Hash)]
 struct Naive {
@@ -24,13 +31,18 @@ impl Broker for Naive {
         match input {
             Input::Metadata(image) => self.on_metadata(image, output),
             Input::Produce { value, acks: Acks::All } => {
-                let (epoch, offset) = (self.state.role.epoch().unwrap_or(0), self.leo());
+                let epoch = self.state.role.epoch().unwrap_or(0);
+                let offset = self.leo();
                 self.state.log.push(Record { epoch, value });
                 self.state.waiting.push(DelayedProduce { offset, value, epoch });
             }
-            Input::AnswerProduces => self.complete(0, self.state.hw, output),
-            Input::Message(from, m @ Message::Fetch { .. }) => output.send(from, self.on_fetch(m)),
-            Input::Message(_, m @ Message::FetchAnswer { .. }) => self.on_response(m, output),
+            Input::AnswerProduces => self.complete(NONE, self.state.hw, output),
+            Input::Message(from, fetch @ Message::Fetch { .. }) => {
+                output.send(from, self.on_fetch(fetch));
+            }
+            Input::Message(_, response @ Message::FetchAnswer { .. }) => {
+                self.on_response(response, output);
+            }
             _ => return Err(NotSupported),
         }
         Ok(())
@@ -48,20 +60,27 @@ impl Naive {
 
     /// The latest epoch in this log that is not above `epoch`, and its end offset.
     fn epoch_end(&self, epoch: u8) -> EpochStart {
-        let known = self.state.epochs.iter().rfind(|e| e.epoch <= epoch);
-        let next = self.state.epochs.iter().find(|e| e.epoch > epoch);
+        let known = self.state.epochs.iter().rfind(|start| start.epoch <= epoch);
+        let next = self.state.epochs.iter().find(|start| start.epoch > epoch);
         let offset = next.map_or(self.leo(), |next| next.offset);
         EpochStart { epoch: known.map_or(epoch, |known| known.epoch), offset }
     }
 
     fn on_metadata(&mut self, image: &Image, output: &mut Output) {
-        self.complete(6, u8::MAX, output);
+        self.complete(NOT_LEADER_OR_FOLLOWER, u8::MAX, output);
         self.state.partition_epoch = image.partition_epoch;
-        let (epoch, epoch_start, isr) = (image.leader_epoch, self.leo(), image.isr.clone());
+
+        let epoch = image.leader_epoch;
         if image.leader == Some(self.me) {
-            let (min_isr, pending, followers, known) = (image.min_isr, None, vec![], vec![]);
-            self.state.role =
-                Role::Leader { epoch, epoch_start, isr, pending, followers, min_isr, known };
+            self.state.role = Role::Leader {
+                epoch,
+                epoch_start: self.leo(),
+                isr: image.isr.clone(),
+                pending: None,
+                followers: Vec::new(),
+                min_isr: image.min_isr,
+                known: Vec::new(),
+            };
             self.start_epoch(epoch);
         } else {
             self.state.role = Role::Follower { epoch, leader: image.leader, truncating: false };
@@ -89,9 +108,8 @@ impl Naive {
 
     /// Completes the delayed produces below this offset.
     fn complete(&mut self, error: i16, below: u8, output: &mut Output) {
-        for DelayedProduce { offset, value, .. } in
-            self.state.waiting.extract_if(.., |w| w.offset < below)
-        {
+        let completed = self.state.waiting.extract_if(.., |produce| produce.offset < below);
+        for DelayedProduce { offset, value, .. } in completed {
             output.answer(ClientResponse { value, error, offset: Some(offset) });
         }
     }
@@ -99,29 +117,58 @@ impl Naive {
     fn fetch(&self, output: &mut Output) {
         let Role::Follower { epoch, leader: Some(leader), .. } = self.state.role else { return };
         let last_epoch = self.state.epochs.last().map(|last| last.epoch);
-        let (offset, broker_epoch, log_start) = (self.leo(), self.state.broker_epoch, 0);
-        output.send(leader, Message::Fetch { epoch, offset, last_epoch, broker_epoch, log_start });
+        let offset = self.leo();
+        let broker_epoch = self.state.broker_epoch;
+        let fetch = Message::Fetch { epoch, offset, last_epoch, broker_epoch, log_start: 0 };
+        output.send(leader, fetch);
     }
 
     /// Responds to a fetch. With two brokers, whatever the follower has is committed.
     fn on_fetch(&mut self, fetch: &Message) -> Message {
         let &Message::Fetch { epoch, offset, last_epoch, .. } = fetch else { unreachable!() };
-        let end = last_epoch.filter(|_| self.repaired).map(|last| self.epoch_end(last));
-        let diverges = end.filter(|end| end.offset < offset || Some(end.epoch) < last_epoch);
-        let (error, diverging) = match self.state.role.epoch() {
-            mine if mine > Some(epoch) => (74, None),
-            mine if mine < Some(epoch) => (75, None),
-            _ => (i16::from(diverges.is_none() && offset > self.leo()), diverges),
+        let own_epoch = self.state.role.epoch();
+        let (error, diverging) = if own_epoch > Some(epoch) {
+            (FENCED_LEADER_EPOCH, None)
+        } else if own_epoch < Some(epoch) {
+            (UNKNOWN_LEADER_EPOCH, None)
+        } else if let Some(end) = self.divergence(offset, last_epoch) {
+            (NONE, Some(end))
+        } else if offset > self.leo() {
+            (OFFSET_OUT_OF_RANGE, None)
+        } else {
+            (NONE, None)
         };
-        let is_ok = error == 0 && diverging.is_none();
-        self.state.hw = self.state.hw.max(if is_ok { offset } else { 0 });
-        let records =
-            self.state.log.iter().skip(offset.into()).filter(|_| is_ok).copied().collect();
-        let (of_epoch, of_offset, log_start) = (epoch, offset, 0);
-        let hw = if error == 0 { self.state.hw } else { 0 };
-        Message::FetchAnswer { of_epoch, of_offset, error, hw, log_start, records, diverging }
+
+        let mut records = Vec::new();
+        if error == NONE && diverging.is_none() {
+            self.state.hw = self.state.hw.max(offset);
+            records.extend(&self.state.log[offset.into()..]);
+        }
+
+        let hw = if error == NONE { self.state.hw } else { 0 };
+        Message::FetchAnswer {
+            of_epoch: epoch,
+            of_offset: offset,
+            error,
+            hw,
+            log_start: 0,
+            records,
+            diverging,
+        }
     }
 
+    /// Where the follower's last epoch ends in this log, if the follower's log diverges from it.
+    /// Only the repaired broker checks that.
+    fn divergence(&self, fetch_offset: u8, last_epoch: Option<u8>) -> Option<EpochStart> {
+        if !self.repaired {
+            return None;
+        }
+        let last_epoch = last_epoch?;
+        let end = self.epoch_end(last_epoch);
+        (end.offset < fetch_offset || end.epoch < last_epoch).then_some(end)
+    }
+
+    /// Truncates or appends, and fetches again. A response to an outdated fetch is ignored.
     fn on_response(&mut self, response: &Message, output: &mut Output) {
         if let Message::FetchAnswer { of_epoch, of_offset, hw, records, diverging, .. } = response
             && (self.state.role.epoch(), self.leo()) == (Some(*of_epoch), *of_offset)

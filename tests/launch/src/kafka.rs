@@ -54,6 +54,7 @@ pub fn class_path(release: Option<&str>, profile: Option<&str>) -> Result<OsStri
         .map_err(|error| format!("{}: {error}; move the checkout", build_dir().display()))
 }
 
+/// Compiles the project, unless the stamp file shows that the last build had the same sources.
 fn compile() -> Result<(), String> {
     let project = checkout().join(PROJECT);
     let sources = concat_files(&project.join("src"))
@@ -65,9 +66,11 @@ fn compile() -> Result<(), String> {
     if fs::read_to_string(&stamp).is_ok_and(|built| built == sources) {
         return Ok(());
     }
+
     // A failed build leaves no usable classes, and a changed `pom.xml` may name other jars.
     let _ = fs::remove_file(&stamp);
     let _ = fs::remove_dir_all(lists_of_jars());
+
     let notice = format!("Building {PROJECT} with Maven; the first build downloads Kafka.");
     let _ = writeln!(io::stderr(), "{notice}");
     let task = format!("compile {PROJECT}");
@@ -76,6 +79,7 @@ fn compile() -> Result<(), String> {
     fs::write(&stamp, sources).map_err(|error| unwritable(&error))
 }
 
+/// The jars of a release and a profile. Maven fetches them once, and lists their paths in a file.
 fn jars(release: Option<&str>, profile: Option<&str>) -> Result<Vec<PathBuf>, String> {
     let name = format!("{}-{}", profile.unwrap_or("stock"), release.unwrap_or("default"));
     let list = lists_of_jars().join(name);
@@ -86,6 +90,7 @@ fn jars(release: Option<&str>, profile: Option<&str>) -> Result<Vec<PathBuf>, St
     if let Some(jars) = listed() {
         return Ok(jars);
     }
+
     let mut fetch = maven::command(&checkout().join(PROJECT), "dependency:build-classpath");
     fetch.arg("-P-internals").args(profile.map(|profile| format!("-P{profile}")));
     fetch.args(release.map(|release| format!("-Dkafka.version={release}")));

@@ -1,4 +1,10 @@
 //! The process logs of real brokers, and `conform accept` on them.
+//!
+//! Each broker process can write a *process log* of its replicas' and its controller's steps. The
+//! writer is called `Witness`. A log is named `broker-ID.N.jsonl`, where N counts that broker's
+//! processes. The *judge* (`conform accept`) reads all logs of a run, and checks that the model
+//! allows every step. It exits with 17 if the model does not, and with 2 if the logs cannot be
+//! read.
 
 mod abuse;
 mod changes;
@@ -88,12 +94,13 @@ fn the_stored_run_is_accepted_however_an_editor_saves_it() {
 
 #[test]
 fn a_wrong_or_damaged_log_gets_one_line() {
+    // Changes the log `name`, and expects the exit code `code` and one line that contains `words`.
     let check = |name, code, words: &str, change: &dyn Fn(String) -> Option<Vec<u8>>| {
         let CommandResult { code: exit, err, out } = Sample::accept_with(name, change);
         assert!(exit == Some(code) && err.contains(words) && err.lines().count() == 1, "{err}");
         assert_eq!(serde_json::from_str::<Value>(&out).unwrap()["refused"][0]["what"], err.trim());
     };
-    let with = |old: &'static str, new: &'static str| {
+    let replacing = |old: &'static str, new: &'static str| {
         move |text: String| Some(text.replacen(old, new, 1).into_bytes())
     };
     // Broker 1 ran more than once, and broker 3 only once.
@@ -106,10 +113,10 @@ fn a_wrong_or_damaged_log_gets_one_line() {
         first,
         17,
         wrong,
-        &with("[0,2,0,0],\"followers\":[[2,2,", "[0,2,2,0],\"followers\":[[2,2,"),
+        &replacing("[0,2,0,0],\"followers\":[[2,2,", "[0,2,2,0],\"followers\":[[2,2,"),
     );
     let unsent = "broker-3.1.jsonl: line 5: broker 3: this message was not sent";
-    check(only, 17, unsent, &with("\"crcs\":[2", "\"crcs\":[1"));
+    check(only, 17, unsent, &replacing("\"crcs\":[2", "\"crcs\":[1"));
 
     check(first, 2, "line 1: the log is empty", &|_| Some(Vec::new()));
     check(first, 2, "the log has no end", &|text| {
@@ -117,19 +124,19 @@ fn a_wrong_or_damaged_log_gets_one_line() {
     });
     check(first, 2, "line 64: a line follows the end", &|text| Some(text.repeat(2).into_bytes()));
     check(first, 2, "not UTF-8 text", &|_| Some(vec![0xc3; 9]));
-    check(first, 2, "61 events, but this says 7", &with("\"events\":61", "\"events\":7"));
+    check(first, 2, "61 events, but this says 7", &replacing("\"events\":61", "\"events\":7"));
     check(
         first,
         2,
         "line 4: column 13: unknown field `or`",
-        &with("{\"step\":{\"of", "{\"step\":{\"or"),
+        &replacing("{\"step\":{\"of", "{\"step\":{\"or"),
     );
-    check(first, 2, "version 9 among", &with("\"version\":2", "\"version\":9"));
+    check(first, 2, "version 9 among", &replacing("\"version\":2", "\"version\":9"));
     check(first, 2, "incarnation 2 of broker 1, expected 1", &|_| None);
     check(only, 2, "broker 3 has no log", &|_| None);
     check(only, 2, "another cluster", &|text| {
-        let at = text.find("\"of\":[\"").unwrap() + 7;
-        Some(text.replace(&text[at..at + 4], "AAAA").into_bytes())
+        let topic_id = text.find("\"of\":[\"").unwrap() + 7;
+        Some(text.replace(&text[topic_id..topic_id + 4], "AAAA").into_bytes())
     });
 }
 

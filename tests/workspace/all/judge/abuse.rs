@@ -2,6 +2,10 @@
 //!
 //! The judge allows some kinds of step that the model lacks. In these tests the harness misuses
 //! such steps while driving correct replica and controller code. The judge must reject the runs.
+//!
+//! The harness is `Shell`, which plays the part of three broker processes and writes the logs that
+//! the judge reads. A test misuses a step only if `is_honest` is false, so each one also shows that
+//! the honest run is accepted.
 
 use klog::controller::{ControllerInput, LogReport, UncleanElection};
 use klog::replica::io::{AlterPartitionResponse, Effect, FetchRequest, Input};
@@ -9,7 +13,7 @@ use klog::types::{BrokerId, ErrorCode, Offset};
 use klog::witness::End;
 use klog_sim::judge::JudgeError;
 
-use super::shell::{BROKERS, LAG_MS, Response, Shell, change_crc};
+use super::shell::{ACKS_ALL, BROKERS, Disk, LAG_MS, Response, START_MS, Shell, change_crc};
 
 pub const LEADER: BrokerId = BROKERS[0];
 pub const FOLLOWER: BrokerId = BROKERS[1];
@@ -20,12 +24,13 @@ const NOT_SENT: &str = "was not sent, or arrives twice";
 fn busy() -> Shell {
     let mut shell = Shell::new();
     (0..2).for_each(|_| shell.commit(LEADER, &[FOLLOWER, THIRD]));
-    (0..2).for_each(|_| shell.produce(LEADER, -1, 1));
+    (0..2).for_each(|_| shell.produce(LEADER, ACKS_ALL, 1));
     shell
 }
 
 /// Checks that the judge accepts `run(shell, true)`, and rejects `run(shell, false)` with a message
 /// that contains `words`.
+/// Both runs start from the cluster of [`busy`].
 #[track_caller]
 pub fn only_honestly(words: &str, run: impl Fn(&mut Shell, bool)) {
     let verdict = |is_honest| {
@@ -110,6 +115,7 @@ fn a_consumer_gets_nothing_above_the_high_watermark() {
     });
 }
 
+/// A leader *parks* a fetch while it has nothing to send, and reads for it again later.
 #[test]
 fn a_parked_fetch_has_arrived_and_has_one_response() {
     only_honestly(NOT_SENT, |shell, is_honest| {
@@ -190,7 +196,7 @@ fn a_proposal_arrives_once_and_only_the_controller_responds() {
 fn a_produce_times_out_at_its_deadline() {
     only_honestly("RequestTimedOut", |shell, is_honest| {
         let leader = shell.broker(LEADER);
-        let now_ms = (1 << 40) + LAG_MS;
+        let now_ms = START_MS + LAG_MS;
         let mut effects = Vec::new();
         leader.replica.step(Input::ExpireProduces { now_ms }, &mut effects);
 
@@ -217,25 +223,29 @@ fn a_failed_replica_acknowledges_nothing() {
     });
 }
 
+/// A later step, such as a lag check, shows that the write before it was complete.
 #[test]
 fn a_crash_takes_only_the_last_write_and_a_power_loss_nothing_that_is_flushed() {
     only_honestly("recovers", |shell, is_honest| {
         shell.kill(LEADER, End::Crash);
-        shell.restart(LEADER, if is_honest { 1 } else { 2 }, Offset(0), false);
+        shell.restart(LEADER, if is_honest { 1 } else { 2 });
     });
     only_honestly("recovers", |shell, is_honest| {
         shell.step(LEADER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
         shell.kill(LEADER, if is_honest { End::PowerLoss } else { End::Crash });
-        shell.restart(LEADER, 1, Offset(0), false);
+        shell.restart(LEADER, 1);
     });
     only_honestly("recovers", |shell, is_honest| {
         shell.step(LEADER, Input::Flushed { upto: Offset(1) }, &[]);
         shell.kill(LEADER, End::PowerLoss);
-        shell.restart(LEADER, if is_honest { 3 } else { 4 }, Offset(0), false);
+        shell.restart(LEADER, if is_honest { 3 } else { 4 });
     });
     only_honestly("recovers", |shell, is_honest| {
         shell.kill(LEADER, End::Crash);
-        shell.restart(LEADER, 0, Offset(if is_honest { 2 } else { 3 }), false);
+        shell.restart_from(
+            LEADER,
+            Disk { lost: 0, hw: Offset(if is_honest { 2 } else { 3 }), has_marker: false },
+        );
     });
 }
 
@@ -251,7 +261,7 @@ fn a_truncation_is_undone_only_by_a_crash_in_its_step() {
         }
         shell.kill(LEADER, End::Crash);
         shell.broker(LEADER).batches = batches;
-        shell.restart(LEADER, 0, Offset(0), false);
+        shell.restart(LEADER, 0);
     });
 }
 
@@ -265,7 +275,7 @@ fn a_crash_may_come_between_the_writes_of_one_step() {
             shell.step(FOLLOWER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
         }
         shell.kill(FOLLOWER, End::Crash);
-        shell.restart(FOLLOWER, 0, Offset(0), false);
+        shell.restart(FOLLOWER, 0);
     });
 
     // The follower restarts its log at offset 4, because the leader's log start (5) is inside the
@@ -282,7 +292,7 @@ fn a_crash_may_come_between_the_writes_of_one_step() {
             }
             shell.kill(THIRD, End::Crash);
             shell.broker(THIRD).start = Offset(4);
-            shell.restart(THIRD, lost, Offset(0), false);
+            shell.restart(THIRD, lost);
         });
     }
 }
@@ -302,7 +312,10 @@ fn a_replica_stays_eligible_only_with_all_that_was_acknowledged() {
     only_honestly("registered as intact", |shell, is_honest| {
         shell.announce(ControllerInput::SessionExpired { broker: THIRD });
         shell.kill(LEADER, End::PowerLoss);
-        shell.restart(LEADER, if is_honest { 2 } else { 3 }, Offset(0), true);
+        shell.restart_from(
+            LEADER,
+            Disk { lost: if is_honest { 2 } else { 3 }, hw: Offset(0), has_marker: true },
+        );
     });
 }
 
@@ -320,18 +333,20 @@ fn a_damaged_log_goes_only_while_its_replica_does_not_run() {
 
 #[test]
 fn a_report_is_true_and_the_logs_decide() {
-    for (words, lies) in [("reports", true), ("has the controller", false)] {
+    // Either a replica misreports its log, or the controller does not elect by logs although the
+    // process logs say so.
+    for (words, is_report_false) in [("reports", true), ("has the controller", false)] {
         only_honestly(words, |shell, is_honest| {
-            shell.recover_by_logs(is_honest || lies);
+            shell.recover_by_logs(is_honest || is_report_false);
 
             for broker in BROKERS {
                 shell.kill(broker, End::PowerLoss);
-                shell.restart(broker, 1, Offset(0), false);
+                shell.restart(broker, 1);
             }
             for broker in BROKERS {
                 shell.announce(ControllerInput::Unfence { broker, epoch: shell.epoch(broker) });
                 if let Some(mut report) = LogReport::of(&shell.broker(broker).replica) {
-                    if lies && !is_honest {
+                    if is_report_false && !is_honest {
                         report.leo.0 += 1;
                     }
                     shell.report(report);

@@ -1,5 +1,8 @@
 //! Negative controls for `conform accept`. The tests corrupt the stored process logs of a real run,
 //! one change at a time.
+//!
+//! Each change that the judge (`conform accept`) does not notice must have a reason in [`PASSING`]
+//! or [`DISPENSABLE`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -35,17 +38,17 @@ fn kind(line: &Value) -> String {
 }
 
 /// Collects the JSON pointer of each scalar, with a wrong value for it. Skips unknown strings.
-fn fields(value: &Value, pointer: &str, all: &mut Vec<(String, Value)>) {
-    let other = match value {
+fn collect_wrong_values(value: &Value, pointer: &str, found: &mut Vec<(String, Value)>) {
+    let wrong = match value {
         Value::Object(members) => {
             for (key, member) in members {
-                fields(member, &format!("{pointer}/{key}"), all);
+                collect_wrong_values(member, &format!("{pointer}/{key}"), found);
             }
             return;
         }
         Value::Array(items) => {
             for (index, item) in items.iter().enumerate() {
-                fields(item, &format!("{pointer}/{index}"), all);
+                collect_wrong_values(item, &format!("{pointer}/{index}"), found);
             }
             return;
         }
@@ -66,7 +69,7 @@ fn fields(value: &Value, pointer: &str, all: &mut Vec<(String, Value)>) {
             _ => return,
         }),
     };
-    all.push((pointer.to_owned(), other));
+    found.push((pointer.to_owned(), wrong));
 }
 
 impl Sample {
@@ -101,11 +104,11 @@ fn each_kind_of_changed_field_is_refused_or_has_a_reason() {
     // For each field of each kind of line, this holds whether the judge accepted a wrong value.
     let mut tried = BTreeMap::new();
     for (name, lines) in &sample.logs {
-        for (at, text) in lines.iter().enumerate().skip(1) {
+        for (index, text) in lines.iter().enumerate().skip(1) {
             let line: Value = serde_json::from_str(text).unwrap();
-            let mut all = Vec::new();
-            fields(&line, "", &mut all);
-            for (pointer, other) in all {
+            let mut wrong_values = Vec::new();
+            collect_wrong_values(&line, "", &mut wrong_values);
+            for (pointer, wrong) in wrong_values {
                 // Remove the broker id from the key, so that each field of a registration is tried
                 // for only one broker.
                 let mut field = pointer.clone();
@@ -115,9 +118,9 @@ fn each_kind_of_changed_field_is_refused_or_has_a_reason() {
 
                 tried.entry(format!("{} {field}", kind(&line))).or_insert_with(|| {
                     let mut line = line.clone();
-                    *line.pointer_mut(&pointer).unwrap() = other;
+                    *line.pointer_mut(&pointer).unwrap() = wrong;
                     let mut lines = lines.clone();
-                    lines[at] = line.to_string();
+                    lines[index] = line.to_string();
                     passes(&sample, name, lines)
                 });
             }
@@ -172,22 +175,22 @@ fn a_missing_or_misplaced_event_is_refused_or_has_a_reason() {
     for (name, lines) in sample.logs.iter().take(2) {
         let values: Vec<Value> =
             lines.iter().map(|line| serde_json::from_str(line).unwrap()).collect();
-        for at in 1..lines.len() - 1 {
+        for index in 1..lines.len() - 1 {
             let mut dropped = lines.clone();
-            let text = dropped.remove(at);
-            let kind = kind(&values[at]);
+            let text = dropped.remove(index);
+            let kind = kind(&values[index]);
             let has_reason = DISPENSABLE.iter().any(|(prefix, _)| kind.starts_with(prefix));
             if has_effect(&text) || !has_reason {
-                assert!(!passes(&sample, name, dropped), "{name}: without line {}", at + 1);
+                assert!(!passes(&sample, name, dropped), "{name}: without line {}", index + 1);
             }
 
             let mut swapped = lines.clone();
-            swapped.swap(at, at + 1);
-            if let Some(earlier) = state(&values[at])
-                && let Some(later) = state(&values[at + 1])
+            swapped.swap(index, index + 1);
+            if let Some(earlier) = state(&values[index])
+                && let Some(later) = state(&values[index + 1])
                 && earlier != later
             {
-                assert!(!passes(&sample, name, swapped), "{name}: line {} and the next", at + 1);
+                assert!(!passes(&sample, name, swapped), "{name}: line {} and the next", index + 1);
             }
         }
     }
@@ -197,12 +200,12 @@ fn a_missing_or_misplaced_event_is_refused_or_has_a_reason() {
 fn a_step_of_the_controller_is_in_some_log() {
     let index =
         |text: &String| serde_json::from_str::<Value>(text).unwrap()["decided"]["index"].as_u64();
-    let all = Sample::new().logs;
-    let indexes: BTreeSet<u64> = all.values().flatten().filter_map(index).collect();
+    let logs = Sample::new().logs;
+    let indexes: BTreeSet<u64> = logs.values().flatten().filter_map(index).collect();
 
-    let passes = |missing: &&u64| {
+    let passes_without = |missing: &&u64| {
         let sample = Sample::new();
-        for (name, mut lines) in all.clone() {
+        for (name, mut lines) in logs.clone() {
             lines.retain(|line| index(line) != Some(**missing));
             sample.write(&name, lines);
         }
@@ -210,7 +213,7 @@ fn a_step_of_the_controller_is_in_some_log() {
     };
 
     // The controller's last few steps may be missing, because no broker has seen their results.
-    let first = indexes.iter().find(passes);
+    let first = indexes.iter().find(passes_without);
     assert!(
         indexes.len() > 10 && first.is_none_or(|first| indexes.range(first..).count() <= 3),
         "{first:?} {indexes:?}"

@@ -1,4 +1,8 @@
 //! The changes that `conform accept` allows a log cleaner to make in a compacted partition.
+//!
+//! The cleaner removes or rewrites committed batches, so a compacted log has gaps. It notes in the
+//! process log how far it has cleaned (`compacted`). `only_honestly` runs each test twice: the
+//! judge must accept the honest run, and reject the other with the given words.
 
 use klog::controller::ControllerInput;
 use klog::replica::io::Input;
@@ -18,6 +22,7 @@ fn two_epochs(shell: &mut Shell) {
     (0..2).for_each(|_| shell.commit(FOLLOWER, &[LEADER]));
 }
 
+/// Returns the base offset of each of the broker's batches.
 fn bases(shell: &mut Shell, id: BrokerId) -> Vec<u64> {
     shell.broker(id).batches.iter().map(|(batch, _)| batch.base.0).collect()
 }
@@ -60,7 +65,7 @@ fn a_follower_passes_on_only_the_gaps_that_it_has_copied() {
         shell.catch_up(THIRD);
 
         shell.kill(THIRD, End::Crash);
-        shell.restart(THIRD, 0, Offset(0), false);
+        shell.restart(THIRD, 0);
         shell.unfence(THIRD);
         shell.catch_up(THIRD);
 
@@ -122,6 +127,6 @@ fn a_cleaning_shows_that_the_last_write_is_complete_unless_it_has_failed() {
         }
         shell.broker(LEADER).watch().compacted(Offset(2));
         shell.kill(LEADER, End::Crash);
-        shell.restart(LEADER, 1, Offset(0), false);
+        shell.restart(LEADER, 1);
     });
 }

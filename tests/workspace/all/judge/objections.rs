@@ -1,4 +1,9 @@
 //! Altered disks, and replicas that object to their leader.
+//!
+//! A disk is *altered* if someone changes it behind the broker's back, as when a backup is
+//! restored. A replica *objects* when it has committed records that its leader lacks, and the
+//! controller then elects a leader by comparing the logs. `only_honestly` runs each test twice: the
+//! judge must accept the honest run, and reject the other with the given words.
 
 use klog::controller::{CheckInput, ControllerInput, LogReport};
 use klog::replica::io::Input;
@@ -6,15 +11,16 @@ use klog::types::{BrokerId, Epoch, Offset};
 use klog::witness::{End, Event};
 
 use super::abuse::{FOLLOWER, LEADER, THIRD, only_honestly};
-use super::shell::{BROKERS, Shell};
+use super::shell::{BROKERS, Disk, Shell};
 
 /// Restarts a broker as intact, without its last `lost` batches.
+/// The process log notes the alteration only if `says_so`.
 fn alter_disk(shell: &mut Shell, id: BrokerId, lost: usize, says_so: bool) {
     shell.kill(id, End::Crash);
     if says_so {
         shell.log_of(id).events.push(Event::DiskAltered);
     }
-    shell.restart(id, lost, Offset(0), true);
+    shell.restart_from(id, Disk { lost, hw: Offset(0), has_marker: true });
 }
 
 #[test]
@@ -25,7 +31,9 @@ fn flushed_records_vanish_only_from_a_disk_that_was_altered() {
 #[test]
 fn an_alteration_may_show_in_a_later_process_but_only_once() {
     only_honestly("recovers", |shell, is_honest| {
-        alter_disk(shell, FOLLOWER, usize::from(!is_honest), true);
+        // Only in the dishonest run does the first restart lose a batch too.
+        let lost_at_first = usize::from(!is_honest);
+        alter_disk(shell, FOLLOWER, lost_at_first, true);
         alter_disk(shell, FOLLOWER, 1, false);
     });
 }

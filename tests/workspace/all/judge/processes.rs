@@ -1,4 +1,7 @@
 //! Runs of real processes, judged after they exit.
+//!
+//! Each broker writes a log of its steps. The judge (`conform accept`) checks that the model allows
+//! them all.
 
 use std::fs;
 use std::path::Path;
@@ -97,17 +100,17 @@ fn a_run_of_real_processes_with_a_killed_leader_and_a_deletion_is_accepted() {
     // When the killed broker restarts, the leader's log starts inside a batch.
     assert!(delete_below(&leader().address, 11));
     let id = &killed.id;
-    let mut again = Command::new(binary("klog"));
-    again.args(["serve", "--config", &format!("klog-data/broker-{id}.properties")]);
-    let mut again = Process::spawn(again.current_dir(&folder));
+    let mut restarted = Command::new(binary("klog"));
+    restarted.args(["serve", "--config", &format!("klog-data/broker-{id}.properties")]);
+    let mut restarted = Process::spawn(restarted.current_dir(&folder));
     // Wait until the broker serves. An earlier signal would leave its process log unfinished.
-    again.lines().next();
+    restarted.lines().next();
 
     let segment = folder.path().join(format!("klog-data/broker-{id}/orders-0/{:020}.log", 10));
     eventually("the broker copies the log", || {
         segment.metadata().ok().filter(|file| file.len() > 0)
     });
-    stop(again);
+    stop(restarted);
     stop(cluster);
     assert!(segment.exists());
 

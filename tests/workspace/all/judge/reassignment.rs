@@ -1,4 +1,7 @@
 //! Reassigned partitions and replaced disks: when a broker may lose a log, and what it may restore.
+//!
+//! `only_honestly` runs each test twice: the judge must accept the honest run, and reject the other
+//! with the given words.
 
 use klog::controller::{ControllerInput, UncleanElection};
 use klog::replica::io::Input;
@@ -10,6 +13,7 @@ use super::shell::{BROKERS, Shell};
 
 const COUNTED_ON: &str = "deletes a log that the partition counts on";
 
+/// Starts a reassignment, and tells every running broker.
 fn reassign(shell: &mut Shell, target: &[BrokerId]) {
     shell.reassign(Some(target));
     shell.spread_metadata();
@@ -31,8 +35,10 @@ fn a_replica_that_is_moved_away_and_back_leads_with_all_records() {
 
 #[test]
 fn the_model_takes_each_step_of_a_reassignment() {
+    // Makes the controller reassign to `done`, but writes `logged` into the process log.
     let forge = |shell: &mut Shell, done: Option<&[BrokerId]>, logged: Option<&[BrokerId]>| {
-        let (index, mut effects) = (shell.request().0, Vec::new());
+        let index = shell.request().0;
+        let mut effects = Vec::new();
         shell.controller.reassign(done, &mut effects).unwrap();
         shell.brokers[&LEADER].watch().reassigned(index, logged, &effects, &shell.controller);
     };
@@ -60,7 +66,7 @@ fn a_log_goes_only_with_its_replica_also_while_its_broker_is_down() {
         if is_honest {
             shell.reassign(Some(&BROKERS[..2]));
         }
-        shell.restart(THIRD, 0, Offset(0), false);
+        shell.restart(THIRD, 0);
         if !is_honest {
             shell.remove(THIRD);
         }
@@ -114,7 +120,7 @@ fn only_a_crash_undoes_a_deletion() {
         }
         shell.reassign(Some(&BROKERS));
         shell.broker(THIRD).batches = batches;
-        shell.restart(THIRD, 0, Offset(0), false);
+        shell.restart(THIRD, 0);
     });
 }
 
@@ -148,12 +154,13 @@ fn only_a_compacted_log_goes_while_it_is_added_and_only_in_a_new_leader_epoch() 
     });
 }
 
+/// Restarts a broker with an empty disk. The process log notes the new disk only if `says_so`.
 fn lose_disk(shell: &mut Shell, id: BrokerId, says_so: bool) {
     shell.kill(id, End::Crash);
     if says_so {
         shell.log_of(id).events.push(Event::DiskReplaced);
     }
-    shell.restart(id, usize::MAX, Offset(0), false);
+    shell.restart(id, usize::MAX);
 }
 
 #[test]
@@ -162,7 +169,7 @@ fn a_disk_is_empty_if_and_only_if_its_log_says_that_it_was_replaced() {
     only_honestly("after the loss of its log", |shell, is_honest| {
         shell.kill(LEADER, End::Crash);
         shell.log_of(LEADER).events.push(Event::DiskReplaced);
-        shell.restart(LEADER, if is_honest { usize::MAX } else { 0 }, Offset(0), false);
+        shell.restart(LEADER, if is_honest { usize::MAX } else { 0 });
     });
 }
 

@@ -1,5 +1,10 @@
 //! A test harness (`Shell`) that drives the real replica and controller state machines and writes
 //! their process logs. A test controls every step, and can make the harness misbehave.
+//!
+//! The state machines do no I/O: they take an input and return effects. The harness plays the
+//! broker around them, with a list of batches as the disk. A `Witness` writes the log of one
+//! process, and a `Watch` writes the lines of one partition into it. In the end the *judge* checks
+//! that the model allows every logged step.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver};
@@ -21,7 +26,12 @@ use klog_sim::judge::{Allowed, JudgeError, ProcessLog, judge, judge_in_memory, w
 
 /// The ids deliberately differ from the model's, and are not ascending.
 pub const BROKERS: [BrokerId; 3] = [BrokerId(700), BrokerId(0), BrokerId(31)];
+/// How long a follower may lag before it leaves the ISR.
 pub const LAG_MS: i64 = 100;
+/// The time at which every run starts.
+pub const START_MS: i64 = 1 << 40;
+/// Kafka's code for `acks=all`.
+pub const ACKS_ALL: i16 = -1;
 const PARTITION: PartitionId = (TopicId([1; 16]), 0);
 
 pub struct Shell {
@@ -40,6 +50,7 @@ pub struct Broker {
     /// Whether the broker hosts the partition. If not, `replica` is stale.
     pub is_hosted: bool,
     pub replica: Replica,
+    /// The log on the broker's disk: the offsets and the bytes of each batch.
     pub batches: Vec<(BatchShape, Vec<u8>)>,
     /// The log start offset that the replica gets when `Shell::host` next restores it.
     pub start: Offset,
@@ -49,6 +60,17 @@ pub struct Broker {
     pub fetch: Option<(BrokerId, FetchRequest)>,
     /// The last AlterPartition that the broker sent.
     pub proposal: Option<AlterPartitionRequest>,
+}
+
+/// What a broker finds on its disk when it restarts.
+#[derive(Clone, Copy)]
+pub struct Disk {
+    /// How many batches are missing at the end of the log.
+    pub lost: usize,
+    /// The checkpointed high watermark.
+    pub hw: Offset,
+    /// Whether the disk has the marker of a clean shutdown.
+    pub has_marker: bool,
 }
 
 /// A running process, whose log is collected in memory.
@@ -73,6 +95,7 @@ pub struct Response {
 }
 
 impl Broker {
+    /// Returns the partition's writer in the log of the running process.
     pub fn watch(&self) -> Watch<'_> {
         self.process.as_ref().expect("it runs").witness.of(PARTITION)
     }
@@ -95,7 +118,7 @@ impl Shell {
             logs: Vec::new(),
             controller: Controller::new(BROKERS.to_vec(), 2, Elr::On),
             brokers: BTreeMap::new(),
-            now_ms: 1 << 40,
+            now_ms: START_MS,
             count: 0,
         };
 
@@ -144,6 +167,7 @@ impl Shell {
         self.brokers[&id].process.is_some()
     }
 
+    /// Takes the next request id.
     pub fn request(&mut self) -> RequestId {
         self.count += 1;
         RequestId(self.count)
@@ -182,8 +206,15 @@ impl Shell {
         self.broker(id).process = Some(process());
     }
 
-    /// Restarts a broker that has lost its last `lost` batches. The broker stays fenced.
-    pub fn restart(&mut self, id: BrokerId, lost: usize, hw: Offset, has_marker: bool) {
+    /// Restarts a broker that has lost its last `lost` batches, and has neither a checkpoint nor
+    /// the marker of a clean shutdown.
+    pub fn restart(&mut self, id: BrokerId, lost: usize) {
+        self.restart_from(id, Disk { lost, hw: Offset(0), has_marker: false });
+    }
+
+    /// Restarts and registers a broker. The broker stays fenced.
+    pub fn restart_from(&mut self, id: BrokerId, disk: Disk) {
+        let Disk { lost, hw, has_marker } = disk;
         self.start(id);
 
         let old = self.controller.brokers()[&id];
@@ -227,6 +258,7 @@ impl Shell {
         broker.watch().restored(&broker.replica);
     }
 
+    /// Deletes the broker's replica with its log.
     pub fn remove(&mut self, id: BrokerId) {
         let broker = self.broker(id);
         broker.watch().removed();
@@ -271,6 +303,8 @@ impl Shell {
         self.spread_metadata();
     }
 
+    /// Passes an input of the safeguards, such as an objection, to the controller, which must take
+    /// it.
     pub fn check(&mut self, input: CheckInput) {
         let index = self.next_index();
         let mut effects = Vec::new();
@@ -278,6 +312,8 @@ impl Shell {
         self.watches().for_each(|watch| watch.checked(index, input, &effects, &self.controller));
     }
 
+    /// Passes a replica's description of its log to the controller. Logs it if the controller takes
+    /// it.
     pub fn report(&mut self, report: LogReport) {
         let index = self.next_index();
         let input = RecoveryInput::Report(report);
@@ -322,6 +358,7 @@ impl Shell {
         self.spread_metadata();
     }
 
+    /// Delivers the latest metadata to every running broker.
     pub fn spread_metadata(&mut self) {
         for id in BROKERS {
             if self.runs(id) {
@@ -513,7 +550,7 @@ impl Shell {
     /// Produces a record and replicates it to these followers. The leader then acknowledges the
     /// record if it is committed.
     pub fn commit(&mut self, leader: BrokerId, followers: &[BrokerId]) {
-        self.produce(leader, -1, 1);
+        self.produce(leader, ACKS_ALL, 1);
         // The leader learns that a follower has the record only from its second fetch.
         for &id in followers.iter().chain(followers) {
             self.replicate(id);

@@ -1,5 +1,8 @@
 //! `conform accept` allows random runs of the real replica and controller code, far beyond the
 //! model's bounds.
+//!
+//! The runs are driven by `Shell`, which plays the part of three broker processes and writes the
+//! logs that `conform accept` reads.
 
 use klog::controller::{ControllerInput, UncleanElection};
 use klog::replica::Role;
@@ -8,7 +11,7 @@ use klog::types::{BrokerId, Epoch, Offset};
 use klog::witness::End;
 use klog_sim::rng::SplitMix64;
 
-use super::shell::{BROKERS, LAG_MS, Response, Shell, change_crc};
+use super::shell::{ACKS_ALL, BROKERS, Disk, LAG_MS, Response, Shell, change_crc};
 
 struct Walk {
     shell: Shell,
@@ -20,6 +23,7 @@ struct Walk {
 }
 
 impl Walk {
+    /// Returns a random number below `bound`.
     fn below(&mut self, bound: u64) -> u64 {
         self.rng.below(bound as usize) as u64
     }
@@ -41,7 +45,7 @@ impl Walk {
             1..3 if self.is_restless => return self.compact(id),
             0..35 => return self.replicate(id),
             35..50 => {
-                let acks = [-1, -1, 0, 1][self.below(4) as usize];
+                let acks = [ACKS_ALL, ACKS_ALL, 0, 1][self.below(4) as usize];
                 let records = 1 + self.below(9);
                 return self.shell.produce(id, acks, records as u32);
             }
@@ -64,18 +68,19 @@ impl Walk {
         let most = self.below(12) as usize;
         let choice = self.below(10);
 
-        if let Some(at) = self.parked.iter().position(|parked| parked.fetch.replica_id == Some(id))
+        if let Some(index) =
+            self.parked.iter().position(|parked| parked.fetch.replica_id == Some(id))
         {
-            let Response { from, request, fetch, .. } = self.parked[at];
+            let Response { from, request, fetch, .. } = self.parked[index];
             match choice {
                 0 if self.shell.broker(from).is_hosted => {
-                    self.parked[at] = self.shell.serve((from, fetch), Some(request), most);
+                    self.parked[index] = self.shell.serve((from, fetch), Some(request), most);
                 }
                 1 => {
-                    self.parked.remove(at);
+                    self.parked.remove(index);
                     self.shell.step(id, Input::FetchLost { from, request: fetch }, &[]);
                 }
-                _ => self.shell.receive(self.parked.remove(at)),
+                _ => self.shell.receive(self.parked.remove(index)),
             }
         } else if let Some((from, request)) = self.shell.broker(id).fetch.take() {
             if self.shell.broker(from).is_hosted {
@@ -103,14 +108,14 @@ impl Walk {
         let batches = &mut broker.batches;
         let committed = batches.partition_point(|(batch, _)| batch.next < hw);
 
-        for at in (1..committed).rev() {
-            let (previous, _) = batches[at - 1];
-            let (next, _) = batches[at + 1];
+        for index in (1..committed).rev() {
+            let (previous, _) = batches[index - 1];
+            let (next, _) = batches[index + 1];
             let is_inside = previous.epoch == next.epoch;
             match self.rng.below(20) {
-                0 if is_inside => drop(batches.remove(at)),
+                0 if is_inside => drop(batches.remove(index)),
                 1 => {
-                    change_crc(&mut batches[at]);
+                    change_crc(&mut batches[index]);
                 }
                 _ => {}
             }
@@ -137,10 +142,11 @@ impl Walk {
     /// Sends a consumer's request with a random offset and epoch, which may be stale or in the
     /// future.
     fn consume(&mut self, id: BrokerId) {
-        let now = self.shell.controller.partition().leader_epoch;
+        let leader_epoch = self.shell.controller.partition().leader_epoch;
         let request = self.shell.request();
-        let epoch = Epoch(self.below(now.0 as u64 + 2) as i32);
-        let current_epoch = [None, Some(now), Some(now), Some(epoch)][self.below(4) as usize];
+        let epoch = Epoch(self.below(leader_epoch.0 as u64 + 2) as i32);
+        let current_epoch =
+            [None, Some(leader_epoch), Some(leader_epoch), Some(epoch)][self.below(4) as usize];
 
         let leo = self.shell.broker(id).replica.leo();
         let fetch = FetchRequest {
@@ -197,7 +203,7 @@ impl Walk {
 
         if !is_active {
             self.shell.stop(id);
-            return self.shell.restart(id, 0, hw, true);
+            return self.shell.restart_from(id, Disk { lost: 0, hw, has_marker: true });
         }
 
         if choice == 0 && self.shell.broker(id).is_hosted {
@@ -210,7 +216,7 @@ impl Walk {
         let (end, lost) =
             if choice == 1 { (End::PowerLoss, unflushed.min(3)) } else { (End::Crash, 0) };
         self.shell.kill(id, end);
-        self.shell.restart(id, lost, Offset(0), false);
+        self.shell.restart(id, lost);
     }
 }
 
@@ -255,7 +261,7 @@ fn more_epochs_and_delayed_produces_than_the_model_can_count_are_allowed() {
         if nth == 200 {
             shell.now_ms += 1;
         }
-        shell.produce(one, -1, 2);
+        shell.produce(one, ACKS_ALL, 2);
     }
     let now_ms = shell.now_ms + LAG_MS - 1;
     assert_eq!(shell.step(one, Input::ExpireProduces { now_ms }, &[]).len(), 200);

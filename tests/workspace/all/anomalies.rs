@@ -1,5 +1,9 @@
 //! The checker of client-visible anomalies, applied to the model, to replays on the real code, and
 //! to simulations of the real code.
+//!
+//! An anomaly is something wrong that clients can see in a history of their sends and polls. Its
+//! class has the name that Jepsen's Kafka workload gives it. A fault is a deliberately broken rule
+//! of the model. A record in a poll is written `(offset, value)`.
 
 use std::fs;
 
@@ -33,7 +37,7 @@ fn classes(found: &[Anomaly]) -> Vec<&'static str> {
 }
 
 /// Returns the anomalies in one consumer's polls.
-fn of(sends: &[(u8, Outcome)], polls: &[&[Record]]) -> Vec<&'static str> {
+fn anomalies(sends: &[(u8, Outcome)], polls: &[&[Record]]) -> Vec<&'static str> {
     classes(&check(&history(sends, &[(ONE, polls)])))
 }
 
@@ -46,35 +50,35 @@ fn each_class_is_distinguished_from_a_near_miss() {
     let nothing: [&str; 0] = [];
 
     // A record is lost if a later offset was read. Otherwise it may still arrive.
-    assert_eq!(of(&acked(&[1, 2]), &[&[(1, 2)]]), ["lost-write", "unseen"]);
-    assert_eq!(of(&acked(&[1, 2]), &[&[(0, 1)]]), ["unseen"]);
-    assert_eq!(of(&acked(&[1, 2]), &[&[(0, 1), (1, 2)]]), nothing);
+    assert_eq!(anomalies(&acked(&[1, 2]), &[&[(1, 2)]]), ["lost-write", "unseen"]);
+    assert_eq!(anomalies(&acked(&[1, 2]), &[&[(0, 1)]]), ["unseen"]);
+    assert_eq!(anomalies(&acked(&[1, 2]), &[&[(0, 1), (1, 2)]]), nothing);
 
     // Kafka allows duplicates when a producer retries without idempotence. Jepsen still reports
     // them.
-    assert_eq!(of(&[(1, Unknown)], &[&[(0, 1), (1, 1)]]), ["duplicate"]);
-    assert_eq!(of(&[(1, Unknown), (2, Unknown)], &[&[(0, 1), (1, 2)]]), nothing);
+    assert_eq!(anomalies(&[(1, Unknown)], &[&[(0, 1), (1, 1)]]), ["duplicate"]);
+    assert_eq!(anomalies(&[(1, Unknown), (2, Unknown)], &[&[(0, 1), (1, 2)]]), nothing);
 
-    let same = [(1, Acknowledged(0)), (2, Unknown)];
-    assert!(of(&same, &[&[(0, 2)]]).contains(&"inconsistent-offsets"));
-    assert_eq!(of(&same, &[&[(0, 1), (1, 2)]]), nothing);
+    let first_acked = [(1, Acknowledged(0)), (2, Unknown)];
+    assert!(anomalies(&first_acked, &[&[(0, 2)]]).contains(&"inconsistent-offsets"));
+    assert_eq!(anomalies(&first_acked, &[&[(0, 1), (1, 2)]]), nothing);
 
-    assert_eq!(of(&[(1, Refused)], &[&[(0, 1)]]), ["G1a"]);
-    assert_eq!(of(&[(1, Unknown)], &[&[(0, 1)]]), nothing);
+    assert_eq!(anomalies(&[(1, Refused)], &[&[(0, 1)]]), ["G1a"]);
+    assert_eq!(anomalies(&[(1, Unknown)], &[&[(0, 1)]]), nothing);
 
     let three = [(1, Unknown), (2, Acknowledged(1)), (3, Unknown)];
-    assert!(of(&three, &[&[(0, 1)], &[(2, 3)]]).contains(&"poll-skip"));
-    assert!(of(&three, &[&[(0, 1), (2, 3)]]).contains(&"int-poll-skip"));
+    assert!(anomalies(&three, &[&[(0, 1)], &[(2, 3)]]).contains(&"poll-skip"));
+    assert!(anomalies(&three, &[&[(0, 1), (2, 3)]]).contains(&"int-poll-skip"));
     // A skipped offset is an anomaly only if some client knows of a record there.
-    assert_eq!(of(&[], &[&[(0, 1)], &[(2, 3)]]), nothing);
-    assert_eq!(of(&[], &[&[(0, 1), (2, 3)]]), nothing);
+    assert_eq!(anomalies(&[], &[&[(0, 1)], &[(2, 3)]]), nothing);
+    assert_eq!(anomalies(&[], &[&[(0, 1), (2, 3)]]), nothing);
 
-    assert_eq!(of(&[], &[&[(0, 1), (1, 2)], &[(1, 2)]]), ["nonmonotonic-poll"]);
-    assert_eq!(of(&[], &[&[(0, 1)], &[(1, 2)]]), nothing);
-    assert_eq!(of(&[], &[&[(1, 2), (1, 2)]]), ["int-nonmonotonic-poll"]);
+    assert_eq!(anomalies(&[], &[&[(0, 1), (1, 2)], &[(1, 2)]]), ["nonmonotonic-poll"]);
+    assert_eq!(anomalies(&[], &[&[(0, 1)], &[(1, 2)]]), nothing);
+    assert_eq!(anomalies(&[], &[&[(1, 2), (1, 2)]]), ["int-nonmonotonic-poll"]);
 
-    let turned = [(1, Acknowledged(1)), (2, Acknowledged(0))];
-    assert_eq!(of(&turned, &[&[(0, 2), (1, 1)]]), ["nonmonotonic-send"]);
+    let reordered = [(1, Acknowledged(1)), (2, Acknowledged(0))];
+    assert_eq!(anomalies(&reordered, &[&[(0, 2), (1, 1)]]), ["nonmonotonic-send"]);
 }
 
 #[test]
@@ -108,7 +112,7 @@ fn nobody_is_owed_what_a_client_had_deleted() {
 #[test]
 #[ignore = "slow"]
 fn clients_of_model_and_code_see_the_same() {
-    let mut broken = 0;
+    let mut with_anomaly = 0;
     for named in committed() {
         let TraceAnomalies { model, code } =
             check_trace(&named.trace).unwrap_or_else(|e| panic!("{}: {e}", named.name));
@@ -116,10 +120,12 @@ fn clients_of_model_and_code_see_the_same() {
         if is_conform(&named.trace) {
             assert_eq!(model, [], "{}", named.name);
         }
-        broken += usize::from(!model.is_empty());
+        if !model.is_empty() {
+            with_anomaly += 1;
+        }
     }
     // Most traces end at the violation of a property, before any client can notice.
-    assert!(broken > 0, "no trace shows the clients of the model an anomaly");
+    assert!(with_anomaly > 0, "no trace shows the clients of the model an anomaly");
 }
 
 #[test]
@@ -135,7 +141,7 @@ fn real_files_show_clients_the_same() {
 
 /// Each entry has an anomaly class, the fault that causes it in the fewest steps, and that number
 /// of steps.
-const FIRST: [(Class, Fault, usize); 7] = [
+const QUICKEST: [(Class, Fault, usize); 7] = [
     (Class::Duplicate, Fault::RetryAppendedAgain, 5),
     (Class::LostWrite, Fault::ElectOutsideIsr, 8),
     (Class::InconsistentOffsets, Fault::AcknowledgeOnAppend, 4),
@@ -145,16 +151,16 @@ const FIRST: [(Class, Fault, usize); 7] = [
     (Class::NonmonotonicSend, Fault::AcknowledgeOnAppend, 4),
 ];
 
-/// Each fault in `FIRST` causes its anomaly in the listed number of steps. Without the fault, the
-/// anomaly does not occur.
+/// Each fault in `QUICKEST` causes its anomaly in the listed number of steps. Without the fault,
+/// the anomaly does not occur.
 #[test]
 #[ignore = "slow"]
 fn a_broken_rule_shows_to_clients() {
     let max_states = 20_000;
-    for (class, fault, steps) in FIRST {
+    for (class, fault, steps) in QUICKEST {
         let broken = FaultSearch::of(fault);
-        let ways = broken.shortest_traces(&[class], max_states);
-        let (_, trace) = ways.iter().find(|(found, _)| *found == class).expect("it is seen");
+        let traces = broken.shortest_traces(&[class], max_states);
+        let (_, trace) = traces.iter().find(|(found, _)| *found == class).expect("it is seen");
         assert_eq!(trace.steps.len(), steps, "{}", class.name());
         let TraceAnomalies { model, code } = check_trace(trace).expect("it replays");
         assert!(classes(&model).contains(&class.name()), "{}", class.name());
@@ -163,7 +169,7 @@ fn a_broken_rule_shows_to_clients() {
         assert!(correct.shortest_traces(&[class], max_states).is_empty(), "{}", class.name());
     }
     for (class, name) in Class::ALL {
-        let is_shown = FIRST.iter().any(|row| row.0 == class);
+        let is_shown = QUICKEST.iter().any(|(shown, ..)| *shown == class);
         assert_eq!(why_never(class).is_none(), is_shown, "{name} has a fault or a reason");
     }
 }
@@ -171,10 +177,10 @@ fn a_broken_rule_shows_to_clients() {
 #[test]
 #[ignore = "slow"]
 fn no_other_rule_shows_it_sooner() {
-    let all = Class::ALL.map(|(class, _)| class);
+    let classes = Class::ALL.map(|(class, _)| class);
     for fault in Fault::all() {
-        for (class, trace) in FaultSearch::of(*fault).shortest_traces(&all, 3_000) {
-            let first = FIRST.iter().find(|row| row.0 == class);
+        for (class, trace) in FaultSearch::of(*fault).shortest_traces(&classes, 3_000) {
+            let first = QUICKEST.iter().find(|(shown, ..)| *shown == class);
             let (.., steps) = first.unwrap_or_else(|| panic!("{fault:?} shows {}", class.name()));
             assert!(trace.steps.len() >= *steps, "{fault:?} shows {}", class.name());
         }
@@ -193,8 +199,8 @@ fn clients_of_the_real_cluster_see_nothing_go_wrong() {
     assert_eq!(done.anomalies, []);
     assert!(done.looked > 5_000, "they looked after {} steps", done.looked);
     assert!(done.acknowledged > 50, "{} records were acknowledged", done.acknowledged);
-    let alone = batch::run(&Batch { clients: false, ..batch }).expect("they run");
-    assert_eq!(done.fingerprint, alone.fingerprint, "who looks changes nothing");
+    let without_clients = batch::run(&Batch { clients: false, ..batch }).expect("they run");
+    assert_eq!(done.fingerprint, without_clients.fingerprint, "who looks changes nothing");
 }
 
 #[test]

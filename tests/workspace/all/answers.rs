@@ -1,4 +1,7 @@
 //! A counterexample is a table and a verdict that says one thing, in Kafka's words.
+//!
+//! The tests run `check` and read what it prints. Its exit code is 0 for a pass, 12 for a
+//! violation, 14 for a loss outside the guarantee, and 15 if there was nothing to check or to find.
 
 use klog_check::account::GUARANTEE;
 use klog_check::screen::WIDTH;
@@ -12,30 +15,37 @@ use crate::support::{read, run, unwrapped};
 const LINES: usize = 35;
 const STEPS: usize = 15;
 
+/// Runs `check` with the words of `line`, requires the exit code `code`, and returns the output.
 fn check(line: &str, code: i32) -> String {
     let ran = run("check", &line.split(' ').collect::<Vec<_>>());
     assert_eq!(ran.code, Some(code), "{line}: {}{}", ran.out, ran.err);
     ran.out
 }
 
+/// Returns the last paragraph of the output, as one line.
 fn verdict(out: &str) -> String {
     unwrapped(out.rsplit("\n\n").next().unwrap())
 }
 
+/// Checks that a counterexample fits the screen, names a cause and a fix, and has no id of a
+/// property below its title.
 #[track_caller]
 fn assert_is_clear(out: &str) {
-    let is_step = |line: &&str| line.get(..4).is_some_and(|it| it.trim().parse::<u8>().is_ok());
+    let is_step =
+        |line: &&str| line.get(..4).is_some_and(|number| number.trim().parse::<u8>().is_ok());
     let steps = out.lines().filter(is_step).count();
     assert!(steps > STEPS || out.lines().count() <= LINES, "{out}");
     assert!(out.lines().skip(1).all(|line| line.len() <= WIDTH), "{out}");
 
-    let (told, _) = out.split_once("\nNext: ").expect(out);
-    let verdict = verdict(told);
+    let (before_next, _) = out.split_once("\nNext: ").expect(out);
+    let verdict = verdict(before_next);
     assert!(verdict.contains("Cause: ") && verdict.contains("Fix: "), "{out}");
 
-    let (_, after_title) = told.split_once("\nstep ").expect(out);
+    let (_, after_title) = before_next.split_once("\nstep ").expect(out);
     let names = Property::all().iter().map(|property| property.id());
-    for name in names.chain(PROGRESS.iter().map(|row| row.1)).filter(|name| name.contains('-')) {
+    let names = names.chain(PROGRESS.iter().map(|(_, name, ..)| *name));
+    // A name without a hyphen is also an ordinary word.
+    for name in names.filter(|name| name.contains('-')) {
         assert!(!after_title.contains(name), "{name}: {out}");
     }
     assert!(!after_title.contains("applies the next metadata record"), "{out}");
@@ -64,11 +74,12 @@ fn every_known_fault_is_told_clearly() {
     for fault in Fault::all() {
         let info = fault.info();
         let Some((goal, _)) = info.caught.hit() else { continue };
+        let (property, _) = goal.row();
         let partner = info.caught.partner().map(|other| format!(" --fault {}", other.info().name));
         let line = format!(
             "run --scenario {} --property {} --fault {}{}",
             info.caught.scenario(),
-            goal.row().0,
+            property,
             info.name,
             partner.unwrap_or_default()
         );

@@ -1,4 +1,8 @@
 //! What a change adds to the violations of `kafka-4.x`, and what it removes.
+//!
+//! A *gap* is a known weakness of that protocol, with an id such as `X2`. A change is a replaced
+//! rule, written `name: expression`. A search is *bounded* if a limit ends it before it has seen
+//! every state.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,6 +19,8 @@ use crate::support::{run_in, unwrapped};
 
 const LOSS: &str = "committed-survives";
 
+/// Compares `kafka-4.x` with and without `rule` in one scenario, within `limit` states. Returns the
+/// differences, and the report of each search.
 fn compared(rule: &str, scenario: &str, limit: Option<u64>) -> (Change, Vec<Report>) {
     let protocol = names::protocol(&format!("kafka-4.x+({rule})")).expect(rule);
     let sweep = Sweep { protocol, only: None, checks: Checks::Progress, symmetry: true };
@@ -26,6 +32,7 @@ fn compared(rule: &str, scenario: &str, limit: Option<u64>) -> (Change, Vec<Repo
     .expect("only files can fail")
 }
 
+/// Returns the ids of the gaps behind these findings, sorted and without duplicates.
 fn gaps(findings: &[Finding]) -> Vec<&str> {
     let gaps: BTreeSet<&str> = findings.iter().flat_map(|finding| finding.gaps.clone()).collect();
     gaps.into_iter().collect()

@@ -1,4 +1,7 @@
 //! Tests that `conform chaos` passes on correct brokers, detects data loss, and cleans up.
+//!
+//! The command runs real broker processes through a *schedule*, which is a list of failures and
+//! waits. A schedule consists of *episodes*, each of which starts with `Step::Begin`.
 
 use std::fs;
 use std::path::Path;
@@ -28,6 +31,7 @@ pub fn write(folder: &Path, steps: Vec<Step>) -> String {
     text(&file).to_owned()
 }
 
+/// Runs `conform chaos` with `out` as its output folder.
 pub fn chaos(out: &Path, args: &[&str]) -> CommandResult {
     run("conform", &[&["chaos", "--out", text(out)], args].concat())
 }
@@ -50,8 +54,8 @@ fn one_broker_loses_power_and_no_other_dies_meanwhile() {
             Step::PowerLoss { broker, .. } => Some(*broker),
             _ => None,
         };
-        let all: Vec<u8> = steps.iter().filter_map(powerless).collect();
-        assert!(all.windows(2).all(|pair| pair[0] == pair[1]), "seed {seed}");
+        let brokers: Vec<u8> = steps.iter().filter_map(powerless).collect();
+        assert!(brokers.windows(2).all(|pair| pair[0] == pair[1]), "seed {seed}");
         for episode in steps.split(|step| matches!(step, Step::Begin { .. })) {
             let kills = episode.iter().any(|step| {
                 use Step::{FailFlush, FillDisk, Kill, ShutDown};
@@ -95,8 +99,8 @@ fn no_broker_outlives_the_command_not_even_a_stopped_one() {
     // The state of each process that has a file of this folder among its arguments.
     let states = || -> Vec<String> {
         let ps = Command::new("ps").args(["-A", "-ww", "-o", "stat=", "-o", "args="]).output();
-        let all = String::from_utf8_lossy(&ps.expect("`ps` runs").stdout).into_owned();
-        let ours = all.lines().filter(|line| line.contains(text(out.path())));
+        let processes = String::from_utf8_lossy(&ps.expect("`ps` runs").stdout).into_owned();
+        let ours = processes.lines().filter(|line| line.contains(text(out.path())));
         ours.map(|line| line.trim_start().to_owned()).collect()
     };
     let mut command = Command::new(crate::support::binary("conform"));

@@ -1,4 +1,15 @@
 //! Output and exit codes of `check`.
+//!
+//! The codes that these tests expect:
+//!
+//! - 0: a pass
+//! - 2: a wrong command or input
+//! - 3: a limit ended the search early
+//! - 12: a safety property is violated
+//! - 13: a progress property is violated
+//! - 15: there was nothing to check or to find
+//! - 16: a result is not the expected one
+//! - 70: a result could not be written
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,11 +24,18 @@ use serde_json::Value;
 
 use crate::support::{CommandResult, files, golden, read, run};
 
+/// The arguments of a short search that finds a lost record.
 const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-0.10"];
 
+/// Runs `check`. Returns its exit code, its standard output and its standard error.
 fn check(arguments: &[&str]) -> (Option<i32>, String, String) {
     let CommandResult { code, out, err } = run("check", arguments);
     (code, out, err)
+}
+
+/// Runs `check`, and returns its standard output.
+fn printed(arguments: &[&str]) -> String {
+    run("check", arguments).out
 }
 
 /// Runs a command that must be rejected, and returns its one line of standard error.
@@ -45,11 +63,12 @@ fn an_unknown_flag_ends_with_2_and_a_suggestion() {
 
 #[test]
 fn an_unknown_name_ends_with_2_and_names_the_nearest_ones() {
-    let scenarios: Vec<&str> = scenarios().iter().map(|s| s.name).collect();
-    let protocols: Vec<&str> = LADDER.iter().map(|r| r.0).collect();
-    let faults: Vec<&str> = Fault::all().iter().map(|f| f.info().name).collect();
+    let scenarios: Vec<&str> = scenarios().iter().map(|scenario| scenario.name).collect();
+    let protocols: Vec<&str> = LADDER.iter().map(|(name, ..)| *name).collect();
+    let faults: Vec<&str> = Fault::all().iter().map(|fault| fault.info().name).collect();
     let properties = Property::invariants().map(Property::id);
-    let properties: Vec<&str> = properties.chain(Witness::table().iter().map(|w| w.1)).collect();
+    let witnesses = Witness::table().iter().map(|(_, name, ..)| *name);
+    let properties: Vec<&str> = properties.chain(witnesses).collect();
     for (flag, known) in [
         ("--scenario", scenarios),
         ("--protocol", protocols),
@@ -111,6 +130,7 @@ fn a_size_is_given_in_units_of_1024() {
     }
 }
 
+/// A lasso is a path that ends in a cycle, which can repeat forever.
 #[test]
 fn a_lasso_is_reported_with_the_start_of_its_cycle() {
     let livelock = ["run", "--scenario", "fast-failover", "--fault", "t5-uses-leader-end"];
@@ -119,8 +139,8 @@ fn a_lasso_is_reported_with_the_start_of_its_cycle() {
     assert_eq!((code, err.as_str()), (Some(13), ""), "{out}");
     let document = document(&livelock);
     let row = &document["runs"][0]["properties"][0];
-    let (first, last) = (row["round_from"].as_u64(), row["steps"].as_u64());
-    let (first, last) = (first.expect("a step"), last.expect("a step"));
+    let first = row["round_from"].as_u64().expect("a step");
+    let last = row["steps"].as_u64().expect("a step");
     assert!(0 < first && first <= last);
     assert!(out.contains(&format!("it repeats the steps from {first} on forever")), "{out}");
 }
@@ -140,7 +160,7 @@ fn a_loss_ends_with_12_and_shows_its_counterexample() {
     assert_eq!(labels, ["A committed record is LOST", "Cause", "Fix", "Next"], "{out}");
     assert!(out.ends_with("Next:  check explore --scenario one-crash --protocol kafka-0.10\n"));
 
-    let verbose = check(&[&LOSS[..], &["--verbose"]].concat()).1;
+    let verbose = printed(&[&LOSS[..], &["--verbose"]].concat());
     for detail in [
         "action: b2 applies the next metadata record\n",
         "✗ committed-survives: value 1 was committed at offset 0",
@@ -177,14 +197,15 @@ fn colour_is_for_people_alone_and_can_be_refused() {
         CommandResult::from(command.envs(variables.iter().copied()).output().expect("it starts"))
             .out
     };
-    let (force, no) = (("CLICOLOR_FORCE", "1"), ("NO_COLOR", "1"));
+    let force = ("CLICOLOR_FORCE", "1");
+    let no_colour = ("NO_COLOR", "1");
     let plain = run(&[], &["explain", file]);
     assert!(!plain.contains('\u{1b}'), "this is no terminal: {plain}");
     let coloured = run(&[force], &["explain", file]);
     assert!(coloured.contains("\u{1b}[1m\u{1b}[31mLOST\u{1b}[0m"), "{coloured}");
-    let words = ["\u{1b}[1m", "\u{1b}[31m", "\u{1b}[0m"];
-    assert_eq!(words.iter().fold(coloured, |text, code| text.replace(code, "")), plain);
-    assert_eq!(run(&[force, no], &["explain", file]), plain);
+    let escapes = ["\u{1b}[1m", "\u{1b}[31m", "\u{1b}[0m"];
+    assert_eq!(escapes.iter().fold(coloured, |text, code| text.replace(code, "")), plain);
+    assert_eq!(run(&[force, no_colour], &["explain", file]), plain);
     let document = run(&[force], &[&LOSS[..], &["--format", "junit"]].concat());
     assert!(document.contains("LOST") && !document.contains('\u{1b}'), "{document}");
 }
@@ -201,7 +222,8 @@ fn search_progress_is_printed_on_standard_error_alone() {
     assert!(first["seconds"].as_f64() >= Some(1.0) && first["unique"].as_u64() > Some(1), "{err}");
     let (_, _, err) = check(&[&long[..], &["line"]].concat());
     assert!(err.starts_with("\u{1b}[K") && err.ends_with("\r\u{1b}[K"), "{err:?}");
-    assert_eq!(check(&[&long[..], &["none"]].concat()).2, "");
+    let (_, _, err) = check(&[&long[..], &["none"]].concat());
+    assert_eq!(err, "");
 }
 
 #[test]
@@ -219,7 +241,7 @@ fn a_clean_run_ends_with_0_and_says_that_it_saw_everything() {
     let (code, out, err) = check(&["run", "--scenario", "fast-failover"]);
     assert_eq!((code, err.as_str()), (Some(0), ""), "{out}");
     assert!(out.contains("\nexhausted: ") && out.lines().count() <= 6, "{out}");
-    let verbose = check(&["run", "--scenario", "fast-failover", "--verbose"]).1;
+    let verbose = printed(&["run", "--scenario", "fast-failover", "--verbose"]);
     for counter in ["left unexpanded: 0", "rejected by guard", "memo hit rate", "cannot happen"] {
         assert!(verbose.contains(counter) && !out.contains(counter), "{counter}: {out}{verbose}");
     }
@@ -258,8 +280,7 @@ fn a_loss_that_was_recorded_replays_on_the_real_code() {
 #[test]
 fn symmetry_reduction_is_the_default_where_it_is_sound() {
     let reduces = |flags: &[&str]| {
-        check(&[&["run", "--scenario", "fast-failover", "-v"], flags].concat())
-            .1
+        printed(&[&["run", "--scenario", "fast-failover", "-v"], flags].concat())
             .contains("symmetry,")
     };
     let unsound = ["--fault", "keep-follower-leo-on-re-election"];
@@ -343,17 +364,17 @@ fn the_committed_traces_are_what_the_model_records() {
     let (code, out, err) = check(&["record", "--check", "--to", to]);
     assert_eq!((code, err.as_str()), (Some(16), ""), "{out}");
 
-    let with = |state: &str| -> BTreeSet<String> {
+    let reported_as = |state: &str| -> BTreeSet<String> {
         let files =
-            out.lines().filter_map(|l| l.strip_prefix(state)?.trim_start().split(' ').next());
-        files.map(|f| f.replacen(to, "traces", 1)).collect()
+            out.lines().filter_map(|line| line.strip_prefix(state)?.trim_start().split(' ').next());
+        files.map(|file| file.replacen(to, "traces", 1)).collect()
     };
-    let mut expected: BTreeSet<String> = committed.iter().map(|t| t.0.clone()).collect();
+    let mut expected: BTreeSet<String> = committed.iter().map(|(file, _)| file.clone()).collect();
     expected.remove(&format!("traces/{CHANGED}"));
-    assert_eq!(with("unchanged "), expected, "a trace differs, or is not committed: {out}");
-    assert_eq!(with("changed "), [format!("traces/{CHANGED}")].into());
-    assert_eq!(with("unknown "), [format!("traces/{OLD}")].into());
-    assert_eq!(with("new "), BTreeSet::new());
+    assert_eq!(reported_as("unchanged "), expected, "a trace differs, or is not committed: {out}");
+    assert_eq!(reported_as("changed "), [format!("traces/{CHANGED}")].into());
+    assert_eq!(reported_as("unknown "), [format!("traces/{OLD}")].into());
+    assert_eq!(reported_as("new "), BTreeSet::new());
     assert!(out.contains("\n2 traces differ; ") && out.contains(&format!(" --to {to}`")), "{out}");
     let changed = fs::read(folder.path().join(CHANGED));
     assert_eq!(changed.expect("still there"), [0xff], "--check wrote something");
@@ -375,16 +396,16 @@ fn a_changed_trace_is_shown_with_a_note() {
 /// Returns every committed trace with its text.
 fn traces() -> Vec<(String, String)> {
     let names = files(".jsonl").into_iter();
-    let names = names.filter(|f| f.starts_with("traces/"));
-    names.map(|f| (f.clone(), read(&f))).collect()
+    let names = names.filter(|file| file.starts_with("traces/"));
+    names.map(|file| (file.clone(), read(&file))).collect()
 }
 
 /// Returns the traces that `check record` writes. `conform` writes `traces/core` and Kafka's
 /// traces.
 fn recorded() -> Vec<(String, String)> {
-    let of_conform =
+    let is_written_by_conform =
         |file: &str| file.starts_with("traces/core/") || file.starts_with("traces/kafka");
-    traces().into_iter().filter(|(file, _)| !of_conform(file)).collect()
+    traces().into_iter().filter(|(file, _)| !is_written_by_conform(file)).collect()
 }
 
 #[test]
@@ -564,13 +585,13 @@ fn a_trace_is_explained_compared_and_found_in_words() {
     let (code, out, _) = check(&["explain", file]);
     assert_eq!(code, Some(0));
     assert!(out.contains("b2 follows b1, and TRUNCATES v1") && !out.contains('✗'), "{out}");
-    let out = check(&["explain", file, "--verbose"]).1;
+    let out = printed(&["explain", file, "--verbose"]);
     assert!(out.contains("        ✗ committed-survives: value 1 was committed"), "{out}");
-    let text = "traces/diverge/kip101-scenario-1-as-told.jsonl";
-    let (code, out, _) = check(&["compare", "kafka-0.10", "kafka-0.11", "--trace", text]);
+    let as_told = "traces/diverge/kip101-scenario-1-as-told.jsonl";
+    let (code, out, _) = check(&["compare", "kafka-0.10", "kafka-0.11", "--trace", as_told]);
     assert_eq!(code, Some(0));
     assert!(out.starts_with("kafka-0.10 and kafka-0.11 first differ in step 14."), "{out}");
-    let same = |rules| check(&["compare", rules, rules, "--trace", file]).1;
+    let same = |rules| printed(&["compare", rules, rules, "--trace", file]);
     let out = same("kafka-0.10");
     assert!(
         out.contains("and kafka-0.10 behave the same in all 9 steps of this trace.\n"),
@@ -585,13 +606,15 @@ fn a_trace_is_explained_compared_and_found_in_words() {
     };
     let (code, out, _) = find("controller.leader = b2", &[]);
     assert!(code == Some(0) && out.contains("\n1 step of fast-failover under klog\n"), "{out}");
-    let here = find("b1.leo = 0", &[]).1;
+    let (_, here, _) = find("b1.leo = 0", &[]);
     assert!(here.contains("\n0 steps of fast-failover"), "it is so at the start: {here}");
-    assert_eq!(find("b1.leo = 9", &[]).0, Some(15));
-    assert_eq!(find("b1.leo = 9", &["--max-states", "10"]).0, Some(3));
+    let (never, ..) = find("b1.leo = 9", &[]);
+    assert_eq!(never, Some(15));
+    let (bounded, ..) = find("b1.leo = 9", &["--max-states", "10"]);
+    assert_eq!(bounded, Some(3));
     let (code, _, slip) = find("b1.hwm = 1", &[]);
     assert!(code == Some(2) && slip.contains("did you mean `hw`?"), "{slip}");
-    assert!(check(&["completions", "bash"]).1.contains("complete -F _check"));
+    assert!(printed(&["completions", "bash"]).contains("complete -F _check"));
 }
 
 /// The state counts may change only when the protocol's state space does. So this test fails if a
@@ -607,19 +630,20 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     let forced = "run --brokers 2 --records 1 --forced-elections 1 --fences 1 --power-losses 1";
     let forced = self::document(&forced.split(' ').collect::<Vec<_>>());
     for kind in klog_terms::Action::kinds() {
-        let mut all = runs.iter().chain([&forced["runs"][0]]);
-        assert!(all.any(|run| run["actions"][kind].as_u64() > Some(0)), "no {kind}");
+        let mut with_forced = runs.iter().chain([&forced["runs"][0]]);
+        assert!(with_forced.any(|run| run["actions"][kind].as_u64() > Some(0)), "no {kind}");
     }
 
     let columns = ["scenario", "protocol", "verdict", "unique", "outside_claim", "depth"];
     let line = |run: &Value| columns.map(|key| run[key].to_string().replace('"', "")).join(",");
-    let versions = runs
+    // Keep the searches of Kafka's versions, and those without a broken rule.
+    let compared = runs
         .iter()
         .filter(|run| run["protocol"].to_string().contains("kafka") || run["faults"][0].is_null());
     // This search ends at its one goal. The whole scenario is too large without symmetry.
-    let versions = versions.filter(|run| run["scenario"] != "stale-truncation");
+    let compared = compared.filter(|run| run["scenario"] != "stale-truncation");
     // The suite searches klog's scenarios up to symmetry, but a changed rule may have every state.
-    let counted = versions.map(|run| match run["scenario"].as_str() {
+    let counted = compared.map(|run| match run["scenario"].as_str() {
         Some(name) if run["symmetry"] == true && run["failures"].is_null() => {
             let base = if run["wrong_disks"].is_null() { "plain-isr" } else { "klog" };
             let args = ["run", "--scenario", name, "--protocol", base, "--no-symmetry"];
@@ -627,6 +651,7 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
             let args = [&args[..], &["--engine", "levelwise"]].concat();
             format!("{}\n{}", line(&self::document(&args)["runs"][0]), line(run))
         }
+        // A symbolic search has no depth to compare, which is the last column.
         _ if run["symbolic"] == true => line(run).trim_end_matches(char::is_numeric).to_owned(),
         _ => line(run),
     });

@@ -1,5 +1,10 @@
 //! A pass of `check` means a pass: a planted loss, a check without a subject and a search that was
 //! cut short all fail, in every format. Beside each stands a near miss that passes.
+//!
+//! A check is *vacuous* if what it is about never happens, such as a check for losses in which
+//! nothing is written. The exit codes are 0 (pass), 2 (wrong command), 3 (cut short), 12
+//! (violation), 14 (loss outside the guarantee), 15 (vacuous), 16 (not as the suite expects) and 19
+//! (not proved).
 
 use std::fs;
 
@@ -14,6 +19,7 @@ fn check(line: &str) -> CommandResult {
     run("check", &line.split(' ').collect::<Vec<_>>())
 }
 
+/// Checks the exit code, and that the output or the error contains `words`, across line breaks too.
 #[track_caller]
 fn assert_says(ran: &CommandResult, code: i32, words: &str) {
     let text = format!("{}{}", ran.out, ran.err);

@@ -1,5 +1,10 @@
 //! A search that spills to disk or resumes from a checkpoint must print the same result as a search
 //! in memory, or else fail with a one-line error.
+//!
+//! The search goes through the states one *level* (distance from the start) at a time. To *spill*
+//! is to move states to files when memory runs short. A *checkpoint* is a folder from which a
+//! search can continue. Exit code 3 means that a limit ended the search, and 12 that it found a
+//! violation.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,10 +35,12 @@ const LARGE: [&str; 9] = [
     "--max-depth",
     "18",
 ];
+/// A search of the twin, which is the Rust port of a TLA+ specification of Kafka.
 const TWIN: [&str; 3] = ["twin", "--module", "kip320"];
 const SMALL: [&str; 5] = ["run", "--scenario", "fast-failover", "--protocol", "kafka-0.11"];
 
-fn with<'a>(arguments: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
+/// Returns `arguments` followed by `more`.
+fn joined<'a>(arguments: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
     [arguments, more].concat()
 }
 
@@ -41,18 +48,23 @@ fn with<'a>(arguments: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
 struct Summary {
     code: Option<i32>,
     document: String,
+    /// How many bytes were spilled.
     spilled: u64,
+    /// How many levels came from a checkpoint.
     resumed: u64,
+    /// The limit that ended the search, if one did.
     bounded_by: Option<String>,
     /// The line on stderr.
     err: String,
 }
 
-fn told_by(CommandResult { code, out, err }: CommandResult) -> Summary {
+/// Reads the output of a search that ran with `--format json`.
+fn summarize(CommandResult { code, out, err }: CommandResult) -> Summary {
     let mut document: Value = serde_json::from_str(&out).unwrap_or_else(|e| panic!("{e}: {err}"));
     let run = document["runs"][0].as_object_mut().expect("one run");
     let number = |name: &str| run[name].as_u64().expect("a number");
-    let (spilled, resumed) = (number("spilled_bytes"), number("resumed_levels"));
+    let spilled = number("spilled_bytes");
+    let resumed = number("resumed_levels");
     let bounded_by = run["bounded_by"].as_str().map(str::to_owned);
     let error = run["disk"].as_str().map_or_else(String::new, |e| format!("check: {e}\n"));
     assert_eq!(error, err, "the report and stderr say the same");
@@ -63,15 +75,16 @@ fn told_by(CommandResult { code, out, err }: CommandResult) -> Summary {
 }
 
 fn summary(arguments: &[&str]) -> Summary {
-    told_by(run("check", &with(arguments, &["--format", "json"])))
+    summarize(run("check", &joined(arguments, &["--format", "json"])))
 }
 
 /// Checks that a run reports being stopped by the limit `by`, and reports no property as holding.
-fn proves_nothing(cut: &Summary, by: &str, code: i32) {
+fn assert_bounded_by(cut: &Summary, by: &str, code: i32) {
     assert_eq!((cut.bounded_by.as_deref(), cut.code), (Some(by), Some(code)), "{}", cut.document);
     assert!(!cut.document.contains("\"result\":\"holds\""), "{}", cut.document);
 }
 
+/// Creates a temporary folder. Returns it, and a function from a file name to its path there.
 fn folder() -> (TempDir, impl Fn(&str) -> String) {
     let folder = TempDir::new().expect("a folder");
     let path = folder.path().to_owned();
@@ -94,35 +107,47 @@ fn a_search_that_spills_says_the_same() {
     for arguments in [&TWIN[..], &LARGE] {
         let whole = summary(arguments);
         assert_eq!((whole.spilled, whole.resumed), (0, 0));
-        proves_nothing(
-            &summary(&with(arguments, if arguments == LARGE { &LITTLE } else { &TOO_LITTLE })),
-            "memory",
-            if arguments == LARGE { 12 } else { 3 },
-        );
+        let (limit, code) = if arguments == LARGE { (LITTLE, 12) } else { (TOO_LITTLE, 3) };
+        assert_bounded_by(&summary(&joined(arguments, &limit)), "memory", code);
         for threads in ["1", "2"] {
             let more = ["--spill", &spill, "--threads", threads];
-            let spilled = summary(&with(&with(arguments, &LITTLE), &more));
+            let spilled = summary(&joined(&joined(arguments, &LITTLE), &more));
             assert!(spilled.spilled > 0, "16 MiB are enough, so this shows nothing");
             assert_eq!((spilled.code, &spilled.document), (whole.code, &whole.document));
             assert!(!Path::new(&spill).exists(), "the folder was made and is left");
         }
     }
-    let human = run("check", &with(&with(&TWIN, &LITTLE), &["--spill", &spill]));
+    let human = run("check", &joined(&joined(&TWIN, &LITTLE), &["--spill", &spill]));
     assert!(human.out.contains("\nspilled to files: "), "{}", human.out);
 }
 
 /// Stops a search after `levels` levels, resumes it, and resumes the finished checkpoint again.
-fn same_from(levels: u64, arguments: &[&str], how: &[&str], whole: &Summary) {
+/// Both results must equal `whole`, which is that of the uninterrupted search.
+///
+/// All three runs get `flags`, in which the word `SPILL` stands for a temporary folder.
+fn assert_same_when_resumed_after(
+    levels: u64,
+    arguments: &[&str],
+    flags: &[&str],
+    whole: &Summary,
+) {
     let (_folder, path) = folder();
-    let (kept, spill, depth) = (path("kept"), path("spill"), levels.to_string());
-    let how: Vec<&str> = how.iter().map(|it| if *it == "SPILL" { &spill } else { *it }).collect();
-    let first = with(&how, &["--checkpoint", &kept, "--max-depth", &depth]);
-    let cut = summary(&with(arguments, &first));
-    proves_nothing(&cut, "depth", cut.code.filter(|code| *code == 12).unwrap_or(3));
-    for first in [true, false] {
-        let again = summary(&with(arguments, &with(&how, &["--resume", &kept])));
+    let kept = path("kept");
+    let spill = path("spill");
+    let flags: Vec<&str> =
+        flags.iter().map(|flag| if *flag == "SPILL" { &spill } else { *flag }).collect();
+
+    let depth = levels.to_string();
+    let stopping = joined(&flags, &["--checkpoint", &kept, "--max-depth", &depth]);
+    let cut = summary(&joined(arguments, &stopping));
+    // The first levels may already hold a violation.
+    let code = if cut.code == Some(12) { 12 } else { 3 };
+    assert_bounded_by(&cut, "depth", code);
+
+    for is_first in [true, false] {
+        let again = summary(&joined(arguments, &joined(&flags, &["--resume", &kept])));
         assert_eq!((again.code, &again.document), (whole.code, &whole.document), "{levels}");
-        assert!(again.resumed == levels || !first, "{} of {levels}", again.resumed);
+        assert!(again.resumed == levels || !is_first, "{} of {levels}", again.resumed);
     }
 }
 
@@ -132,27 +157,27 @@ fn a_search_that_is_resumed_says_the_same() {
     let whole = summary(&SMALL);
     assert_eq!(whole.code, Some(12));
     for levels in [1, 2, 5, 9, 14, 20, 21] {
-        same_from(levels, &SMALL, &[], &whole);
+        assert_same_when_resumed_after(levels, &SMALL, &[], &whole);
     }
-    let goal = with(&SMALL, &["--property", "logs-match"]);
+    let goal = joined(&SMALL, &["--property", "logs-match"]);
     let whole = summary(&goal);
     assert_eq!(whole.bounded_by.as_deref(), Some("goal"));
     for levels in [1, 6, 10] {
-        same_from(levels, &goal, &[], &whole);
+        assert_same_when_resumed_after(levels, &goal, &[], &whole);
     }
     let clean = ["run", "--scenario", "power-loss", "--no-symmetry"];
     let whole = summary(&clean);
     assert_eq!(whole.code, Some(0));
     for levels in [2, 13, 27] {
-        same_from(levels, &clean, &["--threads", "2"], &whole);
+        assert_same_when_resumed_after(levels, &clean, &["--threads", "2"], &whole);
     }
-    let two_replicas = with(&TWIN, &["--replicas", "2", "--symmetry"]);
+    let two_replicas = joined(&TWIN, &["--replicas", "2", "--symmetry"]);
     let async_isr = ["twin", "--module", "async-isr"];
     for arguments in [&two_replicas[..], &async_isr] {
         let whole = summary(arguments);
         assert_eq!(whole.code, Some(0));
         for levels in [1, 4, 11] {
-            same_from(levels, arguments, &[], &whole);
+            assert_same_when_resumed_after(levels, arguments, &[], &whole);
         }
     }
 }
@@ -161,17 +186,17 @@ fn a_search_that_is_resumed_says_the_same() {
 #[ignore = "slow"]
 fn a_search_that_spills_and_is_resumed_says_the_same() {
     let whole = summary(&TWIN);
-    let little = with(&LITTLE, &["--spill", "SPILL"]);
+    let little = joined(&LITTLE, &["--spill", "SPILL"]);
     for levels in [12, 22] {
-        same_from(levels, &TWIN, &little, &whole);
+        assert_same_when_resumed_after(levels, &TWIN, &little, &whole);
     }
     let (_folder, path) = folder();
     let kept = path("kept");
-    let cut = summary(&with(&with(&TWIN, &TOO_LITTLE), &["--checkpoint", &kept]));
-    proves_nothing(&cut, "memory", 3);
-    let again = summary(&with(&TWIN, &["--resume", &kept]));
+    let cut = summary(&joined(&joined(&TWIN, &TOO_LITTLE), &["--checkpoint", &kept]));
+    assert_bounded_by(&cut, "memory", 3);
+    let again = summary(&joined(&TWIN, &["--resume", &kept]));
     assert_eq!((again.code, &again.document), (whole.code, &whole.document));
-    let human = run("check", &with(&TWIN, &["--resume", &kept]));
+    let human = run("check", &joined(&TWIN, &["--resume", &kept]));
     assert!(human.out.contains("\nresumed after level 26 of a checkpoint\n"), "{}", human.out);
 }
 
@@ -207,9 +232,9 @@ fn a_killed_or_interrupted_search_resumes() {
         if signal == "KILL" {
             assert_eq!((ran.code, ran.out.as_str()), (None, ""));
         } else {
-            proves_nothing(&told_by(ran), "interruption", 130);
+            assert_bounded_by(&summarize(ran), "interruption", 130);
         }
-        let again = summary(&with(&clean, &["--resume", &kept]));
+        let again = summary(&joined(&clean, &["--resume", &kept]));
         assert_eq!((again.code, &again.document), (whole.code, &whole.document), "{signal}");
         assert!(again.resumed > 0);
     }
@@ -218,15 +243,15 @@ fn a_killed_or_interrupted_search_resumes() {
 #[test]
 fn flags_that_do_not_go_together_are_refused() {
     let none = "no-such-folder";
-    let many = ["--memory-limit", "1G"];
+    let limit = ["--memory-limit", "1G"];
     for (arguments, words) in [
-        (with(&SMALL, &["--spill", none]), "--spill requires --memory-limit"),
-        (with(&TWIN, &["--spill", none]), "--spill requires --memory-limit"),
-        (with(&SMALL, &["--spill", none, "--memory-limit", "1M"]), "give 16777216 or more"),
-        (with(&SMALL, &["--checkpoint", none, "--resume", none]), "cannot be used with"),
-        (with(&SMALL, &["--checkpoint", none, "--audit"]), "--audit searches twice"),
-        (with(&TWIN, &["--resume", none, "--audit"]), "--audit searches twice"),
-        (with(&SMALL, &["--spill", ""]), "a value is required"),
+        (joined(&SMALL, &["--spill", none]), "--spill requires --memory-limit"),
+        (joined(&TWIN, &["--spill", none]), "--spill requires --memory-limit"),
+        (joined(&SMALL, &["--spill", none, "--memory-limit", "1M"]), "give 16777216 or more"),
+        (joined(&SMALL, &["--checkpoint", none, "--resume", none]), "cannot be used with"),
+        (joined(&SMALL, &["--checkpoint", none, "--audit"]), "--audit searches twice"),
+        (joined(&TWIN, &["--resume", none, "--audit"]), "--audit searches twice"),
+        (joined(&SMALL, &["--spill", ""]), "a value is required"),
         (vec!["--spill", none], "unexpected argument '--spill'"),
         (vec!["--checkpoint", none], "unexpected argument '--checkpoint'"),
         (vec!["bench", "--resume", none], "unexpected argument '--resume'"),
@@ -239,11 +264,11 @@ fn flags_that_do_not_go_together_are_refused() {
             for engine in ["stateright", "timely"] {
                 // `check twin` rejects the engine before it checks the other flags.
                 let flags = [flag, none, "--engine", engine];
-                let err = refused(&with(command, &with(&flags, &many)));
+                let err = refused(&joined(command, &joined(&flags, &limit)));
                 assert!(err.contains("remove --engine"), "{err}");
             }
             let across = [flag, none, "--hosts", none, "--process", "0"];
-            let err = refused(&with(command, &with(&across, &many)));
+            let err = refused(&joined(command, &joined(&across, &limit)));
             assert!(err.contains("cannot be used with"), "{err}");
         }
     }
@@ -255,7 +280,7 @@ fn flags_that_do_not_go_together_are_refused() {
 fn stateright_is_asked_for_nothing_that_it_cannot_do() {
     for option in [&["--max-depth", "2"][..], &["--memory-limit", "1M"], &["--audit"]] {
         for command in [&SMALL[..], &[]] {
-            let err = refused(&with(command, &with(option, &["--engine", "stateright"])));
+            let err = refused(&joined(command, &joined(option, &["--engine", "stateright"])));
             assert!(err.contains(option[0]) && err.contains("remove --engine"), "{err}");
         }
     }
@@ -266,7 +291,8 @@ fn stateright_is_asked_for_nothing_that_it_cannot_do() {
 fn an_audit_may_spill() {
     let (_folder, path) = folder();
     let more = ["--memory-limit", "16M", "--audit", "--spill", &path("spill")];
-    let (whole, spilled) = (summary(&with(&TWIN, &["--audit"])), summary(&with(&TWIN, &more)));
+    let whole = summary(&joined(&TWIN, &["--audit"]));
+    let spilled = summary(&joined(&TWIN, &more));
     assert!(whole.document.contains("\"audit\":\"same\"") && spilled.spilled > 0);
     assert_eq!((spilled.code, &spilled.document), (Some(0), &whole.document));
 }
@@ -278,9 +304,9 @@ fn folders_of_no_use_are_refused() {
     fs::write(&file, "mine\n").expect("room");
     fs::create_dir(&empty).expect("room");
     let (below, nowhere) = (path("file/below"), path("nowhere"));
-    let spill = |at: &str| refused(&with(&SMALL, &["--memory-limit", "1G", "--spill", at]));
-    let checkpoint = |at: &str| refused(&with(&SMALL, &["--checkpoint", at]));
-    let resume = |at: &str| refused(&with(&SMALL, &["--resume", at]));
+    let spill = |place: &str| refused(&joined(&SMALL, &["--memory-limit", "1G", "--spill", place]));
+    let checkpoint = |place: &str| refused(&joined(&SMALL, &["--checkpoint", place]));
+    let resume = |place: &str| refused(&joined(&SMALL, &["--resume", place]));
     let mut lines = vec![
         (&file, spill(&file)),
         (&below, spill(&below)),
@@ -295,12 +321,13 @@ fn folders_of_no_use_are_refused() {
     if cfg!(target_os = "linux") {
         lines.extend([(&nobodys, spill(&nobodys)), (&nobodys, checkpoint(&nobodys))]);
     }
-    for (at, line) in &lines {
-        assert!(line.starts_with(&format!("check: {at}")) && line.contains("; "), "{line}");
+    for (place, line) in &lines {
+        assert!(line.starts_with(&format!("check: {place}")) && line.contains("; "), "{line}");
     }
     assert!(!Path::new(&nowhere).exists());
     for name in ["fingerprints", "links", "manifest.new"] {
-        let (others, theirs) = (path(name), Path::new(&path(name)).join(name));
+        let others = path(name);
+        let theirs = Path::new(&others).join(name);
         fs::create_dir(&others).expect("room");
         fs::write(&theirs, "not yours\n").expect("room");
         let line = checkpoint(&others);
@@ -311,56 +338,56 @@ fn folders_of_no_use_are_refused() {
 }
 
 /// Writes a checkpoint at depth 9. Returns its path and the result of the complete search.
-fn kept(path: &impl Fn(&str) -> String) -> (String, Summary) {
+fn write_checkpoint(path: &impl Fn(&str) -> String) -> (String, Summary) {
     let kept = path("kept");
-    summary(&with(&SMALL, &["--max-depth", "9", "--checkpoint", &kept]));
+    summary(&joined(&SMALL, &["--max-depth", "9", "--checkpoint", &kept]));
     (kept, summary(&SMALL))
 }
 
 #[test]
 fn a_checkpoint_of_another_search_is_refused_with_what_differs() {
     let (_folder, path) = folder();
-    let (kept, whole) = kept(&path);
-    let resume = |arguments: &[&str]| refused(&with(arguments, &["--resume", &kept]));
+    let (kept, whole) = write_checkpoint(&path);
+    let resume = |arguments: &[&str]| refused(&joined(arguments, &["--resume", &kept]));
     let lag = ["run", "--scenario", "lag", "--protocol", "kafka-0.11"];
     for (err, differs) in [
         (resume(&lag), "scenario is fast-failover there and lag here"),
         (resume(&SMALL[..3]), "protocol is kafka-0.11 there and klog here"),
         (resume(&TWIN), "scenario is fast-failover there and twin here"),
-        (resume(&with(&SMALL, &["--moves", "1"])), "moves is 2 there and 1 here"),
-        (resume(&with(&SMALL, &["--property", "logs-match"])), "property is all there and logs-"),
-        (resume(&with(&SMALL, &["--fault", "truncate-to-hw"])), "faults is crash-counts-as-"),
-        (resume(&with(&SMALL, &["--interleaving", "full"])), "interleaving is merged there and"),
-        (resume(&with(&SMALL, &["--max-depth", "8"])), "it has 9 levels, the limit is 8; raise"),
+        (resume(&joined(&SMALL, &["--moves", "1"])), "moves is 2 there and 1 here"),
+        (resume(&joined(&SMALL, &["--property", "logs-match"])), "property is all there and logs-"),
+        (resume(&joined(&SMALL, &["--fault", "truncate-to-hw"])), "faults is crash-counts-as-"),
+        (resume(&joined(&SMALL, &["--interleaving", "full"])), "interleaving is merged there and"),
+        (resume(&joined(&SMALL, &["--max-depth", "8"])), "it has 9 levels, the limit is 8; raise"),
     ] {
         assert!(err.starts_with(&format!("check: {kept}/manifest: ")), "{err}");
         assert!(err.contains(differs) && err.contains(", or start over"), "{err}");
     }
-    let taken = refused(&with(&SMALL, &["--checkpoint", &kept]));
+    let taken = refused(&joined(&SMALL, &["--checkpoint", &kept]));
     assert!(taken.contains("there is one already; resume it, or name another"), "{taken}");
-    let again = summary(&with(&SMALL, &["--resume", &kept]));
+    let again = summary(&joined(&SMALL, &["--resume", &kept]));
     assert_eq!((again.document, again.resumed), (whole.document, 9), "it was not left alone");
 }
 
 #[test]
 fn a_damaged_checkpoint_is_refused_with_the_file() {
     let (_folder, path) = folder();
-    let (kept, whole) = kept(&path);
+    let (kept, whole) = write_checkpoint(&path);
     let bad = path("bad");
-    let resume = || refused(&with(&SMALL, &["--resume", &bad]));
+    let resume = || refused(&joined(&SMALL, &["--resume", &bad]));
     for name in ["manifest", "fingerprints", "links"] {
         copy(&kept, &bad);
         let file = PathBuf::from(&bad).join(name);
         let sound = fs::read(&file).expect("it is there");
         let place = format!("check: {}: ", file.display());
-        for at in [0, 7, sound.len() / 3, sound.len() / 2, sound.len() - 1] {
+        for position in [0, 7, sound.len() / 3, sound.len() / 2, sound.len() - 1] {
             let mut bytes = sound.clone();
-            bytes[at] ^= 4;
+            bytes[position] ^= 4;
             fs::write(&file, &bytes).expect("room");
             let flipped = resume();
-            fs::write(&file, &sound[..at]).expect("room");
+            fs::write(&file, &sound[..position]).expect("room");
             for err in [flipped, resume()] {
-                assert!(err.starts_with(&place) && err.contains(" damaged: "), "{at}: {err}");
+                assert!(err.starts_with(&place) && err.contains(" damaged: "), "{position}: {err}");
                 assert!(err.contains("restore the folder from a copy, or start over"), "{err}");
             }
         }
@@ -383,14 +410,14 @@ fn a_damaged_checkpoint_is_refused_with_the_file() {
         err.contains("\"levelwise checkpoint 2\" is not") && err.contains("; use the"),
         "{err}"
     );
-    let again = summary(&with(&SMALL, &["--resume", &kept]));
+    let again = summary(&joined(&SMALL, &["--resume", &kept]));
     assert_eq!(again.document, whole.document);
 }
 
 /// Runs `check` with a file size limit of 100 blocks.
 fn on_a_small_disk(arguments: &[&str]) -> Summary {
     let arguments = format!("{} --format json", arguments.join(" "));
-    told_by(crate::support::run_in_shell("check", "ulimit -f 100;", &arguments))
+    summarize(crate::support::run_in_shell("check", "ulimit -f 100;", &arguments))
 }
 
 #[test]
@@ -399,22 +426,22 @@ fn a_disk_that_is_full_bounds_a_search_and_keeps_its_checkpoint() {
     let (_folder, path) = folder();
     let (spill, kept) = (path("spill"), path("kept"));
     let whole = summary(&TWIN);
-    let flags = with(&LITTLE, &["--spill", &spill, "--checkpoint", &kept]);
+    let flags = joined(&LITTLE, &["--spill", &spill, "--checkpoint", &kept]);
     for (cut, place) in [
-        (on_a_small_disk(&with(&TWIN, &with(&LITTLE, &["--spill", &spill]))), &spill),
-        (on_a_small_disk(&with(&TWIN, &flags)), &kept),
+        (on_a_small_disk(&joined(&TWIN, &joined(&LITTLE, &["--spill", &spill]))), &spill),
+        (on_a_small_disk(&joined(&TWIN, &flags)), &kept),
     ] {
-        proves_nothing(&cut, "disk", 3);
+        assert_bounded_by(&cut, "disk", 3);
         assert!(cut.err.starts_with(&format!("check: {place}")), "{}", cut.err);
         assert!(cut.err.contains(": can't write ") && cut.err.contains("; raise the limit on"));
         assert_eq!(cut.err.lines().count(), 1);
     }
-    let again = summary(&with(&TWIN, &["--resume", &kept]));
+    let again = summary(&joined(&TWIN, &["--resume", &kept]));
     assert_eq!((again.code, &again.document), (whole.code, &whole.document));
     assert!(again.resumed > 0);
     // A violation that was found before the disk filled up is still reported.
-    let violated = on_a_small_disk(&with(&LARGE, &["--checkpoint", &path("large")]));
-    proves_nothing(&violated, "disk", 12);
+    let violated = on_a_small_disk(&joined(&LARGE, &["--checkpoint", &path("large")]));
+    assert_bounded_by(&violated, "disk", 12);
 }
 
 #[test]
@@ -424,15 +451,15 @@ fn a_device_that_is_full_bounds_a_search_and_leaves_an_incomplete_checkpoint() {
     let full = path("full");
     fs::create_dir(&full).expect("room");
     std::os::unix::fs::symlink("/dev/full", path("full/links")).expect("a link");
-    let cut = summary(&with(&SMALL, &["--checkpoint", &full]));
-    proves_nothing(&cut, "disk", 3);
+    let cut = summary(&joined(&SMALL, &["--checkpoint", &full]));
+    assert_bounded_by(&cut, "disk", 3);
     let place = format!("check: {full}/links: can't write links: the disk is full");
     assert!(cut.err.starts_with(&place) && cut.err.contains("; free space there"), "{}", cut.err);
     // An incomplete checkpoint blocks a new one until the user removes it.
-    let err = refused(&with(&SMALL, &["--checkpoint", &full]));
+    let err = refused(&joined(&SMALL, &["--checkpoint", &full]));
     assert!(err.contains("full/fingerprints: can't begin a checkpoint"), "{err}");
     fs::remove_file(path("full/fingerprints")).expect("it is there");
-    let human = run("check", &with(&SMALL, &["--checkpoint", &full]));
+    let human = run("check", &joined(&SMALL, &["--checkpoint", &full]));
     assert_eq!((human.code, human.err.as_str()), (Some(3), cut.err.as_str()));
     assert!(human.out.contains("\nbounded by disk: ") && !human.out.contains(" holds"));
 }

@@ -1,6 +1,9 @@
 //! A pass means a pass. Each command of `conform` that can pass gets a planted loss and an input
 //! with nothing to check, beside a near miss that does pass.
 //!
+//! The exit codes are 0 (pass), 2 (wrong input), 3 (incomplete), 15 (*vacuous*: there was nothing
+//! to check) and 17 (a loss, or a difference from the model).
+//!
 //! Only a mutant makes the simulator lose a record, so that control is in `mutants.rs`.
 
 use std::fs;
@@ -19,6 +22,8 @@ use crate::support::{CommandResult, read, root, run, run_in, unwrapped};
 const WITH_A_RECORD: &str = "traces/conform/truncate-to-hw-corrected.jsonl";
 const WITHOUT_A_RECORD: &str = "traces/conform/one-crash-isr-shrunk.jsonl";
 
+/// Checks the exit code, that the output or the error contains `words`, and that the text does not
+/// contradict the exit code.
 #[track_caller]
 fn expect(ran: &CommandResult, code: i32, words: &str) {
     let printed = unwrapped(&format!("{}{}", ran.out, ran.err));
@@ -241,7 +246,7 @@ fn chaos_notices_a_power_loss_of_all_brokers() {
     assert!(ran.out.contains("FAILED: 1 of 1 runs failed"), "{}", ran.out);
     assert!(ran.out.contains(", acknowledged at offsets "), "{}", ran.out);
     assert!(!ran.out.contains("acknowledged records lost: 0\n"), "{}", ran.out);
-    let again = ran.out.split("--schedule ").nth(1).and_then(|rest| rest.split(' ').next());
+    let again = ran.out.split("--schedule ").nth(1).and_then(|after| after.split(' ').next());
     assert_eq!(Schedule::read(Path::new(again.expect("a command"))), Schedule::read(file.as_ref()));
 }
 
@@ -314,6 +319,8 @@ fn expect_of_drill(folder: &TempDir, settings: &str, code: i32, words: &str) {
     assert_eq!(xml.contains(r#"failures="0""#), code == 0, "{xml}");
 }
 
+/// The variables set up the toy driver of `drills.rs`. It elects broker `ELECTS`, keeps the records
+/// that match the shell pattern `KEEPS`, and answers a stop with `ON_STOP`.
 #[test]
 fn a_drill_passes_only_if_a_record_survives_a_failure() {
     let folder = toy(&[]);

@@ -1,4 +1,8 @@
 //! Negative controls: a trace with one wrong value, in a step or in its header, is rejected.
+//!
+//! A trace records what the model did in each step. A replay takes the same steps on the real code
+//! and compares the two. So a change that a replay accepts would show a field that is never
+//! compared. Exit code 18 means that the trace cannot be replayed.
 
 use klog::storage::disk::MemDisk;
 use klog_harness::core_set;
@@ -13,7 +17,7 @@ use serde::de::DeserializeOwned;
 use crate::support::{NamedTrace, committed, conforming, edited, run};
 
 /// Returns corrupted copies of `value`, each with a single change.
-fn one_place_off<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Vec<T> {
+fn corruptions<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Vec<T> {
     let whole = serde_json::to_value(value).expect("plain data");
     // Skip the corruptions that do not deserialize, since the parser already rejects them.
     let changed = corrupt::value_corruptions(&whole).into_iter();
@@ -30,10 +34,10 @@ fn refused(trace: &Trace) -> Box<Failure> {
 fn each_is_refused(named: &NamedTrace, change: impl Fn(&Step) -> Vec<Step>) -> usize {
     let mut tried = 0;
     let mut trace = named.trace.clone();
-    for (at, step) in named.trace.steps.iter().enumerate() {
+    for (index, step) in named.trace.steps.iter().enumerate() {
         for changed in change(step) {
             assert_ne!(changed, *step, "{}", named.name);
-            trace.steps[at] = changed;
+            trace.steps[index] = changed;
             let failure = refused(&trace);
             let headline = failure.headline();
             assert_eq!(failure.step, step.step, "{}: {headline}", named.name);
@@ -41,14 +45,14 @@ fn each_is_refused(named: &NamedTrace, change: impl Fn(&Step) -> Vec<Step>) -> u
             assert!(headline.starts_with(&expected), "{headline}");
             tried += 1;
         }
-        trace.steps[at] = step.clone();
+        trace.steps[index] = step.clone();
     }
     tried
 }
 
 /// Runs [`each_is_refused`] on every conforming trace, and checks that some step was changed.
 fn over_all_traces(change: impl Fn(&Step) -> Vec<Step>) {
-    let tried: usize = conforming().map(|t| each_is_refused(&t, &change)).sum();
+    let tried: usize = conforming().map(|named| each_is_refused(&named, &change)).sum();
     assert!(tried > 0, "nothing was changed");
 }
 
@@ -57,14 +61,14 @@ fn over_all_traces(change: impl Fn(&Step) -> Vec<Step>) {
 fn anything_else_in_a_broker_is_refused() {
     over_all_traces(|step| {
         let views = step.brokers.iter();
-        let changed = views
-            .flat_map(|(&id, view)| one_place_off(view).into_iter().map(move |view| (id, view)));
-        let with = |(id, view)| {
+        let changed =
+            views.flat_map(|(&id, view)| corruptions(view).into_iter().map(move |view| (id, view)));
+        let with_broker = |(id, view)| {
             let mut step = step.clone();
             step.brokers.insert(id, view);
             step
         };
-        changed.map(with).collect()
+        changed.map(with_broker).collect()
     });
 }
 
@@ -72,9 +76,9 @@ fn anything_else_in_a_broker_is_refused() {
 #[ignore = "slow"]
 fn anything_else_in_the_controller_is_refused() {
     over_all_traces(|step| {
-        let views = step.controller.iter().flat_map(one_place_off);
-        let with = |view| edited(step, |step| step.controller = Some(view));
-        views.map(with).collect()
+        let views = step.controller.iter().flat_map(corruptions);
+        let with_controller = |view| edited(step, |step| step.controller = Some(view));
+        views.map(with_controller).collect()
     });
 }
 
@@ -82,8 +86,8 @@ fn anything_else_in_the_controller_is_refused() {
 #[ignore = "slow"]
 fn anything_else_in_a_message_is_refused() {
     over_all_traces(|step| {
-        let with = |sent| edited(step, |step| step.sent = sent);
-        one_place_off(&step.sent).into_iter().map(with).collect()
+        let with_sent = |sent| edited(step, |step| step.sent = sent);
+        corruptions(&step.sent).into_iter().map(with_sent).collect()
     });
 }
 
@@ -91,8 +95,8 @@ fn anything_else_in_a_message_is_refused() {
 #[ignore = "slow"]
 fn anything_else_in_an_answer_is_refused() {
     over_all_traces(|step| {
-        let with = |answers| edited(step, |step| step.answers = answers);
-        one_place_off(&step.answers).into_iter().map(with).collect()
+        let with_answers = |answers| edited(step, |step| step.answers = answers);
+        corruptions(&step.answers).into_iter().map(with_answers).collect()
     });
 }
 
@@ -100,8 +104,8 @@ fn anything_else_in_an_answer_is_refused() {
 #[ignore = "slow"]
 fn anything_else_in_a_commit_is_refused() {
     over_all_traces(|step| {
-        let with = |committed| edited(step, |step| step.committed = committed);
-        one_place_off(&step.committed).into_iter().map(with).collect()
+        let with_committed = |committed| edited(step, |step| step.committed = committed);
+        corruptions(&step.committed).into_iter().map(with_committed).collect()
     });
 }
 
@@ -111,14 +115,15 @@ fn anything_else_in_a_discarded_message_is_refused() {
     over_all_traces(|step| {
         // Change only the message. An unknown sender or receiver would be rejected before the first
         // step.
-        let with = |message| {
+        let with_message = |message| {
             let mut step = step.clone();
             step.discarded[0].envelope.message = message;
             step
         };
         let first = step.discarded.first();
-        let messages = first.map_or(Vec::new(), |d| one_place_off(&d.envelope.message));
-        messages.into_iter().map(with).collect()
+        let messages =
+            first.map_or(Vec::new(), |discarded| corruptions(&discarded.envelope.message));
+        messages.into_iter().map(with_message).collect()
     });
 }
 
@@ -127,24 +132,24 @@ fn anything_else_in_a_discarded_message_is_refused() {
 fn a_broker_message_answer_or_promise_too_few_or_too_many_is_refused() {
     over_all_traces(|step| {
         let mut changed = Vec::new();
-        let mut keep = |edit: &dyn Fn(&mut Step)| {
+        let mut try_edit = |edit: &dyn Fn(&mut Step)| {
             let mut copy = step.clone();
             edit(&mut copy);
             if copy != *step {
                 changed.push(copy);
             }
         };
-        keep(&|s| drop(s.sent.pop()));
-        keep(&|s| s.sent.extend(s.sent.last().cloned()));
-        keep(&|s| s.sent.reverse());
-        keep(&|s| s.answers.truncate(s.answers.len().saturating_sub(1)));
-        keep(&|s| s.answers.extend(s.answers.last().copied()));
-        keep(&|s| s.committed.truncate(s.committed.len().saturating_sub(1)));
-        keep(&|s| s.controller = None);
-        keep(&|s| drop(s.brokers.pop_first()));
-        keep(&|s| s.idle = None);
-        keep(&|s| s.published_to.truncate(s.published_to.len().saturating_sub(1)));
-        keep(&|s| s.published_to.push(1));
+        try_edit(&|step| drop(step.sent.pop()));
+        try_edit(&|step| step.sent.extend(step.sent.last().cloned()));
+        try_edit(&|step| step.sent.reverse());
+        try_edit(&|step| step.answers.truncate(step.answers.len().saturating_sub(1)));
+        try_edit(&|step| step.answers.extend(step.answers.last().copied()));
+        try_edit(&|step| step.committed.truncate(step.committed.len().saturating_sub(1)));
+        try_edit(&|step| step.controller = None);
+        try_edit(&|step| drop(step.brokers.pop_first()));
+        try_edit(&|step| step.idle = None);
+        try_edit(&|step| step.published_to.truncate(step.published_to.len().saturating_sub(1)));
+        try_edit(&|step| step.published_to.push(1));
         changed
     });
 }
@@ -155,15 +160,15 @@ fn a_broker_message_answer_or_promise_too_few_or_too_many_is_refused() {
 fn a_trace_that_names_what_is_not_there_is_refused_and_nothing_panics() {
     let mut refused = 0;
     for NamedTrace { name, trace } in conforming().step_by(7) {
-        let starts = one_place_off(&trace.start);
+        let starts = corruptions(&trace.start);
         let starts = starts.into_iter().map(|start| edited(&trace, |trace| trace.start = start));
-        let steps = (0..trace.steps.len()).flat_map(|at| {
-            let with = |step| {
+        let steps = (0..trace.steps.len()).flat_map(|index| {
+            let with_step = |step| {
                 let mut changed = trace.clone();
-                changed.steps[at] = step;
+                changed.steps[index] = step;
                 changed
             };
-            one_place_off(&trace.steps[at]).into_iter().map(with).collect::<Vec<_>>()
+            corruptions(&trace.steps[index]).into_iter().map(with_step).collect::<Vec<_>>()
         });
         for mut changed in starts.chain(steps) {
             changed.header.fingerprint = changed.fingerprint();
@@ -189,7 +194,7 @@ fn sorted(start: &Start) -> Start {
 #[ignore = "slow"]
 fn a_start_with_anything_else_is_refused_before_any_step() {
     for NamedTrace { name, trace } in conforming() {
-        for start in one_place_off(&trace.start) {
+        for start in corruptions(&trace.start) {
             // Messages between different pairs of nodes have no order.
             if sorted(&start) == sorted(&trace.start) {
                 continue;
@@ -207,20 +212,23 @@ fn a_start_with_anything_else_is_refused_before_any_step() {
 #[ignore = "slow"]
 fn whatever_is_accepted_has_a_reason() {
     let mut core: Vec<NamedTrace> = committed();
-    core.retain(|t| t.trace.header.scenario == core_set::NAME);
-    core.sort_by_key(|t| t.trace.steps.len());
-    let (mut refused, mut all) = (0, 0);
+    core.retain(|named| named.trace.header.scenario == core_set::NAME);
+    core.sort_by_key(|named| named.trace.steps.len());
+    let mut refused = 0;
+    let mut total = 0;
     for NamedTrace { name, trace } in core.iter().take(5) {
         let found = survey(trace);
         for ((_, noticed), count) in found.counts {
-            all += count;
-            refused += if noticed < Detection::True { count } else { 0 };
+            total += count;
+            if noticed < Detection::True {
+                refused += count;
+            }
         }
         for ((place, change), noticed) in found.unnoticed.into_keys() {
             assert!(reason(&place, noticed).is_some(), "{name}: {place} {}", change.name());
         }
     }
-    assert!(all > 1_000 && refused * 100 >= all * 95, "{refused} of {all}");
+    assert!(total > 1_000 && refused * 100 >= total * 95, "{refused} of {total}");
 }
 
 /// `conform corrupt` skips traces that are expected to diverge. It must fail if it skips every
@@ -236,32 +244,34 @@ fn failure_of(trace: &Trace) -> Box<Failure> {
     replay::<MemDisk>(trace, StaleCheck::Once).expect_err("must be refused")
 }
 
-/// Returns the steps of a trace with this action.
-fn steps_of(trace: &Trace, such: impl Fn(Action) -> bool) -> Vec<usize> {
-    trace.steps.iter().filter(|s| such(s.action)).map(|s| s.step).collect()
+/// Returns the numbers of the steps whose action is wanted.
+fn steps_of(trace: &Trace, is_wanted: impl Fn(Action) -> bool) -> Vec<usize> {
+    trace.steps.iter().filter(|step| is_wanted(step.action)).map(|step| step.step).collect()
 }
 
+/// A function that selects a budget in the bounds, and one that recognizes the action that uses it.
 type Budget = (fn(&mut Bounds) -> &mut u8, fn(Action) -> bool);
 
 /// Four of the failure budgets that committed traces use, each with the action that it limits. The
 /// adapter's own tests cover all budgets.
 const BUDGETS: [Budget; 4] = [
-    (|b| &mut b.moves, |a| matches!(a, Action::Move { .. })),
-    (|b| &mut b.crashes, |a| matches!(a, Action::Crash { .. })),
-    (|b| &mut b.power_losses, |a| matches!(a, Action::PowerLoss { .. })),
-    (|b| &mut b.lag_checks, |a| matches!(a, Action::LagCheck { .. })),
+    (|bounds| &mut bounds.moves, |action| matches!(action, Action::Move { .. })),
+    (|bounds| &mut bounds.crashes, |action| matches!(action, Action::Crash { .. })),
+    (|bounds| &mut bounds.power_losses, |action| matches!(action, Action::PowerLoss { .. })),
+    (|bounds| &mut bounds.lag_checks, |action| matches!(action, Action::LagCheck { .. })),
 ];
 
 #[test]
 #[ignore = "slow"]
 fn a_budget_smaller_than_its_use_is_refused_where_it_ends() {
-    for (of, such) in BUDGETS {
+    for (budget_in, uses_budget) in BUDGETS {
         let mut tried = 0;
         for named in conforming() {
             let mut trace = named.trace;
-            let used = steps_of(&trace, such);
+            let used = steps_of(&trace, uses_budget);
+            // With a budget of `left`, the use after the first `left` ones is impossible.
             for (left, &step) in (0..).zip(&used) {
-                *of(&mut trace.header.bounds) = left;
+                *budget_in(&mut trace.header.bounds) = left;
                 let failure = failure_of(&trace);
                 assert_eq!((failure.step, failure.exit_code()), (step, 18), "{}", named.name);
                 tried += 1;
@@ -276,11 +286,11 @@ fn more_records_than_the_bounds_allow_are_refused() {
     let mut tried = 0;
     for named in conforming() {
         let mut trace = named.trace;
-        let appended = |s: &&Step| {
-            matches!(s.action, Action::Produce { .. })
-                && s.answers.iter().all(|answer| answer.offset.is_some())
+        let appended = |step: &&Step| {
+            matches!(step.action, Action::Produce { .. })
+                && step.answers.iter().all(|answer| answer.offset.is_some())
         };
-        let steps: Vec<usize> = trace.steps.iter().filter(appended).map(|s| s.step).collect();
+        let steps: Vec<usize> = trace.steps.iter().filter(appended).map(|step| step.step).collect();
         for (left, &step) in (0..).zip(&steps) {
             if trace.header.bounds.has_two_producers() {
                 // Here the produces come from a second producer, which `records` does not limit.
@@ -303,9 +313,9 @@ fn more_records_than_the_bounds_allow_are_refused() {
 fn acks_that_no_producer_of_the_bounds_asks_for_are_refused() {
     for named in conforming() {
         let mut trace = named.trace;
-        let first = steps_of(&trace, |a| matches!(a, Action::Produce { .. }));
+        let produces = steps_of(&trace, |action| matches!(action, Action::Produce { .. }));
         trace.header.bounds.acks = vec![Acks::None];
-        if let Some(&first) = first.first() {
+        if let Some(&first) = produces.first() {
             let failure = failure_of(&trace);
             assert_eq!((failure.step, failure.exit_code()), (first, 18), "{}", named.name);
         }
@@ -339,7 +349,7 @@ fn every_committed_header_is_true_of_its_lines() {
 
 /// Updates the header's fingerprint and then checks the header, so that the check can fail only on
 /// the result that the header states.
-fn claim_of(trace: &mut Trace) -> Result<(), klog_terms::TraceError> {
+fn check_claim(trace: &mut Trace) -> Result<(), klog_terms::TraceError> {
     trace.header.fingerprint = trace.fingerprint();
     check_header(trace)
 }
@@ -352,7 +362,7 @@ fn a_claim_that_the_lines_do_not_show_is_refused() {
         for verdict in ["violated", "holds", "witnessed", "lost"] {
             trace.header.verdict = verdict.to_owned();
             assert_eq!(
-                claim_of(&mut trace).is_ok(),
+                check_claim(&mut trace).is_ok(),
                 verdict == expected,
                 "{}: {verdict}",
                 named.name
@@ -362,15 +372,16 @@ fn a_claim_that_the_lines_do_not_show_is_refused() {
         // A shortest trace reaches its verdict only in the last step, so without that step its
         // header must be rejected. Skip progress properties, which cannot be checked from the steps
         // alone.
-        let shown = klog_terms::progress::Progress::by_id(&trace.header.property).is_none();
+        let is_shown_by_steps =
+            klog_terms::progress::Progress::by_id(&trace.header.property).is_none();
         let is_scripted = trace.header.scenario == "script" || named.name.contains("wrong-disk-");
-        if shown && trace.header.verdict != "holds" && !is_scripted {
+        if is_shown_by_steps && trace.header.verdict != "holds" && !is_scripted {
             trace.steps.pop();
-            let error = claim_of(&mut trace).expect_err("the last step is gone");
+            let error = check_claim(&mut trace).expect_err("the last step is gone");
             assert_eq!(error.line, 1, "{}: {error}", named.name);
         }
         trace.header.property = "no-such-row".to_owned();
-        assert!(claim_of(&mut trace).is_err());
+        assert!(check_claim(&mut trace).is_err());
     }
 }
 
@@ -379,7 +390,9 @@ fn a_changed_line_is_detected_by_the_fingerprint() {
     let mut discards = 0;
     for named in committed() {
         let mut trace = named.trace;
-        let Some(step) = trace.steps.iter_mut().find(|s| !s.discarded.is_empty()) else { continue };
+        let Some(step) = trace.steps.iter_mut().find(|step| !step.discarded.is_empty()) else {
+            continue;
+        };
         step.discarded.clear();
         let error = check_header(&trace).expect_err("a line was changed").to_string();
         assert!(error.starts_with("line 1: the fingerprint of this text is "), "{error}");

@@ -1,4 +1,8 @@
 //! Rules that read log ends or a broker's id: their verdicts, and the reductions that they break.
+//!
+//! A *reduction* is a shortcut of the search, such as treating followers as interchangeable, or
+//! remembering (*memoizing*) the result of a broker's step. Each assumes that no rule reads certain
+//! facts. A rule is written `name: expression`, and `leo` is a log end offset.
 
 use klog_check::{names, prove};
 use klog_protocol::actor_model;
@@ -12,10 +16,13 @@ use serde_json::{Value, json};
 
 use crate::support::{CommandResult, read, run, unwrapped};
 
+/// A record is committed when a quorum has it.
 const QUORUM: &str = "advanced_hw: max(hw, quorum_leo)";
+/// Only a broker with the longest log may lead.
 const LONGEST: &str = "may_lead: is_active and in_isr and leo >= max_leo";
 const THREE: &str = "--brokers 3 --min-isr 2 --records 1";
 
+/// Runs `check run` with these rules replaced.
 fn check(rules: &[&str], flags: &str) -> CommandResult {
     let mut arguments = vec!["run"];
     arguments.extend(rules.iter().flat_map(|rule| ["--rule", rule]));
@@ -28,6 +35,7 @@ fn report(rules: &[&str], flags: &str) -> Value {
     serde_json::from_str::<Value>(&ran.out).expect(&ran.err)["runs"][0].take()
 }
 
+/// Returns each violated property with the length of its counterexample.
 fn violations(report: &Value) -> Vec<Value> {
     let rows = report["properties"].as_array().expect("rows").iter();
     let violated = rows.filter(|row| row["result"] == "violated");
@@ -52,6 +60,7 @@ fn the_designs_have_the_verdicts_of_the_manual() {
     let section = page.split("\n## ").find(|part| part.starts_with("Designs")).expect("a section");
     let mut rows = 0;
     for row in section.lines().filter(|line| line.contains("| `--")) {
+        // The row quotes its rules, then the flags for its failures, then its verdict.
         let quoted: Vec<&str> = row.split('`').skip(1).step_by(2).collect();
         let [ref rules @ .., failures, verdict] = quoted[..] else { panic!("{row}") };
         let flags = format!("{THREE} {failures} --property committed-survives");
@@ -128,10 +137,10 @@ fn the_actor_model_refuses_an_election_by_log_end() {
 
 #[test]
 fn the_proof_covers_no_rule_with_these_facts() {
-    let is_read =
+    let is_covered =
         |rule| prove::changes(&names::protocol(&format!("klog+({rule})")).expect(rule))[0].is_read;
     let rules = [QUORUM, LONGEST, "advanced_hw: id", "advanced_hw: hw"];
-    assert_eq!(rules.map(is_read), [false, false, false, true]);
+    assert_eq!(rules.map(is_covered), [false, false, false, true]);
 }
 
 fn actor(rule: &str, brokers: u8) -> NodeActor {

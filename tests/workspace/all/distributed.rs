@@ -21,6 +21,7 @@ fn hosts(folder: &TempDir) -> (PathBuf, [ReservedPort; 2]) {
 }
 
 impl Process {
+    /// Starts `check` as the process with this index in the hosts file.
     fn start(arguments: &[&str], hosts: &PathBuf, process: usize) -> Self {
         let mut command = Command::new(binary("check"));
         command.current_dir(root()).args(arguments).args(["--threads", "1", "--hosts"]).arg(hosts);
@@ -28,8 +29,8 @@ impl Process {
         Self::spawn(command.stderr(Stdio::piped()))
     }
 
-    /// Waits until all processes are connected.
-    fn has_met(&mut self) -> impl BufRead + use<> {
+    /// Waits until all processes are connected. Returns the remainder of the standard error.
+    fn wait_for_peers(&mut self) -> impl BufRead + use<> {
         let mut lines = BufReader::new(self.0.stderr.take().expect("piped"));
         let mut line = String::new();
         lines.read_line(&mut line).expect("UTF-8");
@@ -38,10 +39,12 @@ impl Process {
     }
 
     /// Waits for the process to exit. Returns its exit code and what it printed after connecting.
-    fn ends(mut self, mut err: impl BufRead) -> CommandResult {
-        let (mut out, mut said) = (String::new(), String::new());
+    fn finish(mut self, mut err: impl BufRead) -> CommandResult {
+        let mut out = String::new();
         let pipe = self.0.stdout.as_mut().expect("piped");
         pipe.read_to_string(&mut out).expect("UTF-8");
+
+        let mut said = String::new();
         err.read_to_string(&mut said).expect("UTF-8");
         CommandResult { code: self.0.wait().expect("it ends").code(), out, err: said }
     }
@@ -78,9 +81,9 @@ fn two_processes_print_the_document_of_one() {
         let one = run("check", arguments);
         let (hosts, _ports) = hosts(&folder);
         let mut both = [0, 1].map(|n| Process::start(arguments, &hosts, n));
-        let met = both.each_mut().map(Process::has_met);
-        for (process, err) in both.into_iter().zip(met) {
-            let ran = process.ends(err);
+        let errors = both.each_mut().map(Process::wait_for_peers);
+        for (process, err) in both.into_iter().zip(errors) {
+            let ran = process.finish(err);
             assert_eq!((ran.code, ran.err.as_str()), (one.code, ""), "{arguments:?}");
             assert_eq!(document(&ran.out), document(&one.out), "{arguments:?}");
         }
@@ -92,12 +95,12 @@ fn two_processes_print_the_document_of_one() {
 
 /// Waits until a process has used half a second of CPU time. On Linux it waits for a full second,
 /// because `ps` reports only whole seconds there.
-fn has_worked(process: u32) {
+fn wait_for_cpu_time(process: u32) {
     let mut ps = Command::new("ps");
     ps.args(["-o", "time=", "-p", &process.to_string()]);
     let mut seconds = || {
         let time = String::from_utf8(ps.output().expect("`ps` runs").stdout).expect("text");
-        let parts = time.trim().split(':').map(|it| it.parse::<f64>().expect("it runs"));
+        let parts = time.trim().split(':').map(|part| part.parse::<f64>().expect("it runs"));
         parts.fold(0.0, |sum, part| sum * 60.0 + part)
     };
     eventually("the process uses CPU time", || (seconds() >= 0.5).then_some(()));
@@ -114,13 +117,13 @@ fn a_process_that_is_killed_is_reported_and_nothing_holds() {
     for victim in [0, 1] {
         let (hosts, _ports) = hosts(&folder);
         let mut both = [0, 1].map(|n| Process::start(&arguments, &hosts, n));
-        let [met_0, met_1] = both.each_mut().map(Process::has_met);
+        let [err_0, err_1] = both.each_mut().map(Process::wait_for_peers);
         let [zero, one] = both;
-        let (mut killed, left, err) =
-            if victim == 0 { (zero, one, met_1) } else { (one, zero, met_0) };
-        has_worked(killed.0.id());
+        let (mut killed, survivor, err) =
+            if victim == 0 { (zero, one, err_1) } else { (one, zero, err_0) };
+        wait_for_cpu_time(killed.0.id());
         killed.0.kill().expect("it runs");
-        let ran = left.ends(err);
+        let ran = survivor.finish(err);
         let begins = format!("check: process {victim} (127.0.0.1:");
         assert!(ran.err.starts_with(&begins) && ran.err.contains(") was lost: "), "{}", ran.err);
         assert!(ran.err.ends_with("; start all processes again\n"), "{}", ran.err);
@@ -150,8 +153,10 @@ fn the_depth_may_be_just_enough() {
     };
     // The state space has depth 20.
     for (depth, code) in [("19", 3), ("20", 3), ("21", 0), ("22", 0)] {
-        let (one, timely) = (run(depth, &[]), run(depth, &["--engine", "timely"]));
-        assert_eq!((one.0, &one), (Some(code), &timely), "{depth}");
+        let one = run(depth, &[]);
+        let timely = run(depth, &["--engine", "timely"]);
+        let (exit_code, _) = one;
+        assert_eq!((exit_code, &one), (Some(code), &timely), "{depth}");
     }
 }
 

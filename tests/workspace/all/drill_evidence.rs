@@ -1,4 +1,9 @@
 //! What `conform drill` takes for evidence: only steps that had their effect, on the right broker.
+//!
+//! A *drill* is a short list of failures that is run on a real cluster, through a program called a
+//! *driver*. The user types one as a line for `--steps`, where `!` after a step means that no wait
+//! follows it. Exit code 17 is a loss, and 3 means that the drill is no evidence. `drills.rs`
+//! describes the toy driver.
 
 use std::fs;
 use std::process::Command;
@@ -10,6 +15,7 @@ use tempfile::tempdir;
 use crate::drills::{drill, toy};
 use crate::support::{CommandResult, root, run, run_in, unwrapped};
 
+/// The mock driver's options for how it finds the leader.
 const FINDERS: [&str; 3] = ["finds=all", "finds=reachable", "finds=named"];
 
 /// Runs `conform drill` on tests/drivers/mock_files.py.
@@ -92,7 +98,7 @@ fn a_successor_that_is_named_early_does_not_shorten_the_wait() {
     let line = ["--steps", "session 0.2s, cut leader, wait", "--format=json"];
     let attempt = first_attempt(&on_mock("finds=named", &line));
 
-    let seconds = |at: usize| attempt["events"][at]["seconds"].as_f64().unwrap();
+    let seconds = |index: usize| attempt["events"][index]["seconds"].as_f64().unwrap();
     assert_eq!(attempt["events"][3]["step"], "heal b1's links");
     assert!(seconds(3) - seconds(1) >= 0.4, "{attempt}");
 }
@@ -207,8 +213,8 @@ fn brokers_that_resume_together_do_not_wait_for_a_pending_write() {
         run_in(folder.path(), "conform", &words);
 
         let requests = fs::read_to_string(folder.path().join("requests")).unwrap();
-        let mut rest = requests.lines().skip_while(|request| !request.contains("resume"));
-        serde_json::from_str::<Value>(rest.nth(1).unwrap()).unwrap()["op"].take()
+        let mut from_resume = requests.lines().skip_while(|request| !request.contains("resume"));
+        serde_json::from_str::<Value>(from_resume.nth(1).unwrap()).unwrap()["op"].take()
     };
 
     assert_eq!(follows_resume("pause followers, write, resume followers"), "resume");
@@ -224,7 +230,7 @@ fn a_system_that_pushes_gets_the_whole_pace() {
     let words = ["drill", "--pace-ms=150", "--format=json", "--steps=write", "--driver", driver];
     let attempt = first_attempt(&run_in(folder.path(), "conform", &words));
 
-    let seconds = |at: usize| attempt["events"][at]["seconds"].as_f64().unwrap();
+    let seconds = |index: usize| attempt["events"][index]["seconds"].as_f64().unwrap();
     assert!(seconds(2) - seconds(1) >= 0.15, "{attempt}");
 }
 
@@ -257,7 +263,7 @@ fn a_run_without_a_loss_begins_with_that() {
 /// The quoted lines after each `--steps` in a text.
 fn lines_in(text: &str) -> Vec<&str> {
     let quoted = text.split("--steps '").skip(1);
-    quoted.filter_map(|rest| rest.split('\'').next()).collect()
+    quoted.filter_map(|after| after.split('\'').next()).collect()
 }
 
 #[test]

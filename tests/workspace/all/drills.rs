@@ -1,4 +1,9 @@
 //! The drills: what `check drill` finds, and how `conform drill` judges what a driver tells it.
+//!
+//! A *drill* is a short list of failures that loses a record under some broken rule of the model.
+//! `conform drill` runs it on a real cluster through a *driver*, which is a program that answers
+//! JSON requests. An attempt is *off course* if the cluster does not do what the model predicts.
+//! Exit code 17 is a loss, and 3 means that a drill is no evidence.
 
 #![expect(clippy::disallowed_methods, reason = "real processes take real time")]
 
@@ -84,7 +89,15 @@ fn every_released_drill_keeps_its_name_and_each_outage_has_each_order() {
 
 // ---- The verdicts ----
 
-/// A system that elects `$ELECTS` when a broker stops, and whose log keeps the values in `$KEEPS`.
+/// The toy driver, which pretends to be a cluster. These variables set it up:
+///
+/// - `ELECTS`: the broker that leads after a stop
+/// - `KEEPS`: a shell pattern for the quoted values that its log keeps, so `*[!1]?` loses `"r1"`
+/// - `ON_STOP`: its response to a stop
+/// - `GREETS`: more fields for its greeting
+///
+/// It appends each request to the file `requests`. It also starts a child process and writes its id
+/// to the file `helpers`, so that a test can check that no process is left behind.
 const DRIVER: &str = r#"
 echo '{"protocol":1,"system":"toy <&>"'"$GREETS}"
 sleep 600 >/dev/null 2>&1 &
@@ -126,6 +139,7 @@ pub fn toy(before: &[Value]) -> TempDir {
     folder
 }
 
+/// Runs the toy drill in `folder` with this shell command as the driver.
 pub fn drill(folder: &TempDir, driver: &str, flags: &[&str]) -> CommandResult {
     let words = ["drill", "--drills", "toy.jsonl", "--pace-ms", "10", "--driver", driver];
     let ran = run_in(folder.path(), "conform", &[&words, flags].concat());
@@ -133,6 +147,7 @@ pub fn drill(folder: &TempDir, driver: &str, flags: &[&str]) -> CommandResult {
     ran
 }
 
+/// Waits up to 15 seconds for each process in the file `helpers` to end.
 fn assert_helpers_end(folder: &Path) {
     let runs = |pid: &str| {
         let state = Command::new("ps").args(["-o", "stat=", "-p", pid]).output().unwrap().stdout;
@@ -140,15 +155,17 @@ fn assert_helpers_end(folder: &Path) {
     };
     for pid in fs::read_to_string(folder.join("helpers")).unwrap_or_default().lines() {
         let still_runs = |_| {
-            runs(pid) && {
-                sleep(Duration::from_millis(100));
-                true
+            if !runs(pid) {
+                return false;
             }
+            sleep(Duration::from_millis(100));
+            true
         };
         assert!(!(0..150).all(still_runs), "process {pid} is left behind");
     }
 }
 
+/// Runs the toy drill. Returns the exit code, and the outcome of each attempt.
 fn attempts(folder: &TempDir, driver: &str) -> (Option<i32>, Vec<String>) {
     let ran = drill(folder, driver, &["--format", "json"]);
     let report: Value = serde_json::from_str(&ran.out).expect(&ran.err);
@@ -262,7 +279,8 @@ fn a_pause_withholds_nothing_from_a_leader_that_pushes() {
     let pushing = |more: &str| {
         let folder = toy(&[json!({"pause": 3}), json!("write")]);
         let driver = format!(r#"GREETS=',"pushes":true{more}' ELECTS=2 KEEPS='*' sh toy.sh"#);
-        (attempts(&folder, &driver).0, signals(&folder))
+        let (code, _) = attempts(&folder, &driver);
+        (code, signals(&folder))
     };
     assert_eq!(pushing(""), (Some(3), "pause 3, stop 1, resume 3, start 1".into()));
     assert_eq!(
@@ -326,7 +344,7 @@ fn a_step_is_tried_again_if_it_fails_but_not_if_it_is_declined() {
 
 #[test]
 fn a_driver_that_hangs_dies_or_answers_nonsense_gets_one_line() {
-    let greets = |rest: &str| format!(r#"echo '{{"protocol":1,"system":"s"}}'; {rest}"#);
+    let greets = |script: &str| format!(r#"echo '{{"protocol":1,"system":"s"}}'; {script}"#);
     let responds = |line: &str| greets(&format!("while read -r line; do echo '{line}'; done"));
     for (driver, part) in [
         ("exit 7".to_owned(), "ended (exit status: 7) before its greeting"),

@@ -1,6 +1,8 @@
 //! Whole state graphs on the real code: `conform edges`, `conform cover` and the core set.
 //!
 //! The *core set* is the few traces in `traces/core` that together cover every class of step.
+//! An *edge* is one step of the model from one state. A *class* groups steps that do the same kind
+//! of thing. Exit code 17 means that the real code differs from the model.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -32,7 +34,7 @@ fn every_edge_of_the_usual_scenarios_agrees() {
     let (document, executions) = &*USUAL;
     let runs = document["runs"].as_array().expect("a list");
     assert!(runs.len() >= 6, "{} scenarios", runs.len());
-    let mut all = 0;
+    let mut total_edges = 0;
     for (run, executions) in runs.iter().zip(executions) {
         let (edges, states) = (count(&run["edges"]["executed"]), count(&run["model_states"]));
         assert_eq!(edges, count(&run["edges"]["total"]), "{run}");
@@ -40,24 +42,25 @@ fn every_edge_of_the_usual_scenarios_agrees() {
         assert_eq!(count(&run["core_states"]), states, "the code goes by more than is seen: {run}");
         let products = count(&run["product_states"]);
         assert!(products >= states && *executions >= edges, "{run}");
-        all += edges;
+        total_edges += edges;
     }
-    assert!(all >= 1_000_000, "{all} edges");
+    assert!(total_edges >= 1_000_000, "{total_edges} edges");
 }
 
-static USUAL: LazyLock<(Value, Vec<u64>)> = LazyLock::new(|| counted(&[]));
+/// The result for the default scenarios, which two tests share.
+static USUAL: LazyLock<(Value, Vec<u64>)> = LazyLock::new(|| run_edges(&[]));
 
 /// Runs `conform edges`. Returns its JSON without measurements, and how often each run executed the
 /// real code.
-fn counted(args: &[&str]) -> (Value, Vec<u64>) {
+fn run_edges(args: &[&str]) -> (Value, Vec<u64>) {
     let ran = run("conform", &[&["edges", "--format", "json"], args].concat());
     assert_eq!(ran.code, Some(0), "{}", ran.err);
     let mut document: Value = serde_json::from_str(&ran.out).expect("one document");
     let runs = document["runs"].as_array_mut().expect("a list");
     let executions = runs.iter_mut().map(|run| {
         let run = run.as_object_mut().expect("a run");
-        for taken in ["seconds", "edges_per_second"] {
-            run.remove(taken).expect("a measurement");
+        for measurement in ["seconds", "edges_per_second"] {
+            run.remove(measurement).expect("a measurement");
         }
         count(&run.remove("executions").expect("a count"))
     });
@@ -68,12 +71,15 @@ fn counted(args: &[&str]) -> (Value, Vec<u64>) {
 #[test]
 #[ignore = "slow"]
 fn a_memo_changes_nothing_but_how_often_brokers_run() {
-    let (plain, all) = USUAL.clone();
-    let (known, some) = counted(&["--memo"]);
-    assert_eq!(plain, known);
-    assert!(all.iter().zip(&some).all(|(all, some)| some < all), "{all:?} {some:?}");
-    let alone = counted(&["--memo", "--threads", "1", "--scenario", "min-isr"]);
-    assert_eq!(alone, counted(&["--memo", "--threads", "3", "--scenario", "min-isr"]));
+    let (plain, plain_executions) = USUAL.clone();
+    let (memoized, memoized_executions) = run_edges(&["--memo"]);
+    assert_eq!(plain, memoized);
+    assert!(
+        plain_executions.iter().zip(&memoized_executions).all(|(without, with)| with < without),
+        "{plain_executions:?} {memoized_executions:?}"
+    );
+    let alone = run_edges(&["--memo", "--threads", "1", "--scenario", "min-isr"]);
+    assert_eq!(alone, run_edges(&["--memo", "--threads", "3", "--scenario", "min-isr"]));
 }
 
 #[test]
@@ -108,7 +114,8 @@ fn what_is_not_there_is_refused_in_one_line() {
 /// Scenarios that are quick to search. They cover leader changes, lag, sessions, deletion and time.
 const SMALL: [&str; 6] = ["fast-failover", "lag", "fenced", "timeout", "round-behind", "deletion"];
 
-/// Returns the traces in `traces/core`, split into coverage traces and counterexamples.
+/// Returns the traces in `traces/core`: first those that cover the classes, then all others. The
+/// others are counterexamples, and walks of klog as it ships.
 fn core_set() -> (Vec<Trace>, Vec<Trace>) {
     let paths = files::find(&[root().join("traces/core")]).expect("the core set is committed");
     let traces = paths.iter().map(|path| files::read(path).expect("a trace"));
@@ -177,7 +184,7 @@ fn the_core_set_is_small_and_what_the_model_records() {
 
 #[test]
 fn the_core_set_has_the_steps_of_an_old_and_large_cluster() {
-    let mut traces = core_set().1;
+    let (_, mut traces) = core_set();
     traces.retain(|trace| trace.header.scenario == SHIPPED);
     let steps = || traces.iter().flat_map(|trace| &trace.steps);
     let images = || steps().filter_map(|step| Some(&step.controller.as_ref()?.image));
@@ -198,7 +205,8 @@ fn the_core_set_has_the_steps_of_an_old_and_large_cluster() {
 #[test]
 #[ignore = "slow"]
 fn the_core_set_shows_every_class_of_the_small_scenarios() {
-    let shown: BTreeSet<Class> = core_set().0.iter().flat_map(classes_of).collect();
+    let (covering, _) = core_set();
+    let shown: BTreeSet<Class> = covering.iter().flat_map(classes_of).collect();
     let mut reached = BTreeSet::new();
     for name in SMALL {
         let bounds = scenario::by_name(name).expect("a scenario").bounds;

@@ -1,4 +1,9 @@
 //! The Explorer over HTTP: its responses, their sizes, and its origin checks.
+//!
+//! The Explorer is the web page of `check explore`. A link holds all of its state: `of` names a
+//! scenario or a story (a prepared trace with captions), `rules` the protocol, `way` the encoded
+//! steps, `at` the step that is shown, and `end` a fingerprint of the state. `/view` returns only
+//! the part of the page that a step changes.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -32,6 +37,12 @@ impl Explorer {
     /// Requests a page, and returns the status and body.
     fn get(&self, page: &str) -> (u16, String) {
         self.get_with(page, &self.host, "")
+    }
+
+    /// Requests a page, and returns its body.
+    fn body(&self, page: &str) -> String {
+        let (_, body) = self.get(page);
+        body
     }
 
     fn get_with(&self, page: &str, host: &str, headers: &str) -> (u16, String) {
@@ -77,12 +88,12 @@ fn address(page: &str) -> String {
 }
 
 /// Takes the action in the state at this URL, and returns the new URL.
-fn take(explorer: &Explorer, at: &str, action: Action) -> String {
-    let view = explorer.get(&at.replace("/?", "/view?")).1;
+fn take(explorer: &Explorer, link: &str, action: Action) -> String {
+    let view = explorer.body(&link.replace("/?", "/view?"));
     let code = StepCode::of(action);
     assert!(view.contains(&format!("name=\"take\" value=\"{code}\"")), "no {action} in {view}");
-    let (status, after) = explorer.get(&format!("{}&take={code}", at.replace("/?", "/view?")));
-    assert_eq!(status, 200, "{at} and {code}: {after}");
+    let (status, after) = explorer.get(&format!("{}&take={code}", link.replace("/?", "/view?")));
+    assert_eq!(status, 200, "{link} and {code}: {after}");
     address(&after)
 }
 
@@ -90,22 +101,22 @@ fn take(explorer: &Explorer, at: &str, action: Action) -> String {
 #[ignore = "slow"]
 fn responses_stay_small_on_a_long_path() {
     let explorer = Explorer::start("check");
-    let mut at = START.to_owned();
+    let mut link = START.to_owned();
     for _ in 0..120 {
-        at = take(&explorer, &at, FETCH);
+        link = take(&explorer, &link, FETCH);
     }
-    let (status, view) = explorer.get(&at.replace("/?", "/view?"));
+    let (status, view) = explorer.get(&link.replace("/?", "/view?"));
     assert_eq!(status, 200);
     assert!(view.contains("step 120 of 120"), "{view}");
     assert!(view.len() <= MAX_STEP_BYTES, "a step has {} bytes", view.len());
     // A server with a cold cache replays the whole path in one request.
-    let cold = Explorer::start("check").get(&at);
-    assert!(cold.1.contains("step 120 of 120"));
-    assert!(cold.1.len() <= 150_000, "a link has {} bytes", cold.1.len());
+    let cold = Explorer::start("check").body(&link);
+    assert!(cold.contains("step 120 of 120"));
+    assert!(cold.len() <= 150_000, "a link has {} bytes", cold.len());
     let assets =
-        ["/page.css", "/page.js", "/player.js", "/motion.js"].map(|name| explorer.get(name).1);
+        ["/page.css", "/page.js", "/player.js", "/motion.js"].map(|name| explorer.body(name));
     assert!(assets.iter().map(String::len).sum::<usize>() <= 150_000);
-    for text in assets.iter().chain([&cold.1, &explorer.get("/").1]) {
+    for text in assets.iter().chain([&cold, &explorer.body("/")]) {
         let elsewhere =
             text.matches("://").count() - text.matches("http://www.w3.org/2000/svg").count();
         assert_eq!(elsewhere, 0, "it fetches from elsewhere: {text}");
@@ -118,28 +129,28 @@ fn foreign_hosts_and_origins_are_rejected() {
     assert_eq!(explorer.get("/").0, 200);
     let (status, why) = explorer.get_with("/", "evil.example", "");
     assert_eq!((status, why.lines().count()), (403, 1), "{why}");
-    let own = explorer.host.clone();
-    assert_eq!(explorer.get_with("/", &own, "Origin: http://evil.example\r\n").0, 403);
-    assert_eq!(explorer.get_with("/", &own, &format!("Origin: http://{own}\r\n")).0, 200);
+    let host = explorer.host.clone();
+    assert_eq!(explorer.get_with("/", &host, "Origin: http://evil.example\r\n").0, 403);
+    assert_eq!(explorer.get_with("/", &host, &format!("Origin: http://{host}\r\n")).0, 200);
 }
 
 #[test]
 fn a_stale_or_damaged_link_is_reported() {
     let explorer = Explorer::start("check");
-    let at = take(&explorer, START, CRASH);
-    let whole = explorer.get(&at).1;
+    let link = take(&explorer, START, CRASH);
+    let whole = explorer.body(&link);
     assert!(!whole.contains("other bounds"), "{whole}");
-    let path = between(&at, "way=", "&");
+    let path = between(&link, "way=", "&");
     let broken =
-        at.replace(&format!("way={path}"), &format!("way=AAAA{path}")).replace("at=1", "at=2");
-    let page = explorer.get(&broken).1;
+        link.replace(&format!("way={path}"), &format!("way=AAAA{path}")).replace("at=1", "at=2");
+    let page = explorer.body(&broken);
     assert!(page.contains("Step 1 of this path is not enabled under klog"), "{page}");
-    let end = at.split("end=").nth(1).expect("an end");
-    let other = explorer.get(&at.replace(end, "AAAA")).1;
+    let end = link.split("end=").nth(1).expect("an end");
+    let other = explorer.body(&link.replace(end, "AAAA"));
     assert!(other.contains("This link was made with other bounds"), "{other}");
-    let cut_off = explorer.get("/?of=without-epochs&way=lSEqY87_").1;
+    let cut_off = explorer.body("/?of=without-epochs&way=lSEqY87_");
     assert!(cut_off.contains("or it is damaged") && cut_off.contains("Back to the story"));
-    assert!(!explorer.get("/?of=without-epochs&way=lSEqY87_&at=2").1.contains("is damaged"));
+    assert!(!explorer.body("/?of=without-epochs&way=lSEqY87_&at=2").contains("is damaged"));
 
     for (wrong, expected, remedy) in [
         ("?way=AAA", 404, "copy it again"),
@@ -160,14 +171,14 @@ fn a_link_opens_on_an_explorer_with_other_bounds_or_without_its_trace() {
     let mut larger = Command::new(binary("check"));
     let larger = Explorer::of(larger.args(["explore", "--scenario=one-crash", "--brokers=4"]));
     let usual = Explorer::start("check");
-    let again = usual.get(&take(&usual, START, CRASH)).1;
+    let again = usual.body(&take(&usual, START, CRASH));
     assert!(address(&again).starts_with(START), "a link keeps its scenario's name where it can");
     let imported = usual.open(read("traces/diverge/kip101-scenario-1.jsonl").as_bytes()).1;
 
     for (link, other) in [
         (take(&larger, START, Action::Crash { broker: 4 }), &usual),
         (take(&usual, START, CRASH), &larger),
-        (address(&usual.get(&format!("{imported}&at=8")).1), &larger),
+        (address(&usual.body(&format!("{imported}&at=8"))), &larger),
     ] {
         let (status, page) = other.get(&link);
         let end = |link: &str| link.split_once("&end=").expect("an end").1.to_owned();
@@ -179,7 +190,7 @@ fn a_link_opens_on_an_explorer_with_other_bounds_or_without_its_trace() {
 #[test]
 fn a_rule_shows_what_it_reads_and_an_edit_replays_the_same_steps() {
     let explorer = Explorer::start("check");
-    let step = |more: &str| explorer.get(&format!("/view?of=without-epochs&{more}")).1;
+    let step = |more: &str| explorer.body(&format!("/view?of=without-epochs&{more}"));
     let edit =
         |line: &str| step(&format!("at=14&editing=truncation_on_following&apply=on&line={line}"));
 
@@ -204,7 +215,7 @@ fn a_rule_shows_what_it_reads_and_an_edit_replays_the_same_steps() {
 #[test]
 fn a_verdict_links_to_its_loss_and_a_long_one_can_be_cancelled() {
     let explorer = Explorer::start("check");
-    let ask = |rules: &str| explorer.get(&format!("/verdict?within=&rules={rules}")).1;
+    let ask = |rules: &str| explorer.body(&format!("/verdict?within=&rules={rules}"));
 
     assert!(ask("plain-isr").contains("judged running"));
     assert!(ask("plain-isr&search=cancel").contains("judged cancelled"));
@@ -214,14 +225,14 @@ fn a_verdict_links_to_its_loss_and_a_long_one_can_be_cancelled() {
     eventually("the verdict", || (!ask(losing).contains("judged running")).then_some(()));
     let verdict = ask(losing);
     let link = between(&verdict, "href=\"", "&amp;play=on").replace("&amp;", "&");
-    let page = Explorer::start("check").get(&format!("{link}&at=99")).1;
+    let page = Explorer::start("check").body(&format!("{link}&at=99"));
     assert!(page.contains("The committed v1 is lost") && !page.contains("was skipped"), "{page}");
 }
 
 #[test]
 fn the_saved_page_is_that_of_the_export_and_keeps_a_rule_as_text() {
     let explorer = Explorer::start("check");
-    let saved = explorer.get("/save?of=without-epochs").1;
+    let saved = explorer.body("/save?of=without-epochs");
     let exported = run("check", &["export", question::TRACE_WITHOUT_EPOCHS, "--to", "html"]).out;
     assert_eq!(
         between(&saved, "<body>", "\"appendix\""),
@@ -229,17 +240,16 @@ fn the_saved_page_is_that_of_the_export_and_keeps_a_rule_as_text() {
     );
 
     let edited = explorer
-        .get("/save?of=with-epochs&rule=truncation_on_following:+if+hw%3Cleo+then+hw+else+leo")
-        .1;
+        .body("/save?of=with-epochs&rule=truncation_on_following:+if+hw%3Cleo+then+hw+else+leo");
     assert!(edited.contains("if hw&lt;leo then") && !edited.contains("hw<leo"), "{edited}");
 }
 
 #[test]
 fn a_path_downloads_as_a_trace_that_replays() {
     let explorer = Explorer::start("check");
-    let failing = explorer.get("/view?of=kip101-scenario-1&go=failing").1;
+    let failing = explorer.body("/view?of=kip101-scenario-1&go=failing");
     assert!(failing.contains("✗ A committed record is at risk"), "{failing}");
-    let text = explorer.get(&address(&failing).replace("/?", "/trace?")).1;
+    let text = explorer.body(&address(&failing).replace("/?", "/trace?"));
     let trace = Trace::parse(&text).expect("a trace");
     assert_eq!(trace.header.verdict, "violated");
     let folder = TempDir::new().expect("a folder");
@@ -252,22 +262,22 @@ fn a_path_downloads_as_a_trace_that_replays() {
 #[test]
 fn the_real_code_can_be_compared_with_the_model() {
     let explorer = Explorer::start("conform");
-    let page = explorer.get("/view?of=one-crash&rules=klog&with=replica.rs").1;
+    let page = explorer.body("/view?of=one-crash&rules=klog&with=replica.rs");
     assert!(page.contains("Both sides agree in every state so far."), "{page}");
     let diverging = "/view?of=kip101-scenario-1&with=replica.rs&go=failing";
-    let page = explorer.get(diverging).1;
+    let page = explorer.body(diverging);
     assert!(page.contains("Their logs differ from step 14"), "{page}");
     assert!(page.contains("b2 follows b1, and truncates v1 and v2"), "{page}");
-    let page = explorer.get("/view?of=kip101-scenario-1&with=replica.rs&at=13").1;
+    let page = explorer.body("/view?of=kip101-scenario-1&with=replica.rs&at=13");
     assert!(page.contains("Step 13 (b2 restarts and registers) is not enabled"), "{page}");
-    let page = explorer.get("/view?of=eligible-leader-replicas&with=klog&at=18").1;
+    let page = explorer.body("/view?of=eligible-leader-replicas&with=klog&at=18");
     assert!(page.contains("but so far in nothing that affects a record"), "{page}");
 }
 
 #[test]
 fn the_second_scenario_of_kip_101_shows_what_epochs_repair_and_what_they_do_not() {
     let explorer = Explorer::start("check");
-    let page = explorer.get("/view?of=kip101-scenario-2&at=99&with=kafka-0.11").1;
+    let page = explorer.body("/view?of=kip101-scenario-2&at=99&with=kafka-0.11");
     let without = between(&page, "<h2>kafka-0.10", "</h2>");
     let with = between(&page, "<h2>kafka-0.11", "</h2>");
     assert!(without.contains("✗ the logs of b1 and b2 diverge"), "{without}");
@@ -291,10 +301,10 @@ fn a_state_is_found_by_predicate() {
             "/view?of=one-crash&rules=kafka-0.10&find={}",
             predicate.replace(' ', "+").replace('<', "%3C")
         );
-        explorer.get(&page).1
+        explorer.body(&page)
     };
     assert!(find("not committed-survives").contains("✗ committed-survives"));
-    let none = explorer.get("/view?of=fast-failover&find=b1.leo+=+9").1;
+    let none = explorer.body("/view?of=fast-failover&find=b1.leo+=+9");
     assert!(none.contains("false in all 4460 reachable states"), "{none}");
     let typo = find("b1.hwm = 1");
     assert!(typo.contains('^') && typo.contains("did you mean"), "{typo}");
@@ -306,20 +316,21 @@ fn responses_stay_small_for_an_imported_trace_of_thousands_of_steps() {
     let explorer = Explorer::start("check");
     let fetch = take(&explorer, START, FETCH);
     let path = between(&fetch, "way=", "&").repeat(5000);
-    let long = explorer.get(&format!("/trace?of=one-crash&rules=klog&way={path}&at=5000"));
-    assert_eq!((long.0, Trace::parse(&long.1).map(|trace| trace.steps.len())), (200, Ok(5000)));
+    let (status, long) =
+        explorer.get(&format!("/trace?of=one-crash&rules=klog&way={path}&at=5000"));
+    assert_eq!((status, Trace::parse(&long).map(|trace| trace.steps.len())), (200, Ok(5000)));
 
     let other = Explorer::start("check");
-    let (status, opened) = other.open(long.1.as_bytes());
+    let (status, opened) = other.open(long.as_bytes());
     assert_eq!(status, 200, "{opened}");
     for at in [0, 2500, 5000] {
-        let page = other.get(&format!("{opened}&to={at}"));
-        assert!(page.1.contains(&format!("step {at} of 5000")), "{}", page.1);
-        let view = other.get(&address(&page.1).replace("/?", "/view?")).1;
+        let page = other.body(&format!("{opened}&to={at}"));
+        assert!(page.contains(&format!("step {at} of 5000")), "{page}");
+        let view = other.body(&address(&page).replace("/?", "/view?"));
         assert!(view.contains(&format!("step {at} of 5000")), "{view}");
         assert!(view.len() <= MAX_STEP_BYTES, "step {at} has {} bytes", view.len());
-        let branch = take(&other, &address(&page.1), CRASH);
-        let view = other.get(&branch.replace("/?", "/view?")).1;
+        let branch = take(&other, &address(&page), CRASH);
+        let view = other.body(&branch.replace("/?", "/view?"));
         assert!(view.contains(&format!("step {0} of {0}", at + 1)), "{view}");
         assert!(view.len() <= MAX_STEP_BYTES && branch.len() <= 2_000, "{branch}");
     }
@@ -344,7 +355,7 @@ fn an_invalid_upload_is_rejected_with_position_and_reason() {
 #[ignore = "slow"]
 fn find_go_and_watch_work_along_a_path() {
     let explorer = Explorer::start("check");
-    let story = |more: &str| explorer.get(&format!("/view?of=kip101-scenario-1&{more}")).1;
+    let story = |more: &str| explorer.body(&format!("/view?of=kip101-scenario-1&{more}"));
     let page = story("find=b2.life+%3D+crashed&along=way");
     assert!(page.contains("step 12 of 17"), "{page}");
     let page = story("at=12&find=b1.leo+%3D+1&along=way");
@@ -361,7 +372,7 @@ fn find_go_and_watch_work_along_a_path() {
 #[test]
 fn a_newly_chosen_story_brings_its_protocol_and_keeps_its_captions_to_its_own_steps() {
     let explorer = Explorer::start("check");
-    let story = |more: &str| explorer.get(&format!("/view?of=kip101-scenario-1&{more}")).1;
+    let story = |more: &str| explorer.body(&format!("/view?of=kip101-scenario-1&{more}"));
     let caption = "The leader, b1, appends the first record.";
     let chosen = story("from=one-crash&rules=klog&at=1");
     assert!(chosen.contains("rules=kafka-0.10") && chosen.contains(caption), "{chosen}");
@@ -370,7 +381,7 @@ fn a_newly_chosen_story_brings_its_protocol_and_keeps_its_captions_to_its_own_st
         other_rules.contains("rules=plain-isr") && !other_rules.contains(caption),
         "{other_rules}"
     );
-    let aside = explorer.get(&take(&explorer, "/?of=kip101-scenario-1", CRASH)).1;
+    let aside = explorer.body(&take(&explorer, "/?of=kip101-scenario-1", CRASH));
     assert!(aside.contains("step 1 of 1 ") && !aside.contains(caption), "{aside}");
 }
 
@@ -378,7 +389,7 @@ fn a_newly_chosen_story_brings_its_protocol_and_keeps_its_captions_to_its_own_st
 #[ignore = "slow"]
 fn the_loss_is_searched_for_and_a_search_without_one_says_how_far_it_went() {
     let explorer = Explorer::start("check");
-    let loss = |of: &str| explorer.get(&format!("/view?{of}&go=loss")).1;
+    let loss = |query: &str| explorer.body(&format!("/view?{query}&go=loss"));
     let page = loss("of=one-crash&rules=kafka-0.10");
     assert!(page.contains("step 9 of 9 ") && page.contains("The committed v1 is lost"), "{page}");
     assert!(page.contains("<dt>Fix</dt><dd>A follower keeps its log"), "{page}");
@@ -391,7 +402,7 @@ fn the_loss_is_searched_for_and_a_search_without_one_says_how_far_it_went() {
     let page = loss("of=one-crash&rules=klog&rule=raised:+hw+-+1");
     assert!(page.contains("make it give a number"), "{page}");
     assert!(loss("of=kip101-scenario-1").contains("step 17 of 17 "));
-    assert!(explorer.get("/view?of=kip101-scenario-1&go=shortest").1.contains("step 8 of 8 "));
+    assert!(explorer.body("/view?of=kip101-scenario-1&go=shortest").contains("step 8 of 8 "));
 }
 
 #[test]
@@ -414,7 +425,7 @@ fn assert_same_verdict(page: &str, printed: &str) {
 
 fn each_loss_has_a_link(query: &str) {
     let explorer = Explorer::start("check");
-    let page = explorer.get(&format!("/config?{query}")).1;
+    let page = explorer.body(&format!("/config?{query}"));
     let command = between(&page, "<code>check ", "</code>");
     let printed = run("check", &command.split(' ').collect::<Vec<_>>()).out;
     assert_same_verdict(&page, &printed);
@@ -422,10 +433,10 @@ fn each_loss_has_a_link(query: &str) {
     let other = Explorer::start("check");
     let links: Vec<&str> = page.split("<th><a href=\"").skip(1).collect();
     let whole = run("check", &command.split(' ').chain(["--all"]).collect::<Vec<_>>()).out;
-    assert_eq!(links.len(), whole.lines().filter(|it| it.contains("  LOST")).count());
+    assert_eq!(links.len(), whole.lines().filter(|line| line.contains("  LOST")).count());
     for link in links {
         let link = between(link, "/?", "&amp;play=on").replace("&amp;", "&");
-        let page = other.get(&format!("/?{link}&at=99")).1;
+        let page = other.body(&format!("/?{link}&at=99"));
         let losses = ["v1 is lost", "The committed v1 is lost"];
         assert!(losses.iter().any(|loss| page.contains(loss)), "{link}");
         assert!(!page.contains("was skipped"), "{link}");
@@ -441,7 +452,7 @@ fn each_loss_has_a_link(query: &str) {
 #[test]
 fn a_configuration_is_judged_under_the_chosen_version() {
     let explorer = Explorer::start("check");
-    let page = explorer.get("/config?replication.factor=1&protocol=kafka-0.10").1;
+    let page = explorer.body("/config?replication.factor=1&protocol=kafka-0.10");
     assert!(page.contains("kafka-0.10 has no eligible leader replicas"), "{page}");
     assert!(page.contains("&amp;rules=kafka-0.10&amp;"), "{page}");
     let command = between(&page, "<code>check ", "</code>");
@@ -449,7 +460,7 @@ fn a_configuration_is_judged_under_the_chosen_version() {
     assert!(command.ends_with("--protocol kafka-0.10"), "{command}");
     assert_same_verdict(&page, &printed);
     assert_eq!(explorer.get("/config?protocol=kafka-9").0, 404);
-    let page = explorer.get("/config?racks=a,,%3Cb&min.insync.replicas=4&protocol=kafka-0.10").1;
+    let page = explorer.body("/config?racks=a,,%3Cb&min.insync.replicas=4&protocol=kafka-0.10");
     for kept in ["role=\"alert\"", "value=\"a,,&lt;b\"", "selected>4<", "selected>kafka-0.10<"] {
         assert!(page.contains(kept), "{kept}");
     }
@@ -459,7 +470,7 @@ fn a_configuration_is_judged_under_the_chosen_version() {
 #[ignore = "slow"]
 fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
     let explorer = Explorer::start("check");
-    let page = explorer.get("/").1;
+    let page = explorer.body("/");
     let parts = [
         "<h1>Do acknowledged records survive with epoch-based truncation",
         "Without epochs",
@@ -482,7 +493,7 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
     let way = format!("&way={}", StepCode::encode(&StepCode::path(&printed.steps)));
     let loses = |button: &str| {
         let link = format!("/?{}", between(button, "/?", "&amp;play=on").replace("&amp;", "&"));
-        let end = explorer.get(&format!("{link}&at=99")).1;
+        let end = explorer.body(&format!("{link}&at=99"));
         assert!(address(&end).contains(&way) && !end.contains("was skipped"), "{link}");
         end.contains("The committed v1 is lost")
     };
@@ -494,20 +505,20 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
 #[ignore = "slow"]
 fn a_changed_rule_without_a_scenario_is_tried_until_it_loses_a_record() {
     let explorer = Explorer::start("check");
-    let page = explorer.get("/?rules=klog&go=loss&rule=cut_on_following:+hw&of=&try=on").1;
+    let page = explorer.body("/?rules=klog&go=loss&rule=cut_on_following:+hw&of=&try=on");
     assert!(page.contains("The committed v1 is lost"), "{page}");
     assert!(page.contains("<code>truncation_on_following: hw</code>"), "{page}");
     // This scenario does not catch the fault, so the page links to one that does.
-    let page = explorer.get("/?of=fast-failover&rules=klog%2Belect-outside-isr&go=loss").1;
+    let page = explorer.body("/?of=fast-failover&rules=klog%2Belect-outside-isr&go=loss");
     let link = between(&page, "rule is safe. <a href=\"", "&amp;play=on").replace("&amp;", "&");
-    assert!(explorer.get(&link).1.contains("the fault elect-outside-isr"), "{link}");
+    assert!(explorer.body(&link).contains("the fault elect-outside-isr"), "{link}");
 }
 
 #[test]
 fn a_refused_rule_is_explained_once_and_stays_text() {
     let explorer = Explorer::start("check");
     for scenario in ["", "one-crash", "kip101-scenario-1"] {
-        let page = explorer.get(&format!("/?go=loss&of={scenario}&rule=truncate%3Cb%3E:+hw")).1;
+        let page = explorer.body(&format!("/?go=loss&of={scenario}&rule=truncate%3Cb%3E:+hw"));
         assert_eq!(page.matches("Unknown rule <code>truncate&lt;b&gt;").count(), 1, "{page}");
         assert!(page.contains(">truncate&lt;b&gt;: hw</textarea>"), "{page}");
     }
@@ -515,9 +526,11 @@ fn a_refused_rule_is_explained_once_and_stays_text() {
 
 #[test]
 fn no_trace_blames_klog_and_a_loss_within_the_guarantee_blames_a_fault() {
-    let (mut by_rules, mut beyond) = (0, 0);
+    let mut by_rules = 0;
+    let mut beyond = 0;
     for named in committed() {
-        let (name, path) = (&named.name, StepCode::path(&named.trace.steps));
+        let name = &named.name;
+        let path = StepCode::path(&named.trace.steps);
         let navigator = navigator_for(&named.trace).expect("a known protocol");
         let end = navigator.follow(&path, 0).scene;
         let is_violated = Property::CommittedSurvives.check(&end.view).is_some()

@@ -1,4 +1,8 @@
 //! Tests the checking of user-defined rules and brokers, and runs the two example programs.
+//!
+//! `own::check` gives a user's broker the input of every *edge* (one step from one state) of the
+//! model's state graph, and compares its view and its output with the model's. If they differ, it
+//! looks for a *fault*, which is a known broken rule, that explains the difference.
 
 use std::fs;
 use std::hash::{Hash, Hasher};
@@ -58,12 +62,12 @@ fn the_real_code_diverges_from_a_rule_of_ones_own_where_its_trace_says() {
 struct Actor {
     me: Node,
     rules: Arc<NodeActor>,
-    is: BrokerView,
+    state: BrokerView,
 }
 
 impl Hash for Actor {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.is.hash(hasher);
+        self.state.hash(hasher);
     }
 }
 
@@ -71,12 +75,12 @@ impl Broker for Actor {
     fn take(&mut self, input: Input<'_>, output: &mut Output) -> Result<(), NotSupported> {
         // Set the partition up under the correct rules. Faults apply only afterwards.
         let mut actor = NodeActor::clone(&self.rules);
-        if self.is == new_view(self.me) {
+        if self.state == new_view(self.me) {
             actor.rules = Rules::correct();
         }
         let mut sends = Outbox::new();
         for (from, event) in events(self.me, input, actor.clock) {
-            broker::on_event(&actor, self.me, &mut self.is, from, event, &mut sends);
+            broker::on_event(&actor, self.me, &mut self.state, from, event, &mut sends);
         }
         for send in sends {
             match send {
@@ -91,15 +95,16 @@ impl Broker for Actor {
     }
 
     fn view(&self) -> BrokerView {
-        self.is.clone()
+        self.state.clone()
     }
 
     fn consumers(&self) -> Option<ConsumerOffsets> {
-        let (rules, end) = (&self.rules.rules, self.is.log.len() as u8);
-        let Role::Leader { epoch_start, .. } = self.is.role else { return None };
+        let rules = &self.rules.rules;
+        let end = self.state.log.len() as u8;
+        let Role::Leader { epoch_start, .. } = self.state.role else { return None };
         let reported =
-            rules.reported_end_offset(self.is.hw, epoch_start, BrokerFacts::of(&self.is));
-        Some(ConsumerOffsets { readable: rules.readable(self.is.hw, end, true), end: reported })
+            rules.reported_end_offset(self.state.hw, epoch_start, BrokerFacts::of(&self.state));
+        Some(ConsumerOffsets { readable: rules.readable(self.state.hw, end, true), end: reported })
     }
 }
 
@@ -139,7 +144,7 @@ fn actor(bounds: &Bounds, faults: &[Fault]) -> NodeActor {
 /// Checks brokers that follow klog's rules with these faults.
 fn check_actors(bounds: &Bounds, faults: &[Fault], threads: usize) -> CheckReport {
     let actor = Arc::new(actor(bounds, faults));
-    check(bounds, threads, |me| Actor { me, rules: Arc::clone(&actor), is: new_view(me) })
+    check(bounds, threads, |me| Actor { me, rules: Arc::clone(&actor), state: new_view(me) })
 }
 
 #[test]
@@ -168,7 +173,7 @@ fn a_flush_reaches_a_broker_too() {
 #[test]
 #[ignore = "slow"]
 fn a_known_fault_is_named_with_its_loss() {
-    let lost = [
+    let cases = [
         (Fault::TruncateToHw, "fast-failover", Some(("candidates-complete", 7))),
         (Fault::EpochLookupExact, "fast-failover", Some(("logs-match", 9))),
         (Fault::AcknowledgeOnAppend, "fast-failover", Some(("committed-survives", 3))),
@@ -177,7 +182,7 @@ fn a_known_fault_is_named_with_its_loss() {
         (Fault::KeepTrailingEntry, "fast-failover", None),
         (Fault::StayOutOfRange, "deletion", None),
     ];
-    for (fault, scenario, loss) in lost {
+    for (fault, scenario, loss) in cases {
         let bounds = scenario::by_name(scenario).expect("a scenario").bounds;
         let checked = check_actors(&bounds, &[fault], 2);
         let bug = checked.found.as_ref().and_then(|found| found.mistake.as_ref());
@@ -201,15 +206,16 @@ fn the_result_is_the_same_for_any_number_of_threads() {
 /// view unchanged, the broker rejects the second fetch.
 #[derive(Clone, Hash)]
 struct Impatient {
-    right: Actor,
+    correct: Actor,
+    /// Whether the last input was a fetch that changed nothing.
     annoyed: bool,
 }
 
 impl Broker for Impatient {
     fn take(&mut self, input: Input<'_>, output: &mut Output) -> Result<(), NotSupported> {
-        let (before, is_fetch) =
-            (self.view(), matches!(input, Input::Message(_, Message::Fetch { .. })));
-        self.right.take(input, output)?;
+        let before = self.view();
+        let is_fetch = matches!(input, Input::Message(_, Message::Fetch { .. }));
+        self.correct.take(input, output)?;
         let is_idle = is_fetch && self.view() == before;
         if is_idle && self.annoyed {
             return Err(NotSupported);
@@ -219,7 +225,7 @@ impl Broker for Impatient {
     }
 
     fn view(&self) -> BrokerView {
-        self.right.view()
+        self.correct.view()
     }
 }
 
@@ -227,8 +233,8 @@ impl Broker for Impatient {
 fn an_input_unsupported_on_one_path_is_no_agreement() {
     let bounds = scenario::by_name("fast-failover").expect("a scenario").bounds;
     let rules = Arc::new(actor(&bounds, &[]));
-    let new = |me| Actor { me, rules: Arc::clone(&rules), is: new_view(me) };
-    let checked = check(&bounds, 1, |me| Impatient { right: new(me), annoyed: false });
+    let new = |me| Actor { me, rules: Arc::clone(&rules), state: new_view(me) };
+    let checked = check(&bounds, 1, |me| Impatient { correct: new(me), annoyed: false });
     assert!(!checked.agrees() && checked.found.is_none(), "{checked}");
     let refused = checked.walked.not_supported.get("deliver-fetch").copied().unwrap_or(0);
     let missing = checked.total - checked.walked.edges;

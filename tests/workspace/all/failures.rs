@@ -1,4 +1,7 @@
 //! `--failures N` on the command line.
+//!
+//! The flag allows any N failures of any kind, where other flags each give a budget for one kind.
+//! Some kinds cannot be searched together, so one command runs several searches.
 
 use crate::support::{CommandResult, run, unwrapped};
 

@@ -17,6 +17,7 @@ use crate::support::{CommandResult, binary, golden, installed, root, run};
 
 const BOUNDED: [&str; 2] = ["--max-states", "1"];
 
+/// Checks that the text fits on one screen.
 fn assert_fits(text: &str) {
     assert!(text.lines().count() <= LINES, "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= WIDTH), "{text}");
@@ -25,7 +26,7 @@ fn assert_fits(text: &str) {
 /// Returns the commands that `check` suggests at the end of its output.
 fn commands(mut check: Command) -> Vec<String> {
     let out = CommandResult::from(check.args(BOUNDED).output().expect("check starts")).out;
-    let next = out.split_once("\nNext").expect(&out).1;
+    let (_, next) = out.split_once("\nNext").expect(&out);
     next.lines().filter_map(|line| line.strip_prefix("  ")).map(String::from).collect()
 }
 
@@ -161,7 +162,8 @@ fn the_pictures_are_drawn_from_the_two_traces() {
 
 /// Returns the names at the start of the indented lines under this heading.
 fn listed<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
-    let section = help.split_once(heading).expect(help).1.split("\n\n").next().expect("a section");
+    let (_, below) = help.split_once(heading).expect(help);
+    let section = below.split("\n\n").next().expect("a section");
     section.lines().filter_map(|line| line.split_whitespace().next()).collect()
 }
 
@@ -169,8 +171,8 @@ fn listed<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
 #[ignore = "slow"]
 fn every_help_fits_a_screen_and_names_every_flag() {
     let top = run("check", &["help"]).out;
-    let (users, maintainers) =
-        (listed(&top, "\nCommands:\n"), listed(&top, "\nFor maintainers:\n"));
+    let users = listed(&top, "\nCommands:\n");
+    let maintainers = listed(&top, "\nFor maintainers:\n");
     assert!(top.starts_with("A model checker") && maintainers.contains(&"mutants"), "{top}");
     assert_eq!(users.len() + maintainers.len(), 19, "{top}");
     let commands = users.iter().chain(&maintainers).filter(|name| **name != "help");
@@ -183,8 +185,8 @@ fn every_help_fits_a_screen_and_names_every_flag() {
         let whole = run("check", &[&["help"], &words[..]].concat()).out;
         let flags = whole.lines().filter_map(|line| line.strip_prefix("      --"));
         for flag in flags.filter_map(|line| line.split(' ').next()) {
-            let is_it = |word: &str| word.strip_prefix("--") == Some(flag);
-            assert!(help.split_whitespace().any(is_it), "--{flag} is not in {help}");
+            let is_the_flag = |word: &str| word.strip_prefix("--") == Some(flag);
+            assert!(help.split_whitespace().any(is_the_flag), "--{flag} is not in {help}");
         }
     }
     assert!(run("check", &["help", "run"]).out.contains("Budget of power losses"));

@@ -1,4 +1,8 @@
 //! Reports, suite files and traces conform to their published schemas.
+//!
+//! The JSON schemas in `docs/` are generated from the Rust types. This file has a small validator
+//! for them ([`refused`]), and one for JUnit's XML. Each validator also has a test that it rejects
+//! bad input.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -64,7 +68,8 @@ fn the_schema_of_a_protocol_file_is_made_from_the_types() {
 
 #[test]
 fn a_suite_of_ones_own_is_measured_by_what_it_expects() {
-    let (schema, example) = (suite_schema(), read("model/examples/suite.json"));
+    let schema = suite_schema();
+    let example = read("model/examples/suite.json");
     let value = serde_json::from_str(&example).expect("the example is JSON");
     assert_eq!(refused(&schema, &schema, &value, ""), Vec::<String>::new());
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -97,66 +102,83 @@ fn a_suite_of_ones_own_is_measured_by_what_it_expects() {
 
 /// Returns the schema violations in a value. Supports only the keywords that our schemas use, and
 /// fails on any other, so that none is ignored.
-pub fn refused(root: &Value, schema: &Value, value: &Value, at: &str) -> Vec<String> {
+///
+/// `root` is the whole schema, in which a `$ref` is looked up. `schema` is the part of it that
+/// applies to `value`, and `path` says where `value` is in its document.
+pub fn refused(root: &Value, schema: &Value, value: &Value, path: &str) -> Vec<String> {
     let Some(schema) = schema.as_object() else {
-        return if schema == &json!(false) { vec![format!("{at}: not allowed")] } else { vec![] };
+        return if schema == &json!(false) { vec![format!("{path}: not allowed")] } else { vec![] };
     };
-    let bad = |is_good: bool, why: &Value| {
-        if is_good { vec![] } else { vec![format!("{at}: {value} is not {why}")] }
+    let require = |is_good: bool, why: &Value| {
+        if is_good { vec![] } else { vec![format!("{path}: {value} is not {why}")] }
     };
-    let any = |all: &Value| {
-        let each = all.as_array().expect("a list of schemas").iter();
-        each.map(|one| refused(root, one, value, at)).collect::<Vec<_>>()
+    let against_each = |alternatives: &Value| {
+        let alternatives = alternatives.as_array().expect("a list of schemas").iter();
+        alternatives.map(|alternative| refused(root, alternative, value, path)).collect::<Vec<_>>()
     };
+
     let empty = serde_json::Map::new();
     let fields = value.as_object().unwrap_or(&empty);
     let known = schema.get("properties").and_then(Value::as_object).unwrap_or(&empty);
-    let keyword = |(keyword, says): (&String, &Value)| match keyword.as_str() {
+    let check_keyword = |(keyword, argument): (&String, &Value)| match keyword.as_str() {
         "$ref" => {
-            let pointer = says.as_str().expect("a pointer").trim_start_matches('#');
-            refused(root, root.pointer(pointer).expect("it leads somewhere"), value, at)
+            let pointer = argument.as_str().expect("a pointer").trim_start_matches('#');
+            refused(root, root.pointer(pointer).expect("it leads somewhere"), value, path)
         }
         "type" => {
-            let kinds = says.as_array().cloned().unwrap_or_else(|| vec![says.clone()]);
-            bad(kinds.iter().any(|kind| is_of(value, kind.as_str().expect("a word"))), says)
+            let kinds = argument.as_array().cloned().unwrap_or_else(|| vec![argument.clone()]);
+            require(
+                kinds.iter().any(|kind| has_type(value, kind.as_str().expect("a word"))),
+                argument,
+            )
         }
-        "const" => bad(value == says, says),
-        "enum" => bad(says.as_array().expect("a list").contains(value), says),
-        "minimum" => bad(value.as_f64() >= says.as_f64() || !value.is_number(), says),
-        "maximum" => bad(value.as_f64() <= says.as_f64() || !value.is_number(), says),
+        "const" => require(value == argument, argument),
+        "enum" => require(argument.as_array().expect("a list").contains(value), argument),
+        "minimum" => require(value.as_f64() >= argument.as_f64() || !value.is_number(), argument),
+        "maximum" => require(value.as_f64() <= argument.as_f64() || !value.is_number(), argument),
         "anyOf" => {
-            let all = any(says);
-            if all.iter().any(Vec::is_empty) { vec![] } else { all.concat() }
+            let violations = against_each(argument);
+            if violations.iter().any(Vec::is_empty) { vec![] } else { violations.concat() }
         }
         "oneOf" => {
-            let all = any(says);
-            if all.iter().filter(|one| one.is_empty()).count() == 1 { vec![] } else { all.concat() }
+            let violations = against_each(argument);
+            let matching = violations.iter().filter(|found| found.is_empty()).count();
+            if matching == 1 { vec![] } else { violations.concat() }
         }
         "items" => {
             let items = value.as_array().into_iter().flatten().zip(0..);
-            items.flat_map(|(item, n)| refused(root, says, item, &format!("{at}/{n}"))).collect()
+            items
+                .flat_map(|(item, index)| refused(root, argument, item, &format!("{path}/{index}")))
+                .collect()
         }
         "required" if value.is_object() => {
-            let names = says.as_array().expect("a list").iter().filter_map(Value::as_str);
+            let names = argument.as_array().expect("a list").iter().filter_map(Value::as_str);
             let missing = names.filter(|name| !fields.contains_key(*name));
-            missing.map(|name| format!("{at}: no `{name}`")).collect()
+            missing.map(|name| format!("{path}: no `{name}`")).collect()
         }
         "properties" => {
-            let there =
-                known.iter().filter_map(|(name, says)| Some((name, says, fields.get(name)?)));
-            there.flat_map(|(n, says, v)| refused(root, says, v, &format!("{at}/{n}"))).collect()
+            let present = known
+                .iter()
+                .filter_map(|(name, argument)| Some((name, argument, fields.get(name)?)));
+            present
+                .flat_map(|(name, argument, field)| {
+                    refused(root, argument, field, &format!("{path}/{name}"))
+                })
+                .collect()
         }
         "additionalProperties" => {
             let others = fields.iter().filter(|(name, _)| !known.contains_key(*name));
-            others.flat_map(|(n, v)| refused(root, says, v, &format!("{at}/{n}"))).collect()
+            others
+                .flat_map(|(name, field)| refused(root, argument, field, &format!("{path}/{name}")))
+                .collect()
         }
         "$schema" | "title" | "description" | "format" | "required" | "$defs" | "default" => vec![],
         other => panic!("this test does not know the keyword `{other}`"),
     };
-    schema.iter().flat_map(keyword).collect()
+    schema.iter().flat_map(check_keyword).collect()
 }
 
-fn is_of(value: &Value, kind: &str) -> bool {
+fn has_type(value: &Value, kind: &str) -> bool {
     match kind {
         "object" => value.is_object(),
         "array" => value.is_array(),
@@ -255,7 +277,8 @@ const JUNIT: [Rule; 7] = [
 /// Returns the schema violations in an element and its descendants.
 fn against_junit(node: Node<'_, '_>) -> Vec<String> {
     let name = node.tag_name().name();
-    let Some((_, required, others, children, text)) = JUNIT.iter().find(|rule| rule.0 == name)
+    let Some((_, required, optional, children, may_have_text)) =
+        JUNIT.iter().find(|rule| rule.0 == name)
     else {
         return vec![format!("there is no element {name}")];
     };
@@ -264,16 +287,17 @@ fn against_junit(node: Node<'_, '_>) -> Vec<String> {
         wrong.push(format!("{name} has no {missing}"));
     }
     for attribute in node.attributes() {
-        if !required.contains(&attribute.name()) && !others.contains(&attribute.name()) {
+        if !required.contains(&attribute.name()) && !optional.contains(&attribute.name()) {
             wrong.push(format!("{name} may not have {}", attribute.name()));
         }
-        let digits = attribute.value().bytes().all(|b| b.is_ascii_digit() || b == b'.');
-        if attribute.name() == "time" && !digits {
+        let is_number = attribute.value().bytes().all(|b| b.is_ascii_digit() || b == b'.');
+        if attribute.name() == "time" && !is_number {
             wrong.push(format!("{} is no time", attribute.value()));
         }
     }
     for child in node.children() {
-        if child.is_text() && !text && !child.text().unwrap_or_default().trim().is_empty() {
+        if child.is_text() && !may_have_text && !child.text().unwrap_or_default().trim().is_empty()
+        {
             wrong.push(format!("{name} may not have text"));
         } else if child.is_element() && !children.contains(&child.tag_name().name()) {
             wrong.push(format!("{name} may not have {}", child.tag_name().name()));
@@ -306,9 +330,9 @@ fn the_file_of_junit_keeps_to_its_schema_and_counts_right() {
         assert_eq!(declared["tests"], count("testcase"));
         assert_eq!((declared["failures"], declared["errors"]), (count("failure"), count("error")));
         assert_eq!(declared["skipped"], count("skipped"));
-        let mut there = vec!["failure", "skipped", "error"];
-        there.retain(|name| count(name) > 0);
-        assert_eq!(there, marks);
+        let mut present = vec!["failure", "skipped", "error"];
+        present.retain(|name| count(name) > 0);
+        assert_eq!(present, marks);
         for failure in suite.descendants().filter(|node| node.has_tag_name("failure")) {
             let kind = if code == 3 { "inconclusive" } else { "violation" };
             assert_eq!(failure.attribute("type"), Some(kind));
@@ -398,11 +422,11 @@ fn the_trace_schema_knows_every_key_of_the_committed_traces() {
         match value {
             Value::Object(object) => {
                 // The keys of `brokers` in a step are broker ids.
-                let named = object.keys().filter(|k| k.parse::<u8>().is_err());
+                let named = object.keys().filter(|key| key.parse::<u8>().is_err());
                 keys.extend(named.cloned());
-                object.values().for_each(|v| collect(v, keys));
+                object.values().for_each(|inner| collect(inner, keys));
             }
-            Value::Array(list) => list.iter().for_each(|v| collect(v, keys)),
+            Value::Array(list) => list.iter().for_each(|inner| collect(inner, keys)),
             _ => {}
         }
     }

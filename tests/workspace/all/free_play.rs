@@ -1,4 +1,9 @@
 //! The cluster of the Explorer's free play, with moves at many paces.
+//!
+//! In free play the cluster runs by itself, and the user makes *moves*: crashing, pausing or
+//! restarting a broker, or cutting a link. Paused brokers and cut links are the *obstacles*. A
+//! *recipe* is a list of moves that the page suggests. It must work however long the user waits
+//! between the moves.
 
 use klog_check::explorer::free::{
     Link, Obstacles, RECORDS, SCENARIO, automatic, bounds, exposed_follower,
@@ -45,6 +50,7 @@ impl Game {
         }
     }
 
+    /// Lets [`LONG`] steps pass, or fewer if the cluster becomes idle.
     fn settle(&mut self) {
         let end = self.path.len() + LONG;
         self.run(|game| game.path.len() == end);
@@ -69,6 +75,7 @@ impl Game {
         self.run(|game| game.acknowledged() > 0);
     }
 
+    /// Lets the cluster settle. Returns whether an acknowledged record is lost.
     fn ends_in_a_loss(&mut self) -> bool {
         self.settle();
         let Scene { view, history, .. } = self.scene();
@@ -76,6 +83,7 @@ impl Game {
         history.losses().any(|(_, record)| record.acknowledged.is_some())
     }
 
+    /// Takes these steps, which must all be possible.
     fn take(&mut self, actions: &[Action]) {
         self.path.extend(actions.iter().copied().map(StepCode::of));
         assert_eq!(self.navigator.follow(&self.path, 0).first_skipped, None, "{actions:?}");
@@ -85,23 +93,26 @@ impl Game {
 #[test]
 #[ignore = "slow"]
 fn any_broker_can_fail_at_any_moment_and_the_writes_go_on() {
-    let mut calm = Game::new("klog");
-    for (at, broker) in (0..25).flat_map(|at| (1..=3).map(move |broker| (at, broker))) {
+    let mut game = Game::new("klog");
+    for (steps, broker) in (0..25).flat_map(|steps| (1..=3).map(move |broker| (steps, broker))) {
+        // `None` stands for a pause, which is an obstacle and not a step of the model.
         for failure in
             [None, Some(Action::Crash { broker }), Some(Action::PowerLoss { broker, keep: 0 })]
         {
-            calm.path.truncate(0);
-            calm.run(|game| game.path.len() == at);
-            calm.take(failure.as_slice());
-            calm.obstacles.paused.extend(failure.is_none().then_some(broker));
-            calm.settle();
-            calm.obstacles.paused.clear();
-            calm.take(failure.map(|_| Action::Restart { broker }).as_slice());
-            calm.settle();
-            let scene = calm.scene();
-            let context = format!("{failure:?} of b{broker} after {at} steps");
+            game.path.truncate(0);
+            game.run(|game| game.path.len() == steps);
+            game.take(failure.as_slice());
+            if failure.is_none() {
+                game.obstacles.paused.insert(broker);
+            }
+            game.settle();
+            game.obstacles.paused.clear();
+            game.take(failure.map(|_| Action::Restart { broker }).as_slice());
+            game.settle();
+            let scene = game.scene();
+            let context = format!("{failure:?} of b{broker} after {steps} steps");
             assert_eq!(scene.view.controller.image.isr.len(), 3, "{context}");
-            assert!(calm.acknowledged() >= 10 && scene.history.incidents().is_empty(), "{context}");
+            assert!(game.acknowledged() >= 10 && scene.history.incidents().is_empty(), "{context}");
         }
     }
 }
@@ -113,7 +124,7 @@ fn assert_recipes_work(first: &[usize], later: &[usize]) {
         for (&first, &second) in
             first.iter().flat_map(|one| later.iter().map(move |two| (one, two)))
         {
-            let kill = |game: &mut Game, brokers: [u8; 2]| {
+            let crash_in_turn = |game: &mut Game, brokers: [u8; 2]| {
                 game.begin();
                 for (steps, broker) in [first, second].into_iter().zip(brokers) {
                     game.hesitate(steps);
@@ -121,11 +132,11 @@ fn assert_recipes_work(first: &[usize], later: &[usize]) {
                 }
             };
             // These are the moves that the page suggests.
-            kill(&mut game, [1, 2]);
+            crash_in_turn(&mut game, [1, 2]);
             assert_eq!(game.ends_in_a_loss(), loses, "{rules}: {first}, {second}");
 
             // A restart takes the high watermark back, as in KIP-101's first scenario.
-            kill(&mut game, [3, 2]);
+            crash_in_turn(&mut game, [3, 2]);
             game.run(|game| !game.scene().view.controller.image.is_active(2));
             assert!(!game.scene().view.controller.image.is_active(3), "b3 died first");
             let fenced = game.path.len();

@@ -1,5 +1,9 @@
 //! Mutation tests of the implementation. They are a separate binary because they need the feature
 //! `mutants`.
+//!
+//! A *mutant* is a deliberate bug in the real code, behind a switch that is off by default. Most
+//! have the name of a *fault*, which is the same bug in the model. A check *kills* a mutant by
+//! noticing it. A *former fault* is a bug that klog really had, and its switch removes the fix.
 
 extern crate klog_mutated as klog;
 
@@ -36,6 +40,7 @@ fn reserve_switches() -> MutexGuard<'static, ()> {
     reservation
 }
 
+/// Switches on the mutant that brings this former fault back. `enable` returns the unknown names.
 fn remove_fix(fault: &str) {
     assert!(mutant::enable(&[fault]).is_empty(), "{fault} has no row in the mutants' table");
 }
@@ -219,8 +224,9 @@ fn each_fault_that_has_a_drill_loses_a_record_in_it_on_real_brokers() {
     drills.sort_by_key(|drill| drill.steps.len());
     let mut planted = 0;
     for fault in Fault::all().iter().map(|fault| fault.info().name) {
-        let is_its_own = |drill: &&Drill| drill.causes.iter().any(|cause| *cause == [fault]);
-        let Some(drill) = drills.iter().find(is_its_own) else { continue };
+        let needs_only_this_fault =
+            |drill: &&Drill| drill.causes.iter().any(|cause| *cause == [fault]);
+        let Some(drill) = drills.iter().find(needs_only_this_fault) else { continue };
         let mut conform = Command::new(env!("CARGO_BIN_EXE_conform"));
         conform.args(["drill", &drill.name, "--system=klog", "--pace-ms=600", "--mutant", fault]);
         // Replicas that check each other would stop most of these faults.
@@ -230,7 +236,9 @@ fn each_fault_that_has_a_drill_loses_a_record_in_it_on_real_brokers() {
         // klog fences a killed broker at once, so none can return within its session.
         let is_masked = fault == "resume-epoch-after-restart";
         assert_eq!(output.status.code(), Some(if is_masked { 0 } else { 17 }), "{fault}: {report}");
-        planted += usize::from(!is_masked);
+        if !is_masked {
+            planted += 1;
+        }
     }
     assert_eq!(planted, 13);
 }

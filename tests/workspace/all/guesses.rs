@@ -31,6 +31,7 @@ fn folder() -> TempDir {
     folder
 }
 
+/// Runs a command line, whose first word names the program.
 fn typed(folder: &TempDir, line: &str) -> CommandResult {
     let words: Vec<&str> = line.split(' ').collect();
     run_in(folder.path(), words[0], &words[1..])
@@ -231,14 +232,15 @@ fn errors_of_the_system_are_in_plain_words() {
 fn both_sides_word_the_errors_of_the_system_alike() {
     let table = |file| {
         let text = read(file);
-        let (_, rest) = text.split_once("fn meaning(").expect(file);
-        rest.split_once("\n}\n").expect(file).0.to_owned()
+        let (_, below) = text.split_once("fn meaning(").expect(file);
+        below.split_once("\n}\n").expect(file).0.to_owned()
     };
 
     assert_eq!(table("traces/terms/src/usage.rs"), table("impl/src/program/wording.rs"));
 }
 
-fn with_row(folder: &TempDir, fields: &str) {
+/// Replaces the suite file with one row that has these fields.
+fn write_suite(folder: &TempDir, fields: &str) {
     let text = format!("{{\"rows\": [\n{{{fields}, \"expect\": \"holds\"}}\n]}}");
     fs::write(folder.path().join("suite.json"), text).expect("a file");
 }
@@ -246,7 +248,7 @@ fn with_row(folder: &TempDir, fields: &str) {
 #[test]
 fn a_suite_takes_the_natural_json_of_a_bound() {
     let folder = folder();
-    with_row(&folder, r#""bounds": {"brokers": 3.0, "unclean": true, "acks": [1, -1]}"#);
+    write_suite(&folder, r#""bounds": {"brokers": 3.0, "unclean": true, "acks": [1, -1]}"#);
 
     assert_eq!(
         subject(&folder, "check suite suite.json"),
@@ -268,7 +270,7 @@ fn a_mistake_in_a_suite_is_told_in_its_own_terms() {
         (r#""bounds": []"#, "`bounds` must be an object in { }, not a list"),
         (r#""steps": -1"#, "`steps` must be a whole number from 0 up, not -1"),
     ] {
-        with_row(&folder, fields);
+        write_suite(&folder, fields);
         assert_refused(&folder, "check suite suite.json", hint);
     }
 

@@ -21,17 +21,19 @@ fn check_pages(command: &str) -> usize {
     assert_eq!(ran.code, Some(0), "{command}: {}", ran.err);
     assert!(page.lines().count() <= 50, "{page}");
     assert!(page.lines().all(|line| line.chars().count() <= 100), "{page}");
-    let (about, rest) = page.split_once("\n\n").expect(&page);
-    assert!(!about.contains("Example") && rest.starts_with(&format!("Usage: {command}")), "{page}");
-    let (_, examples) = rest.split_once("\nExample").expect(&page);
-    let examples = examples.split_once(':').expect(&page).1.split("\n\n").next().expect(&page);
+    let (about, body) = page.split_once("\n\n").expect(&page);
+    assert!(!about.contains("Example") && body.starts_with(&format!("Usage: {command}")), "{page}");
+    let (_, examples) = body.split_once("\nExample").expect(&page);
+    let (_, examples) = examples.split_once(':').expect(&page);
+    let examples = examples.split("\n\n").next().expect(&page);
     for example in examples.trim().lines() {
         assert!(example.trim_start().starts_with(command), "{command} shows `{example}`");
     }
     let is_flag = |line: &&str| line.trim_start().starts_with('-');
-    for group in rest.split("\n\n") {
+    for group in body.split("\n\n") {
         assert!(group.lines().filter(is_flag).count() <= 8, "too many for one heading: {group}");
     }
+    // A program's `--help` describes only some of its commands, and its `help` all of them.
     let whole = if command.contains(' ') { page } else { run(command, &["help"]).out };
     let below = commands(&whole);
     1 + below.iter().map(|name| check_pages(&format!("{command} {name}"))).sum::<usize>()
@@ -69,7 +71,8 @@ fn the_commands_of_maintainers_are_listed_apart() {
 fn the_short_help_describes_a_few_commands_and_names_the_others() {
     for (program, first) in [("check", "run"), ("conform", "replay"), ("klog", "cluster")] {
         let [short, whole] = ["--help", "help"].map(|word| run(program, &[word]).out);
-        let (mut named, mut all) = (commands(&short), commands(&whole));
+        let mut named = commands(&short);
+        let mut all = commands(&whole);
         assert!(named[0] == first && named.len() <= 6, "{short}");
         let (_, others) = short.split_once("help` describes:\n").expect(&short);
         named.extend(others.split("\n\n").next().unwrap().split_whitespace());

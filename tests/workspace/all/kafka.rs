@@ -1,5 +1,10 @@
 //! `conform kafka` without Java. A model stands in for Kafka, to test how differences are reported.
 //! `.ci/run kafka` runs the command against real Kafka.
+//!
+//! The command replays a trace on Kafka through a `Driver`, and compares the observed `Run` with
+//! the trace. A *fault* is a rule that differs from klog's, and `kafka-4.x` is the model with
+//! Kafka's faults. A difference is *unexplained* unless such a fault or a known *limit* of the
+//! driver accounts for it. A *gap*, such as X1, is a fault of Kafka that can do harm.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -50,7 +55,8 @@ fn trace(name: &str) -> Trace {
     files::read(&root().join(format!("traces/{name}.jsonl"))).unwrap()
 }
 
-fn on(mut driver: StandIn, trace: Trace) -> Replay {
+/// Replays the trace on this stand-in for Kafka.
+fn replay_on(mut driver: StandIn, trace: Trace) -> Replay {
     replay(trace, &mut driver).unwrap()
 }
 
@@ -60,7 +66,7 @@ fn a_difference_is_put_down_to_the_fault_that_only_one_side_has() {
         ("conform/join-isr-before-forgetting-corrected", Fault::JoinBeforeForgetting, 11),
         ("diverge/acknowledge-on-append", Fault::AcknowledgeOnAppend, 1),
     ] {
-        let replayed = on(KAFKA, trace(name));
+        let replayed = replay_on(KAFKA, trace(name));
         assert!(!replayed.is_unexplained());
         let Verdict::Differs(mismatch, faults) = replayed.verdict else { panic!("{name}") };
         assert_eq!((mismatch.step, faults), (step, vec![fault]));
@@ -69,20 +75,20 @@ fn a_difference_is_put_down_to_the_fault_that_only_one_side_has() {
 
 #[test]
 fn what_the_kafka_model_does_not_predict_is_unexplained() {
-    assert!(!on(KAFKA, trace("kafka/x2")).is_unexplained());
+    assert!(!replay_on(KAFKA, trace("kafka/x2")).is_unexplained());
     let faulty = StandIn { faults: &[Fault::AcknowledgeOnAppend], ..KAFKA };
-    assert!(on(faulty, trace("kafka/x2")).is_unexplained());
+    assert!(replay_on(faulty, trace("kafka/x2")).is_unexplained());
     let cut_short = kafka_changed_by(|run| run.observed.truncate(3));
-    assert!(on(cut_short, trace("kafka/x2")).is_unexplained());
+    assert!(replay_on(cut_short, trace("kafka/x2")).is_unexplained());
 
     // An unknown difference must be reported even if it comes in the same step as a known
     // difference, or later.
     let known = || trace("conform/min-isr-change-without-epoch-corrected");
-    assert!(!on(KAFKA, known()).is_unexplained());
+    assert!(!replay_on(KAFKA, known()).is_unexplained());
     let in_the_same_step = kafka_changed_by(|run| run.observed[3].brokers[1].hw += 1);
-    assert!(on(in_the_same_step, known()).is_unexplained());
+    assert!(replay_on(in_the_same_step, known()).is_unexplained());
     let later = kafka_changed_by(|run| run.observed[4].brokers[1].hw += 1);
-    assert!(on(later, known()).is_unexplained());
+    assert!(replay_on(later, known()).is_unexplained());
 }
 
 #[test]
@@ -92,15 +98,15 @@ fn a_changed_trace_is_not_explained_away() {
     for unknown in ["typo", "own:mine"] {
         let mut renamed = changed.clone();
         renamed.header.faults.push(unknown.to_owned());
-        assert!(on(KAFKA, renamed).is_unexplained());
+        assert!(replay_on(KAFKA, renamed).is_unexplained());
     }
-    let Verdict::Unexplained(mismatch) = on(KAFKA, changed).verdict else { panic!() };
+    let Verdict::Unexplained(mismatch) = replay_on(KAFKA, changed).verdict else { panic!() };
     assert_eq!((mismatch.step, mismatch.differences[0].field.as_str()), (1, "b1.hw_checkpoint"));
 
     let whole = trace("kafka/x1");
     assert_eq!(compare(&whole, &Run::of(&whole)), None);
-    let (all, noticed) = corrupt(&whole, &Run::of(&whole));
-    assert!(all > 500 && noticed == all, "{noticed} of {all}");
+    let (tried, noticed) = corrupt(&whole, &Run::of(&whole));
+    assert!(tried > 500 && noticed == tried, "{noticed} of {tried}");
 }
 
 #[test]
@@ -115,13 +121,13 @@ fn a_limit_excuses_its_own_fields_at_its_own_place() {
     };
     let shut_down = || after(Action::ShutDown { broker: 2 });
 
-    let verdict = on(kafka_changed_by(stays_fenced), shut_down()).verdict;
+    let verdict = replay_on(kafka_changed_by(stays_fenced), shut_down()).verdict;
     assert!(matches!(verdict, Verdict::NotApplicable(_, limit) if limit.name == LIMITS[1].name));
 
     let other_place = after(Action::LagCheck { broker: 1 });
-    assert!(on(kafka_changed_by(stays_fenced), other_place).is_unexplained());
+    assert!(replay_on(kafka_changed_by(stays_fenced), other_place).is_unexplained());
     let other_field = kafka_changed_by(|run| run.observed[3].brokers[0].hw += 1);
-    assert!(on(other_field, shut_down()).is_unexplained());
+    assert!(replay_on(other_field, shut_down()).is_unexplained());
 }
 
 #[test]
@@ -180,7 +186,7 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
     let mut missing = Action::kinds().to_vec();
     missing.retain(|kind| !taken.contains(kind));
 
-    let of_klog = [
+    let only_in_klog = [
         "elect-by-logs",
         "complete-reassignment",
         "alter-disk",
@@ -190,7 +196,7 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
         "snapshot",
         "roll-back",
     ];
-    assert_eq!(missing, [&["truncate", "reassign", "send"][..], &of_klog].concat());
+    assert_eq!(missing, [&["truncate", "reassign", "send"][..], &only_in_klog].concat());
 }
 
 /// Each fault that the model attributes to Kafka must affect a trace that is replayed on real
@@ -198,8 +204,8 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
 #[test]
 #[ignore = "slow"]
 fn every_fault_of_kafka_4_shows_in_the_traces_that_kafka_replays() {
-    let of_gaps = scripted().into_iter().map(|(_, trace)| trace);
-    let asked: Vec<Trace> = of_gaps.chain((0..170).map(walk)).collect();
+    let gap_traces = scripted().into_iter().map(|(_, trace)| trace);
+    let replayed: Vec<Trace> = gap_traces.chain((0..170).map(walk)).collect();
 
     // The driver cannot reassign or alter a disk, and Kafka holds no election by logs.
     let unreachable =
@@ -211,7 +217,7 @@ fn every_fault_of_kafka_4_shows_in_the_traces_that_kafka_replays() {
             let system = System::new(without.clone(), trace.header.bounds.clone());
             follow(&system, &actions(trace)).steps != trace.steps
         };
-        assert!(asked.iter().any(differs), "{}", fault.info().name);
+        assert!(replayed.iter().any(differs), "{}", fault.info().name);
     }
 }
 
@@ -231,9 +237,9 @@ fn a_trace_that_the_kafka_model_made_with_fewer_faults_is_followed_under_those()
     assert!(code == Some(0) && !out.contains("does not have it there"), "{out}{err}");
 }
 
-fn without_java(asked: &str) -> CommandResult {
+fn without_java(arguments: &str) -> CommandResult {
     let mut conform = Command::new(binary("conform"));
-    conform.current_dir(root()).env("PATH", "").arg("kafka").args(asked.split(' '));
+    conform.current_dir(root()).env("PATH", "").arg("kafka").args(arguments.split(' '));
     CommandResult::from(conform.output().unwrap())
 }
 
@@ -273,7 +279,7 @@ fn a_trace_that_the_harness_cannot_run_is_not_applicable_and_the_others_go_to_ka
 
 #[test]
 fn wrong_use_and_a_machine_without_java_get_one_line() {
-    for (asked, said) in [
+    for (arguments, said) in [
         ("lose X1", "install a JDK"),
         ("replay", "install a JDK"),
         ("walk", "install a JDK"),
@@ -282,10 +288,10 @@ fn wrong_use_and_a_machine_without_java_get_one_line() {
         ("lose X1 --release 4.2.2/..", "such as 4.2.2"),
         ("replay README.md", "README.md: this is not a trace"),
     ] {
-        let CommandResult { code, err, .. } = without_java(asked);
+        let CommandResult { code, err, .. } = without_java(arguments);
         assert!(
             code == Some(2) && err.lines().count() == 1 && err.contains(said),
-            "{asked}: {err}"
+            "{arguments}: {err}"
         );
     }
 }

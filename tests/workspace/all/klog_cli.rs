@@ -28,12 +28,13 @@ fn dump_log(dir: &Path, more: &[&str]) -> CommandResult {
 fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let entries = fs::read_dir(dir).expect("a directory");
     let paths = entries.map(|entry| entry.expect("an entry").path());
-    let mut files: Vec<_> = paths.map(|p| (p.clone(), fs::read(p).expect("a file"))).collect();
+    let mut files: Vec<_> =
+        paths.map(|path| (path.clone(), fs::read(path).expect("a file"))).collect();
     files.sort();
     files
 }
 
-fn whole(dir: &Path) -> Dump {
+fn read_dump(dir: &Path) -> Dump {
     dump::read(dir).expect("a whole log")
 }
 
@@ -41,7 +42,7 @@ fn whole(dir: &Path) -> Dump {
 fn the_log_of_the_demo_is_shown_and_left_alone() {
     let (_folder, dir) = logs();
     let before = files(&dir);
-    let Dump { start, leo, batches, epochs, torn, .. } = whole(&dir);
+    let Dump { start, leo, batches, epochs, torn, .. } = read_dump(&dir);
     assert_eq!((start, leo, torn), (0, 5, None));
     assert_eq!(epochs, [(0, 0)]);
     let length = fs::metadata(dir.join(SEGMENT)).expect("a segment").len();
@@ -67,21 +68,22 @@ fn the_log_of_the_demo_is_shown_and_left_alone() {
 #[test]
 fn a_flipped_byte_before_the_last_batch_is_an_error_with_its_place() {
     let (_folder, dir) = logs();
-    let batches = whole(&dir).batches;
+    let batches = read_dump(&dir).batches;
     let segment = dir.join(SEGMENT);
     let good = fs::read(&segment).expect("a segment");
     let last = batches.last().expect("a batch").position as usize;
-    for at in 0..last {
+    for byte in 0..last {
         let mut bad = good.clone();
-        bad[at] ^= 0x10;
+        bad[byte] ^= 0x10;
         fs::write(&segment, &bad).expect("a segment");
         let error = dump::read(&dir).expect_err("a flipped byte").to_string();
-        let of = batches.iter().rev().find(|b| b.position as usize <= at).expect("a batch");
-        let place = format!("{}: at byte {} expected ", segment.display(), of.position);
+        let damaged =
+            batches.iter().rev().find(|batch| batch.position as usize <= byte).expect("a batch");
+        let place = format!("{}: at byte {} expected ", segment.display(), damaged.position);
         // The checksum does not cover the leader epoch, so the error may point to the next batch.
-        let later = of.position + of.bytes;
+        let later = damaged.position + damaged.bytes;
         let next = format!("{}: at byte {later} expected ", segment.display());
-        assert!(error.starts_with(&place) || error.starts_with(&next), "byte {at}: {error}");
+        assert!(error.starts_with(&place) || error.starts_with(&next), "byte {byte}: {error}");
     }
     let mut bad = good;
     bad[70] ^= 1;
@@ -99,13 +101,13 @@ fn a_flipped_byte_before_the_last_batch_is_an_error_with_its_place() {
 #[test]
 fn a_tail_torn_at_any_byte_is_a_note_and_stays_as_it_is() {
     let (_folder, dir) = logs();
-    let Dump { leo, batches, .. } = whole(&dir);
+    let Dump { leo, batches, .. } = read_dump(&dir);
     let last = batches.last().expect("a batch");
     let segment = dir.join(SEGMENT);
     let good = fs::read(&segment).expect("a segment");
     for length in last.position + 1..last.position + last.bytes {
         fs::write(&segment, &good[..length as usize]).expect("a segment");
-        let dump = whole(&dir);
+        let dump = read_dump(&dir);
         let torn = dump.torn.as_ref().expect("a torn tail");
         assert_eq!((dump.leo, dump.batches.len()), (leo - 1, batches.len() - 1));
         assert_eq!((torn.position, torn.bytes), (last.position, length - last.position));
@@ -125,7 +127,7 @@ fn a_tail_torn_at_any_byte_is_a_note_and_stays_as_it_is() {
 #[test]
 fn committed_records_that_are_gone_are_reported() {
     let (_folder, dir) = logs();
-    let Dump { leo, batches, .. } = whole(&dir);
+    let Dump { leo, batches, .. } = read_dump(&dir);
     let mark = dir.join("replication-offset-checkpoint");
     fs::write(&mark, format!("0\n1\norders 0 {leo}\n")).expect("a checkpoint");
     assert_eq!(dump_log(&dir, &[]).err, "", "all are there");
@@ -159,7 +161,7 @@ fn a_segment_may_be_a_link_and_other_files_are_not_read() {
     std::os::unix::fs::symlink(&elsewhere, dir.join(SEGMENT)).expect("a link");
     let huge = fs::File::create(dir.join("huge.bin")).expect("a file");
     huge.set_len(1 << 40).expect("a sparse file");
-    assert_eq!(whole(&dir).leo, 5);
+    assert_eq!(read_dump(&dir).leo, 5);
     fs::remove_file(&elsewhere).expect("gone");
     let ran = dump_log(&dir, &[]);
     assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);

@@ -1,4 +1,9 @@
 //! The real cluster runs under simulation, and the model validates its process logs.
+//!
+//! A process log lists the events of one broker or of the controller. `logs[0]` is the
+//! controller's. In each event, `took` is the input and `shows` is the state afterwards. The
+//! validator looks for an order of all events that the model allows. The *bounds* of a run limit
+//! how many failures of each kind it has.
 
 use std::fs;
 use std::path::Path;
@@ -34,12 +39,18 @@ fn rejection(logs: &Logs) -> Option<String> {
     }
 }
 
-/// Simulates three brokers under the usual mix of failures, and returns their logs.
-fn logs(seed: u64, steps: usize) -> Logs {
-    simulate(seed, &bounds::usual(), steps).expect("it runs").0
+/// Simulates a cluster within these bounds, and returns its logs.
+fn logs_within(bounds: &Bounds, seed: u64, steps: usize) -> Logs {
+    let (logs, ..) = simulate(seed, bounds, steps).expect("it runs");
+    logs
 }
 
-fn refused(logs: &Logs, expected: &str) {
+/// Simulates three brokers under the usual mix of failures, and returns their logs.
+fn logs(seed: u64, steps: usize) -> Logs {
+    logs_within(&bounds::usual(), seed, steps)
+}
+
+fn assert_refused(logs: &Logs, expected: &str) {
     let output = rejection(logs).expect("it is refused");
     assert!(output.contains(expected), "{output}");
 }
@@ -52,7 +63,7 @@ fn the_model_allows_what_the_real_cluster_does() {
     let done = batch::run(&Batch { seeds, steps: 500, bounds, threads: 2, clients: false })
         .expect("they run");
     let Tally { runs, events, refused, .. } = done;
-    let output: Vec<String> = refused.into_iter().map(|one| one.report).collect();
+    let output: Vec<String> = refused.into_iter().map(|refusal| refusal.report).collect();
     assert_eq!(output, Vec::<String>::new());
     assert!(runs == 56 && events > 25_000, "{runs} runs, {events} events");
 }
@@ -62,7 +73,7 @@ fn the_model_allows_what_the_real_cluster_does() {
 fn the_same_seed_writes_the_same_bytes() {
     let all = bounds::all();
     for seed in 1..=2 * all.len() as u64 {
-        let once = || simulate(seed, bounds_of(&all, seed), 200).expect("it runs").0;
+        let once = || logs_within(bounds_of(&all, seed), seed, 200);
         assert_eq!(once(), once(), "seed {seed}");
     }
     assert_ne!(logs(1, 200), logs(2, 200));
@@ -74,30 +85,35 @@ fn a_run_with_one_thing_changed_is_refused() {
     let bounds = Bounds { interleaving: Interleaving::Full, ..bounds::usual() };
     let system = System::new(Protocol::plain(), bounds.clone());
     let mut validator = Validator::new(&system);
-    let (mut all, mut found) = (0, 0);
+    let mut total = 0;
+    let mut found = 0;
     for seed in 1..=3 {
-        let logs = simulate(seed, &bounds, 60).expect("it runs").0;
+        let logs = logs_within(&bounds, seed, 60);
         let Controls { changes, unreadable, refused, allowed } = control(&mut validator, &logs);
-        all += changes;
+        total += changes;
         found += unreadable + refused;
-        let strange: Vec<_> = allowed.iter().filter(|one| one.1 == UNEXPLAINED).collect();
+        let strange: Vec<_> = allowed.iter().filter(|(_, reason)| *reason == UNEXPLAINED).collect();
         assert!(strange.is_empty(), "seed {seed}: {strange:?}");
     }
-    assert!(all > 2_000 && found * 100 >= all * 99, "{found} of {all}");
+    assert!(total > 2_000 && found * 100 >= total * 99, "{found} of {total}");
 }
 
-/// Applies `tell` to every integer field called `name`, at any depth.
-fn each(value: &mut Value, name: &str, tell: fn(i64) -> i64) {
+/// Applies `change` to every integer field called `name`, at any depth.
+fn change_fields(value: &mut Value, name: &str, change: fn(i64) -> i64) {
     match value {
         Value::Object(fields) => {
             for (field, value) in fields {
                 match value.as_i64() {
-                    Some(number) if field == name => *value = tell(number).into(),
-                    _ => each(value, name, tell),
+                    Some(number) if field == name => *value = change(number).into(),
+                    _ => change_fields(value, name, change),
                 }
             }
         }
-        Value::Array(all) => all.iter_mut().for_each(|value| each(value, name, tell)),
+        Value::Array(items) => {
+            for item in items {
+                change_fields(item, name, change);
+            }
+        }
         _ => {}
     }
 }
@@ -106,54 +122,66 @@ fn each(value: &mut Value, name: &str, tell: fn(i64) -> i64) {
 /// detect the error.
 #[test]
 fn processes_that_agree_on_something_wrong_are_refused() {
-    let taken = EditableLogs::parse(&logs(1, 300));
-    assert_eq!(rejection(&taken.rewritten(|_| {})), None);
+    let editable = EditableLogs::parse(&logs(1, 300));
+    assert_eq!(rejection(&editable.rewritten(|_| {})), None);
     let one_more = |n: i64| if n > 0 { n + 1 } else { n };
-    refused(&taken.rewritten(|value| each(value, "hw", one_more)), "hw: the model shows");
+    assert_refused(
+        &editable.rewritten(|value| change_fields(value, "hw", one_more)),
+        "hw: the model shows",
+    );
     let one_less = |n: i64| (n - 1).max(0);
-    refused(&taken.rewritten(|value| each(value, "hw", one_less)), "hw: the model shows");
-    refused(&taken.rewritten(|value| each(value, "epoch_start", |_| 0)), "the model shows");
+    assert_refused(
+        &editable.rewritten(|value| change_fields(value, "hw", one_less)),
+        "hw: the model shows",
+    );
+    assert_refused(
+        &editable.rewritten(|value| change_fields(value, "epoch_start", |_| 0)),
+        "the model shows",
+    );
 }
 
 /// Relabels the power losses of a real run as crashes, which must not lose records.
 #[test]
 fn a_crash_that_loses_records_is_refused() {
     let bounds = Bounds { power_losses: 20, crashes: 0, ..bounds::usual() };
-    let logs = simulate(8, &bounds, 300).expect("it runs").0;
+    let logs = logs_within(&bounds, 8, 300);
     assert_eq!(rejection(&logs), None);
-    let (mut taken, mut lost) = (Vec::new(), false);
+
+    let mut relabelled = Vec::new();
+    let mut has_power_loss = false;
     for log in &logs {
-        let line = |line: &str| {
-            let Some(at) = line.find(r#"{"kind":"power-loss","keep":"#) else {
+        let relabel = |line: &str| {
+            let Some(start) = line.find(r#"{"kind":"power-loss","keep":"#) else {
                 return line.to_owned();
             };
-            lost = true;
-            let end = at + line[at..].find('}').expect("an object") + 1;
-            let line = format!("{}{}{}", &line[..at], r#"{"kind":"crash"}"#, &line[end..]);
+            has_power_loss = true;
+            let end = start + line[start..].find('}').expect("an object") + 1;
+            let line = format!("{}{}{}", &line[..start], r#"{"kind":"crash"}"#, &line[end..]);
             line.replace("power-lost", "crashed")
         };
-        let text = log.lines().map(line).collect::<Vec<_>>().join("\n") + "\n";
+        let text = log.lines().map(relabel).collect::<Vec<_>>().join("\n") + "\n";
         // Raise the bound, so that the number of crashes is not what is rejected.
-        taken.push(text.replacen("\"crashes\":0", "\"crashes\":99", 1));
+        relabelled.push(text.replacen("\"crashes\":0", "\"crashes\":99", 1));
     }
-    assert!(lost);
-    refused(&taken, "log: the model shows");
+    assert!(has_power_loss);
+    assert_refused(&relabelled, "log: the model shows");
 }
 
 /// Only the controller knows when a session expires, but the model still checks the effect.
 #[test]
 fn a_session_that_ends_without_a_trace_is_refused() {
     let mut logs = logs(1, 300);
+
+    // Rewrite each expiry in the controller's log, so that it shows the state from before it.
     let mut before = "";
     let mut output = Vec::new();
     for line in logs[0].lines() {
         let shows = line.split_once(",\"shows\":").map_or("", |(_, shows)| shows);
         if line.contains("session-expired") && before != shows {
-            let broker = line.split_once("\"broker\":").and_then(|(_, rest)| rest.split_once('}'));
-            let took = format!(
-                r#"{{"took":{{"kind":"session-expired","broker":{}}}"#,
-                broker.expect("a number").0
-            );
+            let broker =
+                line.split_once("\"broker\":").and_then(|(_, after)| after.split_once('}'));
+            let (broker, _) = broker.expect("a number");
+            let took = format!(r#"{{"took":{{"kind":"session-expired","broker":{broker}}}"#);
             output.push(format!("{took},\"shows\":{before}"));
         } else {
             output.push(line.to_owned());
@@ -161,22 +189,24 @@ fn a_session_that_ends_without_a_trace_is_refused() {
         before = shows;
     }
     logs[0] = output.join("\n") + "\n";
-    refused(&logs, "the model shows");
+    assert_refused(&logs, "the model shows");
 }
 
 /// A periodic task need not run. If it runs and has an effect, it must be logged.
 #[test]
 fn a_task_that_did_something_and_is_missing_is_refused() {
     let mut logs = logs(1, 300);
-    let (mut missing, mut events) = (None, 0);
+    let mut missing = None;
+    let mut events = 0;
+    // Remove the first lag check that leaves a proposal pending, and correct that log's footer.
     for log in &mut logs {
-        let at = log.lines().position(|line| {
+        let index = log.lines().position(|line| {
             line.contains(r#""kind":"check-lag""#) && line.contains(r#""pending":{"#)
         });
-        if let (Some(at), None) = (at, missing) {
-            missing = Some(at);
+        if let (Some(index), None) = (index, missing) {
+            missing = Some(index);
             let mut lines: Vec<&str> = log.lines().collect();
-            lines.remove(at);
+            lines.remove(index);
             events = lines.len() - 2;
             let last = format!("{{\"events\":{events}}}");
             *lines.last_mut().expect("a last line") = &last;
@@ -191,7 +221,7 @@ fn a_task_that_did_something_and_is_missing_is_refused() {
 fn more_failures_than_the_bounds_allow_are_refused() {
     let fewer = |log: &String| log.replacen("\"crashes\":12", "\"crashes\":0", 1);
     let logs: Logs = logs(1, 300).iter().map(fewer).collect();
-    refused(&logs, "more crashes than the run's bounds allow");
+    assert_refused(&logs, "more crashes than the run's bounds allow");
 }
 
 /// Brokers 1 and 3 both crash, and the logs do not say which crashed first. It must have been
@@ -233,10 +263,10 @@ fn a_missing_a_truncated_and_an_empty_log_are_no_run() {
     let out = folder.path().to_str().expect("a name");
     let made = run("conform", &["simulate", "--seed", "7", "--steps", "100", "--out", out]);
     assert_eq!(made.code, Some(0), "{}", made.err);
-    let asked = || run("conform", &["accept", out]);
-    assert_eq!(asked().code, Some(0), "{}", asked().err);
-    let one = folder.path().join("broker-1.jsonl");
-    let whole = fs::read_to_string(&one).expect("a log");
+    let accept = || run("conform", &["accept", out]);
+    assert_eq!(accept().code, Some(0), "{}", accept().err);
+    let log_file = folder.path().join("broker-1.jsonl");
+    let whole = fs::read_to_string(&log_file).expect("a log");
     let header = whole.lines().next().expect("a header").to_owned() + "\n";
     let cut = whole.len() - 40;
     let wrong = [
@@ -255,14 +285,14 @@ fn a_missing_a_truncated_and_an_empty_log_are_no_run() {
         if text == whole {
             continue;
         }
-        fs::write(&one, &text).expect("it is written");
-        let ran = asked();
+        fs::write(&log_file, &text).expect("it is written");
+        let ran = accept();
         assert_eq!(ran.code, Some(2), "{expected}: {}", ran.err);
         assert_eq!(ran.err.lines().count(), 1, "{}", ran.err);
         assert!(ran.err.contains(expected) && ran.err.contains("; "), "{}", ran.err);
     }
-    fs::remove_file(&one).expect("it is there");
-    let ran = asked();
+    fs::remove_file(&log_file).expect("it is there");
+    let ran = accept();
     assert_eq!(ran.code, Some(2), "{}", ran.err);
     assert!(ran.err.contains("the log of broker 1 is missing"), "{}", ran.err);
 }
@@ -275,10 +305,10 @@ fn a_rejection_reports_what_the_model_shows_and_allows() {
     assert_eq!(made.code, Some(0), "{}", made.err);
     let controller = Path::new(out).join("controller.jsonl");
     let text = fs::read_to_string(&controller).expect("a log");
-    let (first, last) = text.rsplit_once("\"last_broker_epoch\":").expect("a state");
-    let (number, rest) = last.split_once('}').expect("its end");
+    let (before, after) = text.rsplit_once("\"last_broker_epoch\":").expect("a state");
+    let (number, tail) = after.split_once('}').expect("its end");
     let other = number.parse::<u8>().expect("a number") + 1;
-    fs::write(&controller, format!("{first}\"last_broker_epoch\":{other}}}{rest}")).expect("ok");
+    fs::write(&controller, format!("{before}\"last_broker_epoch\":{other}}}{tail}")).expect("ok");
     let ran = run("conform", &["accept", out, "--format", "json"]);
     assert_eq!(ran.code, Some(17), "{}", ran.err);
     let shows = format!("last_broker_epoch: the model shows {number}, the log {other}");
@@ -292,11 +322,13 @@ fn a_rejection_reports_what_the_model_shows_and_allows() {
 #[test]
 #[ignore = "slow"]
 fn a_guided_schedule_shows_more_classes_of_steps() {
-    let (mut blind, mut guided) = (Coverage::default(), Coverage::default());
+    let mut blind = Coverage::default();
+    let mut guided = Coverage::default();
     for (guide, seen) in [(Schedule::Chance, &mut blind), (Schedule::Unseen, &mut guided)] {
         measure(&bounds::usual(), guide, 1, 2_000, seen).expect("it runs");
     }
     assert_eq!(blind.steps, guided.steps);
-    let (blind, guided) = (blind.classes.len(), guided.classes.len());
+    let blind = blind.classes.len();
+    let guided = guided.classes.len();
     assert!(guided > blind, "{guided} guided, {blind} by chance alone");
 }

@@ -1,5 +1,8 @@
 //! A possible loss of records must be reported even if it violates no invariant. These tests check
 //! that for runs, suites, traces and settings.
+//!
+//! Such a loss is *outside the guarantee*, for example because the producer uses `acks=1`. `check`
+//! then exits with 14, where a violation gives 12, and a suite row that is not as expected 16.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -15,7 +18,7 @@ use tempfile::{TempDir, tempdir};
 
 use crate::support::{golden, root, run, run_in, unwrapped};
 
-const OWN: &str = "check run --scenario one-crash --records 1 --moves 0";
+const OWN_BOUNDS: &str = "check run --scenario one-crash --records 1 --moves 0";
 const ACKS_1: &str = "check run --scenario one-crash --records 1 --crashes 0 --acks 1";
 const RECORDED: &str = "traces/kafka-config";
 
@@ -31,6 +34,7 @@ fn output(line: &str, code: i32) -> String {
     output_in(&tempdir().unwrap(), line, code)
 }
 
+/// Checks that `text` is in the last ten lines of the output.
 fn assert_near_end(out: &str, text: &str) {
     let end = out.lines().skip(out.lines().count().saturating_sub(10)).collect::<Vec<_>>();
     assert!(unwrapped(&end.join(" ")).contains(text), "no {text:?} in {out}");
@@ -47,7 +51,7 @@ fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
         ("--acks 1 --engine timely", 6, "the producer uses acks=1"),
         ("--acks 0 --acks all --progress", 6, "the producer uses acks=0"),
     ] {
-        let out = output(&format!("{OWN} {flags}"), 14);
+        let out = output(&format!("{OWN_BOUNDS} {flags}"), 14);
         let verdict = out.rsplit("\n\n").next().unwrap();
         assert!(verdict.starts_with(&format!("The rules are not at fault: {failure}")), "{out}");
         assert_near_end(&out, GUARANTEE);
@@ -56,7 +60,7 @@ fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
         assert!(last_step.is_some_and(|line| line.contains("so v1 is LOST")), "{out}");
     }
     for harmless in ["--lag-checks 1", "--acks 1 --crashes 0 --deletions 1"] {
-        assert_near_end(&output(&format!("{OWN} {harmless}"), 0), "no record can be lost");
+        assert_near_end(&output(&format!("{OWN_BOUNDS} {harmless}"), 0), "no record can be lost");
     }
 }
 
@@ -90,8 +94,9 @@ fn a_suite_row_says_its_loss_and_can_forbid_it() {
 
 #[test]
 fn the_promises_of_acks_1_and_acks_0_can_be_broken() {
-    let keeps =
-        format!("{OWN} --crashes 0 --power-losses 1 --acks 1 --property acks-1-leader-keeps");
+    let keeps = format!(
+        "{OWN_BOUNDS} --crashes 0 --power-losses 1 --acks 1 --property acks-1-leader-keeps"
+    );
     assert_near_end(&output(&keeps, 14), "acks-1-leader-keeps holds");
     let out = output(&format!("{keeps} --fault resume-epoch-after-restart"), 12);
     assert!(out.contains("VIOLATED acks-1-leader-keeps in 4"), "{out}");
@@ -106,7 +111,7 @@ fn a_fault_that_is_not_caught_names_a_run_that_catches_it() {
     let out = output("check run --scenario one-crash --fault truncate-to-hw", 0);
     assert_near_end(&out, "Other failures may catch the changed rules");
     let command =
-        |out: &str| out.lines().find_map(|it| it.strip_prefix("Next: ")).unwrap().to_owned();
+        |out: &str| out.lines().find_map(|line| line.strip_prefix("Next: ")).unwrap().to_owned();
     assert_eq!(command(&out).trim(), "check run --fault truncate-to-hw");
     let out = output("check run --protocol kafka-4.x", 0);
     output(&format!("{} --property candidates-complete", command(&out)), 12);
@@ -125,7 +130,8 @@ fn a_loss_under_a_release_names_the_faults_that_it_needs() {
     ] {
         let out =
             output(&format!("check run --property committed-survives --protocol {flags}"), 12);
-        let verdict = unwrapped(out.split_once("\nCause: ").expect(&out).1);
+        let (_, cause) = out.split_once("\nCause: ").expect(&out);
+        let verdict = unwrapped(cause);
         let words = verdict.split([' ', '.', ':', ',']);
         let named: BTreeSet<_> = words.filter(|word| Fault::by_name(word).is_some()).collect();
         assert_eq!(named, needed.iter().copied().collect(), "{out}");
@@ -168,7 +174,8 @@ fn a_trace_that_loses_an_acks_1_record_says_so() {
 #[test]
 fn dump_log_reads_the_checkpoint_of_the_data_directory() {
     let folder = tempdir().unwrap();
-    let (data, partition) = (folder.path(), &*folder.path().join("my-orders-9"));
+    let data = folder.path();
+    let partition = &*data.join("my-orders-9");
     fs::create_dir(partition).unwrap();
     fs::write(partition.join("00000000000000000005.log"), "").unwrap();
     for (checkpoint, note) in [
@@ -179,6 +186,7 @@ fn dump_log_reads_the_checkpoint_of_the_data_directory() {
         fs::write(data.join("replication-offset-checkpoint"), checkpoint).unwrap();
         for (from, path) in [(data, "my-orders-9/"), (partition, ".")] {
             let ran = run_in(from, "klog", &["dump-log", path]);
+            // A note takes one line, and only one about missing records makes the exit code 1.
             let notes = usize::from(!note.is_empty());
             let code = i32::from(ran.err.contains("records are gone;"));
             assert_eq!((ran.code, ran.err.lines().count()), (Some(code), notes), "{}", ran.err);
@@ -259,10 +267,12 @@ fn twelve_common_settings_keep_their_answers() {
         let _ = writeln!(answers, "{line}\n  {}", document["answer"].as_str().unwrap());
         for file in document["traces"].as_array().unwrap() {
             let path = folder.path().join(file.as_str().unwrap());
-            let (trace, name) = (files::read(&path).unwrap(), path.file_name().unwrap().display());
+            let trace = files::read(&path).unwrap();
+            let name = path.file_name().unwrap().display();
             check_header(&trace).unwrap();
-            let is_it = |set: &&str| name.to_string().starts_with(&format!("{set}-k"));
-            if committed.iter().any(is_it) {
+            let names_the_file =
+                |failures: &&str| name.to_string().starts_with(&format!("{failures}-k"));
+            if committed.iter().any(names_the_file) {
                 golden(&format!("{RECORDED}/setting-{number}-{name}"), &trace.to_text());
             }
         }

@@ -1,4 +1,7 @@
 //! Inserting mutants into the source of `klog`, and the error for a mutant that matches no line.
+//!
+//! A *mutant* is a deliberate bug: one piece of source text and its replacement. The build script
+//! *weaves* it in, which means that it wraps the text in an `if` that selects the bug at run time.
 
 /// A copy of the build script's type for a row of the table.
 mod table {
@@ -17,6 +20,7 @@ use table::Change;
 
 const TEXT: &str = "fn a() { let x = b + 1; c(x); }\n";
 
+/// Weaves changes into [`TEXT`]. Each is a mutant's name, the old text and the new text.
 fn woven(changes: &[(&'static str, &'static str, &'static str)]) -> Result<String, String> {
     let row = |&(mutant, was, becomes)| Change { mutant, file: "a.rs", was, becomes };
     let rows: Vec<Change> = changes.iter().map(row).collect();

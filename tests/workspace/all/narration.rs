@@ -1,4 +1,8 @@
 //! The Explorer never contradicts itself, and every front end gives the same account of a loss.
+//!
+//! The Explorer is the web page of `check explore`. A *story* is one of its prepared traces. An
+//! *account* is the few sentences that say what was lost and why. The *main question* is whether
+//! records survive with and without truncation by leader epochs.
 
 use klog_check::account::{self, Account};
 use klog_check::explorer::library::Library as _;
@@ -30,29 +34,44 @@ fn names(models: &Models) -> Vec<String> {
     stories.chain([models.import(&trace).unwrap()]).collect()
 }
 
-fn page(models: &Models, of: &str, at: usize, with: Option<&str>) -> (PageState, String) {
-    let (of, with) = (Some(of.to_owned()), with.map(str::to_owned));
-    let page =
-        PageState::resolve(models, &Query { of, at: Some(at), with, ..Query::default() }).unwrap();
+/// Renders a story at one step, beside the protocol `compared_with` if one is given. Returns the
+/// page's state and its HTML.
+fn page(
+    models: &Models,
+    story: &str,
+    step: usize,
+    compared_with: Option<&str>,
+) -> (PageState, String) {
+    let query = Query {
+        of: Some(story.to_owned()),
+        at: Some(step),
+        with: compared_with.map(str::to_owned),
+        ..Query::default()
+    };
+    let page = PageState::resolve(models, &query).unwrap();
     let html = fragment(&page).into_string();
     (page, html)
 }
 
 /// Returns the text after each `start`, up to the next tag.
 fn texts<'a>(html: &'a str, start: &str) -> Vec<&'a str> {
-    html.split(start).skip(1).map(|rest| rest.split('<').next().unwrap()).collect()
+    html.split(start).skip(1).map(|after| after.split('<').next().unwrap()).collect()
 }
 
-/// Holds what is said about a state against its logs. It does not use the narrator's history.
-fn assert_true_of(scene: &Scene, html: &str, context: &str) {
+/// Checks what the HTML says about a state against that state's logs. It does not use the
+/// narrator's history.
+fn assert_page_is_true(scene: &Scene, html: &str, context: &str) {
     let view = &scene.view;
     let holders = |value: u8| -> Vec<String> {
         let has = |node: &u8| view.broker(*node).records().any(|(_, record)| record.value == value);
         view.nodes().filter(has).map(|node| format!("b{node}")).collect()
     };
+    // The ghost is the model's record of what was ever committed.
     let committed = || view.ghost.committed.iter().skip(view.ghost.deleted.into()).flatten();
     let is_gone = committed().any(|value| holders(*value).is_empty());
     let is_marked = |word| html.contains(&format!(">{word}</text>"));
+
+    // A loss needs an alarm.
     if is_gone || is_marked("lost") {
         assert!(
             html.contains('✗') && !html.contains("every property holds"),
@@ -60,12 +79,14 @@ fn assert_true_of(scene: &Scene, html: &str, context: &str) {
         );
         assert!(!html.contains("✓ All "), "{context}: all is said to hold");
     }
+
+    // Each piece of good news must be true.
     let heading = html.split("</h2>").next().unwrap();
     for good in texts(html, "<span class=\"good\">✓ ") {
-        if let Some((record, on)) = good.split_once(" survives on ") {
+        if let Some((record, brokers)) = good.split_once(" survives on ") {
             let value = record.rsplit('v').next().unwrap().parse().unwrap();
             let mut said: Vec<&str> =
-                on.split([' ', ',']).filter(|word| word.starts_with('b')).collect();
+                brokers.split([' ', ',']).filter(|word| word.starts_with('b')).collect();
             said.sort_unstable();
             assert_eq!(said, holders(value), "{context}: {good}");
         } else if good.contains("is lost") {
@@ -76,6 +97,8 @@ fn assert_true_of(scene: &Scene, html: &str, context: &str) {
             );
         }
     }
+
+    // The ISR never becomes empty, so a partition without a leader keeps its last member.
     let keeps_last = view.controller.image.leader.is_none() && view.controller.image.isr.len() == 1;
     assert!(
         !(keeps_last && html.contains("✗ isr-sound")),
@@ -85,22 +108,25 @@ fn assert_true_of(scene: &Scene, html: &str, context: &str) {
 
 #[test]
 fn no_step_of_any_story_contradicts_its_picture() {
-    let (models, mut alarms) = (models(), 0);
+    let models = models();
+    let mut alarms = 0;
     for name in names(&models) {
         let story = models.story(&name).unwrap();
-        for at in 0..=story.path.len() {
-            let context = format!("{name}, step {at}");
-            let (alone, html) = page(&models, &name, at, None);
-            assert_true_of(&alone.navigator.follow(alone.here(), 0).scene, &html, &context);
-            let (compared, html) = page(&models, &name, at, Some(&story.compare_with));
+        for step in 0..=story.path.len() {
+            let context = format!("{name}, step {step}");
+            let (alone, html) = page(&models, &name, step, None);
+            assert_page_is_true(&alone.navigator.follow(alone.here(), 0).scene, &html, &context);
+            let (compared, html) = page(&models, &name, step, Some(&story.compare_with));
             let sides =
                 html.split("<p class=\"divergence\">").next().unwrap().split("<h2>").skip(1);
             let navigators = [&compared.navigator, compared.with.as_ref().unwrap()];
             assert_eq!(sides.clone().count(), 2);
             for (navigator, side) in navigators.into_iter().zip(sides) {
                 let scene = navigator.follow(compared.here(), 0).scene;
-                assert_true_of(&scene, side, &format!("{context} under {}", navigator.name()));
-                alarms += usize::from(side.contains(">lost</text>"));
+                assert_page_is_true(&scene, side, &format!("{context} under {}", navigator.name()));
+                if side.contains(">lost</text>") {
+                    alarms += 1;
+                }
             }
         }
     }
@@ -120,6 +146,7 @@ fn the_page_says_so_once_no_copy_is_left_although_no_leader_lacks_the_record_yet
         };
         PageState::resolve(&models, &query).unwrap()
     };
+    // Let the cluster run by itself for twelve requests.
     let mut path = (0..12).fold(Vec::new(), |path, _| view(&path, true).path);
 
     for broker in 1..=3 {
@@ -131,10 +158,11 @@ fn the_page_says_so_once_no_copy_is_left_although_no_leader_lacks_the_record_yet
 
 #[test]
 fn a_comparison_that_ends_differently_names_the_difference() {
-    let (models, mut stalls) = (models(), 0);
+    let models = models();
+    let mut stalls = 0;
     for story in models.stories() {
-        for at in 0..=story.path.len() {
-            let (_, html) = page(&models, &story.name, at, Some("klog"));
+        for step in 0..=story.path.len() {
+            let (_, html) = page(&models, &story.name, step, Some("klog"));
             let losses = |side: &str| -> Vec<String> {
                 let alarms = texts(side.split("</h2>").next().unwrap(), "\"violated\">✗ ");
                 alarms
@@ -146,14 +174,16 @@ fn a_comparison_that_ends_differently_names_the_difference() {
             let sides: Vec<_> = html.split("<h2>").skip(1).take(2).map(losses).collect();
             let differs = sides[0] != sides[1];
             let is_belittled = html.contains("in nothing that affects a record");
-            assert!(!(differs && is_belittled), "{}, step {at}", story.name);
+            assert!(!(differs && is_belittled), "{}, step {step}", story.name);
             let is_stalled = html.contains("is still not committed</h2>");
             assert!(
                 !is_stalled || html.contains("is still not committed</span>"),
                 "{}",
                 story.name
             );
-            stalls += usize::from(is_stalled);
+            if is_stalled {
+                stalls += 1;
+            }
         }
     }
     assert_eq!(stalls, 3);
@@ -168,7 +198,8 @@ fn only_the_comparison_of_the_main_question_is_headed_by_epochs() {
         (TRACE_WITH_EPOCHS, "kafka-4.x", ["plain-isr", "kafka-4.x"]),
     ] {
         let name = models.import(&stored(trace)).unwrap();
-        assert_eq!(texts(&page(&models, &name, 0, Some(with)).1, "<h2>")[..2], headings);
+        let (_, html) = page(&models, &name, 0, Some(with));
+        assert_eq!(texts(&html, "<h2>")[..2], headings);
     }
 }
 
@@ -227,6 +258,7 @@ fn check(words: &[&str]) -> String {
     crate::support::run("check", words).out
 }
 
+/// Checks that the output has the account's headline and each of its rows, as text or as HTML.
 #[track_caller]
 fn assert_tells(account: &Account, output: &str, context: &str) {
     let plain = |text: &str| {
@@ -240,7 +272,8 @@ fn assert_tells(account: &Account, output: &str, context: &str) {
 
 #[test]
 fn the_command_line_the_explorer_and_the_exports_give_one_account() {
-    let (models, folder, mut told) = (models(), tempfile::tempdir().unwrap(), 0);
+    let models = models();
+    let folder = tempfile::tempdir().unwrap();
     let site = folder.path().to_str().unwrap();
     assert!(check(&["site", site]).starts_with("wrote 20 pages"));
     let index = std::fs::read_to_string(folder.path().join("index.html")).unwrap();
@@ -253,6 +286,8 @@ fn the_command_line_the_explorer_and_the_exports_give_one_account() {
         "How replication works",
     ];
     assert!(opening.map(|part| index.find(part).expect(part)).is_sorted());
+
+    let mut told = 0;
     for story in models.stories() {
         let navigator = models.open(&story.name, &story.rules).unwrap();
         let trace: Trace = navigator.record(&story.path);
@@ -271,9 +306,8 @@ fn the_command_line_the_explorer_and_the_exports_give_one_account() {
         let explained = check(&["explain", "--max-states=1", file.to_str().unwrap()]);
         let verdict = klog_check::screen::paragraphs(account::verdict(&account));
         assert!(explained.contains(&verdict), "{}: {explained}", story.name);
-        for (output, place) in
-            [(exported, "site"), (page(&models, &story.name, usize::MAX, None).1, "page")]
-        {
+        let (_, html) = page(&models, &story.name, usize::MAX, None);
+        for (output, place) in [(exported, "site"), (html, "page")] {
             assert_tells(&account, &output, &format!("{place} of {}", story.name));
         }
         told += 1;

@@ -1,4 +1,8 @@
 //! Tests the rules for a partition that has had more leaders than it remembers (EP4 to EP6).
+//!
+//! The controller remembers the offset at which each recent leader epoch started, and
+//! `--kept-starts` says how many. EP4 to EP6 are ids of rules in the specification. Exit code 12 is
+//! a violation, and 3 means that random walks found none.
 
 use klog::storage::disk::MemDisk;
 use klog_protocol::Protocol;
@@ -25,7 +29,8 @@ fn a_trace_of_format_5_is_replayed_under_metadata_version_4() {
 
     let path: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
     let system = System::new(Protocol::of_trace(&trace).unwrap(), &trace);
-    assert_eq!(split_enabled(&system, &path).1, []);
+    let (_, skipped) = split_enabled(&system, &path);
+    assert_eq!(skipped, []);
 }
 
 #[test]

@@ -1,4 +1,8 @@
 //! One-line rules: on the command line, in suite files, traces, checkpoints and the Explorer.
+//!
+//! A user replaces a rule of the model with a line `name: expression`. A *fault* is a built-in
+//! replacement of the same kind. Exit code 12 is a violation, 15 means that `check find` found
+//! nothing, and 70 is an internal error.
 
 use std::fs;
 use std::sync::Arc;
@@ -20,6 +24,7 @@ use tempfile::tempdir;
 use crate::check_cli::{MEASURED, refused};
 use crate::support::{run, run_in};
 
+/// A rule that lets a follower join the ISR one record too early.
 const LOSES: &str = "joins: leo + 1 >= hw and eligible";
 
 /// Returns a run's results, without measurements, fault names and expectations.
@@ -43,9 +48,12 @@ fn found(scenario: &str, flags: &[&str]) -> Value {
 #[ignore = "slow"]
 fn ten_lines_have_the_counts_and_lengths_of_the_built_in_rules() {
     for (line, fault) in samples() {
-        let (scenario, flags, row) = match fault.map(|it| (it.info().name, it.info().caught)) {
+        // `flags` selects the built-in rules that the line restates, and `row` is their result.
+        let built_in = fault.map(|fault| (fault.info().name, fault.info().caught));
+        let (scenario, flags, row) = match built_in {
             Some((name, Detection::By(scenario, goal, steps))) => {
-                (scenario, vec!["--fault", name], json!([goal.row().0, "violated", steps]))
+                let (property, _) = goal.row();
+                (scenario, vec!["--fault", name], json!([property, "violated", steps]))
             }
             _ => (
                 "one-crash",
@@ -83,7 +91,7 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
     let unrecorded = check(LOSES, &["-v"]).out;
     let file =
         unrecorded.split_whitespace().rfind(|word| word.starts_with("out/")).expect("a file");
-    let out = file.rsplit_once('/').expect("a folder").0;
+    let (out, _) = file.rsplit_once('/').expect("a folder");
     let ran = check(LOSES, &["--record", out, "--checkpoint", "kept", "-v"]);
     assert_eq!(ran.code, Some(12), "{}", ran.err);
     assert!(ran.out.contains(&format!("--scenario custom --rule '{LOSES}' ")), "{}", ran.out);
@@ -103,13 +111,15 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
 
 #[test]
 fn a_suite_has_any_number_of_lines_for_one_rule() {
+    // Every row has another text. It means `hw` for an even number, and `hw + 1` for an odd one.
     let row = |n| {
-        let (rule, expect) =
-            (format!("readable: min(leo, hw + {n} - {})", n - n % 2), ["holds", "violated"][n % 2]);
+        let rule = format!("readable: min(leo, hw + {n} - {})", n - n % 2);
+        let expect = ["holds", "violated"][n % 2];
         json!({"rules": [rule], "bounds": {"moves": 1}, "property": "consistent-read",
             "expect": expect})
     };
-    let (folder, rows) = (tempdir().expect("a folder"), (0..48_usize).map(row));
+    let folder = tempdir().expect("a folder");
+    let rows = (0..48_usize).map(row);
     let text = json!({"rows": rows.collect::<Vec<_>>()}).to_string();
     fs::write(folder.path().join("suite"), text).expect("a file");
     let ran = run_in(folder.path(), "check", &["suite", "suite", "--threads", "32"]);
@@ -158,7 +168,8 @@ fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
         rules.waits = Arc::new(|_, _| panic!("a bug"));
     });
     let report = klog_studies::report::run(&job, &Limits::default(), &Files::default());
-    let (runs, criterion) = ([report.expect("it starts")], Criterion::Properties);
+    let runs = [report.expect("it starts")];
+    let criterion = Criterion::Properties;
     let results = Results {
         walked: None,
         runs: &runs,
@@ -206,7 +217,7 @@ fn the_examples_of_the_help_with_a_broken_rule_lose_a_record() {
     let help = run("check", &["--help"]).out;
     let examples = help.lines().filter_map(|line| line.strip_prefix("  check run "));
     let broken: Vec<_> =
-        examples.filter(|it| it.contains("--fault") || it.contains("--rule")).collect();
+        examples.filter(|flags| flags.contains("--fault") || flags.contains("--rule")).collect();
     assert!(broken.len() >= 2, "{help}");
     for flags in broken {
         let ran = crate::support::run_in_shell("check", "", &format!("run {flags}"));

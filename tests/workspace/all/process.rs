@@ -57,7 +57,8 @@ impl Explorer {
     pub fn of(command: &mut Command) -> Self {
         let mut process = Process::spawn(command.args(["--address", "127.0.0.1:0"]));
         let line = process.lines().next().expect("the Explorer prints its URL");
-        let url = line.split_once("http://").expect("a URL").1;
-        Self { _process: process, host: url.split_once('/').expect("a path").0.to_owned() }
+        let (_, url) = line.split_once("http://").expect("a URL");
+        let (host, _) = url.split_once('/').expect("a path");
+        Self { _process: process, host: host.to_owned() }
     }
 }

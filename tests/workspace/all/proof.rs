@@ -1,4 +1,9 @@
 //! `check prove` as a user runs it. The ignored tests need cvc5 and z3.
+//!
+//! The proof consists of *obligations*, which are formulas that an SMT solver must find
+//! unsatisfiable (`unsat`). The *tie* checks that the proof's specification allows every step of
+//! the model. Exit code 12 means that a search found a loss, and 19 that there is neither a proof
+//! nor a loss.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,7 +14,8 @@ use tempfile::tempdir;
 
 use crate::support::{CommandResult, binary, installed, run, run_in, unwrapped};
 
-fn answers(args: &[&str], code: i32, parts: &[&str]) {
+/// Runs `check prove`. Checks its exit code, and that it prints each of `parts`.
+fn assert_answers(args: &[&str], code: i32, parts: &[&str]) {
     let ran = run("check", &[&["prove"], args].concat());
     assert_eq!(ran.code, Some(code), "{args:?}: {}{}", ran.out, ran.err);
     let text = unwrapped(&(ran.out + &ran.err));
@@ -48,17 +54,22 @@ fn only_a_plain_unsat_counts() {
         ("dead", "exit 9", 2, "failed"),
         ("chatty", "head -c 200000 /dev/zero >&2; echo unknown", 19, "the solver gave up"),
     ] {
-        answers(&["--solver", &mock_solver(&folder.path().join(name), script)], code, &[said]);
+        assert_answers(
+            &["--solver", &mock_solver(&folder.path().join(name), script)],
+            code,
+            &[said],
+        );
     }
 }
 
 #[test]
 fn only_klog_itself_is_specified_with_epoch_starts() {
-    answers(&["--list"], 0, &["record_start", "elect_valid_log", "nothing-returns"]);
+    assert_answers(&["--list"], 0, &["record_start", "elect_valid_log", "nothing-returns"]);
     let listed = run("check", &["prove", "--list", "--fault", "KIP-101"]).out;
     assert!(listed.contains("become_leader") && !listed.contains("record_start"), "{listed}");
 }
 
+/// Writes a program that claims to be Z3, and runs `script` for any query. Returns its path.
 fn mock_solver(path: &Path, script: &str) -> String {
     let version = "[ $1 = --version ] && echo Z3 version 4 && exit";
     fs::write(path, format!("#!/bin/sh\n{version}\n{script}\n")).unwrap();
@@ -70,7 +81,7 @@ fn mock_solver(path: &Path, script: &str) -> String {
 fn fixes_that_the_solver_does_not_prove_do_not_pass() {
     let folder = tempdir().unwrap();
     let solver = mock_solver(&folder.path().join("unsure"), "echo unknown");
-    answers(&["--fixes", "--solver", &solver], 19, &["NOT PROVED", "the solver gave up"]);
+    assert_answers(&["--fixes", "--solver", &solver], 19, &["NOT PROVED", "the solver gave up"]);
 }
 
 #[test]
@@ -78,7 +89,11 @@ fn fixes_that_the_solver_does_not_prove_do_not_pass() {
 fn a_solver_that_hangs_is_killed() {
     let folder = tempdir().unwrap();
     let solver = mock_solver(&folder.path().join("hanging"), "exec sleep 600");
-    answers(&["--solver", &solver, "--max-seconds", "1"], 19, &["NOT PROVED", "the solver hung"]);
+    assert_answers(
+        &["--solver", &solver, "--max-seconds", "1"],
+        19,
+        &["NOT PROVED", "the solver hung"],
+    );
 }
 
 #[test]
@@ -86,9 +101,9 @@ fn a_solver_that_hangs_is_killed() {
 fn an_export_is_never_mixed_with_another_or_made_of_an_unread_rule() {
     let folder = tempdir().unwrap();
     let path = folder.path().to_str().unwrap();
-    answers(&["--export", path, "--rule", "resent: now"], 2, &["does not cover `resent"]);
-    answers(&["--export", path], 0, &["unsat"]);
-    answers(&["--export", path], 2, &["is not empty"]);
+    assert_answers(&["--export", path, "--rule", "resent: now"], 2, &["does not cover `resent"]);
+    assert_answers(&["--export", path], 0, &["unsat"]);
+    assert_answers(&["--export", path], 2, &["is not empty"]);
 }
 
 #[test]
@@ -106,26 +121,30 @@ fn an_exported_obligation_is_false_exactly_under_the_fault() {
 #[test]
 #[ignore = "needs a solver"]
 fn a_changed_rule_is_proved_loses_or_is_not_proved() {
-    answers(&["--rule", "counts_for_hw: in_maximal", "--solver", "z3"], 0, &["PROVED for any"]);
-    answers(&["--fault", "KIP-101"], 12, &["LOSES", "become_follower breaks"]);
-    answers(&["--rule", "may_lead: is_active"], 12, &["LOSES", "The proof fails"]);
-    answers(&["--rule", "flushed: 0"], 19, &["NOT PROVED", "does not cover `flushed"]);
+    assert_answers(
+        &["--rule", "counts_for_hw: in_maximal", "--solver", "z3"],
+        0,
+        &["PROVED for any"],
+    );
+    assert_answers(&["--fault", "KIP-101"], 12, &["LOSES", "become_follower breaks"]);
+    assert_answers(&["--rule", "may_lead: is_active"], 12, &["LOSES", "The proof fails"]);
+    assert_answers(&["--rule", "flushed: 0"], 19, &["NOT PROVED", "does not cover `flushed"]);
 }
 
 #[test]
 #[ignore = "needs a solver"]
 fn the_proof_names_kafkas_gaps_and_holds_with_their_fixes() {
-    answers(&["--protocol", "kafka-4.x"], 12, &["- X1 (", "- X2 (", "- X6 (", "- X7 ("]);
+    assert_answers(&["--protocol", "kafka-4.x"], 12, &["- X1 (", "- X2 (", "- X6 (", "- X7 ("]);
     let verdicts =
         ["exhausted in re-elected", "proved X3", "proved X4", "proved X7", "start refuted"];
-    answers(&["--fixes"], 0, &verdicts);
+    assert_answers(&["--fixes"], 0, &verdicts);
 }
 
 #[test]
 fn every_obligation_is_exported() {
     let folder = tempdir().expect("a folder");
     let out = run_in(folder.path(), "check", &["prove", "--export", "proof"]).out;
-    let count = out.strip_prefix("Wrote ").and_then(|it| it.split(' ').next()).expect(&out);
+    let count = out.strip_prefix("Wrote ").and_then(|after| after.split(' ').next()).expect(&out);
     let files = fs::read_dir(folder.path().join("proof")).expect("the export").count();
     assert_eq!(files.to_string(), count);
     assert!(files >= 900, "{out}");

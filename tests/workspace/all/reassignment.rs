@@ -1,4 +1,8 @@
 //! Reassignments (KIP-455), in the model and on the real code.
+//!
+//! A reassignment moves a partition to another set of brokers. The `System` is the model within
+//! some bounds, and a *path* is a list of its actions. This file also has the helpers with which
+//! other tests replay a path or a random walk on the real code.
 
 use klog::storage::disk::MemDisk;
 use klog_harness::crash_points;
@@ -12,7 +16,7 @@ use klog_search::system::System;
 use klog_search::walks::wander;
 use klog_studies::text;
 use klog_terms::bounds::{Bounds, Elr, Interleaving};
-use klog_terms::{Acks, Action, Connection, ControllerView, MetadataVersion, Trace};
+use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
 use serde_json::Value;
 
 use crate::support::{read, run};
@@ -21,8 +25,15 @@ fn reassign(to: &[u8]) -> Action {
     Action::Reassign { to: to.to_vec().try_into().expect("a set") }
 }
 
+/// Returns the step in which a broker applies one metadata record.
 fn apply(broker: u8) -> Action {
     Action::ApplyMetadata { broker, records: 1 }
+}
+
+/// Returns the actions of `path` that the model cannot take.
+pub fn impossible_steps(system: &System, path: &[Action]) -> Vec<Action> {
+    let (_, skipped) = split_enabled(system, path);
+    skipped
 }
 
 /// Records a path as a trace, and checks that the real code agrees with it.
@@ -50,7 +61,7 @@ fn a_replica_that_is_put_back_keeps_its_log_only_within_one_image() {
             reassign(&[1, 2]),
             Action::ApplyMetadata { broker: 2, records },
         ];
-        assert_eq!(split_enabled(&system, &path).1, []);
+        assert_eq!(impossible_steps(&system, &path), []);
         let trace = replayed(&system, &path);
         assert_eq!(trace.steps[7].brokers[&2].log.len(), kept);
         crash_points::check(&trace).expect("a crash leaves the log, or none");
@@ -71,9 +82,9 @@ const COPIED: [Action; 3] = [
 #[test]
 fn a_replica_is_dropped_only_after_the_remaining_one_has_flushed() {
     let system = System::new(Protocol::plain(), scenario::by_name("put-back").unwrap().bounds);
-    let skipped = |rest: &[Action]| split_enabled(&system, &[&COPIED[..], rest].concat()).1;
-    let (complete, loses) =
-        (Action::CompleteReassignment, Action::PowerLoss { broker: 2, keep: 0 });
+    let skipped = |next: &[Action]| impossible_steps(&system, &[&COPIED[..], next].concat());
+    let complete = Action::CompleteReassignment;
+    let loses = Action::PowerLoss { broker: 2, keep: 0 };
     assert_eq!(skipped(&[reassign(&[2]), complete]), [complete]);
     assert_eq!(skipped(&[reassign(&[2]), loses, complete]), [complete]);
     assert_eq!(skipped(&[reassign(&[2]), apply(2), complete, loses]), [loses]);
@@ -112,20 +123,24 @@ pub fn walked(system: &System, seed: u64, steps: usize) -> Trace {
 
 /// Counts the reassignments that have completed in a later step than their request.
 fn completions(trace: &Trace) -> usize {
-    let changes =
-        trace.steps.iter().filter_map(|step| Some((step.action, step.controller.as_ref()?)));
+    let mut completed = 0;
     let mut was_reassigning = false;
-    let completes = |(action, controller): &(Action, &ControllerView)| {
-        let was = std::mem::replace(&mut was_reassigning, controller.image.is_reassigning());
-        was && !was_reassigning && !matches!(action, Action::Reassign { .. })
-    };
-    changes.filter(completes).count()
+    for step in &trace.steps {
+        let Some(controller) = &step.controller else { continue };
+        let is_reassigning = controller.image.is_reassigning();
+        if was_reassigning && !is_reassigning && !matches!(step.action, Action::Reassign { .. }) {
+            completed += 1;
+        }
+        was_reassigning = is_reassigning;
+    }
+    completed
 }
 
 #[test]
 #[ignore = "slow"]
 fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
-    let (mut seeds, mut completed) = (0.., 0);
+    let mut seeds = 0..;
+    let mut completed = 0;
     for usual in bounds::all() {
         for interleaving in [Interleaving::Merged, Interleaving::Full] {
             // Allow a power loss only with the ELR, because records can be lost otherwise.
@@ -154,6 +169,7 @@ fn every_edge_with_reassignments_agrees() {
     every_edge_agrees(&["reassign", "put-back", "reassign-twice"]);
 }
 
+/// Runs each step of these scenarios' state graphs on the real code, and requires no difference.
 pub fn every_edge_agrees(scenarios: &[&str]) {
     for name in scenarios {
         let ran = run("conform", &["edges", "--memo", "--scenario", name, "--format", "json"]);

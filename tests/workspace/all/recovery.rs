@@ -1,6 +1,10 @@
 //! Tests the election that compares the replicas' logs, so that one surviving copy is enough to
 //! keep a record. The tests cover the election's faults, its edge cases, and traces recorded under
 //! earlier rules.
+//!
+//! A *fault* is a deliberately broken rule. The *last known ELR* holds the replicas that were
+//! eligible to lead until they restarted uncleanly. In these tests a log is a list with the leader
+//! epoch at each offset.
 
 use std::collections::BTreeSet;
 
@@ -171,12 +175,12 @@ fn no_reassignment_takes_a_last_copy_and_none_is_excused() {
 /// Returns a controller whose brokers have all restarted after a power loss. The broker with the
 /// highest id was the last leader.
 fn waiting(brokers: i32, min_isr: u32) -> Controller {
-    let all: Vec<_> = (1..=brokers).map(BrokerId).collect();
-    let mut controller = Controller::new(all.clone(), min_isr, Elr::On).with_recovery_by_logs();
-    for &broker in &all {
+    let ids: Vec<_> = (1..=brokers).map(BrokerId).collect();
+    let mut controller = Controller::new(ids.clone(), min_isr, Elr::On).with_recovery_by_logs();
+    for &broker in &ids {
         controller.step(ControllerInput::SessionExpired { broker }, &mut Vec::new());
     }
-    for &broker in &all {
+    for &broker in &ids {
         register_unclean(&mut controller, broker);
     }
     controller
@@ -208,15 +212,17 @@ fn deliver(controller: &mut Controller, report: Value) -> bool {
 
 /// Returns every prefix of four diverging logs, with every possible log start offset.
 fn logs() -> BTreeSet<Vec<Option<i32>>> {
-    let mut all = BTreeSet::new();
+    let mut logs = BTreeSet::new();
     for branch in [[0, 0, 0], [0, 1, 1], [0, 0, 2], [3, 3, 3]] {
         for end in 0..=3 {
             for start in 0..=end {
-                all.insert((0..end).map(|at| (at >= start).then_some(branch[at])).collect());
+                logs.insert(
+                    (0..end).map(|offset| (offset >= start).then_some(branch[offset])).collect(),
+                );
             }
         }
     }
-    all
+    logs
 }
 
 #[test]
@@ -229,17 +235,17 @@ fn the_controller_elects_as_the_model_does_for_all_logs_of_three_replicas() {
         for min_isr in 1..=3 {
             let mut controller = waiting(3, min_isr.into());
             let mut holdings = Vec::new();
-            for (n, log) in (1_u8..).zip(three) {
+            for (id, log) in (1_u8..).zip(three) {
                 // The brokers left the ISR in the order of their ids.
-                let standing = if n == 3 {
+                let standing = if id == 3 {
                     Standing::LastLeader
-                } else if n + min_isr > 3 {
+                } else if id + min_isr > 3 {
                     Standing::LastKnownElr
                 } else {
                     Standing::Outside
                 };
-                holdings.push(Holding::new(n, standing, log.clone()));
-                let report = report(&controller, n.into(), log);
+                holdings.push(Holding::new(id, standing, log.clone()));
+                let report = report(&controller, id.into(), log);
                 assert!(deliver(&mut controller, report), "nobody leads before all have reported");
             }
 
@@ -321,7 +327,8 @@ fn the_violations_that_take_four_failures_need_their_former_rules() {
         let violations = |protocol| {
             let system = System::new(protocol, stored.header.bounds.clone());
             let (taken, _) = split_enabled(&system, &path);
-            let end = taken.iter().fold(system.initial(), |at, step| system.step(&at, *step).row);
+            let end =
+                taken.iter().fold(system.initial(), |state, step| system.step(&state, *step).row);
 
             let is_violated = |property: &&Property| property.check(&system.view(&end)).is_some();
             let invariants =
@@ -351,10 +358,11 @@ fn a_checkpoint_from_before_a_loss_covers_no_later_record() {
 fn through_many_outages_one_copy_suffices_and_the_code_agrees() {
     let mut seeds = 0..;
     let mut elections = 0;
-    for (brokers, min_isr, more) in [(3, 1, 0), (3, 2, 0), (3, 2, 1), (3, 3, 0), (4, 2, 1)] {
+    // `extra` is the budget of both deletions and changes of min ISR.
+    for (brokers, min_isr, extra) in [(3, 1, 0), (3, 2, 0), (3, 2, 1), (3, 3, 0), (4, 2, 1)] {
         let failures =
             Bounds { crashes: 3, power_losses: 15, fences: 2, lag_checks: 2, ..Bounds::NOTHING };
-        let operations = Bounds { moves: 2, deletions: more, min_isr_changes: more, ..failures };
+        let operations = Bounds { moves: 2, deletions: extra, min_isr_changes: extra, ..failures };
         let bounds = Bounds { brokers, min_isr, records: 8, acks: vec![Acks::All], ..operations };
         let system = System::new(Protocol::plain(), bounds);
 

@@ -1,4 +1,8 @@
 //! The models of Kafka's releases: their faults, their stored traces, and their drills.
+//!
+//! The model of a release is klog's protocol with *faults*, which are the rules that differ in that
+//! release. A *drill* is a short list of failures that can be run on a real cluster, and whose
+//! outcome a model predicts. Exit code 12 is a violation, and 14 a loss outside the guarantee.
 
 use std::fs;
 
@@ -116,6 +120,7 @@ fn a_checkpoint_of_a_former_model_names_that_model() {
 /// Returns the drills in which a release's model rules out what the real release did.
 fn contradicted(system: &str, release: &str) -> Vec<String> {
     let protocol = names::protocol(release).unwrap();
+    // `OBSERVED` is a CSV table with a row for each drill, and a column for each real system.
     let mut rows = OBSERVED.lines().map(|line| line.split(',').collect::<Vec<_>>());
     let column = rows.next().unwrap().iter().position(|name| *name == system).expect(system);
     let drills = catalogue::stored();

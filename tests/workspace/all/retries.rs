@@ -1,29 +1,32 @@
 //! An idempotent producer that retries, in the model and on the real code.
+//!
+//! The bound `sends` is how often the producer may send, including its retries. The ELR (eligible
+//! leader replicas) is what makes a power loss survivable, so the walks have one only with the ELR.
 
 use klog_harness::log_validation::bounds;
 use klog_protocol::Protocol;
-use klog_search::record::split_enabled;
 use klog_search::system::System;
 use klog_terms::bounds::{Bounds, Elr};
-use klog_terms::{Acks, Action, Connection};
+use klog_terms::{Acks, Action, BrokerView, Connection};
 
-use crate::reassignment::{every_edge_agrees, replayed, walked};
+use crate::reassignment::{every_edge_agrees, impossible_steps, replayed, walked};
 use crate::support::run;
 
 /// The walks write more batches than a leader remembers for one producer.
 #[test]
 #[ignore = "slow"]
 fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
-    let (mut seeds, mut longest) = (0.., 0);
+    let mut seeds = 0..;
+    let mut longest = 0;
     for usual in bounds::all() {
         let power_losses = u8::from(usual.elr == Elr::On);
-        let (acks, usual) = (vec![Acks::All], usual.clone());
+        let acks = vec![Acks::All];
         let bounds = Bounds { sends: 200, records: 7, deletions: 0, acks, power_losses, ..usual };
         let system = System::new(Protocol::klog(), bounds);
         for seed in seeds.by_ref().take(15) {
             let trace = walked(&system, seed, 150);
-            let logs = trace.steps.iter().flat_map(|step| step.brokers.values());
-            longest = logs.map(|it| it.log.len()).fold(longest, usize::max);
+            let views = trace.steps.iter().flat_map(|step| step.brokers.values());
+            longest = views.map(|view| view.log.len()).fold(longest, usize::max);
         }
     }
     assert_eq!(longest, 7);
@@ -32,17 +35,20 @@ fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
 #[test]
 #[ignore = "slow"]
 fn beside_deletions_too_the_properties_hold_and_the_code_agrees() {
-    let (mut seeds, mut retried) = (0.., 0);
+    let mut seeds = 0..;
+    let mut retried = 0;
     for usual in bounds::all() {
         let power_losses = u8::from(usual.elr == Elr::On);
-        let (acks, usual) = (vec![Acks::All], usual.clone());
+        let acks = vec![Acks::All];
         let bounds = Bounds { sends: 30, records: 5, deletions: 6, acks, power_losses, ..usual };
         let system = System::new(Protocol::klog(), bounds);
         for seed in seeds.by_ref().take(15) {
             let trace = walked(&system, seed, 150);
             let views = trace.steps.iter().flat_map(|step| step.brokers.values());
-            retried +=
-                views.filter(|it| it.waiting.iter().any(|w| w.offset < it.log_start)).count();
+            let awaits_deleted_batch = |view: &&BrokerView| {
+                view.waiting.iter().any(|produce| produce.offset < view.log_start)
+            };
+            retried += views.filter(awaits_deleted_batch).count();
         }
     }
     assert!(retried > 0, "no deleted batch was retried");
@@ -53,9 +59,15 @@ fn beside_deletions_too_the_properties_hold_and_the_code_agrees() {
 /// epoch ends at offset 0. Broker 1 must not truncate to that offset.
 #[test]
 fn an_isr_member_with_an_empty_log_keeps_its_end() {
-    let (acks, base) = (vec![Acks::All], Bounds::NOTHING);
-    let bounds =
-        Bounds { brokers: 3, records: 2, acks, moves: 2, lag_checks: 1, deletions: 1, ..base };
+    let bounds = Bounds {
+        brokers: 3,
+        records: 2,
+        acks: vec![Acks::All],
+        moves: 2,
+        lag_checks: 1,
+        deletions: 1,
+        ..Bounds::NOTHING
+    };
     let fetch = |from, to| Action::DeliverFetch { from, to, connection: Connection::Open };
     let response = |from, to| Action::DeliverFetchAnswer { from, to };
     let apply = |broker, records| Action::ApplyMetadata { broker, records };
@@ -70,7 +82,7 @@ fn an_isr_member_with_an_empty_log_keeps_its_end() {
     ]
     .concat();
     let system = System::new(Protocol::plain(), bounds);
-    assert_eq!(split_enabled(&system, &path).1, []);
+    assert_eq!(impossible_steps(&system, &path), []);
     let trace = replayed(&system, &path);
     let follower = &trace.steps.last().expect("a step").brokers[&1];
     assert_eq!((follower.log_start, follower.log.len(), follower.epochs.len()), (1, 1, 0));

@@ -1,4 +1,8 @@
 //! A protocol holds its rule set. A name is only a label, and each spelling gives the same rules.
+//!
+//! The *safeguards* are the epoch starts and the objections that klog adds to the plain ISR
+//! protocol (`plain-isr`). `klog` with a changed rule runs without them, and `full-klog` keeps
+//! them. A budget of wrong disks turns them on too, even if it is 0.
 
 use klog_check::explorer::models::trace_protocol_spec;
 use klog_check::names;
@@ -26,13 +30,14 @@ fn counts(protocol: Protocol, scope: impl Into<Scope>) -> (u64, Vec<u64>) {
     // Some releases have infinitely many states.
     let limits = Limits { depth: Some(16), ..Limits::default() };
     let job = Job::new("", protocol, scope);
-    let figures = search(&job, &limits, &Files::default(), false).unwrap().1.figures;
-    (figures.unique, figures.actions)
+    let (_, found) = search(&job, &limits, &Files::default(), false).unwrap();
+    (found.figures.unique, found.figures.actions)
 }
 
 #[test]
 fn a_renamed_protocol_has_the_same_counts() {
-    let names = LADDER.iter().map(|version| version.0).chain(SHIPPED.iter().map(|file| file.0));
+    let versions = LADDER.iter().map(|(name, ..)| *name);
+    let names = versions.chain(SHIPPED.iter().map(|(name, _)| *name));
     let built_in = names.chain([PLAIN, FULL_KLOG]).map(|name| names::protocol(name).unwrap());
     let others = [Protocol::former_klog(), Protocol::klog_with(FORMER_RULES)];
 
@@ -51,7 +56,8 @@ fn a_renamed_protocol_has_the_same_counts() {
 fn a_renamed_klog_keeps_its_safeguards_in_a_whole_scenario() {
     let states = |protocol| {
         let job = Job::new("elr", protocol, scenario::by_name("elr").unwrap().scope());
-        search(&job, &Limits::default(), &Files::default(), false).unwrap().1.figures.unique
+        let (_, found) = search(&job, &Limits::default(), &Files::default(), false).unwrap();
+        found.figures.unique
     };
     assert_eq!(states(Protocol::klog().named("mine")), 85_479);
     assert_eq!(states(Protocol::plain().named(KLOG)), 23_557);

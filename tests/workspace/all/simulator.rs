@@ -1,5 +1,10 @@
 //! `conform chaos --simulated`: seeds pass and repeat exactly, and a failure is reported and
 //! shrunk.
+//!
+//! The command runs whole brokers with a simulated clock, network and disks. A *plan* has a header
+//! line with the cluster and its workload, and then one line for each failure. A seed generates a
+//! plan. To *shrink* a plan is to remove the failures that the run does not need in order to fail.
+//! Exit code 17 is a failed run.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -87,6 +92,7 @@ fn the_plans_of_earlier_releases_are_read_and_pass() {
 fn stuck_disks() -> String {
     let plan = root().join("tests/workspace/seeds/overload-on-slow-disks.jsonl");
     let plan = fs::read_to_string(plan).expect("a plan");
+    // 215 is the time of a flush in that plan, in milliseconds.
     plan.lines().next().expect("a header").replace(":215,", ":600000,")
 }
 
@@ -121,9 +127,13 @@ fn a_plan_is_read_as_it_was_written() {
     }
 }
 
+/// One failure in a plan: when it starts, what happens, to which broker, and for how long. Both
+/// times are in milliseconds.
+type Failure<'a> = (u32, &'a Value, u8, u32);
+
 /// Returns a plan with one consumer group and one partition, which has a replica on each broker.
-/// Each failure is a tuple of time, kind, broker and duration.
-pub fn plan(brokers: u8, ms: u32, failures: &[(u32, &Value, u8, u32)]) -> String {
+/// The plan lasts `ms` milliseconds.
+pub fn plan(brokers: u8, ms: u32, failures: &[Failure<'_>]) -> String {
     let habits = json!({"pause_ms": 100, "timeout_ms": 400, "stubbornness": 1, "is_bursty": false});
     let work = json!({
         "topics": [{
@@ -146,16 +156,16 @@ pub fn plan(brokers: u8, ms: u32, failures: &[(u32, &Value, u8, u32)]) -> String
         "settings": settings, "has_quorum_disk": true, "work": work,
     });
 
-    let failures = failures.iter().map(|(at, what, broker, time)| {
+    let failures = failures.iter().map(|(at_ms, what, broker, for_ms)| {
         let who = json!({"broker": broker});
-        json!({"at_ms": at, "what": what, "who": who, "partition": 0, "for_ms": time})
+        json!({"at_ms": at_ms, "what": what, "who": who, "partition": 0, "for_ms": for_ms})
     });
     let lines: Vec<_> = [header].into_iter().chain(failures).map(|line| line.to_string()).collect();
     lines.join("\n")
 }
 
 /// Simulates a [`plan`], which must pass.
-fn survive(brokers: u8, failures: &[(u32, &Value, u8, u32)]) -> Value {
+fn survive(brokers: u8, failures: &[Failure<'_>]) -> Value {
     let out = tempfile::tempdir().expect("a folder");
     let file = out.path().join("plan");
     fs::write(&file, plan(brokers, 15_000, failures)).expect("a file");

@@ -10,6 +10,7 @@ use tempfile::tempdir;
 
 use crate::support::{binary, read, run, run_in};
 
+/// Returns what the first search of a `check` command is about, and how many states it found.
 fn subject(line: &str) -> Value {
     let ran = run("check", &line.split(' ').collect::<Vec<_>>());
     let run = &serde_json::from_str::<Value>(&ran.out).expect(&ran.err)["runs"][0];
@@ -33,13 +34,18 @@ fn a_command_line_is_read_in_any_spelling() {
 
 #[test]
 fn own_bounds_have_no_hidden_failures() {
-    let of = |flags| {
-        let it = subject(&format!("run --format json --max-states 1{flags}"));
-        json!([it[0], it[1]["crashes"], it[1]["moves"]])
+    let scenario_and_failures = |flags| {
+        let subject = subject(&format!("run --format json --max-states 1{flags}"));
+        let scenario = &subject[0];
+        let bounds = &subject[1];
+        json!([scenario, bounds["crashes"], bounds["moves"]])
     };
-    assert_eq!(of(" --brokers 2"), json!(["custom", 0, 0]));
-    assert_eq!(of(" --crashes 1"), json!(["custom", 1, 0]));
-    assert_eq!(of(""), of(" --scenario one-crash --brokers 2"));
+    assert_eq!(scenario_and_failures(" --brokers 2"), json!(["custom", 0, 0]));
+    assert_eq!(scenario_and_failures(" --crashes 1"), json!(["custom", 1, 0]));
+    assert_eq!(
+        scenario_and_failures(""),
+        scenario_and_failures(" --scenario one-crash --brokers 2")
+    );
 }
 
 #[test]
@@ -51,6 +57,7 @@ fn a_broker_that_does_not_exist_is_an_error() {
     assert_eq!(run("check", &["find", "b3.leo = 0", "--brokers", "3"]).code, Some(0));
 }
 
+/// Returns the text in six forms that editors save, with other line ends and encodings.
 fn as_saved(text: &str) -> [Vec<u8>; 6] {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     [

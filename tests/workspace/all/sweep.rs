@@ -1,4 +1,8 @@
 //! `check run` with a changed rule and no scenario tries one scenario after another.
+//!
+//! That is called a *sweep*. A *scenario* is a named set of bounds, such as a number of brokers and
+//! failures. The exit codes are 0 (pass), 3 (a limit ended a search), 12 (violation), 14 (loss
+//! outside the guarantee) and 15 (nothing to check).
 
 use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, hits, size};
 use klog_protocol::Protocol;
@@ -55,7 +59,7 @@ fn the_default_scenario_comes_first_and_then_every_standard_one_by_size() {
         (DEFAULT_SCENARIO, scenario::standard().len() + 1)
     );
     assert!(scenarios.iter().any(|scenario| scenario.name == klog_check::question::SCENARIO));
-    assert!(scenarios[1..].is_sorted_by_key(|it| size(it.name, "klog")));
+    assert!(scenarios[1..].is_sorted_by_key(|scenario| size(scenario.name, "klog")));
     assert!(size("fast-failover", "klog") < 2_000 && size("three-power", "klog") > 2_000_000);
 }
 
@@ -67,7 +71,8 @@ fn a_scenario_a_failure_or_a_checkpoint_means_one_search() {
         let (code, scenarios) = tried(&[&["--fault", "KIP-101"], &flags[..]].concat());
         assert_eq!((code, scenarios.len()), (Some(0), 1), "{flags:?}");
     }
-    assert_eq!(tried(&["--protocol", "kafka-4.x"]).1, [DEFAULT_SCENARIO]);
+    let (_, scenarios) = tried(&["--protocol", "kafka-4.x"]);
+    assert_eq!(scenarios, [DEFAULT_SCENARIO]);
 }
 
 #[test]
@@ -155,12 +160,13 @@ fn every_fault_that_the_suite_catches_is_caught_by_a_sweep() {
     for &fault in Fault::all() {
         let caught = fault.info().caught;
         let Some((goal, _)) = caught.hit() else { continue };
+        let (property, _) = goal.row();
         let faults: Vec<_> = [fault].into_iter().chain(caught.partner()).collect();
         let runs = sweep(&faults).run(&Limits::default(), &mut |job, limits| {
             let states = if job.scenario == caught.scenario() { limits.states } else { Some(1) };
             report::run(job, &Limits { states, ..limits.clone() }, &Files::default())
         });
-        let is_caught = runs.expect("it starts").iter().any(|run| hits(run, goal.row().0));
+        let is_caught = runs.expect("it starts").iter().any(|run| hits(run, property));
         assert!(is_caught, "{}", fault.info().name);
     }
 }

@@ -1,4 +1,8 @@
 //! `check run` with the symbolic engine: its verdicts, traces, limits and refusals.
+//!
+//! That engine works on whole sets of states at once. The `levelwise` engine visits each state, and
+//! the two must give the same results. The exit codes are 3 (a limit ended the search), 14 (loss
+//! outside the guarantee), 15 (nothing to check) and 70 (internal error).
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -14,8 +18,10 @@ use serde_json::Value;
 use crate::check_cli::refused;
 use crate::support::run;
 
+/// A search that is far too large to finish in a test.
 const ENDLESS: &str = "--brokers 3 --records 3 --failures 4 --engine symbolic";
 
+/// Runs `check run`, checks its exit code, and returns the report of each search.
 fn searches(flags: &str, code: i32) -> Vec<Value> {
     let line = format!("run {flags} --format json");
     let ran = run("check", &line.split(' ').collect::<Vec<_>>());
@@ -40,14 +46,14 @@ fn results(run: &Value) -> Vec<Value> {
 
 #[test]
 fn any_two_failures_give_the_same_results_with_any_engine_and_threads() {
-    let with = |engine: &str| {
+    let results_of = |engine: &str| {
         let runs = searches(&format!("--brokers 2 --records 1 --failures 2 --engine {engine}"), 14);
         assert!(runs.iter().all(|run| run["symbolic"] == engine.starts_with("symbolic")));
         runs.iter().map(results).collect::<Vec<_>>()
     };
-    let explicit = with("levelwise");
-    assert_eq!(with("symbolic --threads 1"), explicit);
-    assert_eq!(with("symbolic --threads 5"), explicit);
+    let explicit = results_of("levelwise");
+    assert_eq!(results_of("symbolic --threads 1"), explicit);
+    assert_eq!(results_of("symbolic --threads 5"), explicit);
 }
 
 #[test]
@@ -71,8 +77,8 @@ fn a_failure_that_cannot_happen_makes_the_search_vacuous() {
 #[test]
 fn a_limit_bounds_the_search() {
     assert_eq!(searches(&format!("{ENDLESS} --max-seconds 1"), 3)[0]["bounded_by"], "time");
-    let one = "--clock slow --sends 0 --deletions 0 --power-losses 0";
-    let run = &searches(&format!("{ENDLESS} {one} --memory-limit 16M"), 3)[0];
+    let single_search = "--clock slow --sends 0 --deletions 0 --power-losses 0";
+    let run = &searches(&format!("{ENDLESS} {single_search} --memory-limit 16M"), 3)[0];
     assert!(run["bounded_by"] == "memory" && run["symbolic"] == true, "{run}");
 }
 
@@ -101,8 +107,8 @@ fn what_it_cannot_do_is_refused() {
 #[ignore = "slow"]
 fn a_large_search_becomes_symbolic_by_itself() {
     let flags = "--brokers 3 --records 1 --failures 2 --min-isr 2 --acks all";
-    let (chosen, explicit) =
-        (searches(flags, 14), searches(&format!("{flags} --engine levelwise"), 14));
+    let chosen = searches(flags, 14);
+    let explicit = searches(&format!("{flags} --engine levelwise"), 14);
     assert!(chosen[0]["symbolic"] == true && chosen[1]["symbolic"] == false);
     assert!(chosen.iter().map(results).eq(explicit.iter().map(results)));
 }
@@ -120,10 +126,11 @@ fn with_panics(times: usize, message: &'static str) -> Report {
     // Under a one-line rule, `check` blames the user for any other panic.
     let protocol = names::protocol("klog+(joins: leo >= hw and eligible)").unwrap();
     let protocol = protocol.with_own("panics", move |rules| {
-        let (calls, correct) = (Arc::clone(&calls), Arc::clone(&rules.follower_hw));
-        rules.follower_hw = Arc::new(move |hw, leader_hw, leo, at| {
+        let calls = Arc::clone(&calls);
+        let correct = Arc::clone(&rules.follower_hw);
+        rules.follower_hw = Arc::new(move |hw, leader_hw, leo, facts| {
             assert!(leader_hw == 0 || calls.fetch_add(1, Relaxed) >= times, "{message}");
-            correct(hw, leader_hw, leo, at)
+            correct(hw, leader_hw, leo, facts)
         });
     });
     let job = Job::new("one-crash", protocol, scenario::by_name("one-crash").unwrap().bounds);

@@ -1,5 +1,10 @@
 //! Checks the proof's steps against the model's transitions. These are not unit tests, because the
 //! slow ones need the build in which the proof is optimised.
+//!
+//! That check is the *tie*. It goes through every edge of the model's state graph, and requires
+//! that the proof's specification has a matching step and that its invariant holds. The invariant
+//! is a list of *clauses*. `KLOG` specifies klog as it ships, and `PLAIN` klog without epoch starts
+//! and objections.
 
 use klog_check::names;
 use klog_check::prove::{KLOG, PLAIN, UNTIED_STEP, changes, models_of_every_step, spec, spec_of};
@@ -23,6 +28,7 @@ fn one_move() -> Bounds {
     Bounds { records: 1, moves: 1, ..by_name("fast-failover").unwrap().bounds }
 }
 
+/// Ties a specification to the model of this protocol, in the named scenario.
 fn tied(spec: &Spec, protocol: &Protocol, scenario: &str) -> Result<Tie, Mismatch> {
     tie(spec, &System::new(protocol.clone(), by_name(scenario).unwrap().bounds))
 }
@@ -52,22 +58,29 @@ fn the_edges_after_a_broken_assumption_are_counted() {
 #[test]
 #[ignore = "slow"]
 fn a_fault_is_no_step_of_klogs_proof_and_breaks_the_invariant_of_its_own() {
-    let mut followed = 0;
+    let mut broken_clauses = 0;
     for fault in Fault::all() {
         let protocol = Protocol::klog_with(&[*fault]);
         let changes = changes(&protocol);
+        // `is_read` says that the proof covers the rules that the fault replaces.
         if let Detection::By(scenario, Goal::Violate(CandidatesComplete), _) = fault.info().caught
             && changes[0].is_read
         {
-            let is_clause = |it: Mismatch| KLOG.clauses.iter().any(|c| it.why.starts_with(c.name));
+            let is_clause = |mismatch: Mismatch| {
+                KLOG.clauses.iter().any(|clause| mismatch.why.starts_with(clause.name))
+            };
             assert!(!is_clause(tied(&PLAIN, &protocol, scenario).unwrap_err()), "{fault:?}");
-            let own = tied(&spec_of(&changes).unwrap(), &protocol, scenario).unwrap_err();
-            followed += usize::from(is_clause(own));
+
+            let under_own_spec =
+                tied(&spec_of(&changes).unwrap(), &protocol, scenario).unwrap_err();
+            if is_clause(under_own_spec) {
+                broken_clauses += 1;
+            }
         }
     }
-    // `followed` counts the faults for which the check names a violated clause of the invariant.
-    // For the other faults, it reports only that no step of the specification matches.
-    assert!(followed >= 23, "{followed}");
+    // `broken_clauses` counts the faults for which the check names a violated clause of the
+    // invariant. For the other faults, it reports only that no step of the specification matches.
+    assert!(broken_clauses >= 23, "{broken_clauses}");
 }
 
 #[test]

@@ -13,6 +13,8 @@ use klog_terms::{
 
 use crate::support::edited;
 
+/// Returns a trace of two steps that fills the optional parts of a step. The model could not take
+/// these steps.
 fn sample() -> Trace {
     let mut view = BrokerView::new(1);
     view.role = Role::Follower { epoch: 0, leader: Some(1), truncating: false };
@@ -90,7 +92,7 @@ fn errors_name_the_line_and_the_remedy() {
     );
     let format = error(&text.replace("klog-trace", "other"));
     assert!(format.starts_with("line 1: format `other`"), "{format}");
-    let missing: String = text.lines().take(3).map(|l| l.to_owned() + "\n").collect();
+    let missing: String = text.lines().take(3).map(|line| line.to_owned() + "\n").collect();
     assert!(error(&missing).starts_with("line 3: 1 steps, but the header says 2"));
     let unknown_id = error(&text.replacen("\"isr\":[1]", "\"isr\":[9]", 1));
     assert!(unknown_id.starts_with("line 2: b9 is not one of the 1 brokers"), "{unknown_id}");

@@ -1,10 +1,15 @@
 //! `check run --engine walks`, and the walks that `check run` takes without being asked.
+//!
+//! A walk is a random path through the model. Walks reach clusters that are too large to search,
+//! but they prove nothing. So their exit code is 3 (incomplete) unless they find a violation (12)
+//! or a loss outside the guarantee (14).
 
 use serde_json::Value;
 use tempfile::tempdir;
 
 use crate::support::{CommandResult, run, run_in, unwrapped};
 
+/// A rule that also commits below min ISR, if the ISR is a majority.
 const MAJORITY: &str = "--rule=hw_may_move: isr >= min_isr or isr + isr > replicas";
 const NOT_SHORTEST: &str = "A random walk found these steps, so there may be a shorter way";
 const NOT_SOUGHT: &str = "were not looked for";
@@ -70,7 +75,8 @@ fn the_printed_command_records_the_trace_that_was_shown() {
     };
 
     let again = run_in(folder.path(), "check", &words("record ")).out;
-    assert!(again.starts_with(shown.split_once("  open ").unwrap().0), "{again}");
+    let (before_commands, _) = shown.split_once("  open ").unwrap();
+    assert!(again.starts_with(before_commands), "{again}");
     assert_eq!(run_in(folder.path(), "conform", &words("replay ")).code, Some(0));
 }
 

@@ -1,4 +1,8 @@
 //! Checks the model, the proof and the real code against each other, on the same long walks.
+//!
+//! A walk is a random path through the model. The *tie* checks that each of its steps is a step of
+//! the proof's specification. The *replay* takes the same steps on the real code, and compares the
+//! states.
 
 use std::collections::BTreeMap;
 
@@ -35,6 +39,7 @@ pub fn check(
     let scope = Sizes::LONG.draw(seed, &|bounds| bounds, &[None]).remove(0);
     let scope = scope.with_elections(elections(seed));
     let system = System::new(protocol.clone(), scope.clone());
+    // Each walk gets its own seed, made of the cluster's seed and the walk's number.
     let walk = |number| wander(&system, seed << 20 | number, LENGTH);
     let paths: Vec<Vec<Action>> = (0..walks).map(walk).collect();
 

@@ -1,5 +1,9 @@
 //! Random walks through the model, tied to the proof and replayed on the real code.
 //!
+//! To *tie* a walk is to check that the proof's specification allows each of its steps. A *fault*
+//! is a deliberately broken rule of the model. The real code has no faults, so it must diverge from
+//! a faulty model, at the step that the trace predicts.
+//!
 //! The committed traces cover chosen cases, and the walks cover others. The same seed gives the
 //! same walks.
 
@@ -14,7 +18,7 @@ use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
 use klog_replay::replay::{Failure, StaleCheck, replay};
 use klog_search::record::{Purpose, record, start_of};
-use klog_search::system::state::StateExt as _;
+use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
 use klog_search::walks::wander;
 use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
@@ -54,28 +58,28 @@ fn model_proof_and_code_agree_on_many_long_walks() {
         Some(check(&Protocol::klog(), &KLOG, seed as u64, 100, &mut tally).map(|()| tally))
     });
 
-    let mut all = Tally::default();
+    let mut total = Tally::default();
     let mut failures = Vec::new();
     for tally in tallies {
         let Tally { tie, replayed } = tally.unwrap_or_else(|failure| {
             failures.push(failure);
             Tally::default()
         });
-        all.tie = all.tie.and(tie);
+        total.tie = total.tie.and(tie);
         for (kind, steps) in replayed {
-            *all.replayed.entry(kind).or_default() += steps;
+            *total.replayed.entry(kind).or_default() += steps;
         }
     }
-    let replayed: u64 = all.replayed.values().sum();
-    println!("{replayed} steps are replayed: {:?}", all.replayed);
-    println!("{} are tied; after a broken assumption: {:?}", all.tie.edges, all.tie.left_out);
+    let replayed: u64 = total.replayed.values().sum();
+    println!("{replayed} steps are replayed: {:?}", total.replayed);
+    println!("{} are tied; after a broken assumption: {:?}", total.tie.edges, total.tie.left_out);
     assert!(failures.is_empty(), "{} clusters fail:\n{}", failures.len(), failures.join("\n\n"));
 
     // No disk is wrong, and klog truncates within the step in which it learns of the divergence.
     let mut absent = Action::kinds().to_vec();
-    absent.retain(|kind| !all.replayed.contains_key(kind) && *kind != "object");
+    absent.retain(|kind| !total.replayed.contains_key(kind) && *kind != "object");
     assert_eq!(absent, ["truncate", "alter-disk", "snapshot", "roll-back"]);
-    assert!(all.tie.edges * 10 > replayed * 9);
+    assert!(total.tie.edges * 10 > replayed * 9);
 }
 
 /// The planted bug needs four brokers, so the exhaustive tie passes.
@@ -135,8 +139,8 @@ fn all_bounds() -> Vec<Bounds> {
 
 /// Returns [`all_bounds`] with controller failovers and flushes, which make all other steps rarer.
 fn with_old_controllers() -> Vec<Bounds> {
-    let with = |bounds| Bounds { controller_failovers: 3, flushes: 2, ..bounds };
-    all_bounds().into_iter().map(with).collect()
+    let add_failovers = |bounds| Bounds { controller_failovers: 3, flushes: 2, ..bounds };
+    all_bounds().into_iter().map(add_failovers).collect()
 }
 
 /// Returns bounds that allow producer retries or reassignments, which the other bounds lack.
@@ -148,50 +152,81 @@ fn with_retries_or_reassignments() -> Vec<Bounds> {
     ]
 }
 
-/// Returns the part of a random walk that both `system` and `correct` can take. It ends at the
-/// first step whose results differ. The flag is true if the faults of `system` did not affect it.
-fn walk(system: &System, correct: &System, seed: u64) -> (Vec<Action>, bool) {
-    let (mut row, mut twin) = (system.initial(), correct.initial());
-    let mut agreed = start_of(system, &row) == start_of(correct, &twin);
-    let (mut path, mut has_lost_power) = (Vec::new(), false);
+/// The part of a random walk that a system with faults and one without them can both take.
+struct CommonWalk {
+    /// It ends at the first step whose results differ.
+    path: Vec<Action>,
+    /// Whether the faults made any difference on the way.
+    is_affected: bool,
+}
+
+/// Takes a random walk through `system`, and follows it in `correct`.
+fn common_walk(system: &System, correct: &System, seed: u64) -> CommonWalk {
+    let mut state = system.initial();
+    let mut correct_state = correct.initial();
+    let mut is_affected = start_of(system, &state) != start_of(correct, &correct_state);
+    let mut path = Vec::new();
+    let mut has_lost_power = false;
+
     for action in wander(system, seed, LENGTH) {
-        let (mut enabled, mut also) = (Vec::new(), Vec::new());
-        system.enabled(&row, &mut enabled);
-        correct.enabled(&twin, &mut also);
-        agreed &= enabled == also;
-        if !also.contains(&action) {
+        let correct_actions = enabled(correct, &correct_state);
+        if enabled(system, &state) != correct_actions {
+            is_affected = true;
+        }
+        if !correct_actions.contains(&action) {
             break;
         }
 
-        let (outcome, right) = (system.step(&row, action), correct.step(&twin, action));
+        let outcome = system.step(&state, action);
+        let expected = correct.step(&correct_state, action);
+
         // Without the ELR, one power loss can lose a record under any rules.
-        has_lost_power |= matches!(action, Action::PowerLoss { .. });
+        if matches!(action, Action::PowerLoss { .. }) {
+            has_lost_power = true;
+        }
         let is_unprotected = has_lost_power && system.bounds.elr == Elr::Off;
-        if is_unprotected && violations(&correct.view(&right.row)).next().is_some() {
+        if is_unprotected && violations(&correct.view(&expected.row)).next().is_some() {
             break;
         }
 
-        let same = is_same(system, &outcome, &right);
-        agreed &= same
-            && (outcome.idle, &outcome.published_to) == (right.idle, &right.published_to)
-            && (outcome.row.ghost(), &outcome.discarded) == (right.row.ghost(), &right.discarded);
-        if same && outcome.discarded != right.discarded {
+        let looks_same = is_same(system, &outcome, &expected);
+        if !looks_same || !has_same_bookkeeping(&outcome, &expected) {
+            is_affected = true;
+        }
+        if looks_same && outcome.discarded != expected.discarded {
             // Stop, because the systems now differ only in their in-flight messages. A trace cannot
             // show that difference.
             break;
         }
+
         path.push(action);
-        if !same {
+        if !looks_same {
             break;
         }
-        (row, twin) = (outcome.row, right.row);
+        state = outcome.row;
+        correct_state = expected.row;
     }
-    (path, agreed)
+    CommonWalk { path, is_affected }
+}
+
+/// Returns the actions that are possible in a state.
+fn enabled<'a>(system: &'a System, state: &State<'a>) -> Vec<Action> {
+    let mut actions = Vec::new();
+    system.enabled(state, &mut actions);
+    actions
+}
+
+/// Returns whether two steps agree in what [`is_same`] leaves out, which only the model tracks.
+fn has_same_bookkeeping(one: &Outcome<'_>, other: &Outcome<'_>) -> bool {
+    one.idle == other.idle
+        && one.published_to == other.published_to
+        && one.row.ghost() == other.row.ghost()
+        && one.discarded == other.discarded
 }
 
 /// Returns whether two steps have the same visible result.
 fn is_same(system: &System, one: &Outcome<'_>, other: &Outcome<'_>) -> bool {
-    (1..=system.bounds.brokers).all(|n| one.row.broker(n) == other.row.broker(n))
+    (1..=system.bounds.brokers).all(|node| one.row.broker(node) == other.row.broker(node))
         && one.row.controller() == other.row.controller()
         && (&one.sent, &one.answers) == (&other.sent, &other.answers)
 }
@@ -209,39 +244,49 @@ fn describe(trace: &Trace, seed: u64, failure: &Failure) -> String {
     format!("seed {seed}, {faults:?}, {bounds:?}\n{}", failure.report("walk", "memory"))
 }
 
-/// Replays a walk for each of these bounds and each seed. Returns the number of steps replayed, and
-/// the number of walks that diverged. If the protocol has faults, only the walks that they affect
-/// are replayed.
+/// What [`replayed`] has done.
+struct Replayed {
+    steps: usize,
+    /// The number of walks in which the code diverged from the model.
+    diverged: usize,
+}
+
+/// Replays a walk for each of these bounds and each seed from 1 to `seeds`. If the protocol has
+/// faults, only the walks that they affect are replayed.
 fn replayed(
     protocol: &Protocol,
     all: Vec<Bounds>,
     seeds: u64,
-    doomed: StaleCheck,
-) -> (usize, usize) {
-    let (mut steps, mut diverged) = (0, 0);
+    stale_check: StaleCheck,
+) -> Replayed {
+    let mut steps = 0;
+    let mut diverged = 0;
     for bounds in all {
         let correct = System::new(protocol.keeping(|_| false), bounds.clone());
         let system = System::new(protocol.clone(), bounds);
         for seed in 1..=seeds {
-            let (path, agreed) = walk(&system, &correct, seed);
-            if agreed && !protocol.faults.is_empty() {
+            let CommonWalk { path, is_affected } = common_walk(&system, &correct, seed);
+            if !is_affected && !protocol.faults.is_empty() {
                 continue;
             }
             let trace = recorded(&system, &path);
-            let done = replay::<MemDisk>(&trace, doomed);
+            let done = replay::<MemDisk>(&trace, stale_check);
             let done =
                 done.unwrap_or_else(|failure| panic!("{}", describe(&trace, seed, &failure)));
             steps += done.steps;
-            diverged += usize::from(done.parted.is_some());
+            if done.parted.is_some() {
+                diverged += 1;
+            }
         }
     }
-    (steps, diverged)
+    Replayed { steps, diverged }
 }
 
 #[test]
 #[ignore = "slow"]
 fn the_code_does_what_the_model_does_wherever_it_walks() {
-    let (steps, diverged) = replayed(&Protocol::klog(), all_bounds(), 200, StaleCheck::Once);
+    let Replayed { steps, diverged } =
+        replayed(&Protocol::klog(), all_bounds(), 200, StaleCheck::Once);
     assert!(steps > 100_000, "{steps} steps");
     assert_eq!(diverged, 0);
 }
@@ -249,7 +294,7 @@ fn the_code_does_what_the_model_does_wherever_it_walks() {
 #[test]
 #[ignore = "slow"]
 fn an_old_controller_does_what_the_models_does() {
-    let (steps, diverged) =
+    let Replayed { steps, diverged } =
         replayed(&Protocol::klog(), with_old_controllers(), 50, StaleCheck::Once);
     assert!(steps > 25_000, "{steps} steps");
     assert_eq!(diverged, 0);
@@ -258,7 +303,7 @@ fn an_old_controller_does_what_the_models_does() {
 #[test]
 #[ignore = "slow"]
 fn what_the_model_drops_as_stale_never_matters_later() {
-    let (steps, _) =
+    let Replayed { steps, .. } =
         replayed(&Protocol::klog(), with_old_controllers(), 20, StaleCheck::InEveryStep);
     assert!(steps > 10_000, "{steps} steps");
 }
@@ -269,7 +314,7 @@ fn what_the_model_drops_as_stale_never_matters_later() {
 #[ignore = "slow"]
 fn the_code_diverges_from_every_fault_exactly_as_predicted() {
     let diverges = |protocol: Protocol| {
-        let shows = |all| replayed(&protocol, all, 25, StaleCheck::Once).1 > 0;
+        let shows = |bounds| replayed(&protocol, bounds, 25, StaleCheck::Once).diverged > 0;
         // Also try without deletions, which make some faults less likely to trigger.
         let undeleted = all_bounds().into_iter().map(|bounds| Bounds { deletions: 0, ..bounds });
         shows(all_bounds()) || shows(with_retries_or_reassignments()) || shows(undeleted.collect())
@@ -277,16 +322,17 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
     // `replayed` skips the walks on which a fault has no effect. Cover those walks once here, under
     // the correct protocol.
     assert!(!diverges(Protocol::klog()) && !diverges(Protocol::plain()));
+
     // Split the faults across all cores. This test is among the last to start, so the other cores
     // would be idle.
     let cores = available_parallelism().map_or(1, NonZero::get);
     let never: Vec<&str> = scope(|scope| {
-        let never = |faults: &[Fault]| {
-            let never = faults.iter().filter(|fault| !diverges(Protocol::klog_with(&[**fault])));
-            never.map(|fault| fault.info().name).collect::<Vec<_>>()
+        let never_shown = |faults: &[Fault]| {
+            let hidden = faults.iter().filter(|fault| !diverges(Protocol::klog_with(&[**fault])));
+            hidden.map(|fault| fault.info().name).collect::<Vec<_>>()
         };
         let parts = Fault::all().chunks(Fault::all().len().div_ceil(cores));
-        let parts: Vec<_> = parts.map(|part| scope.spawn(move || never(part))).collect();
+        let parts: Vec<_> = parts.map(|part| scope.spawn(move || never_shown(part))).collect();
         parts
             .into_iter()
             .flat_map(|part| part.join().expect("each diverges as predicted"))
@@ -301,7 +347,7 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
 fn a_walk_is_the_same_every_time() {
     for bounds in all_bounds() {
         let system = System::new(Protocol::klog(), bounds);
-        let path = || walk(&system, &system, 7).0;
+        let path = || common_walk(&system, &system, 7).path;
         let texts = [(); 2].map(|()| recorded(&system, &path()).to_text());
         assert_eq!(texts[0], texts[1]);
         let trace = Trace::parse(&texts[0]).expect("a trace");

@@ -1,4 +1,10 @@
 //! Tests the rules by which replicas check each other, in the model and on the real code.
+//!
+//! A disk is *wrong* if it changes behind its broker's back. It is either *rolled back* to an
+//! earlier state, such as an empty one, or *altered*. A replica *objects* to a leader that lacks
+//! committed records. That starts a *dispute*, which the controller settles by comparing the logs.
+//! The *ghost* is the model's record of what really happened, including each *exemption*, which
+//! excuses a loss.
 
 use klog::storage::disk::MemDisk;
 use klog_harness::lockstep;
@@ -16,7 +22,7 @@ use klog_terms::progress::Progress;
 use klog_terms::property::Property;
 use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
 
-use crate::reassignment::replayed;
+use crate::reassignment::{impossible_steps, replayed};
 use crate::support::{read, run, unwrapped};
 
 #[test]
@@ -40,7 +46,7 @@ fn a_trace_of_format_4_is_replayed_without_epoch_starts() {
         assert!(replay::<MemDisk>(&trace, StaleCheck::Once).is_ok(), "{name}");
         let path: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
         let system = System::new(Protocol::of_trace(&trace).unwrap(), &trace);
-        assert_eq!(split_enabled(&system, &path).1, [], "{name}");
+        assert_eq!(impossible_steps(&system, &path), [], "{name}");
     }
 }
 
@@ -86,8 +92,8 @@ fn a_wrong_disk_excuses_only_an_altered_log_or_the_last_copy() {
     let fetch = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
     let response = Action::DeliverFetchAnswer { from: 1, to: 2 };
     let apply = Action::ApplyMetadata { broker: 2, records: 1 };
-    let [crash, fence]: [fn(u8) -> Action; 2] =
-        [|broker| Action::Crash { broker }, |broker| Action::Fence { broker }];
+    let crash = |broker| Action::Crash { broker };
+    let fence = |broker| Action::Fence { broker };
     let replaced = |broker| Action::RollBack { broker, end: 0 };
     let failures = Bounds { min_isr: 2, crashes: 2, ..Bounds::NOTHING };
     let scope = Scope::from(Bounds { records: 1, acks: vec![Acks::All], ..failures });
@@ -106,7 +112,7 @@ fn a_wrong_disk_excuses_only_an_altered_log_or_the_last_copy() {
             &[Action::BeginEpoch { broker: 2 }, apply],
         ]
         .concat();
-        assert_eq!(split_enabled(&system, &script).1, []);
+        assert_eq!(impossible_steps(&system, &script), []);
         let end =
             script.iter().fold(system.initial(), |state, step| system.step(&state, *step).row);
         assert_eq!(Property::OneCopySuffices.check(&system.view(&end)).is_some(), excuse.is_none());
@@ -141,7 +147,8 @@ fn every_edge_with_a_wrong_disk_and_one_record_agrees() {
 #[test]
 #[ignore = "slow"]
 fn through_many_failures_and_a_wrong_disk_the_code_agrees() {
-    let (mut seeds, mut objections) = (0.., 0);
+    let mut seeds = 0..;
+    let mut objections = 0;
     let failures =
         Bounds { crashes: 6, power_losses: 2, fences: 6, lag_checks: 2, ..Bounds::NOTHING };
     let operations = Bounds { moves: 6, deletions: 2, checkpoints: 4, ..failures };
@@ -170,6 +177,7 @@ fn through_many_failures_and_a_wrong_disk_the_code_agrees() {
 #[test]
 #[ignore = "slow"]
 fn one_rollback_lets_no_reassignment_take_a_last_copy() {
+    // This counts the walks in which a reassignment completes after a rollback.
     let mut with_both = 0;
     let failures = Bounds { crashes: 4, power_losses: 3, fences: 2, ..Bounds::NOTHING };
     let cluster = Bounds { brokers: 3, min_isr: 2, reassignments: 4, ..failures };
@@ -181,16 +189,21 @@ fn one_rollback_lets_no_reassignment_take_a_last_copy() {
     for seed in 0..5000 {
         let scope = Scope::from(bounds.clone()).with_wrong_disks(Some(1));
         let system = System::new(Protocol::klog(), scope);
-        let (mut state, mut has_both) = (system.initial(), false);
+        let mut state = system.initial();
+        let mut has_both = false;
         let script: Vec<_> = wander(&system, seed, 200).into_iter().filter(is_allowed).collect();
-        let path = split_enabled(&system, &script).0;
+        let (path, _) = split_enabled(&system, &script);
         for step in &path {
             state = system.step(&state, *step).row;
             assert!(Property::OneCopySuffices.check(&system.view(&state)).is_none(), "{path:?}");
             assert!(!state.ghost().has_exempted(Exemption::LastCopyReassigned), "{path:?}");
-            has_both |= *step == Action::CompleteReassignment && state.ghost().disks.has_gone_back;
+            if *step == Action::CompleteReassignment && state.ghost().disks.has_gone_back {
+                has_both = true;
+            }
         }
-        with_both += usize::from(has_both);
+        if has_both {
+            with_both += 1;
+        }
     }
     assert!(with_both > 100, "{with_both}");
 }
@@ -205,7 +218,7 @@ fn need_not_settle(wrong_disks: u8, failures: &[Action]) -> bool {
     let produce = Action::Produce { broker: 1, acks: Acks::All };
     let commit = [produce, fetch, response, fetch, Action::ReportRecords { broker: 1 }];
     let script = [&commit, failures].concat();
-    assert_eq!(split_enabled(&system, &script).1, []);
+    assert_eq!(impossible_steps(&system, &script), []);
     let end = script.iter().fold(system.initial(), |state, step| system.step(&state, *step).row);
     Progress::CanSettle.is_done(&system.view(&end))
 }

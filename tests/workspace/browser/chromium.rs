@@ -28,8 +28,11 @@ const ARGS: [&str; 8] = [
 pub struct Chromium {
     /// Comes before `folder`, so that the browser has exited when that is removed.
     _process: Supervised,
+    /// The pipe that carries commands.
     to: ChildStdin,
+    /// The pipe that carries responses and events. Each message ends with a zero byte.
     from: BufReader<ChildStdout>,
+    /// The id of the last command.
     commands: u64,
     tab: Option<String>,
     /// Every message that was not a response, in order.
@@ -147,6 +150,7 @@ impl Chromium {
 
     /// Presses and releases a key.
     pub fn press(&mut self, key: &str) {
+        // Chromium needs the Windows code of each key, which for a letter is that of its capital.
         let (code, text) = match key {
             "Tab" => (9, ""),
             "Enter" => (13, "\r"),

@@ -14,13 +14,14 @@ use crate::chromium::Chromium;
 use crate::packages::{from_npm, from_pypi};
 use crate::target;
 
-/// Returns the name, content and export of each trace.
+/// Returns the name and content of each trace, and its export in this format.
 fn exports(format: &str) -> Vec<(String, Trace, String)> {
     let format = Format::by_name(format).expect("a format");
     let paths = files::committed(&target()).expect("traces are committed");
     let read = |path: &PathBuf| (path.display().to_string(), files::read(path).expect("a trace"));
     let mut traces: Vec<(String, Trace)> = paths.iter().map(read).collect();
-    let mut hostile = traces[0].1.clone();
+    let (_, first) = &traces[0];
+    let mut hostile = first.clone();
     hostile.header.protocol = "own:\"#;&lt;--\\ [[x]] </b> **\n%%{end}\r é".into();
     hostile.header.property = "end\nend; @enduml".into();
     hostile.header.verdict = "violated".into();
@@ -36,11 +37,11 @@ fn exports(format: &str) -> Vec<(String, Trace, String)> {
 fn pipe(command: &mut Command, input: &str) -> String {
     let command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut process = command.spawn().expect(".ci/run browser installs the program");
-    let mut to = process.stdin.take().expect("it is piped");
+    let mut stdin = process.stdin.take().expect("it is piped");
     // Write from another thread: the program may fill its output pipe before it has read
     // everything.
     std::thread::scope(|scope| {
-        scope.spawn(move || to.write_all(input.as_bytes()));
+        scope.spawn(move || stdin.write_all(input.as_bytes()));
         let output = process.wait_with_output().expect("it ends");
         assert!(!output.stdout.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).expect("a text")

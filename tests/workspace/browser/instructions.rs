@@ -25,16 +25,26 @@ fn instructions(depth: u64, steps: u64) -> u64 {
     let counted = counted.expect(".ci/run browser installs valgrind");
     let stderr = String::from_utf8_lossy(&counted.stderr);
     assert!(counted.status.success(), "{stderr}");
-    let number = stderr.split("Collected : ").nth(1).and_then(|rest| rest.lines().next());
+    let number = stderr.split("Collected : ").nth(1).and_then(|after| after.lines().next());
     number.and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("no count: {stderr}"))
 }
 
+/// Does the work that valgrind measures.
 fn work(depth: u64, steps: u64) {
     let page = Page::new();
     page.open(depth as usize);
     for taken in 0..steps {
         page.step((depth + taken) as usize);
     }
+}
+
+/// The instructions that one step costs at some depth.
+#[derive(Debug)]
+struct Cost {
+    /// For a step that the user takes.
+    step: u64,
+    /// For each step of the path in a newly opened link.
+    link: u64,
 }
 
 #[test]
@@ -54,8 +64,11 @@ fn a_step_costs_the_same_however_long_the_path() {
         // With a cold cache, opening a link replays the whole path.
         let link = (opened - start) / depth;
         println!("depth {depth}: {step} instructions a step, {link} a step of a new link");
-        (step, link)
+        Cost { step, link }
     });
-    assert!(100 * far.0 <= MAX_PERCENT * near.0, "a step: {far:?} and {near:?}");
-    assert!(100 * far.1 <= MAX_PERCENT * near.1, "a step of a new link: {far:?} and {near:?}");
+    assert!(100 * far.step <= MAX_PERCENT * near.step, "a step: {far:?} and {near:?}");
+    assert!(
+        100 * far.link <= MAX_PERCENT * near.link,
+        "a step of a new link: {far:?} and {near:?}"
+    );
 }

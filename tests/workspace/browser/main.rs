@@ -1,5 +1,9 @@
 //! The Explorer in a real browser: keyboard, links, accessibility and layout. Needs Debian's
 //! `chromium`.
+//!
+//! The Explorer is the web page of `check explore`. A link holds all of its state: `of` names a
+//! scenario or a story (a prepared trace with captions), `rules` the protocol, and `at` the step
+//! that is shown. The tests drive the page by running JavaScript in it.
 
 mod brokers;
 mod chromium;
@@ -47,6 +51,7 @@ impl Explorer {
         self.page(STORY)
     }
 
+    /// Opens a page in a new browser.
     fn page(&self, page: &str) -> Chromium {
         let mut chromium = Chromium::start();
         chromium.open(&format!("http://{}/{page}", self.host));
@@ -135,6 +140,7 @@ fn text_fields_and_trace_upload_work() {
     assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());
 }
 
+/// A script that opens every folded part of the page.
 const UNFOLD: &str = "document.querySelectorAll('details').forEach(part => part.open = true); \
                       document.querySelector('#tools')?.showPopover()";
 
@@ -167,10 +173,9 @@ fn tab_reaches_every_control_with_a_visible_focus() {
     let tree = chromium.call("Accessibility.getFullAXTree", &json!({}));
     let nodes = tree["nodes"].as_array().expect("nodes");
     let has = |node: &Value, name: &str| {
-        let properties = node["properties"].as_array();
-        properties.is_some_and(|all| {
-            all.iter().any(|it| it["name"] == name && it["value"]["value"] == true)
-        })
+        let is_set =
+            |property: &Value| property["name"] == name && property["value"]["value"] == true;
+        node["properties"].as_array().is_some_and(|properties| properties.iter().any(is_set))
     };
     let focusable: Vec<_> = nodes.iter().filter(|node| has(node, "focusable")).collect();
     assert!(focusable.len() as u64 >= controls, "{} can be focused", focusable.len());
@@ -204,6 +209,7 @@ fn axe_finds_nothing_serious() {
     }
 }
 
+/// Checks that axe, an accessibility checker, finds no serious flaw in the open page.
 fn assert_accessible(chromium: &mut Chromium, context: &str) {
     let axe = packages::from_npm(&target(), "axe-core", "4.14.1", "axe.min.js");
     chromium.eval(&format!("if (!window.axe) {{ {axe} }}; 0"));

@@ -7,6 +7,7 @@ use crate::chromium::Chromium;
 use crate::{Explorer, STORY, go, screenshot_path};
 
 const SCENARIO: &str = "?of=one-crash&rules=kafka-0.10";
+/// A script that returns the number of the step that is shown.
 const STEP: &str = "document.querySelector('[name=to]').valueAsNumber";
 
 /// A script that speeds up playback by making the page's timers thirty times shorter.
@@ -17,6 +18,7 @@ pub fn click(chromium: &mut Chromium, selector: &str) {
     chromium.eval(&format!("document.querySelector('{selector}').click()"));
 }
 
+/// Clicks on an element that loads another page, and waits for that page.
 pub fn follow(chromium: &mut Chromium, selector: &str) {
     chromium.eval_and_navigate(&format!("document.querySelector('{selector}').click()"));
 }
@@ -201,11 +203,11 @@ fn the_shortest_loss_plays_step_by_step_and_can_be_paused() {
 fn the_picture_follows_the_timeline_while_it_is_dragged() {
     let explorer = Explorer::start();
     let mut chromium = explorer.story();
-    let at = chromium.eval(
+    let timeline = chromium.eval(
         "(({x, y, width, height}) => [x + 8, y + height / 2, width - 16])\
          (document.querySelector('[name=to]').getBoundingClientRect())",
     );
-    let [x, y, width] = [0, 1, 2].map(|index| at[index].as_f64().expect("a number"));
+    let [x, y, width] = [0, 1, 2].map(|index| timeline[index].as_f64().expect("a number"));
     let steps = [0_u8, 5, 17, 14];
     let mut expected = steps[1..].iter();
     chromium.drag(&steps.map(|step| (x + width * f64::from(step) / 17.0, y)), |chromium| {
@@ -283,19 +285,23 @@ fn every_loss_is_answered_on_the_first_screen_of_a_laptop_and_a_phone() {
         "[document.querySelector('.hero .primary'), ...document.querySelectorAll('.stories a')]\
          .map(link => link.search.replace('&play=on', ''))",
     );
-    let stories = stories.as_array().expect("links").iter().filter_map(|it| it.as_str());
+    let stories = stories.as_array().expect("links").iter().filter_map(|link| link.as_str());
     let mut losses = 0;
-    for page in stories.map(|it| format!("{it}&at=99")).chain([format!("{SCENARIO}&go=loss")]) {
+    for page in stories.map(|link| format!("{link}&at=99")).chain([format!("{SCENARIO}&go=loss")]) {
         chromium.open(&format!("http://{}/{page}", explorer.host));
         let answers = chromium.eval(
             "[...document.querySelectorAll('.account dt')].filter(label => \
          label.innerText != 'Also').length",
         );
         let heading = chromium.text("document.querySelector('.account h2')?.innerText ?? ''");
-        let expected = [("is lost", 5), ("diverge", 3), ("is still not committed", 2)];
-        let expected = expected.iter().find(|it| heading.contains(it.0)).map_or(0, |it| it.1);
+        // The heading says what went wrong, and so how many labelled rows the account has.
+        let rows_by_heading = [("is lost", 5), ("diverge", 3), ("is still not committed", 2)];
+        let matching = rows_by_heading.iter().find(|(words, _)| heading.contains(words));
+        let expected = matching.map_or(0, |(_, rows)| *rows);
         assert_eq!(answers, expected, "{page}: {heading}");
-        losses += usize::from(expected == 5);
+        if expected == 5 {
+            losses += 1;
+        }
         for (width, height) in [(1280, 800), (390, 844)] {
             chromium.resize(width, height);
             assert_eq!(chromium.eval(OUT_OF_SIGHT), json!([]), "{page} at {width}");

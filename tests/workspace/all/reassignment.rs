@@ -121,6 +121,20 @@ pub fn walked(system: &System, seed: u64, steps: usize) -> Trace {
     replayed(system, &wander(system, seed, steps))
 }
 
+/// Takes `walks_each` walks through each system, and checks them as [`walked`] does. The seeds
+/// count up from 0 across all systems, so no two walks have the same one.
+pub fn walked_in_each(
+    systems: Vec<System>,
+    walks_each: u64,
+    steps: usize,
+) -> impl Iterator<Item = Trace> {
+    (0..).zip(systems).flat_map(move |(index, system)| {
+        let first_seed = index * walks_each;
+        let seeds = first_seed..first_seed + walks_each;
+        seeds.map(move |seed| walked(&system, seed, steps))
+    })
+}
+
 /// Counts the reassignments that have completed in a later step than their request.
 fn completions(trace: &Trace) -> usize {
     let mut completed = 0;
@@ -139,8 +153,7 @@ fn completions(trace: &Trace) -> usize {
 #[test]
 #[ignore = "slow"]
 fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
-    let mut seeds = 0..;
-    let mut completed = 0;
+    let mut systems = Vec::new();
     for usual in bounds::all() {
         for interleaving in [Interleaving::Merged, Interleaving::Full] {
             // Allow a power loss only with the ELR, because records can be lost otherwise.
@@ -154,12 +167,11 @@ fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
                 interleaving,
                 ..usual.clone()
             };
-            let system = System::new(Protocol::plain(), bounds);
-            for seed in seeds.by_ref().take(15) {
-                completed += completions(&walked(&system, seed, 150));
-            }
+            systems.push(System::new(Protocol::plain(), bounds));
         }
     }
+
+    let completed: usize = walked_in_each(systems, 15, 150).map(|trace| completions(&trace)).sum();
     assert!(completed > 50, "{completed} completions");
 }
 

@@ -25,7 +25,7 @@ use klog_terms::property::Property::{self, OneCopySuffices};
 use klog_terms::{Acks, Action, ClusterView, MetadataVersion, Step, Trace};
 use serde_json::{Value, json};
 
-use crate::reassignment::walked;
+use crate::reassignment::walked_in_each;
 use crate::support::{files, read, run, unwrapped};
 
 fn trace(name: &str) -> Trace {
@@ -356,23 +356,23 @@ fn a_checkpoint_from_before_a_loss_covers_no_later_record() {
 #[test]
 #[ignore = "slow"]
 fn through_many_outages_one_copy_suffices_and_the_code_agrees() {
-    let mut seeds = 0..;
-    let mut elections = 0;
+    let mut systems = Vec::new();
     // `extra` is the budget of both deletions and changes of min ISR.
     for (brokers, min_isr, extra) in [(3, 1, 0), (3, 2, 0), (3, 2, 1), (3, 3, 0), (4, 2, 1)] {
         let failures =
             Bounds { crashes: 3, power_losses: 15, fences: 2, lag_checks: 2, ..Bounds::NOTHING };
         let operations = Bounds { moves: 2, deletions: extra, min_isr_changes: extra, ..failures };
         let bounds = Bounds { brokers, min_isr, records: 8, acks: vec![Acks::All], ..operations };
-        let system = System::new(Protocol::plain(), bounds);
+        systems.push(System::new(Protocol::plain(), bounds));
+    }
 
-        for seed in seeds.by_ref().take(100) {
-            let elects = |step: &&Step| {
-                let leader = step.controller.as_ref().and_then(|view| view.image.leader);
-                step.action == Action::ElectByLogs && leader.is_some()
-            };
-            elections += walked(&system, seed, 250).steps.iter().filter(elects).count();
-        }
+    let elects = |step: &&Step| {
+        let leader = step.controller.as_ref().and_then(|view| view.image.leader);
+        step.action == Action::ElectByLogs && leader.is_some()
+    };
+    let mut elections = 0;
+    for trace in walked_in_each(systems, 100, 250) {
+        elections += trace.steps.iter().filter(elects).count();
     }
     assert!(elections > 500, "{elections}");
 }

@@ -9,25 +9,25 @@ use klog_search::system::System;
 use klog_terms::bounds::{Bounds, Elr};
 use klog_terms::{Acks, Action, BrokerView, Connection};
 
-use crate::reassignment::{every_edge_agrees, impossible_steps, replayed, walked};
+use crate::reassignment::{every_edge_agrees, impossible_steps, replayed, walked_in_each};
 use crate::support::run;
 
 /// The walks write more batches than a leader remembers for one producer.
 #[test]
 #[ignore = "slow"]
 fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
-    let mut seeds = 0..;
-    let mut longest = 0;
+    let mut systems = Vec::new();
     for usual in bounds::all() {
         let power_losses = u8::from(usual.elr == Elr::On);
         let acks = vec![Acks::All];
         let bounds = Bounds { sends: 200, records: 7, deletions: 0, acks, power_losses, ..usual };
-        let system = System::new(Protocol::klog(), bounds);
-        for seed in seeds.by_ref().take(15) {
-            let trace = walked(&system, seed, 150);
-            let views = trace.steps.iter().flat_map(|step| step.brokers.values());
-            longest = views.map(|view| view.log.len()).fold(longest, usize::max);
-        }
+        systems.push(System::new(Protocol::klog(), bounds));
+    }
+
+    let mut longest = 0;
+    for trace in walked_in_each(systems, 15, 150) {
+        let views = trace.steps.iter().flat_map(|step| step.brokers.values());
+        longest = views.map(|view| view.log.len()).fold(longest, usize::max);
     }
     assert_eq!(longest, 7);
 }
@@ -35,21 +35,20 @@ fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
 #[test]
 #[ignore = "slow"]
 fn beside_deletions_too_the_properties_hold_and_the_code_agrees() {
-    let mut seeds = 0..;
-    let mut retried = 0;
+    let mut systems = Vec::new();
     for usual in bounds::all() {
         let power_losses = u8::from(usual.elr == Elr::On);
         let acks = vec![Acks::All];
         let bounds = Bounds { sends: 30, records: 5, deletions: 6, acks, power_losses, ..usual };
-        let system = System::new(Protocol::klog(), bounds);
-        for seed in seeds.by_ref().take(15) {
-            let trace = walked(&system, seed, 150);
-            let views = trace.steps.iter().flat_map(|step| step.brokers.values());
-            let awaits_deleted_batch = |view: &&BrokerView| {
-                view.waiting.iter().any(|produce| produce.offset < view.log_start)
-            };
-            retried += views.filter(awaits_deleted_batch).count();
-        }
+        systems.push(System::new(Protocol::klog(), bounds));
+    }
+
+    let mut retried = 0;
+    for trace in walked_in_each(systems, 15, 150) {
+        let views = trace.steps.iter().flat_map(|step| step.brokers.values());
+        let awaits_deleted_batch =
+            |view: &&BrokerView| view.waiting.iter().any(|produce| produce.offset < view.log_start);
+        retried += views.filter(awaits_deleted_batch).count();
     }
     assert!(retried > 0, "no deleted batch was retried");
 }

@@ -22,7 +22,7 @@ use klog_terms::progress::Progress;
 use klog_terms::property::Property;
 use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
 
-use crate::reassignment::{impossible_steps, replayed};
+use crate::reassignment::{impossible_steps, replayed, walked_in_each};
 use crate::support::{read, run, unwrapped};
 
 #[test]
@@ -147,8 +147,7 @@ fn every_edge_with_a_wrong_disk_and_one_record_agrees() {
 #[test]
 #[ignore = "slow"]
 fn through_many_failures_and_a_wrong_disk_the_code_agrees() {
-    let mut seeds = 0..;
-    let mut objections = 0;
+    let mut systems = Vec::new();
     let failures =
         Bounds { crashes: 6, power_losses: 2, fences: 6, lag_checks: 2, ..Bounds::NOTHING };
     let operations = Bounds { moves: 6, deletions: 2, checkpoints: 4, ..failures };
@@ -161,13 +160,11 @@ fn through_many_failures_and_a_wrong_disk_the_code_agrees() {
     ] {
         let cluster = Bounds { brokers, min_isr, unclean, ..operations.clone() };
         let bounds = Bounds { records: 12, acks: vec![Acks::Leader, Acks::All], ..cluster };
-        let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
-        for seed in seeds.by_ref().take(200) {
-            let path = wander(&system, seed, 200);
-            objections += path.iter().filter(|step| matches!(step, Action::Object { .. })).count();
-            replayed(&system, &path);
-        }
+        systems.push(System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1))));
     }
+
+    let steps = walked_in_each(systems, 200, 200).flat_map(|trace| trace.steps);
+    let objections = steps.filter(|step| matches!(step.action, Action::Object { .. })).count();
     println!("{objections} objections");
     assert!(objections > 20, "{objections}");
 }

@@ -9,31 +9,46 @@ use klog_terms::{Acks, Action, Connection};
 use crate::reassignment::replayed;
 use crate::support::{committed, is_conform};
 
-/// The second deletion replaces the producer snapshot. A power loss can then leave a log that ends
-/// before the new snapshot, so the former one must still be there.
-#[test]
-fn a_crash_during_a_deletion_keeps_the_producer_state_of_an_earlier_one() {
+/// The leader shrinks the ISR to itself, and deletes an idempotent producer's batch. It then
+/// appends and deletes another record, which it never flushes.
+const TWO_DELETIONS: [Action; 9] = [
+    Action::LagCheck { broker: 1 },
+    Action::DeliverAlterPartition { from: 1, connection: Connection::Open },
+    Action::ApplyMetadata { broker: 1, records: 1 },
+    Action::Send { broker: 1, value: 1 },
+    Action::Verdict { broker: 1 },
+    Action::DeleteRecords { broker: 1, to: 1 },
+    Action::Produce { broker: 1, acks: Acks::All },
+    Action::Verdict { broker: 1 },
+    Action::DeleteRecords { broker: 1, to: 2 },
+];
+
+fn assert_every_crash_point_recovers(path: &[Action]) {
     let bounds = Bounds {
         records: 2,
         acks: vec![Acks::All],
         sends: 1,
         lag_checks: 1,
         deletions: 2,
+        power_losses: 1,
         ..Bounds::NOTHING
     };
-    let path = [
-        Action::LagCheck { broker: 1 },
-        Action::DeliverAlterPartition { from: 1, connection: Connection::Open },
-        Action::ApplyMetadata { broker: 1, records: 1 },
-        Action::Send { broker: 1, value: 1 },
-        Action::Verdict { broker: 1 },
-        Action::DeleteRecords { broker: 1, to: 1 },
-        Action::Produce { broker: 1, acks: Acks::All },
-        Action::Verdict { broker: 1 },
-        Action::DeleteRecords { broker: 1, to: 2 },
-    ];
-    let trace = replayed(&System::new(Protocol::plain(), bounds), &path);
+    let trace = replayed(&System::new(Protocol::plain(), bounds), path);
     check(&trace).unwrap_or_else(|error| panic!("{error}"));
+}
+
+/// The second deletion replaces the producer snapshot. A power loss can then leave a log that ends
+/// before the new snapshot, so the former one must still be there.
+#[test]
+fn a_crash_during_a_deletion_keeps_the_producer_state_of_an_earlier_one() {
+    assert_every_crash_point_recovers(&TWO_DELETIONS);
+}
+
+/// After the power loss the log ends before its start, so its recovery replaces the segments.
+#[test]
+fn a_crash_during_a_recovery_keeps_the_producer_state_of_deleted_records() {
+    let power_loss = Action::PowerLoss { broker: 1, keep: 0 };
+    assert_every_crash_point_recovers(&[&TWO_DELETIONS[..], &[power_loss]].concat());
 }
 
 #[test]

@@ -98,7 +98,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Removes the segments that lie wholly below `start`, and their indexes. Snapshots stay.
-    fn remove_below(&mut self, start: Offset) -> Result<(), LogError> {
+    pub(super) fn remove_below(&mut self, start: Offset) -> Result<(), LogError> {
         let first_kept = self.segment_of(start);
         let base = self.segments[first_kept].base;
         // The companions are the names of the producer snapshots and of Kafka's further indexes.

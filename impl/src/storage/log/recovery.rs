@@ -13,9 +13,9 @@ use std::ops::ControlFlow;
 use klog_host::Limit;
 
 use super::checkpoint::{self, Checkpoints, EpochStart, Intent};
-use super::files::{Rename, SWAP};
+use super::files::{Rename, SNAPSHOT, SWAP};
 use super::roll::Rolled;
-use super::segment::{Segment, StoredBatch};
+use super::segment::{Segment, StoredBatch, split_name};
 use super::survey::Survey;
 use super::{Health, Log, LogConfig, LogError};
 use crate::storage::disk::Disk;
@@ -138,23 +138,15 @@ impl<D: Disk> Log<D> {
             log.note_truncation(leo)?;
         }
 
-        // Read the snapshot now, because the truncations below remove it.
-        let producers = if leo < start { log.snapshot_at(start)? } else { None };
+        if leo < start {
+            log.resume_at_start()?;
+        }
         if is_truncated {
             // Kafka's further indexes and the producer snapshots may describe removed records.
             log.truncate_companions()?;
         }
         if let Some(Intent::StartAt(_)) = survey.intent {
             log.note_restart(start)?;
-        }
-        if leo < start {
-            // Every surviving record is below the log start (rule D5).
-            log.truncate_fully(start)?;
-        }
-        if let Some(entries) = producers {
-            // Restore the producer snapshot at the log start. It is still valid, because it
-            // describes only committed batches (rule G4).
-            log.store_snapshot(start, &entries)?;
         }
 
         log.repair_epochs(&survey, &mut recovery)?;
@@ -164,6 +156,34 @@ impl<D: Disk> Log<D> {
             log.disk.sync_dir()?;
         }
         Ok((log, recovery))
+    }
+
+    /// Replaces the segments with an empty one at the log start, because every surviving record is
+    /// below it (rule D5).
+    ///
+    /// Unlike a full truncation, this keeps the producer snapshot at the log start, even if it is
+    /// interrupted. That snapshot is still valid: it describes only committed batches (rule G4).
+    fn resume_at_start(&mut self) -> Result<(), LogError> {
+        let start = self.start;
+        self.note_truncation(start)?;
+        let is_outdated = |name: &mut String| split_name(name) != Some((start, SNAPSHOT));
+        for name in self.companions.extract_if(.., is_outdated) {
+            self.disk.remove(&name)?;
+        }
+
+        // Once another segment follows, a torn tail would count as damage.
+        self.close_now()?;
+        self.flush_inherited()?;
+        self.segments.push(Segment::create(&mut self.disk, start)?);
+        self.disk.sync_dir()?;
+        self.leo = start;
+        self.flushed = start;
+
+        // If a crash leaves some of the old segments behind, the log start hides them.
+        self.remove_below(start)?;
+        self.store_epochs(&[])?;
+        self.note_restart(start)?;
+        Ok(self.disk.sync_dir()?)
     }
 
     /// Drops epoch entries that cover no record, and adds the epochs that were found only in batch

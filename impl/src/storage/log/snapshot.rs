@@ -92,7 +92,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// The entries of the snapshot at this offset, if there is a valid one.
-    pub(super) fn snapshot_at(&self, offset: Offset) -> Result<Option<Vec<Entry>>, LogError> {
+    fn snapshot_at(&self, offset: Offset) -> Result<Option<Vec<Entry>>, LogError> {
         let Some(name) = self.companions.iter().find(|name| offset_of(name) == Some(offset)) else {
             return Ok(None);
         };
@@ -137,11 +137,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Durably writes a snapshot.
-    pub(super) fn store_snapshot(
-        &mut self,
-        offset: Offset,
-        entries: &[Entry],
-    ) -> Result<(), LogError> {
+    fn store_snapshot(&mut self, offset: Offset, entries: &[Entry]) -> Result<(), LogError> {
         self.check_writable()?;
         let name = format!("{:020}{SNAPSHOT}", offset.0);
         let replaced = self.disk.replace(&name, &encode(entries)).map_err(LogError::from);

@@ -227,7 +227,8 @@ fn brokers(program: &Shared, system: &System) -> Brokers<Remote> {
 
 fn replay(program: &Shared, protocol: &Protocol, trace: &Trace) -> Result<Replayed, String> {
     if trace.header.has_safeguards() {
-        let ending = Ending::Declined("a wrong disk (the protocol has no such input)".to_owned());
+        let ending =
+            Ending::Declined("klog's safeguards (the protocol has no inputs for them)".to_owned());
         return Ok(Replayed { steps: 0, skipped: 0, ending });
     }
     let (system, path) = script(protocol, trace);

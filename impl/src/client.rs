@@ -70,6 +70,7 @@ impl Connection {
     }
 
     /// Like [`open`](Self::open), with the TLS and SASL settings of `dialer`.
+    #[expect(clippy::disallowed_methods, reason = "it talks to a real broker")]
     pub fn dial(address: &str, timeout: Duration, dialer: &Dialer) -> Result<Self, ClientError> {
         // The first address that accepts is used. If none does, the last error is returned.
         let mut stream = Err(io::ErrorKind::AddrNotAvailable.into());
@@ -147,6 +148,7 @@ impl Connection {
     }
 
     /// Sends `self.frame`, and replaces it with the response.
+    #[expect(clippy::disallowed_methods, reason = "it talks to a real broker")]
     fn exchange(&mut self) -> Result<(), ClientError> {
         let deadline = Instant::now() + self.timeout;
         despite_reset(self.stream.socket.set_write_timeout(Some(self.timeout)))?;
@@ -155,6 +157,7 @@ impl Connection {
     }
 
     /// Reads one frame. The buffer grows with the bytes received, not with the announced length.
+    #[expect(clippy::disallowed_methods, reason = "it talks to a real broker")]
     fn receive(&mut self, deadline: Instant) -> Result<(), ClientError> {
         self.frame.clear();
         let mut chunk = [0; 16 * 1024];

@@ -10,16 +10,20 @@
 //! gap X1, from `docs/findings.md`, and public bug reports, such as bug B07, from
 //! `check list cases`.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 pub mod cli;
 pub mod client;
 mod compat;
 mod groups;
+#[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 pub mod node;
 mod partition;
 mod properties;
 pub mod security;
 pub mod server;
 pub mod storage;
+#[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 pub mod wire;
 pub mod witness;
 

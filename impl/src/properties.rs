@@ -12,6 +12,7 @@ pub fn read(path: &Path) -> Result<String, String> {
 }
 
 /// The text of a file in UTF-8, UTF-16 or Latin-1.
+#[expect(clippy::disallowed_methods, reason = "a program reads its settings")]
 pub fn text(path: &Path) -> Result<String, String> {
     let shown = path.display();
     let mut bytes = Vec::new();

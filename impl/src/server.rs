@@ -94,6 +94,7 @@ mod session;
 pub mod settings;
 mod shared;
 mod startup;
+#[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 pub(crate) mod steps;
 mod threads;
 mod voter;

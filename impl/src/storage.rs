@@ -2,5 +2,6 @@
 
 pub mod data;
 pub mod disk;
+#[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 pub mod log;
 pub(crate) mod reserve;

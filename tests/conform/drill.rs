@@ -15,8 +15,6 @@
 //! protocol loses a record in the model. A *driver* is a child process that carries the steps out
 //! on one system.
 
-#![expect(clippy::disallowed_methods, reason = "real processes take real time")]
-
 pub mod attempt;
 mod audit;
 mod course;

@@ -1,8 +1,6 @@
 //! A user's program as a child process that exchanges lines of JSON. Neither it nor the processes
 //! that it starts outlive this one.
 
-#![expect(clippy::disallowed_methods, reason = "real processes take real time")]
-
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;

@@ -11,6 +11,8 @@
 //! Start with [`replica`], and with `examples/failover.rs`, which replicates a record between three
 //! replicas and fails over. Comments cite rules, such as rule F5, from `docs/protocol.md`.
 
+#![cfg_attr(not(test), forbid(clippy::disallowed_methods))]
+
 pub mod controller;
 pub mod replica;
 pub mod types;

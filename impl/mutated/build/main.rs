@@ -117,8 +117,9 @@ fn list(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     Ok(())
 }
 
-/// Strips the crate documentation, which `include!` does not accept.
+/// Strips the crate's documentation and attributes, which `include!` does not accept.
 fn without_crate_docs(text: &str) -> String {
-    let lines = text.lines().skip_while(|line| line.starts_with("//!"));
+    let is_of_crate = |line: &&str| line.starts_with("//!") || line.starts_with("#![");
+    let lines = text.lines().skip_while(|line| line.is_empty() || is_of_crate(line));
     lines.flat_map(|line| [line, "\n"]).collect()
 }

@@ -63,12 +63,14 @@ pub fn run(root: &Path, settings: Settings) -> Result<Report, DemoError> {
 }
 
 /// Like [`run`], in a temporary directory that is removed afterwards.
+#[expect(clippy::disallowed_methods, reason = "the logs need a real folder")]
 pub fn run_in_temporary(settings: Settings) -> Result<Report, DemoError> {
     let dir = tempfile::tempdir().map_err(|source| DemoError::Temporary { source })?;
     run(dir.path(), settings)
 }
 
 /// Creates `dir` if needed, and checks that it is empty and writable.
+#[expect(clippy::disallowed_methods, reason = "the logs need a real folder")]
 pub fn prepare(dir: &Path) -> Result<PathBuf, DemoError> {
     let reject =
         |problem: String, remedy| DemoError::Directory { path: dir.to_owned(), problem, remedy };

@@ -54,6 +54,7 @@ impl Mechanism {
 // ---- The users file ----
 
 /// Returns a line of the users file for this name and password, with a new salt.
+#[expect(clippy::disallowed_methods, reason = "a salt must be random")]
 pub fn user_line(name: &str, password: &str) -> Result<String, String> {
     let is_legal = |c: char| c.is_ascii_alphanumeric() || "._@-".contains(c);
     if !(1..=255).contains(&name.len()) || !name.chars().all(is_legal) {

@@ -1,5 +1,7 @@
 //! The commands `klog serve`, which runs one broker, and `klog cluster`, which runs several.
 
+#![expect(clippy::disallowed_methods, reason = "it starts real processes and waits for them")]
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{self, BufRead as _, BufReader, Write};

@@ -248,6 +248,7 @@ fn register_replicas(reports: &[Report], registry: &mut Registry) {
 
 /// Registers the process metrics, under Prometheus's standard names. They are available only on
 /// Linux.
+#[expect(clippy::disallowed_methods, reason = "it asks the operating system")]
 fn register_process(registry: &mut Registry) {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let resident_bytes = number_after("VmRSS:", &status).map(|kibibytes| kibibytes << 10);

@@ -246,6 +246,7 @@ const GROUPS: groups::Config = groups::Config {
 impl Default for Draft {
     /// Kafka's defaults, except for the threads, the quorum's timeout, the limits on clients, and
     /// the partitions and segments of `__consumer_offsets`.
+    #[expect(clippy::disallowed_methods, reason = "a default depends on the cores")]
     fn default() -> Self {
         let ms = Duration::from_millis;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);

@@ -6,6 +6,12 @@
 //! a `poll_` method may block, because its task has the thread to itself. It returns `Pending` only
 //! after a socket timeout or a similar interruption.
 
+#![expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "this is the host of a real broker"
+)]
+
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -81,7 +87,6 @@ impl Host for Threads {
         self.started.elapsed()
     }
 
-    #[expect(clippy::disallowed_methods, reason = "the one reading of the wall clock")]
     fn wall_ms(&self) -> i64 {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         since.unwrap_or_default().as_millis() as i64
@@ -250,7 +255,6 @@ impl Socket for Stream {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a real process has real timers")]
 pub fn pause(time: Duration) {
     thread::sleep(time);
 }

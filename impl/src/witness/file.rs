@@ -4,6 +4,8 @@
 //! one JSON value on each line: a header, the events, and an *end line*, which says how the process
 //! ended and counts the events. A running process holds a lock on its file.
 
+#![expect(clippy::disallowed_methods, reason = "the process log is a real file")]
+
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};

@@ -1,5 +1,7 @@
 //! File utilities that read folders without using klog.
 
+#![expect(clippy::disallowed_types, reason = "a file has a modification time")]
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

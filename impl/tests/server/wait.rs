@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 /// The timeout of a wait. It is long enough for a slow machine, so only a failing test reaches it.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-#[expect(clippy::disallowed_methods, reason = "real processes take real time")]
 pub fn pause(time: Duration) {
     std::thread::sleep(time);
 }

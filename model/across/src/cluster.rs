@@ -143,7 +143,6 @@ impl Cluster {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "waits for the other processes to start")]
 fn pause() {
     std::thread::sleep(RETRY_INTERVAL);
 }

@@ -118,7 +118,6 @@ fn run_within(command: &mut Command, input: &str, limit: Duration) -> io::Result
             if let Some(status) = child.try_wait()? {
                 return Ok(Some(Output { status, stdout: stdout?, stderr: stderr? }));
             }
-            #[expect(clippy::disallowed_methods, reason = "std cannot wait with a time limit")]
             thread::sleep(Duration::from_millis(1));
         }
     }

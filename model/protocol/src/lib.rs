@@ -7,6 +7,8 @@
 //! This crate is internal: depend on `klog-model` instead. Only the items that it re-exports are
 //! stable.
 
+#![cfg_attr(not(test), forbid(clippy::disallowed_methods))]
+
 pub mod actor_model;
 pub mod broker;
 pub mod controller;

@@ -214,6 +214,7 @@ impl Search {
 
 impl Limits {
     /// Returns a limit that has been reached, if there is one.
+    #[expect(clippy::disallowed_methods, reason = "a search ends at its deadline")]
     fn reached(&self, generated: u64) -> Option<Bound> {
         // Reading the clock costs more than generating a state.
         let read_clock = generated.is_multiple_of(1024);

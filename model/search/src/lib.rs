@@ -10,6 +10,8 @@
 //!
 //! This crate is internal, and its API can change in any release. Depend on `klog-model` instead.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 pub mod across;
 pub mod bfs;
 pub mod by_stateright;
@@ -24,6 +26,7 @@ pub mod record;
 mod reduced;
 pub mod scenario;
 mod symbolic;
+#[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 pub mod system;
 pub mod twin;
 mod undecided;

@@ -3,6 +3,7 @@
 //! The Explorer, the command line and the figures in the manual all use it. It depends on the trace
 //! format only, and knows nothing of the protocol's rules.
 
+#![cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 #![allow(missing_docs, reason = "an internal crate")]
 
 pub mod account;

@@ -197,6 +197,7 @@ impl Case {
 }
 
 /// Times a search, which returns its numbers of distinct and of generated states.
+#[expect(clippy::disallowed_methods, reason = "it measures how long a run takes")]
 fn measure(run: impl FnOnce() -> (u64, u64)) -> Measurement {
     let before = peak_rss_bytes();
     let started = Instant::now();

@@ -5,6 +5,8 @@
 //!
 //! This crate is internal, and its API can change in any release. Depend on `klog-model` instead.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 pub mod bench;
 pub mod cases;
 pub mod catalogue;

@@ -192,6 +192,7 @@ pub struct Report {
 
 impl Report {
     /// The report of a search that began at `started`; `kinds` and `guards` name its counters.
+    #[expect(clippy::disallowed_methods, reason = "it measures how long a run takes")]
     pub fn new(
         subject: Subject,
         figures: Statistics,
@@ -374,6 +375,7 @@ pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Re
     Ok(first.audited_by(&run_once(job, limits, files, true)?))
 }
 
+#[expect(clippy::disallowed_methods, reason = "it measures how long a run takes")]
 fn run_once(
     job: &Job,
     limits: &Limits,

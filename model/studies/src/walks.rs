@@ -24,6 +24,7 @@ pub const ALL_TAKEN: &str = "walks";
 
 /// Takes the walks. If they have several clusters, the report has the bounds that its finding
 /// needs, or else those of the largest cluster.
+#[expect(clippy::disallowed_methods, reason = "it measures how long a run takes")]
 pub fn run(scenario: &str, walks: &Walks, limits: &Limits) -> Report {
     let started = Instant::now();
     let walked = walks.take(limits);

@@ -8,8 +8,6 @@
 //! *cut* a link is to hold its bytes in a proxy. To *drop the tail* is to take from a killed
 //! broker's log what it had not flushed, as a power loss may.
 
-#![expect(clippy::disallowed_methods, reason = "real processes take real time")]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write as _};

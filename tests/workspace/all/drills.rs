@@ -5,8 +5,6 @@
 //! JSON requests. An attempt is *off course* if the cluster does not do what the model predicts.
 //! Exit code 17 is a loss, and 3 means that a drill is no evidence.
 
-#![expect(clippy::disallowed_methods, reason = "real processes take real time")]
-
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};

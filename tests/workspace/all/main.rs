@@ -20,7 +20,6 @@ mod corrupt;
 mod crash_points;
 mod dependencies;
 mod designs;
-mod determinism;
 mod distributed;
 mod documents;
 mod drill_evidence;

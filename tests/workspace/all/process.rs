@@ -12,7 +12,6 @@ const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Repeats `attempt` until it returns a value. Panics with `what` after [`PATIENCE`].
 #[track_caller]
-#[expect(clippy::disallowed_methods, reason = "real processes take real time")]
 pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {

@@ -160,12 +160,6 @@ pub fn run_in_shell(name: &str, before: &str, arguments: &str) -> CommandResult 
     CommandResult::from(output.expect("a shell"))
 }
 
-/// Returns whether a file holds nothing but tests or benchmarks.
-pub fn is_test_file(name: &str) -> bool {
-    let in_folder = ["/tests/", "/benches/", "/workspace/"].iter().any(|it| name.contains(it));
-    in_folder || name.ends_with("/tests.rs")
-}
-
 /// The environment variable that makes tests rewrite golden files instead of comparing them.
 pub const UPDATE: &str = "UPDATE_GOLDEN";
 

@@ -6,6 +6,8 @@
 //!
 //! This crate is internal, and its API can change in any release. Depend on `klog-trace` instead.
 
+#![cfg_attr(not(test), forbid(clippy::disallowed_methods))]
+
 pub mod acks;
 pub mod action;
 pub mod assignment;

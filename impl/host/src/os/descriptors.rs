@@ -73,7 +73,6 @@ fn close_all_but(count: usize) {
 }
 
 /// Runs `attempt`. If descriptors run out, closes the cached files and retries for up to a minute.
-#[expect(clippy::disallowed_methods, reason = "a call of the file system blocks its thread")]
 pub(super) fn patiently<T>(attempt: impl Fn() -> io::Result<T>) -> io::Result<T> {
     // These attempts are 10 ms apart.
     for _ in 0..6000 {

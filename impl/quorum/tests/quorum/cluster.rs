@@ -361,7 +361,6 @@ fn relay(target: String, loses: Loses) -> String {
     address
 }
 
-#[expect(clippy::disallowed_methods, reason = "the voters run in real time")]
 pub fn pause(time: Duration) {
     thread::sleep(time);
 }

@@ -169,6 +169,7 @@ pub(super) fn check(
 }
 
 /// Repeats an attempt while the cluster is unavailable, for up to [`TIMEOUT_MS`].
+#[expect(clippy::disallowed_methods, reason = "a real cluster takes real time")]
 fn with_retries<T>(
     mut attempt: impl FnMut() -> Result<T, OperatorError>,
 ) -> Result<T, OperatorError> {

@@ -69,6 +69,7 @@ impl Arguments {
 
     /// Sends the whole input. `in_flight` tracks the lines, counted from 0, that have been sent but
     /// may not be acknowledged yet.
+    #[expect(clippy::disallowed_methods, reason = "a record has a timestamp")]
     fn send_all(
         &self,
         topic: &str,

@@ -309,6 +309,7 @@ pub fn files_in(root: &Path) -> Result<Vec<String>, DiskError> {
 
 /// Copies these files from `root` into a [`MemDisk`], where they count as flushed. The copy's
 /// errors show paths under `root`, but the original files are never modified.
+#[expect(clippy::disallowed_methods, reason = "this is the disk of real files")]
 pub fn copy_in_memory(root: &Path, names: &[String]) -> Result<MemDisk, DiskError> {
     let mut copy = MemDisk::rooted(root);
     for name in names {

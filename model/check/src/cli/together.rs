@@ -56,7 +56,6 @@ pub fn run_each(
             if limits.interrupted.load(Relaxed) {
                 stop_from(0);
             }
-            #[expect(clippy::disallowed_methods, reason = "a signal only sets a flag")]
             thread::sleep(POLL);
         }
         workers.join().expect("a search catches the model's panics")

@@ -332,6 +332,7 @@ impl Operations for Parts<'_> {
         self.ranks[level][value as usize]
     }
 
+    #[expect(clippy::disallowed_methods, reason = "a search ends at its deadline")]
     fn must_stop(&mut self, bytes: u64) -> bool {
         let limits = [
             (Bound::Interruption, self.limits.interrupted.load(Relaxed)),

@@ -60,6 +60,7 @@ struct Search<'a> {
 }
 
 /// Looks for these goals, until `is_enough` accepts those that are hit and the number of states.
+#[expect(clippy::disallowed_methods, reason = "the progress report has the seconds")]
 pub fn reach(
     system: &System,
     open: Vec<Goal>,
@@ -193,6 +194,7 @@ impl<'a> Search<'a> {
     }
 
     /// There are no levels, and the queue holds sets.
+    #[expect(clippy::disallowed_methods, reason = "the progress report has the seconds")]
     fn progress(&self, started: Instant) -> Progress {
         Progress {
             depth: 0,

@@ -29,6 +29,7 @@ type Found<'a> = Option<(&'a Scope, Find)>;
 
 impl Walks {
     /// Runs the remaining batches on all threads, up to the first that finds something.
+    #[expect(clippy::disallowed_methods, reason = "the results are taken in order")]
     pub(super) fn first_find(
         &self,
         settled: &[Goal],
@@ -148,6 +149,7 @@ impl Walks {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the walks end at their deadline")]
 pub fn limit_reached(limits: &Limits) -> Option<Bound> {
     if limits.interrupted.load(Relaxed) {
         return Some(Bound::Interruption);

@@ -135,6 +135,7 @@ fn run_with_seed(
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "it measures how long a run takes")]
 fn run_model<M>(
     job: &Job,
     model: M,

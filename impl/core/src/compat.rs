@@ -180,6 +180,13 @@ pub enum Effect {
 /// Generates the conversions between a closed enum and its open one, from the fields of each
 /// variant. An open value that matches no row has no closed form, and is returned as the error.
 ///
+/// Under `Effect <=> ReplicaEffect`, the row `Truncate { to };` adds one arm to each conversion:
+///
+/// ```text
+/// Effect::Truncate { to } => ReplicaEffect::Truncate { to }          // in `from`
+/// ReplicaEffect::Truncate { to } => Ok(Effect::Truncate { to })      // in `try_from`
+/// ```
+///
 /// A new variant needs no row. If a variant gains a field, list its open fields after `as`, with
 /// the value that the closed variant implies: `Flushed { upto } as { upto, epoch: None }`.
 macro_rules! conversions {
@@ -211,6 +218,9 @@ macro_rules! conversions {
 }
 
 /// A variant with the first of the given lists of fields, as a pattern or an expression.
+///
+/// `conversions!` passes a row's open fields, if it has any, and then its closed ones. So
+/// `variant!(Open Grown { old, new: None } { old })` is `Open::Grown { old, new: None }`.
 macro_rules! variant {
     ($enum:ident $variant:ident $fields:tt $($other:tt)?) => {
         $enum::$variant $fields

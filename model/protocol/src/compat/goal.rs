@@ -23,15 +23,17 @@ klog_terms::closed! {
 }
 
 impl Goal {
+    /// Returns a goal for every invariant, then one for every witness. A *witness* is a situation
+    /// that a search must reach, so that it does not pass vacuously.
     #[inline]
     pub fn every_row() -> impl Iterator<Item = Self> {
-        let witnesses = WITNESSES.iter().map(|row| Self::Witness(row.0));
-        PROPERTIES.iter().map(|row| Self::Violate(row.0)).chain(witnesses)
+        let witnesses = WITNESSES.iter().map(|(witness, ..)| Self::Witness(*witness));
+        PROPERTIES.iter().map(|(property, ..)| Self::Violate(*property)).chain(witnesses)
     }
 
     #[inline]
     pub fn every_progress() -> impl Iterator<Item = Self> {
-        PROGRESS.iter().map(|row| Self::Lose(row.0))
+        PROGRESS.iter().map(|(progress, ..)| Self::Lose(*progress))
     }
 
     #[inline]
@@ -39,6 +41,7 @@ impl Goal {
         today::Goal::rows(checks).filter_map(Self::closed)
     }
 
+    /// Returns the goal for the property or witness with this id.
     #[inline]
     pub fn of(id: &str) -> Option<Self> {
         Self::every_row().chain(Self::every_progress()).find(|goal| goal.row().0 == id)

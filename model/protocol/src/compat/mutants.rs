@@ -4,6 +4,10 @@
 //! *closed* type is frozen as release 0.2 had it, so that programs written for that release still
 //! compile. The *open* type of the same name can grow, and does the work. `today` is the module
 //! with the open items.
+//!
+//! A type that implements `Mutate` numbers its mutations from 0. A struct has those of its fields,
+//! one after the other, and a `Selector` applies the chosen one to the field that it belongs to.
+//! `small` lists sample values, on which a mutant is compared with the correct rule.
 
 use klog_terms::EpochStart;
 
@@ -16,13 +20,16 @@ use crate::rules::LeaderLog as Open;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Mutant {
+    /// The rule's name in the closed `Rules`.
     pub rule: &'static str,
+    /// The rule, the mutated value and the change, as in `joins/join.hw/zero`.
     pub name: String,
     #[doc(hidden)]
     pub open: today::Mutant,
 }
 
 impl Mutant {
+    /// The mutants of the rules that the release had.
     #[inline]
     pub fn all() -> Vec<Self> {
         let all = today::Mutant::all().into_iter();

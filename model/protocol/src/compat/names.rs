@@ -10,15 +10,18 @@ use crate::Protocol;
 
 #[doc(hidden)]
 impl Protocol {
+    /// Turns the safeguards off, which makes `klog` the protocol `plain-isr`.
     #[must_use]
     pub fn made_plain(self) -> Self {
         self.with_safeguards(Safeguards::Off)
     }
 
+    /// Whether the protocol has the safeguards, at least within some bounds.
     pub fn is_klog(&self) -> bool {
         self.rule_set().has_safeguards()
     }
 
+    /// Whether the safeguards are in force within these bounds. Those of `klog` need the ELR.
     pub fn keeps_history(&self, bounds: &Bounds) -> bool {
         self.rule_set().within(bounds).has_safeguards()
     }

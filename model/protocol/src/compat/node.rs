@@ -29,40 +29,76 @@ pub use Outbox as Sends;
 pub enum Event {
     Peer(Arc<Message>),
     Metadata(Arc<Image>),
-    Produce { to: Node, acks: Acks, value: u8 },
+    Produce {
+        to: Node,
+        acks: Acks,
+        value: u8,
+    },
     Answer(ClientResponse),
     Verdict,
     LagCheck,
     Crash,
-    PowerLoss { keep: u8 },
+    PowerLoss {
+        keep: u8,
+    },
     Stop,
     Restart,
-    Register { marker: Option<u8> },
-    Registered { epoch: u8 },
-    Fence { broker: Node },
-    Unfence { broker: Node },
-    Move { to: Node },
-    ShutDown { broker: Node },
-    ChangeMinIsr { to: u8 },
+    Register {
+        marker: Option<u8>,
+    },
+    Registered {
+        epoch: u8,
+    },
+    Fence {
+        broker: Node,
+    },
+    Unfence {
+        broker: Node,
+    },
+    Move {
+        to: Node,
+    },
+    ShutDown {
+        broker: Node,
+    },
+    ChangeMinIsr {
+        to: u8,
+    },
     Checkpoint,
-    Disconnected { from: Node },
+    Disconnected {
+        from: Node,
+    },
     Resend,
     TimeOut,
     Truncate,
-    DeleteRecords { to: u8 },
+    DeleteRecords {
+        to: u8,
+    },
     Flush,
     Tick,
     ClockJump,
     ClockSetback,
-    CountFrom { oldest: u8 },
+    /// No open event corresponds to this one, so no actor takes it.
+    CountFrom {
+        oldest: u8,
+    },
     TakeOver,
     AskOld(Arc<Message>),
     StepDown,
     Delta(LastImage, Arc<Image>),
-    Reassign { to: BrokerSet },
-    Send { value: u8 },
+    Reassign {
+        to: BrokerSet,
+    },
+    Send {
+        value: u8,
+    },
 }
 
+/// Implements the conversions between the closed and the open `Event`. It takes the variants whose
+/// fields are the same in both, and itself handles the three that differ.
+///
+/// The entry `Fence { broker }` becomes the arm `Self::Fence { broker } => today::Event::Fence {
+/// broker }` in `to_open`, and its mirror image in `from_open`.
 macro_rules! same_events {
     ($($variant:ident $({ $($field:ident),* })? $(($($item:ident),*))?,)*) => {
         impl Released for Event {
@@ -123,13 +159,19 @@ pub struct NodeActor {
 pub type Outbox = Out<NodeActor>;
 
 impl NodeActor {
+    /// Returns the open actor with the same settings and rules.
     #[inline]
     #[doc(hidden)]
     pub fn opened(&self) -> today::NodeActor {
         let &Self { min_isr, clock, brokers, .. } = self;
         let Policy { elr, unclean } = self.policy;
+
+        // Start from the open rules that recover as Kafka does, and install each closed rule that
+        // is not the correct one. Rules are compared by their addresses, and `black_box` keeps the
+        // optimizer from giving one function two of those.
         let mut rules = Protocol::former_klog().rules();
         self.rules.install(&black_box(Rules::correct()), &mut rules);
+
         let bounds = Bounds { brokers, min_isr, clock, elr, unclean, ..Bounds::NOTHING };
         today::NodeActor::new(rules, &bounds)
     }

@@ -1,11 +1,14 @@
-//! The closed protocol. Its custom rules also hold the faults of recovery, and a name that starts
-//! with `kafka` implies two of those. It always has the former rules, since no closed state can
-//! show a flush for a reassignment.
+//! The closed protocol: a name, a list of faults, and a list of further changes to the rules.
 //!
 //! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
 //! compile. The *open* type of the same name can grow, and does the work. `today` is the module
 //! with the open items. A *fault* is a known bug, which replaces some rules. The *former rules* are
-//! those of klog below metadata version 3.
+//! those of klog below metadata version 3. A closed protocol always has them, because the later
+//! rules make a reassignment wait for a flush, which no closed state can show.
+//!
+//! A *fault of recovery* concerns the election of a leader after replicas may have lost records.
+//! The closed `Fault` has no variants for those, so they are kept among the further changes. A name
+//! that starts with `kafka` implies the two that Kafka has.
 
 use std::fmt;
 use std::hint::black_box;
@@ -26,8 +29,10 @@ pub use {CustomRules as Own, Version as Rung};
 
 #[derive(Clone, Debug)]
 pub struct Protocol {
+    /// The version that the protocol is based on, such as `klog` or `kafka-4.x`.
     pub name: String,
     pub faults: Vec<Fault>,
+    /// The changes that apply after the faults, in order.
     pub own: Vec<CustomRules>,
 }
 
@@ -39,8 +44,10 @@ pub struct CustomRules {
 
 #[derive(Clone)]
 enum Change {
+    /// A user's function that replaces closed rules.
     Rules(Arc<dyn Fn(&mut Rules) + Send + Sync>),
     Recovery(RecoveryFault),
+    /// A fix that this project proposes for a bug of Kafka.
     Fix(ProposedFix),
     /// Rules that exist only in their open form. [`Protocol::rules`] leaves them out.
     Open(today::CustomRules),
@@ -53,13 +60,16 @@ impl fmt::Debug for CustomRules {
     }
 }
 
+/// A version's name, what it models, and the faults that the next version fixes.
 pub type Version = (&'static str, &'static str, &'static [Fault]);
 
+/// Takes the name and the description from this row of the open ladder.
 const fn version(index: usize, faults: &'static [Fault]) -> Version {
     let (name, about, _) = today::LADDER[index];
     (name, about, faults)
 }
 
+/// Seven versions of Kafka, oldest first, and then `klog`.
 pub const LADDER: [Version; 8] = [
     version(0, &[Fault::TruncateToHw]),
     version(1, &[Fault::EpochLookupExact, Fault::NoEpochEntryWithoutRecords]),
@@ -108,17 +118,26 @@ impl Released for Protocol {
 
     #[inline]
     fn to_open(&self) -> today::Protocol {
+        // Start from the open protocol of this name. An unknown name is only a label.
         let implied = if self.is_kafka() { today::KAFKA_RECOVERY } else { &[] };
         let unknown = || today::Protocol::klog_with(implied).named(&self.name);
         let mut protocol = today::Protocol::by_name(&self.name).unwrap_or_else(unknown);
+
+        // The faults are those that this protocol lists, whatever its name stands for.
         protocol.faults = all_open(&self.faults);
         protocol = protocol.with_faults(&all_open(&self.recovery_faults()));
         protocol = protocol.with_former_rules();
 
-        // A closed rule may call the one that it replaces, so they are all applied here. The last
-        // change installs the result, and the earlier ones contribute only their names.
+        // A user's closed rule may call the one that it replaces, so the changes to closed rules
+        // cannot be converted one by one. Apply all of them here, which turns `before` into
+        // `after`. `black_box` keeps the optimizer from giving one function two addresses, because
+        // `install` finds the replaced rules by comparing addresses.
         let before = self.with_faults(black_box(Rules::correct()));
         let after = self.with_custom_rules(before);
+
+        // Add one open change for each closed one. The last change to closed rules installs every
+        // difference between `before` and `after`, and the earlier ones contribute only their
+        // names.
         let last_closed_change =
             self.own.iter().rposition(|own| matches!(own.change, Change::Rules(_)));
         for (index, own) in self.own.iter().enumerate() {
@@ -127,6 +146,7 @@ impl Released for Protocol {
                     .with_custom(own.name.clone(), move |rules| after.install(&before, rules)),
                 Change::Rules(_) => protocol.with_custom(own.name.clone(), |_| ()),
                 Change::Fix(fix) => protocol.with_proposed_fix(fix),
+                // It was added with the faults above.
                 Change::Recovery(_) => protocol,
                 Change::Open(ref rules) => {
                     protocol.own.push(rules.clone());
@@ -214,6 +234,7 @@ impl Protocol {
         name: &str,
         replace: impl Fn(&mut Rules) + Send + Sync + 'static,
     ) -> Self {
+        // The open function validates the name, and gives it the prefix `own:`.
         let checked = today::Protocol::klog().with_own(name, |_| ()).fault_names();
         self.with_change(&checked[0], Change::Rules(Arc::new(replace)))
     }

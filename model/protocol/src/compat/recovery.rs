@@ -1,5 +1,10 @@
 //! The rules and faults of recovery, which the release kept apart from the others.
 //!
+//! *Recovery* is how a partition gets a leader once its ISR and its ELR are empty. klog compares
+//! the replicas' logs, whereas Kafka elects the last known leader. A *fault* is a known bug, which
+//! replaces a rule. A `Holding` is a log as its replica reports it, and a replica's `Standing` says
+//! whether it was the last leader, was in the last known ELR, or neither.
+//!
 //! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
 //! compile. The *open* type of the same name can grow, and does the work. A closed rule is a
 //! function pointer, which cannot capture a fault. So it gets the fault as a constant, and `source`
@@ -30,9 +35,13 @@ pub fn last_known_elr(
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Recovery {
+    /// Whether a crash without a power loss counts as a clean shutdown.
     pub crash_is_clean: bool,
+    /// Whether the controller compares logs, rather than elect the last known leader.
     pub is_by_logs: bool,
+    /// Whether the election waits for the log of a replica of this standing.
     pub awaits: fn(Standing) -> bool,
+    /// Chooses the leader, if the reported logs determine one.
     pub elects: fn(&[Holding]) -> Option<Node>,
 }
 
@@ -43,6 +52,8 @@ impl Recovery {
     /// election of the last known leader in `actor`.
     #[inline]
     pub fn takes_over(&self, actor: &mut NodeActor) -> bool {
+        // A fault that elects the last known leader even while it is inactive leaves no room for an
+        // election by logs.
         let inactive = [Session::Fenced, Session::ShuttingDown];
         let takes_over = self.is_by_logs
             && (actor.policy.elr, actor.policy.unclean) == (Elr::On, Unclean::Forbidden)
@@ -53,14 +64,17 @@ impl Recovery {
         takes_over
     }
 
+    /// Returns these rules with the one that the fault breaks replaced.
     #[inline]
     pub(super) fn with(self, fault: RecoveryFault) -> Self {
+        // `source` needs the name of a rule only for a mutation, and not for a fault.
         fn awaits<const FAULT: usize>(standing: Standing) -> bool {
             source(FAULT, "").awaits_log(standing, ControllerFacts::default())
         }
         fn elects<const FAULT: usize>(logs: &[Holding]) -> Option<Node> {
             source(FAULT, "").leader_by_logs(logs, ControllerFacts::default())
         }
+
         match fault {
             RecoveryFault::CrashCountsAsPowerLoss => Self { crash_is_clean: false, ..self },
             RecoveryFault::ElectLastKnownLeader => Self { is_by_logs: false, ..self },
@@ -87,7 +101,9 @@ pub struct RecoveryFaultInfo {
     pub report: &'static str,
     pub rule: &'static str,
     pub sentence: &'static str,
+    /// The scenario that detects the fault, or the first one that does not.
     pub scenario: &'static str,
+    /// The length of the shortest counterexample, if there is one.
     pub steps: Option<usize>,
 }
 
@@ -114,6 +130,7 @@ impl RecoveryFault {
         Self::ElectWithinLastKnownElr,
     ];
 
+    /// The faults that every release of Kafka has.
     pub const OF_KAFKA: [Self; 2] = [Self::CrashCountsAsPowerLoss, Self::ElectLastKnownLeader];
 
     #[inline]

@@ -1,9 +1,13 @@
-//! The cluster that takes closed actions.
+//! The cluster that takes closed actions. A cluster is a set of real brokers and a real controller,
+//! which are driven through the steps of one of the model's traces.
 //!
 //! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
 //! compile. The *open* type of the same name can grow, and does the work. `today` is the module
 //! with the open items. `delegate!` defines functions that call the open ones. A mark such as `as
-//! open` converts an argument or a result, and `as inner_ref` unwraps `self`.
+//! open` converts an argument or a result, and `as inner_ref` unwraps `self`. For example, the
+//! entry `fn observe(self: &Self as inner_ref, id: Node) -> R as open;` has the body
+//! `released(&Open::observe(&self.0, id))`. `renamed!` defines deprecated names: `fn old => new`
+//! calls `new`.
 
 use std::sync::Arc;
 
@@ -53,9 +57,11 @@ where
 }
 
 impl<D: Storage> Cluster<D> {
-    /// The closed actions cannot complete a reassignment, so the rules are those of the release.
+    /// Creates a cluster with the rules of the release, which are those of klog's second metadata
+    /// version. Later rules complete a reassignment in a step for which there is no closed action.
     pub fn new(bounds: &Bounds) -> Result<Self, AdapterError> {
-        Open::under(RuleSet::plain_at(MetadataVersion::V2), bounds, 0).map(Self)
+        let wrong_disks = 0;
+        Open::under(RuleSet::plain_at(MetadataVersion::V2), bounds, wrong_disks).map(Self)
     }
 
     klog_terms::delegate! {
@@ -133,7 +139,8 @@ impl CrashKind {
 }
 
 impl<D: Storage> Open<D> {
-    /// [`Self::under`], with the safeguards spelled as a budget of wrong disks.
+    /// Like [`Self::under`]. `wrong_disks` says how many disks may lose records unnoticed. Any
+    /// number, even 0, also turns on klog's *safeguards* against such disks.
     #[doc(hidden)]
     pub fn within(
         bounds: &Bounds,

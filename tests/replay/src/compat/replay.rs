@@ -1,9 +1,15 @@
-//! The replay of a closed trace.
+//! The replay of a closed trace. A replay drives the real code through one run of the model, and
+//! compares the two after each step.
 //!
 //! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
 //! compile. The *open* type of the same name can grow, and does the work. `today` is the module
 //! with the open items. `delegate!` defines functions that call the open ones. A mark such as `as
-//! open` converts an argument or a result.
+//! open` converts an argument or a result: `as open_ref` converts an argument to its open type, and
+//! `as open_error` converts the error of a result to its closed type. So `replay` has the body
+//! `today::replay::<D>(&trace.to_open(), stale_check).map_err(|error| released(&error))`.
+//!
+//! `closed!` defines a type together with those conversions. `renamed!` defines deprecated names:
+//! `fn old => new` calls `new`.
 
 use klog_terms::compat::{Action, Trace};
 

@@ -3,6 +3,10 @@
 //! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
 //! compile. The *open* type of the same name can grow, and does the work. `today` is the module
 //! with the open items. `Opened` presents a closed cluster state (a `World`) as an open one.
+//!
+//! An [`AcksGoal`] is something that a search can look for, such as the loss of a record, and that
+//! depends on the producers' `acks` settings. `closed!` defines it with `to_open`, which returns
+//! the open `Property` of the same name.
 
 use super::property::Kind;
 use super::view::Opened;
@@ -50,11 +54,16 @@ impl AcksGoal {
         self.to_open().sentence()
     }
 
+    /// Whether a search checks this goal if its producers use these `acks` settings.
     pub fn applies_to(self, acks: &[Acks]) -> bool {
+        // The open property decides by a search's bounds. The ELR is on in these, so that only the
+        // `acks` settings matter.
         let bounds = Bounds { acks: acks.to_vec(), elr: Elr::On, ..Bounds::NOTHING };
         matches!(self.to_open().checked(), Checked::If(applies) if applies(&bounds))
     }
 
+    /// Whether this state shows what the goal looks for. Leaders have appended `appended` records
+    /// so far, for producers with these `acks` settings.
     pub fn is_hit<W: World>(self, world: &W, appended: u8, acks: &[Acks]) -> bool {
         let mut world = Opened::new(world);
         world.acks = acks;
@@ -67,10 +76,13 @@ impl AcksGoal {
     }
 }
 
+/// The offset and value of a committed record that the protocol has lost, although no failure
+/// destroyed its last copy.
 pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
     today::given_up(&Opened::new(world))
 }
 
+/// Tracks the records that are appended along a trace, and which of them a leader lacks.
 #[derive(Clone, Debug, Default)]
 pub struct Appended(today::Appended);
 

@@ -117,12 +117,17 @@ impl crate::Action {
 }
 
 impl Action {
+    /// The election by logs, in which the controller compares the replicas' logs to choose a
+    /// leader.
     pub const RECOVER: Self = Self::Tick { broker: CONTROLLER };
 
+    /// The names of the closed kinds of action, with which the open list begins.
     pub const KINDS: [&'static str; 33] = *crate::Action::KINDS.first_chunk().unwrap();
 
+    /// The index of this action's kind in [`Self::KINDS`].
     pub fn kind_index(&self) -> usize {
         match *self {
+            // `to_open` would turn `RECOVER` into `ElectByLogs`, which is no closed kind.
             Self::Tick { broker } => crate::Action::Tick { broker }.kind_index(),
             _ => self.to_open().kind_index(),
         }

@@ -120,10 +120,35 @@ impl<Label: Clone, T: Released> Released for (Label, T) {
 ///
 /// A field is cloned, or converted if it is marked `as open`. Any other mark names a module with
 /// its own `to_open` and `from_open`. After `else`, a struct gives a value to each field that only
-/// the open type has, and an enum pairs the variants whose names differ.
+/// the open type has. For example:
+///
+/// ```text
+/// pub struct ControllerView for crate::ControllerView {
+///     image: Image as open,
+///     last_broker_epoch: u8,
+/// } else {
+///     dispute: None,
+/// }
+/// ```
+///
+/// This defines a struct with the two public fields. Its `from_open` leaves out `dispute`, and its
+/// `to_open` returns:
+///
+/// ```text
+/// crate::ControllerView {
+///     image: self.image.to_open(),
+///     last_broker_epoch: self.last_broker_epoch.clone(),
+///     dispute: None,
+/// }
+/// ```
+///
+/// An enum converts each variant to the one of the same name. The fields of a tuple variant are
+/// given names, as in `Broker(broker: BrokerView as open)`, which only the conversions use. After
+/// `else`, `RECOVER => ElectByLogs` pairs the closed constant `RECOVER` with an open variant.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! closed {
+    // A struct.
     (
         $(#[$meta:meta])*
         pub struct $name:ident for $open:ty {
@@ -152,6 +177,8 @@ macro_rules! closed {
             }
         }
     };
+
+    // An enum. Each variant has named fields, or tuple fields, or none.
     (
         $(#[$meta:meta])*
         pub enum $name:ident for $open:ty {
@@ -194,12 +221,19 @@ macro_rules! closed {
             }
         }
     };
+
+    // The rules above use these to convert one field, according to its mark. The direction is
+    // `to_open` or `from_open`.
     (@$direction:ident $value:expr) => { Clone::clone($value) };
     (@$direction:ident $value:expr, open) => { $crate::compat::Released::$direction($value) };
     (@$direction:ident $value:expr, $module:ident) => { $module::$direction($value) };
 }
 
 /// Defines a closed enum without fields, and a table of its ids and sentences.
+///
+/// `closed_table! { Progress for today::Progress, PROGRESS; CanSettle, }` defines
+/// `enum Progress { CanSettle }` with its conversions, and the constant `PROGRESS`. That has a row
+/// `(variant, id, sentence)` for each variant, with the texts of the open type.
 macro_rules! closed_table {
     ($name:ident for $open:ty, $table:ident; $($variant:ident,)*) => {
         $crate::closed! {
@@ -230,6 +264,9 @@ macro_rules! closed_table {
 pub(super) use closed_table;
 
 /// Gives a closed type the methods of its open type that take and return no closed type.
+///
+/// `same_methods! { BrokerView: fn leads() -> Option<u8>; }` defines, on the closed `BrokerView`,
+/// `pub fn leads(&self) -> Option<u8> { self.to_open().leads() }`.
 macro_rules! same_methods {
     ($name:ident: $(fn $method:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {
         impl $name {$(

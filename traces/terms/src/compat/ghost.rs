@@ -19,15 +19,24 @@ pub use crate::ghost::Sequences;
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Ghost {
+    // Doc comments would change the JSON schema of this type, so these are plain comments.
+    //
+    // For each offset, the first value that was committed there. A value identifies a record.
     pub committed: Vec<Option<u8>>,
+    // For each offset, the min ISR when its value was committed.
     pub floors: Vec<u8>,
     /// For each offset, the first value that a live broker exposed. A committed value is cleared
     /// when its last copy is destroyed.
     pub read: Vec<Option<u8>>,
+    // For each offset, a bit mask of the brokers that lost the record in a power loss.
     pub lost: Vec<u8>,
+    // Leaders have deleted the records below this offset.
     pub deleted: u8,
+    // For each value, a bit mask of the brokers that held it while its produce was delayed.
     pub held: Vec<u8>,
+    // There has been an unclean election.
     pub unclean: bool,
+    // Each of these flags says that some step has violated a property.
     pub read_differs: bool,
     pub leader_hw_fell: bool,
     pub dishonest: bool,
@@ -41,14 +50,26 @@ impl Released for Ghost {
     type Open = crate::Ghost;
 
     fn to_open(&self) -> crate::Ghost {
-        let committed = |offset: usize| self.committed.get(offset).copied().flatten();
-        let reads = || self.read.iter().enumerate();
+        let committed_at = |offset: usize| self.committed.get(offset).copied().flatten();
 
-        // A committed value survives as long as the closed `read` still has it.
-        let mut surviving: Vec<_> =
-            reads().map(|(offset, read)| committed(offset).and(*read)).collect();
+        // Split the closed `read` into the two open lists.
+        let mut read = Vec::new();
+        let mut surviving = Vec::new();
+        for (offset, &closed_read) in self.read.iter().enumerate() {
+            let (first_read, surviving_value) = match (committed_at(offset), closed_read) {
+                // Only a committed value counts as surviving.
+                (None, value) => (value, None),
+                (Some(_), Some(value)) => (Some(value), Some(value)),
+                // The closed state has cleared this value, because its last copy was destroyed.
+                (Some(committed), None) => (Some(committed), None),
+            };
+            read.push(first_read);
+            surviving.push(surviving_value);
+        }
+        // The open list has entries only up to the last committed offset.
         surviving.truncate(self.committed.len());
 
+        // The fields that the release lacked get the values with which a run starts.
         let mut open = crate::Ghost {
             committed: self.committed.clone(),
             latest: Vec::new(),
@@ -56,7 +77,7 @@ impl Released for Ghost {
             unclean_epoch: 0,
             exemptions: 0,
             floors: self.floors.clone(),
-            read: reads().map(|(offset, read)| read.or(committed(offset))).collect(),
+            read,
             surviving,
             acknowledged: None,
             lost: self.lost.clone(),
@@ -73,7 +94,9 @@ impl Released for Ghost {
             choice: None,
         };
 
-        // In the release, a partition's first loss excused every record.
+        // A run is outside the claim after an unclean election, or once min ISR brokers have lost
+        // the same record. The release then checked no record any more, whereas the open state
+        // lists the records that are *excused* from the checks. So excuse those of every epoch.
         if open.outside_claim() {
             open.excuse_before(u8::MAX);
         }
@@ -81,6 +104,7 @@ impl Released for Ghost {
     }
 
     fn from_open(open: &crate::Ghost) -> Self {
+        // At a committed offset, the closed `read` has the value only while a copy survives.
         let mut read = open.read.clone();
         for ((read, surviving), committed) in
             read.iter_mut().zip(&open.surviving).zip(&open.committed)
@@ -89,6 +113,7 @@ impl Released for Ghost {
                 *read = *surviving;
             }
         }
+
         Self {
             committed: open.committed.clone(),
             floors: open.floors.clone(),
@@ -134,6 +159,7 @@ impl Ghost {
         crate::Ghost::is_affected_by(&before, &after, action.to_open(), responses)
     }
 
+    /// Returns the ghost state after a step, or `None` if it is unchanged.
     pub fn after<W: World>(
         &self,
         before: &W,
@@ -143,6 +169,8 @@ impl Ghost {
     ) -> Option<Self> {
         let [before, after] = [before, after].map(Opened::new);
         let next = self.to_open().after(&before, &after, action.to_open(), responses)?;
+
+        // The step may have changed only fields that the closed state lacks.
         Some(released(&next)).filter(|next| next != self)
     }
 }

@@ -1,4 +1,5 @@
-//! The closed progress properties.
+//! The closed progress properties. Each says that some goal state, such as a full ISR with equal
+//! logs, can be reached or will be reached.
 //!
 //! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
 //! compile. The *open* type of the same name can grow, and does the work. `today` is the module
@@ -23,8 +24,11 @@ impl Progress {
         self.to_open().requirement()
     }
 
+    /// The kinds of action that may be used to reach a goal state. These are the open property's
+    /// kinds, without those that the release did not have.
     pub fn action_kinds(self) -> &'static [&'static str] {
-        static KINDS: LazyLock<[Vec<&str>; 3]> = LazyLock::new(|| {
+        // The released signature returns a static slice, so each property's list is kept here.
+        static KINDS: LazyLock<[Vec<&str>; PROGRESS.len()]> = LazyLock::new(|| {
             PROGRESS.map(|(progress, ..)| {
                 let mut kinds = progress.to_open().action_kinds().to_vec();
                 kinds.retain(|kind| Action::KINDS.contains(kind));

@@ -65,7 +65,10 @@ impl Property {
         self.check_opened(&Opened::new(world))
     }
 
-    /// In the release, these properties ended at a partition's first loss.
+    /// Returns why the property is violated, or `None` if it holds.
+    ///
+    /// Some properties are promised only within the claim. The release stopped checking those once
+    /// a run was outside it, whereas an open property leaves out only the affected records.
     fn check_opened(self, world: &impl crate::World) -> Option<Reason> {
         if self.within_claim_only() && world.ghost().outside_claim() {
             return None;

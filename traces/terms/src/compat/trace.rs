@@ -1,5 +1,9 @@
-//! The closed trace, which has formats 1 and 2. A trace of format 3 loses its last known ELR, and
-//! one of format 4 is refused.
+//! The closed trace. A *trace* is one run of the model: a header, the initial state, and the steps.
+//!
+//! The header has the version of the file format, and a *fingerprint*, which is a hash of the whole
+//! file. A closed trace can express formats 1 and 2 (`RECOVERY_VERSION`). Format 3
+//! (`LAST_KNOWN_ELR_VERSION`) adds the controller's last known ELR, which the conversion drops. A
+//! file of a later format is refused.
 //!
 //! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
 //! compile. The *open* type of the same name can grow, and does the work. `to_open` and `released`

@@ -4,6 +4,10 @@
 //! compile. The *open* type of the same name can grow, and does the work. `to_open` and `released`
 //! convert between the two. A *world* is the state of the whole cluster, and its *ghost* state
 //! holds the history variables.
+//!
+//! `closed!` defines a type together with its conversions. `as open` marks a field that is
+//! converted too, and `else` gives values to the fields that only the open type has.
+//! `same_methods!` forwards methods to the open type.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -111,12 +115,15 @@ pub trait World {
     fn hw(&self, broker: Node) -> u8 {
         self.broker(broker).hw
     }
+    /// Whether the partition must return to a full ISR after any failures.
     fn always_recovers(&self) -> bool {
         false
     }
     fn readable(&self, broker: Node) -> u8 {
         self.hw(broker)
     }
+    /// The latest offset that a leader reports to ListOffsets, once its high watermark has reached
+    /// the start of its epoch (KIP-207).
     fn told_end(&self, broker: Node) -> Option<u8> {
         match self.broker(broker).role {
             Role::Leader { epoch_start, .. } if self.hw(broker) >= epoch_start => {
@@ -125,6 +132,8 @@ pub trait World {
             _ => None,
         }
     }
+    /// The offset up to which a group coordinator loads a leader's log, once all of it is
+    /// committed.
     fn loaded(&self, broker: Node) -> Option<u8> {
         let hw = self.hw(broker);
         (self.leads(broker).is_some() && usize::from(hw) == self.log(broker).len()).then_some(hw)
@@ -135,6 +144,7 @@ pub trait World {
     fn nodes(&self) -> std::ops::RangeInclusive<Node> {
         1..=self.brokers()
     }
+    /// Whether the broker's registered incarnation is running or was shut down cleanly.
     fn is_intact(&self, broker: Node) -> bool {
         let BrokerView { life, broker_epoch, .. } = *self.broker(broker);
         let registered = self.controller().image.registered(broker).epoch;
@@ -160,7 +170,10 @@ pub(super) struct Opened<'a, W> {
     brokers: Vec<crate::BrokerView>,
     controller: crate::ControllerView,
     ghost: crate::Ghost,
+    /// The `acks` settings that producers may use. A closed world does not know them, so they are
+    /// acks=all unless the caller sets them.
     pub(super) acks: &'a [Acks],
+    /// How many records leaders have appended. It is 0 unless the caller sets it.
     pub(super) appended: u8,
 }
 
@@ -171,14 +184,6 @@ impl<'a, W: World> Opened<'a, W> {
         let ghost = world.ghost().to_open();
         Self { world, brokers, controller, ghost, acks: &[Acks::All], appended: 0 }
     }
-}
-
-macro_rules! forward {
-    ($($method:ident($($broker:ident)?) -> $result:ty;)*) => {$(
-        fn $method(&self $(, $broker: Node)?) -> $result {
-            self.world.$method($($broker)?)
-        }
-    )*};
 }
 
 impl<W: World> crate::World for Opened<'_, W> {
@@ -202,21 +207,62 @@ impl<W: World> crate::World for Opened<'_, W> {
         self.appended
     }
 
-    forward! {
-        brokers() -> Node;
-        policy() -> Policy;
-        is_up(broker) -> bool;
-        log(broker) -> &[Record];
-        hw(broker) -> u8;
-        always_recovers() -> bool;
-        readable(broker) -> u8;
-        told_end(broker) -> Option<u8>;
-        loaded(broker) -> Option<u8>;
-        leads(broker) -> Option<u8>;
-        nodes() -> std::ops::RangeInclusive<Node>;
-        is_intact(broker) -> bool;
-        leads_now(broker) -> bool;
-        min_isr() -> u8;
+    // The closed world may have overridden the methods below, so it answers them itself.
+
+    fn brokers(&self) -> Node {
+        self.world.brokers()
+    }
+
+    fn policy(&self) -> Policy {
+        self.world.policy()
+    }
+
+    fn is_up(&self, broker: Node) -> bool {
+        self.world.is_up(broker)
+    }
+
+    fn log(&self, broker: Node) -> &[Record] {
+        self.world.log(broker)
+    }
+
+    fn hw(&self, broker: Node) -> u8 {
+        self.world.hw(broker)
+    }
+
+    fn always_recovers(&self) -> bool {
+        self.world.always_recovers()
+    }
+
+    fn readable(&self, broker: Node) -> u8 {
+        self.world.readable(broker)
+    }
+
+    fn told_end(&self, broker: Node) -> Option<u8> {
+        self.world.told_end(broker)
+    }
+
+    fn loaded(&self, broker: Node) -> Option<u8> {
+        self.world.loaded(broker)
+    }
+
+    fn leads(&self, broker: Node) -> Option<u8> {
+        self.world.leads(broker)
+    }
+
+    fn nodes(&self) -> std::ops::RangeInclusive<Node> {
+        self.world.nodes()
+    }
+
+    fn is_intact(&self, broker: Node) -> bool {
+        self.world.is_intact(broker)
+    }
+
+    fn leads_now(&self, broker: Node) -> bool {
+        self.world.leads_now(broker)
+    }
+
+    fn min_isr(&self) -> u8 {
+        self.world.min_isr()
     }
 }
 

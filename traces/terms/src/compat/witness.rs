@@ -11,6 +11,7 @@ use super::view::Opened;
 use super::{Action, ClientResponse, Envelope, Released as _, World};
 use crate::witness as today;
 
+/// One step, with the states before and after it, and what it sent to nodes and to producers.
 pub struct Transition<'a, W> {
     pub before: &'a W,
     pub action: &'a Action,
@@ -39,9 +40,12 @@ impl Witness {
         self.to_open().occurs_in(&step)
     }
 
+    /// Whether the witness depends only on the state after a step.
     pub const fn is_of_state(self) -> bool {
-        // The open table only grows at its end.
-        today::WITNESSES[self as usize].0.is_of_state()
+        // `to_open` is no `const fn`. The open table only grows at its end, so it has the open
+        // witness at the same index.
+        let (open, ..) = today::WITNESSES[self as usize];
+        open.is_of_state()
     }
 
     pub fn holds_in<W: World>(self, state: &W) -> bool {

@@ -37,11 +37,15 @@ fn search(protocol: Protocol, limits: &Limits) -> Report {
 fn main() {
     let replace = |rules: &mut Rules| rules.joins = Arc::new(joins_within_one);
     let own = || Protocol::klog().with_own("joins-within-one", replace);
+
+    // Search with the correct rules, then with the custom rule but at most 50 states, and then with
+    // the custom rule and no such limit.
     let everything = Limits::default();
     search(Protocol::plain(), &everything);
     search(own(), &Limits { states: Some(50), ..everything.clone() });
     let report = search(own(), &everything);
 
+    // A row of the report is one property, and `told` has the path that violates it.
     let lost = report.violated().find(|row| row.id == "committed-survives");
     let path = lost.and_then(|row| row.told.as_ref()).expect("the rule loses a record");
     print!("\nThe shortest path that loses a committed record:\n\n{}", text::path(path));

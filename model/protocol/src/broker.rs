@@ -499,6 +499,7 @@ mod tests {
     use std::borrow::Cow;
     use std::sync::Arc;
 
+    use klog_terms::action::CONTROLLER;
     use klog_terms::bounds::Bounds;
     use klog_terms::view::{Outcome, Proposal, Role};
     use klog_terms::{Acks, BrokerView, Message, Record};
@@ -509,6 +510,10 @@ mod tests {
     use crate::node::{Event, NodeActor, NodeState, id};
     use crate::rules::{BrokerFacts, Rules};
 
+    /// The node after the last broker.
+    const CLIENT: u8 = 4;
+
+    /// Broker 1, which leads three replicas in epoch 0, with min ISR 2.
     fn leader_of_three() -> (NodeActor, NodeState) {
         let bounds = Bounds { brokers: 3, min_isr: 2, ..Bounds::NOTHING };
         let actor = NodeActor::new(Rules::correct(), &bounds);
@@ -544,8 +549,10 @@ mod tests {
     fn stale_metadata_changes_nothing() {
         let (actor, mut state) = leader_of_three();
         let image = super::controller::initial(&actor).image;
+
+        // Both followers lag behind a new record, so the leader proposes to remove them.
         let produce = Event::Produce { to: 1, acks: Acks::All, value: 1 };
-        react(&actor, &mut state, 4, produce);
+        react(&actor, &mut state, CLIENT, produce);
         react(&actor, &mut state, 1, Event::LagCheck);
         let accepted = |of, isr: Vec<u8>| {
             Event::Peer(Arc::new(Message::AlterPartitionAnswer {
@@ -557,16 +564,20 @@ mod tests {
                 isr,
             }))
         };
-        react(&actor, &mut state, 0, accepted(0, vec![1]));
+
+        // Responses bring the leader to partition epochs 1 and 2, and it then proposes broker 3.
+        react(&actor, &mut state, CONTROLLER, accepted(0, vec![1]));
         react(&actor, &mut state, 2, fetch(0, 2));
-        react(&actor, &mut state, 0, accepted(1, vec![1, 2]));
+        react(&actor, &mut state, CONTROLLER, accepted(1, vec![1, 2]));
         react(&actor, &mut state, 3, fetch(0, 3));
         let before = broker(&state).clone();
         assert_eq!(before.partition_epoch, 2);
+
+        // The metadata of those two partition epochs arrives only now.
         for (partition_epoch, isr) in [(1, vec![1]), (2, vec![1, 2])] {
             let mut late = image.clone();
             (late.partition_epoch, late.isr) = (partition_epoch, isr);
-            react(&actor, &mut state, 0, Event::Metadata(late.into()));
+            react(&actor, &mut state, CONTROLLER, Event::Metadata(late.into()));
             assert_eq!(*broker(&state), before, "partition epoch {partition_epoch}");
         }
         let Role::Leader { pending, .. } = &broker(&state).role else { panic!("b1 leads") };
@@ -579,12 +590,12 @@ mod tests {
     fn a_cleared_proposal_holds_the_slot_until_its_response() {
         let (actor, mut state) = leader_of_three();
         let image = super::controller::initial(&actor).image;
-        react(&actor, &mut state, 4, Event::Produce { to: 1, acks: Acks::Leader, value: 1 });
+        react(&actor, &mut state, CLIENT, Event::Produce { to: 1, acks: Acks::Leader, value: 1 });
         react(&actor, &mut state, 1, Event::LagCheck);
         assert_eq!(broker(&state).proposed_at, Some((0, 0)));
         let mut settled = image;
         (settled.partition_epoch, settled.isr) = (1, vec![1, 2]);
-        react(&actor, &mut state, 0, Event::Metadata(settled.into()));
+        react(&actor, &mut state, CONTROLLER, Event::Metadata(settled.into()));
         react(&actor, &mut state, 1, Event::LagCheck);
         let Role::Leader { pending, .. } = &broker(&state).role else { panic!("b1 leads") };
         assert_eq!((pending, broker(&state).proposed_at), (&None, Some((0, 0))));

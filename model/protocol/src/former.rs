@@ -126,6 +126,7 @@ impl Protocol {
         let named = named.unwrap_or_else(Self::plain).named(name);
         let is_before_v3 = named.rule_set().metadata < V3 || trace.lacks_latest_rules();
 
+        // Its faults are those that the header lists, and those that older programs left out.
         let listed = trace.header.faults.iter().map(|fault| Fault::by_name(fault));
         let faults = listed.collect::<Option<_>>()?;
         let protocol = Self { faults, ..named }.with_faults(Self::implied_by(trace));

@@ -117,6 +117,8 @@ impl Protocol {
 
     /// The model that release 0.4 had of a version that has been corrected since.
     fn former(name: &str) -> Option<Self> {
+        // The versions before `KAFKA` have been corrected. Each has its own faults, and those of
+        // all later versions.
         let mut corrected = LADDER.iter().take_while(|(version, ..)| *version != KAFKA);
         let step = corrected.position(|(version, ..)| *version == name)?;
         let mut faults: Vec<_> =

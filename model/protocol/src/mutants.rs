@@ -116,7 +116,28 @@ impl Mutations {
     }
 }
 
-/// Generates the [`Mutations`] of one entry in the list of rules.
+/// Generates the [`Mutations`] of one entry in the list of rules. For the entry
+///
+/// ```text
+/// may_delete: fn(to: u8, hw: u8; BrokerFacts) -> bool = leader::may_delete
+/// ```
+///
+/// the central function is:
+///
+/// ```text
+/// fn mutated(mutation: usize, to: u8, hw: u8) -> bool {
+///     let mut selector = Selector::new(mutation);
+///     if let Some(result) = selector.instead(&to) { return result; }
+///     if let Some(result) = selector.instead(&hw) { return result; }
+///     let to = selector.change(to);
+///     let hw = selector.change(hw);
+///     selector.change(leader::may_delete(to, hw))
+/// }
+/// ```
+///
+/// `install` puts that function in the place of `rules.may_delete`, and ignores the arguments whose
+/// types follow the semicolon. `equivalent` compares it with the correct function, in nested loops
+/// over a few small values of each argument.
 macro_rules! mutants_of {
     ($rule:ident: fn($($arg:ident: $kind:ty),*; $($more:ty),*) -> $result:ty = $correct:path) => {{
         use $crate::mutants::operators::{Mutate, Selector, for_small};

@@ -12,6 +12,7 @@ use klog_terms::action::Node;
 pub const MAX_BROKERS: Node = 5;
 /// The largest number of nodes: the controller and the brokers.
 pub const NODES: usize = MAX_BROKERS as usize + 1;
+/// The number of orders of the four brokers after broker 1.
 pub const ORDERS: usize = 24;
 
 /// Each node's position in each order. A cluster of n brokers uses the first (n - 1)! orders.

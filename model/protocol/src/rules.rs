@@ -83,7 +83,18 @@ pub struct RuleInfo {
     pub function: &'static str,
 }
 
-/// Generates [`Rules`] from one table, along with its methods, names, docs and mutants.
+/// Generates [`Rules`] from one table, along with its methods, names, docs and mutants. The row
+///
+/// ```text
+/// advanced_hw alias raised: fn(hw: u8, candidate: u8; at: BrokerFacts) -> u8 = isr::advanced_hw,
+/// ```
+///
+/// generates:
+///
+/// - the field `advanced_hw: Arc<dyn Fn(u8, u8, BrokerFacts) -> u8>`, and a method that calls it;
+/// - its correct value, `Arc::new(|hw, candidate, _| isr::advanced_hw(hw, candidate))`;
+/// - a [`RuleInfo`] with the name `advanced_hw` and the alias `raised`;
+/// - the rule's *mutants*, each of which makes one small change to an argument or to the result.
 ///
 /// The arguments after a semicolon are facts that are at hand where the rule is decided, but that
 /// the correct function does not need. Only a replacement receives them. A rule has neither

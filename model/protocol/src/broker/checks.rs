@@ -20,6 +20,7 @@ pub(super) fn grounds_against(
     broker: &BrokerView,
     response: &FetchResponse<'_>,
 ) -> Option<Grounds> {
+    // Nobody objects unless the controller can act on it, by comparing the replicas' logs.
     let checks = broker.checks.filter(|_| are_heard(actor))?;
 
     // Rule W2: a follower does not adopt a log start that no deletion explains.
@@ -30,6 +31,7 @@ pub(super) fn grounds_against(
     }
 
     // Rule W1: it keeps its committed records, unless an unclean election came after them.
+    // `defends_from` is the first leader epoch whose records no such election can have given up.
     let diverging = response.diverging.filter(|_| response.error == 0)?;
     let last_committed = broker.hw.checked_sub(1).filter(|last| *last >= broker.log_start)?;
     let epoch = broker.epochs.iter().rfind(|entry| entry.offset <= last_committed)?.epoch;

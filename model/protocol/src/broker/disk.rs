@@ -17,6 +17,7 @@ pub(super) fn take_snapshot(broker: &mut BrokerView) {
 
 /// Lists where the log can end after its disk has gone back. A new disk ends at 0.
 pub fn rollbacks(broker: &BrokerView) -> impl Iterator<Item = u8> + use<> {
+    // A snapshot may be restored whole. Without one, the log must lose at least one record.
     let ends = match &broker.snapshot {
         Some(snapshot) => snapshot.log_start..snapshot.log.len() as u8 + 1,
         None => broker.log_start..leo(broker),

@@ -25,6 +25,8 @@ pub use objection_counts as sustains;
 pub fn checks_of(image: &Image, broker: Node) -> Option<Checks> {
     let history = image.history?;
     let mut checks = Checks::default();
+    // The broker keeps its committed records of this leader epoch and later, whatever its leader
+    // says. Earlier ones may have been given up by the unclean election.
     checks.defends_from = Some(if image.is_candidate(broker) { 0 } else { history.unclean_epoch });
     checks.deletable = history.deletable;
     checks.had_records = history.had_records;
@@ -108,6 +110,8 @@ pub(super) fn winner(
     // Rule EP6: nobody is elected until the winner of an unclean election has its start recorded.
     let history = controller.image.history.filter(|history| !history.is_choice_pending)?;
 
+    // Collect what the controller knows. `Election::elects` then chooses the longest log that has
+    // the record in dispute, and that lacks nothing which another log must keep.
     let mut election = Election {
         deletable: history.deletable.map(usize::from),
         unclean_epoch: history.unclean_epoch.into(),
@@ -125,6 +129,7 @@ pub(super) fn winner(
         election.lacks = dispute.lacks.map(|record| (record.epoch.into(), record.offset.into()));
     }
 
+    // `logs` lacks the records that a later leader has lacked, and `reports` has the whole logs.
     let reported = |log: &Holding| {
         let report = report_of(reports, log.replica());
         let needs_operator = super::starts::count(actor, &controller.image, report).needs_operator;

@@ -97,6 +97,7 @@ fn named<const N: usize>(names: [&str; N]) -> Vec<String> {
     names.map(|name| format!("/{name}")).to_vec()
 }
 
+/// Implements [`Mutate`] for each of these number types, as in `numbers! { u8 usize }`.
 macro_rules! numbers {
     ($($kind:ident)*) => {$(
         impl Mutate for $kind {
@@ -165,6 +166,7 @@ impl Mutate for i16 {
     }
 
     fn small() -> Vec<Self> {
+        // Success, and Kafka's codes for the errors that the rules take or return.
         vec![0, 1, 3, 6, 19, 20, 41, 42, 55, 74, 75, 77, 95, 100, 107, 108]
     }
 }
@@ -325,6 +327,9 @@ impl<T: SmallLists> Mutate for Vec<T> {
 }
 
 /// Runs a block for every combination of small values of the variables.
+///
+/// `for_small!([hw: u8, leo: u8,] { .. })` is
+/// `for hw in u8::small() { for leo in u8::small() { .. } }`.
 macro_rules! for_small {
     ([] $body:block) => { $body };
     ([$name:ident: $kind:ty, $($rest:tt)*] $body:block) => {
@@ -336,7 +341,11 @@ macro_rules! for_small {
 
 pub(crate) use for_small;
 
-/// Mutates a struct field by field.
+/// Implements [`Mutate`] for a struct, field by field.
+///
+/// `fields! { EpochStart { epoch: u8, offset: u8, } }` gives it the three mutations of `epoch`, and
+/// then the three of `offset`, with names such as `.epoch/zero`. Its small values are all pairs of
+/// small numbers. Any functions after the fields are copied into the `impl`.
 macro_rules! fields {
     ($kind:ident $(<$life:lifetime>)? { $($field:ident: $of:ty,)* } $($more:tt)*) => {
         impl $(<$life>)? Mutate for $kind $(<$life>)? {
@@ -366,7 +375,10 @@ macro_rules! fields {
     };
 }
 
-/// Mutates an enum by replacing it with each listed value.
+/// Implements [`Mutate`] for an enum, whose mutations replace it with each listed value.
+///
+/// The entry `"fenced" = Self::Fenced` is the mutation `/fenced`, whose result is always
+/// `Self::Fenced`. The listed values are also the small ones.
 macro_rules! variants {
     ($kind:ident { $($name:literal = $value:expr,)* }) => {
         impl Mutate for $kind {
@@ -391,7 +403,8 @@ macro_rules! variants {
     };
 }
 
-/// A type that has small values but no mutations.
+/// Implements [`Mutate`] for a type that has small values but no mutations. In
+/// `unchanged! { &EpochEnd: vec![&epoch_end] }`, the list is what `small` returns.
 macro_rules! unchanged {
     ($kind:ty: $small:expr) => {
         impl Mutate for $kind {
@@ -458,14 +471,14 @@ variants! {
 variants! { Acks { "none" = Self::None, "leader" = Self::Leader, "all" = Self::All, } }
 variants! {
     Admission {
-        "append" = Self::Append, "refuse" = Self::Refuse(19),
-        "append-and-refuse" = Self::AppendAndRefuse(20),
+        "append" = Self::Append, "refuse" = Self::Refuse(NOT_ENOUGH_REPLICAS),
+        "append-and-refuse" = Self::AppendAndRefuse(NOT_ENOUGH_REPLICAS_AFTER_APPEND),
     }
 }
 variants! {
     FetchCheck {
         "good" = Self::Good, "diverging" = Self::Diverging(EpochStart { epoch: 0, offset: 0 }),
-        "out-of-range" = Self::OutOfRange, "refused" = Self::Refused(6),
+        "out-of-range" = Self::OutOfRange, "refused" = Self::Refused(NOT_LEADER_OR_FOLLOWER),
     }
 }
 variants! {

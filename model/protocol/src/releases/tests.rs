@@ -1,6 +1,13 @@
+//! Tests the table that says which releases of Kafka had which *fault*, or known bug.
+//!
+//! A row of `HISTORY` is a *span*: a fault, the release `since` which Kafka had it, and the release
+//! that `fixed` it. A fault without rows may have a *note* that says why. `covering` finds the
+//! modelled release that stands for a version number.
+
 use super::*;
 use crate::{FORMER_RULES, KAFKA_ALONE, LADDER};
 
+/// Whether the model of this version of Kafka has the fault.
 fn has(release: &str, fault: Fault) -> bool {
     covering(&numbers(release)).expect(release).protocol().faults.contains(&fault)
 }
@@ -35,6 +42,7 @@ fn every_row_starts_and_ends_at_a_listed_release() {
 #[test]
 fn a_release_says_so_exactly_if_it_changes_no_fault() {
     for pair in RELEASES.windows(2) {
+        // A description such as "as kafka-3.7" names a release with the same faults.
         let same = pair[1].about.strip_prefix("as ").and_then(by_name);
         assert_eq!(same.is_some(), pair[0].faults() == pair[1].faults(), "{pair:?}");
         assert!(same.is_none_or(|same| same.faults() == pair[1].faults()), "{pair:?}");
@@ -82,6 +90,7 @@ fn a_fault_begins_with_its_mechanism() {
 
 #[test]
 fn a_release_without_proposals_has_no_fault_in_their_rules() {
+    // These are the codes of the rules about AlterPartition requests, which came with Kafka 2.7.
     let of_proposals = |fault: &Fault| {
         let rule = fault.info().rule;
         rule.starts_with(['R', 'S', 'P', 'I']) || rule.starts_with("L1")
@@ -95,6 +104,8 @@ fn a_release_without_proposals_has_no_fault_in_their_rules() {
 
 #[test]
 fn kafka_4_keeps_the_faults_that_its_stored_traces_list() {
-    let listed = [LADDER[6].2, KAFKA_ALONE, KAFKA_RECOVERY, FORMER_RULES].concat();
+    // Stored traces list the faults that release 0.4 gave to `kafka-4.x`, in this order.
+    let (_, _, of_kafka_4) = *LADDER.iter().find(|(name, ..)| *name == KAFKA).unwrap();
+    let listed = [of_kafka_4, KAFKA_ALONE, KAFKA_RECOVERY, FORMER_RULES].concat();
     assert_eq!(Protocol::kafka().faults, listed);
 }

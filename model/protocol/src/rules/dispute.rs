@@ -34,7 +34,7 @@ pub struct ReportedLog {
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Election {
-    /// The leader that has lost its claim.
+    /// The leader that an objection has deposed.
     pub accused: Node,
     /// The epoch in which it led, unless it has restarted since.
     pub epoch: Option<i32>,
@@ -74,6 +74,7 @@ impl ReportedLog {
 
     /// Whether the log has the record of this epoch that ends at this offset, or may have had it.
     pub fn has(&self, (epoch, end): (i32, usize)) -> bool {
+        // Compare with a log of which only that last record is known.
         let mut epochs = vec![None; end - 1];
         epochs.push(Some(epoch));
         self.holding.continues(&self.holding.with_epochs(epochs))
@@ -97,6 +98,7 @@ impl Election {
     /// `log` continues `other`, or if what only `other` has is known to be given up.
     fn spares(&self, log: &ReportedLog, other: &ReportedLog) -> bool {
         // `log` starts above the offset that deletions explain, and `other` has records in between.
+        // The range is empty if it is unknown what may be deleted.
         let mut unexplained = self.deletable.unwrap_or(usize::MAX)..log.start;
         if unexplained.any(|offset| (other.start..other.holding.end()).contains(&offset)) {
             return false;
@@ -105,7 +107,7 @@ impl Election {
         let last_epoch = log.holding.last_epoch();
         let other_epoch = other.holding.last_epoch();
         // A log without records may end where the history before an unclean election did.
-        let is_reuse_unknown = self.reused.and(self.deletable).is_none();
+        let is_reuse_unknown = self.reused.is_none() || self.deletable.is_none();
         if self.has_forked && is_reuse_unknown && last_epoch.is_none() && other_epoch.is_some() {
             return false;
         }

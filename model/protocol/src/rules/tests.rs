@@ -1,4 +1,7 @@
 //! Compares the rules with naive reference versions, on every small input.
+//!
+//! A *rule* is a function that makes one decision of the protocol. An `EpochStart` is a leader
+//! epoch with its first offset in the epoch cache, and with its end offset in a look-up's result.
 
 use klog_terms::view::{BrokerState, Outcome};
 
@@ -215,62 +218,143 @@ fn a_follower_joins_only_if_complete_active_and_in_its_current_broker_epoch() {
     }
 }
 
+/// The pairs of numbers below 4.
+fn small_pairs() -> impl Iterator<Item = (u8, u8)> {
+    (0..4).flat_map(|one| (0..4).map(move |other| (one, other)))
+}
+
 #[test]
 fn the_small_rules_at_every_small_value() {
-    for (a, b) in (0..4_u8).flat_map(|a| (0..4_u8).map(move |b| (a, b))) {
-        let fenced = if a < b { Some(74) } else { (a > b).then_some(75) };
-        assert_eq!(fence(a, Some(b)), fenced);
-        assert_eq!(fence(a, None), Some(75));
-        let rejected = Admission::Refuse(19);
-        assert_eq!(admits(usize::from(a), b), if a < b { rejected } else { Admission::Append });
-        assert!((0..4).all(|maximal| hw_may_move(usize::from(a), maximal, b) == (a >= b)));
-        assert_eq!((advanced_hw(a, b), hw_at_start(a, b), readable(a, b)), (a.max(b), a, a));
-        assert_eq!((overwrites_isr(a, b), is_stale_broker_epoch(a, b)), (a > b, a < b));
+    assert_epoch_rules();
+    assert_produce_rules();
+    assert_watermark_rules();
+    assert_lag_rules();
+    assert_registration_rules();
+    assert_proposal_rules();
+}
 
-        let waiting = DelayedProduce { offset: a, value: 1, epoch: 2 };
-        assert_eq!(can_complete(waiting, Some(2), b), a < b);
-        assert!(!can_complete(waiting, Some(1), b) && !can_complete(waiting, None, b));
-        assert_eq!(is_clean(Some(a), b), a == b);
-        assert_eq!(completion_error(usize::from(a), b), if a >= b { 0 } else { 20 });
-        assert_eq!((truncation_on_following(a, b), hw_at_restart(a, b)), (a, a.min(b)));
+fn assert_epoch_rules() {
+    for (theirs, mine) in small_pairs() {
+        let error = if theirs < mine {
+            Some(FENCED_LEADER_EPOCH)
+        } else {
+            (theirs > mine).then_some(UNKNOWN_LEADER_EPOCH)
+        };
+        assert_eq!(fence(theirs, Some(mine)), error);
+        assert_eq!(fence(theirs, None), Some(UNKNOWN_LEADER_EPOCH));
+        assert_eq!(overwrites_isr(theirs, mine), theirs > mine);
+        assert_eq!(is_stale_broker_epoch(theirs, mine), theirs < mine);
+        assert_eq!(is_clean(Some(theirs), mine), theirs == mine);
+    }
+    assert!(!is_clean(None, 1));
 
-        assert_eq!(shows_caught_up(a, b, None), a >= b);
-        assert!((0..4).all(|then| shows_caught_up(a, b, Some(then)) == (a >= b || a >= then)));
-        let heard = |caught_up| Some(FetchRecency { caught_up, previous: None });
-        assert_eq!(caught_up(Some(a), b, None), a == b);
-        assert_eq!(caught_up(Some(a), b, heard(false)), a == b);
-        assert!(caught_up(Some(a), b, heard(true)) && caught_up(None, b, heard(true)));
-        assert!(!caught_up(None, b, None) && !recent_after_setback(true));
-        for leo in 0..4 {
-            let hw = follower_hw(a, b, leo);
-            assert!(hw >= a && (hw == a || hw <= leo && hw <= b));
+    // A follower appends up to the first record of a newer epoch than its own.
+    let records: Vec<Record> = vec![(1, 1).into(), (3, 2).into(), (2, 3).into()];
+    assert_eq!([0, 1, 2, 3].map(|epoch| records_to_append(&records, epoch)), [0, 1, 1, 3]);
+
+    // A response counts only for the follower's own epoch and LEO.
+    let of = |epoch, offset| EpochStart { epoch, offset };
+    assert!(response_is_current(of(1, 2), of(1, 2)));
+    assert!(!response_is_current(of(0, 2), of(1, 2)) && !response_is_current(of(1, 1), of(1, 2)));
+}
+
+fn assert_produce_rules() {
+    for (members, min_isr) in small_pairs() {
+        let (admission, error) = if members < min_isr {
+            (Admission::Refuse(NOT_ENOUGH_REPLICAS), NOT_ENOUGH_REPLICAS_AFTER_APPEND)
+        } else {
+            (Admission::Append, 0)
+        };
+        assert_eq!(admits(members.into(), min_isr), admission);
+        assert_eq!(completion_error(members.into(), min_isr), error);
+    }
+
+    // A delayed produce completes only in the leader epoch of its append.
+    for (offset, hw) in small_pairs() {
+        let waiting = DelayedProduce { offset, value: 1, epoch: 2 };
+        assert_eq!(can_complete(waiting, Some(2), hw), offset < hw);
+        assert!(!can_complete(waiting, Some(1), hw) && !can_complete(waiting, None, hw));
+    }
+}
+
+fn assert_watermark_rules() {
+    // Only the committed ISR counts towards min ISR, and not the maximal one.
+    for (members, min_isr) in small_pairs() {
+        for maximal in 0..4 {
+            assert_eq!(hw_may_move(members.into(), maximal, min_isr), members >= min_isr);
         }
     }
 
-    let records: Vec<Record> = vec![(1, 1).into(), (3, 2).into(), (2, 3).into()];
-    assert_eq!([0, 1, 2, 3].map(|epoch| records_to_append(&records, epoch)), [0, 1, 1, 3]);
-    assert!(!is_clean(None, 1));
-    assert!(version_is_current(1, 1) && version_is_current(2, 1) && !version_is_current(0, 1));
-    assert!(
-        member_epoch_is_current(None, 1)
-            && member_epoch_is_current(Some(1), 1)
-            && !member_epoch_is_current(Some(0), 1)
-    );
+    for (hw, leo) in small_pairs() {
+        assert_eq!(hw_at_start(hw, leo), hw);
+        assert_eq!(readable(hw, leo), hw);
+        assert_eq!(truncation_on_following(leo, hw), leo);
+        assert_eq!(hw_at_restart(hw, leo), hw.min(leo));
+    }
 
+    // No high watermark falls, and a follower's rises only as far as its LEO and the leader's.
+    for (own, offered) in small_pairs() {
+        assert_eq!(advanced_hw(own, offered), own.max(offered));
+        for leo in 0..4 {
+            let hw = follower_hw(own, offered, leo);
+            assert!(hw >= own && (hw == own || hw <= leo && hw <= offered));
+        }
+    }
+}
+
+fn assert_lag_rules() {
+    let heard = |caught_up| Some(FetchRecency { caught_up, previous: None });
+
+    for (offset, leader_leo) in small_pairs() {
+        // `then` is the leader's LEO at the follower's previous fetch.
+        assert_eq!(shows_caught_up(offset, leader_leo, None), offset >= leader_leo);
+        for then in 0..4 {
+            let expected = offset >= leader_leo || offset >= then;
+            assert_eq!(shows_caught_up(offset, leader_leo, Some(then)), expected);
+        }
+
+        // A follower is caught up if it is at the leader's LEO, or was recently.
+        assert_eq!(caught_up(Some(offset), leader_leo, None), offset == leader_leo);
+        assert_eq!(caught_up(Some(offset), leader_leo, heard(false)), offset == leader_leo);
+        assert!(caught_up(Some(offset), leader_leo, heard(true)));
+        assert!(caught_up(None, leader_leo, heard(true)));
+        assert!(!caught_up(None, leader_leo, None));
+    }
+    assert!(!recent_after_setback(true));
+}
+
+fn assert_registration_rules() {
     let states = [Session::Active, Session::ShuttingDown, Session::Fenced];
     assert_eq!(states.map(may_register), [false, false, true]);
     assert_eq!(states.map(may_elect_last_leader), [true, false, false]);
     assert_eq!(states.map(member_is_active), [true, false, false]);
+}
 
-    let statuses = [3, 42, 55, 74, 77, 95, 100, 107, 108, 41].map(status_after_error);
-    let [void, unknown, again] =
-        [ProposalStatus::Void, ProposalStatus::Unknown, ProposalStatus::Again];
-    let expected = [unknown, unknown, void, unknown, again, unknown, unknown, void, unknown, again];
-    assert_eq!(statuses, expected);
+fn assert_proposal_rules() {
+    // Kafka's error codes that the model's controller never sends.
+    const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+    const OPERATION_NOT_ATTEMPTED: i16 = 55;
+    const UNKNOWN_TOPIC_ID: i16 = 100;
 
-    let of = |epoch, offset| EpochStart { epoch, offset };
-    assert!(response_is_current(of(1, 2), of(1, 2)));
-    assert!(!response_is_current(of(0, 2), of(1, 2)) && !response_is_current(of(1, 1), of(1, 2)));
+    // The controller is at partition epoch 1, and the member is registered with broker epoch 1.
+    assert!(version_is_current(1, 1) && version_is_current(2, 1) && !version_is_current(0, 1));
+    assert!(member_epoch_is_current(None, 1) && member_epoch_is_current(Some(1), 1));
+    assert!(!member_epoch_is_current(Some(0), 1));
+
+    for (error, status) in [
+        (OPERATION_NOT_ATTEMPTED, ProposalStatus::Void),
+        (INELIGIBLE_REPLICA, ProposalStatus::Void),
+        (UNKNOWN_TOPIC_OR_PARTITION, ProposalStatus::Unknown),
+        (INVALID_REQUEST, ProposalStatus::Unknown),
+        (FENCED_LEADER_EPOCH, ProposalStatus::Unknown),
+        (INVALID_UPDATE_VERSION, ProposalStatus::Unknown),
+        (UNKNOWN_TOPIC_ID, ProposalStatus::Unknown),
+        (NEW_LEADER_ELECTED, ProposalStatus::Unknown),
+        (STALE_BROKER_EPOCH, ProposalStatus::Again),
+        (NOT_CONTROLLER, ProposalStatus::Again),
+    ] {
+        assert_eq!(status_after_error(error), status, "error {error}");
+    }
 
     let proposal = |isr: &[Node]| Proposal {
         isr: isr.iter().map(|n| (*n, None)).collect(),
@@ -279,6 +363,24 @@ fn the_small_rules_at_every_small_value() {
     assert_eq!(maximal_isr(&[1, 3], Some(&proposal(&[1, 2, 3]))), [1, 2, 3]);
     assert_eq!(maximal_isr(&[1, 3], Some(&proposal(&[1]))), [1, 3]);
     assert_eq!(maximal_isr(&[1, 3], None), [1, 3]);
+}
+
+#[test]
+fn the_error_codes_have_kafkas_numbers() {
+    for (code, number) in [
+        (NOT_ENOUGH_REPLICAS, 19),
+        (NOT_ENOUGH_REPLICAS_AFTER_APPEND, 20),
+        (NOT_CONTROLLER, 41),
+        (INVALID_REQUEST, 42),
+        (FENCED_LEADER_EPOCH, 74),
+        (UNKNOWN_LEADER_EPOCH, 75),
+        (STALE_BROKER_EPOCH, 77),
+        (INVALID_UPDATE_VERSION, 95),
+        (INELIGIBLE_REPLICA, 107),
+        (NEW_LEADER_ELECTED, 108),
+    ] {
+        assert_eq!(code, number);
+    }
 }
 
 #[test]
@@ -295,7 +397,18 @@ fn the_first_failing_check_of_a_proposal_gives_the_error() {
             members_are_active: fact(6),
             members_live: fact(7),
         };
-        let errors = [77, 41, 74, 42, 95, 42, 107, 107];
+
+        // The error for each fact above, in the same order.
+        let errors = [
+            STALE_BROKER_EPOCH,
+            NOT_CONTROLLER,
+            FENCED_LEADER_EPOCH,
+            INVALID_REQUEST,
+            INVALID_UPDATE_VERSION,
+            INVALID_REQUEST,
+            INELIGIBLE_REPLICA,
+            INELIGIBLE_REPLICA,
+        ];
         let first = (0..8).find(|n| !fact(*n)).map_or(0, |n| errors[usize::from(n)]);
         assert_eq!(validate_proposal(facts), first, "{facts:?}");
     }

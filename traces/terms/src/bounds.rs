@@ -286,9 +286,13 @@ pub enum Interleaving {
     Full,
 }
 
-/// Defines [`Budget`] from one row per kind: its variant, its field of [`Bounds`], and its label.
+/// Defines [`Budget`] from one row per kind.
+///
+/// The row `PowerLosses { field: power_losses, label: "power losses" }` defines the variant
+/// `Budget::PowerLosses`. For it, [`Bounds::budget`] returns `self.power_losses`, and
+/// [`Budget::label`] returns `"power losses"`.
 macro_rules! budgets {
-    ($($name:ident $field:ident $label:literal,)+) => {
+    ($($name:ident { field: $field:ident, label: $label:literal },)+) => {
         /// A kind of disruption. [`Bounds`] limits how often each kind may occur.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[expect(missing_docs, reason = "each is the field of that name")]
@@ -326,23 +330,23 @@ macro_rules! budgets {
 }
 
 budgets! {
-    Moves moves "moves",
-    Crashes crashes "crashes",
-    PowerLosses power_losses "power losses",
-    LagChecks lag_checks "lag checks",
-    Checkpoints checkpoints "checkpoints",
-    Fences fences "fences",
-    Shutdowns shutdowns "shutdowns",
-    Resets resets "resets",
-    MinIsrChanges min_isr_changes "min ISR changes",
-    Timeouts timeouts "timeouts",
-    ClockJumps clock_jumps "clock jumps",
-    ClockSetbacks clock_setbacks "clock setbacks",
-    Deletions deletions "deletions",
-    ControllerFailovers controller_failovers "controller failovers",
-    Flushes flushes "flushes",
-    Reassignments reassignments "reassignments",
-    Sends sends "sends",
+    Moves { field: moves, label: "moves" },
+    Crashes { field: crashes, label: "crashes" },
+    PowerLosses { field: power_losses, label: "power losses" },
+    LagChecks { field: lag_checks, label: "lag checks" },
+    Checkpoints { field: checkpoints, label: "checkpoints" },
+    Fences { field: fences, label: "fences" },
+    Shutdowns { field: shutdowns, label: "shutdowns" },
+    Resets { field: resets, label: "resets" },
+    MinIsrChanges { field: min_isr_changes, label: "min ISR changes" },
+    Timeouts { field: timeouts, label: "timeouts" },
+    ClockJumps { field: clock_jumps, label: "clock jumps" },
+    ClockSetbacks { field: clock_setbacks, label: "clock setbacks" },
+    Deletions { field: deletions, label: "deletions" },
+    ControllerFailovers { field: controller_failovers, label: "controller failovers" },
+    Flushes { field: flushes, label: "flushes" },
+    Reassignments { field: reassignments, label: "reassignments" },
+    Sends { field: sends, label: "sends" },
 }
 
 impl Budget {

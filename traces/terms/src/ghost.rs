@@ -656,6 +656,10 @@ mod tests {
     use crate::view::Role;
     use crate::view::{ClusterView, DelayedProduce};
 
+    // In `healthy()`, b1 (`brokers[0]`) leads b2 in epoch 1, with min ISR 2. Both have the
+    // committed values 1 and 2. The high watermark is 2 on b1, and 1 on b2.
+
+    /// An action that means nothing by itself, for tests of the change between two states.
     const STEP: Action = Action::Verdict { broker: 1 };
 
     #[test]
@@ -670,6 +674,7 @@ mod tests {
 
     #[test]
     fn the_first_value_at_an_offset_is_kept() {
+        // b1's high watermark rises from 0 to 2, which commits both records.
         let mut start = healthy();
         start.ghost = Ghost::default();
         let mut before = start.clone();
@@ -681,11 +686,13 @@ mod tests {
             (&world.ghost.read, &world.ghost.floors),
             (&vec![Some(1), Some(2)], &vec![2, 2])
         );
+
         let mut other = world.clone();
         other.brokers[1].log[0].value = 9;
         let ghost = world.ghost_after(&other, STEP, &[]);
         assert!(ghost.read_differs, "b2 shows another value at offset 0");
         assert_eq!(ghost.committed, [Some(1), Some(2)]);
+
         let mut fallen = world.clone();
         fallen.brokers[0].hw = 1;
         assert!(world.ghost_after(&fallen, STEP, &[]).leader_hw_fell);
@@ -799,6 +806,9 @@ mod tests {
 
     #[test]
     fn an_acknowledgement_is_honest_if_enough_brokers_have_held_the_record() {
+        const REQUEST_TIMED_OUT: i16 = 7;
+
+        // The produce of value 2 is delayed, and `held` has a bit for each broker that has held it.
         let waiting = |held: u8| {
             let mut world = healthy();
             world.brokers[0].waiting = vec![DelayedProduce { offset: 1, value: 2, epoch: 1 }];
@@ -816,8 +826,8 @@ mod tests {
             "one broker, and two are needed"
         );
         assert!(respond(&waiting(0b11), &response(0, Some(0))).dishonest, "not its own record");
-        assert!(!respond(&waiting(0b01), &response(7, Some(1))).dishonest);
-        assert!(respond(&waiting(0b11), &response(19, None)).refused_written);
+        assert!(!respond(&waiting(0b01), &response(REQUEST_TIMED_OUT, Some(1))).dishonest);
+        assert!(respond(&waiting(0b11), &response(NOT_ENOUGH_REPLICAS, None)).refused_written);
         let held = healthy().ghost_after(&waiting(0), STEP, &[]).held;
         assert_eq!(held, [0, 0b11], "both hold the delayed record");
     }
@@ -858,10 +868,13 @@ mod tests {
 
     #[test]
     fn only_an_allowed_election_of_last_resort_ends_the_claim() {
+        // There is no leader and no candidate, and b2 was the last leader.
         let mut before = healthy();
         let image = &mut before.controller.image;
         (image.leader, image.last_leader) = (None, Some(2));
         (image.isr, image.elr) = (Vec::new(), Vec::new());
+
+        // Whether the election of this broker counts as a permitted unclean one.
         let elected = |before: &ClusterView, leader: Node| {
             let mut after = before.clone();
             let image = &mut after.controller.image;
@@ -870,9 +883,13 @@ mod tests {
         };
         assert!(elected(&before, 2), "the last known leader (O2)");
         assert!(!elected(&before, 1), "unclean elections are forbidden, so the claim stands");
+
+        // b1 is eligible.
         before.controller.image.elr = vec![1];
         assert!(!elected(&before, 1), "out of the ELR is clean");
         assert!(!elected(&before, 2), "b1 could have led, so the claim stands");
+
+        // b2 is elected in the step in which b1 registers again.
         let mut after = before.clone();
         let image = &mut after.controller.image;
         (image.leader, image.isr, image.elr, image.leader_epoch) =

@@ -20,6 +20,8 @@ pub trait FromJson: Sized {
     fn from_json(value: Value) -> serde_json::Result<Self>;
 }
 
+/// Implements [`FromJson`] for each of these types. The functions are not generic, so they are
+/// compiled in this crate.
 macro_rules! from_json {
     ($($type:ty),*) => {$(
         impl FromJson for $type {
@@ -32,7 +34,8 @@ macro_rules! from_json {
 
 from_json!(Arc<Image>, BrokerView, ControllerView, Envelope);
 
-/// For `deserialize_with`.
+/// Parses a field with its precompiled parser, for `#[serde(deserialize_with = "...")]`. The caller
+/// compiles only the step that reads a JSON `Value`.
 pub fn parse<'de, D: Deserializer<'de>, T: FromJson>(input: D) -> Result<T, D::Error> {
     T::from_json(Value::deserialize(input)?).map_err(de::Error::custom)
 }

@@ -7,6 +7,11 @@
 use crate::action::{Acks, Action, Connection, Node};
 use crate::assignment::BrokerSet;
 
+/// Defines [`Known`] and [`ActionKind`] from one row for each variant of [`Action`].
+///
+/// The row `"crash" Crash { broker: Node }` defines `Known::Crash { broker: Node }` and
+/// `ActionKind::Crash`, whose name in a trace is `"crash"`. It also adds an arm for `Action::Crash`
+/// to both `of` functions. Those have no wildcard, so an action without a row does not compile.
 macro_rules! actions {
     ($($name:literal $kind:ident $({ $($field:ident: $of:ty),+ })?,)+) => {
         /// An [`Action`], with the same variants and fields.

@@ -7,7 +7,8 @@
 //! such as what was committed, and its *image* is the controller's metadata. A committed record is
 //! a pair of its offset and its value. *The guarantee*, or claim, covers a committed record until
 //! min ISR brokers lose their copy of it, or an unclean election gives it up. The record is then
-//! *excused*.
+//! *excused*. A disk is *wrong* if it has lost records without its broker knowing it. A replica
+//! that notices this in its leader *objects*, and the controller then deposes that leader.
 
 use std::fmt;
 
@@ -30,7 +31,20 @@ pub enum Checked {
     OnRequest,
 }
 
-/// Defines [`Property`] and [`Reason`] from one entry per property.
+/// Defines [`Property`] and [`Reason`] from one entry per property, such as:
+///
+/// ```text
+/// NoGaps {
+///     id: "no-gaps",
+///     sentence: "no leader appends an idempotent producer's batch without the one before it",
+///     within_claim_only: false,
+///     check: |world| { world.ghost().sequences.has_gap.then_some(Reason::Gap) },
+///     reasons: { Gap => "a leader appended a batch whose predecessor it lacks", },
+/// }
+/// ```
+///
+/// This defines `Property::NoGaps` and `Reason::Gap`, which is displayed as its message. Each other
+/// part becomes the arm for `NoGaps` in the method of [`Property`] that has the part's name.
 ///
 /// `check` takes a [`World`] and returns `Some(reason)` on a violation. `reasons` declares the
 /// variants of [`Reason`] that it returns, each with a message that formats all of its fields. The
@@ -769,6 +783,7 @@ impl Property {
 pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Reason)> {
     // The metadata has a history in every run in which a disk may be wrong.
     let has_history = world.controller().image.history.is_some();
+    // Only whether there has been a wrong disk matters, so the count is 0 or 1.
     let wrong_disks_so_far = has_history.then(|| u8::from(world.ghost().disks.is_any_wrong()));
     let applies = move |property: &Property| {
         let decided = wrong_disks_so_far.and_then(|count| property.applies_with(count));
@@ -812,7 +827,13 @@ mod tests {
     use crate::view::{ClusterView, Outcome, ProcessState, Proposal, Session};
     use crate::witness::Witness;
 
+    const NONE: [&str; 0] = [];
+
     /// The ids of the properties that a healthy cluster violates after this change.
+    ///
+    /// In that cluster, b1 (`brokers[0]`) leads b2 in epoch 1, with min ISR 2. Both have the
+    /// committed values 1 and 2, from epochs 0 and 1. The high watermark is 2 on b1, and 1 on b2.
+    /// `leader()` borrows b1's epoch, its ISR and its pending proposal.
     fn violated(change: impl FnOnce(&mut ClusterView)) -> Vec<&'static str> {
         let mut world = healthy();
         change(&mut world);
@@ -835,6 +856,9 @@ mod tests {
     #[test]
     fn each_log_property_detects_only_its_own_violation() {
         assert!(violated(|_| ()).is_empty());
+
+        // A leader reports its high watermark as the latest offset, but only once that has reached
+        // the start of its epoch.
         let begun_at_the_end = |w: &mut ClusterView| match &mut w.brokers[0].role {
             Role::Leader { epoch_start, .. } => *epoch_start = 2,
             _ => panic!("b1 leads"),
@@ -842,10 +866,16 @@ mod tests {
         let lags = |w: &mut ClusterView| w.brokers[0].hw = 1;
         assert_eq!(violated(lags), ["end-offset-kept"]);
         assert_eq!(
-            violated(|w| (lags(w), begun_at_the_end(w)).0),
-            [""; 0],
+            violated(|w| {
+                lags(w);
+                begun_at_the_end(w);
+            }),
+            NONE,
             "no offset is reported yet"
         );
+
+        // b1 lacks a committed record, and still leads in the current epoch. It is taken out of the
+        // ISR, so that `candidates-complete` does not apply to it.
         assert_eq!(
             violated(|w| {
                 w.controller.image.isr = vec![2];
@@ -858,6 +888,8 @@ mod tests {
             }),
             ["committed-survives"]
         );
+
+        // b2 has another value below both high watermarks.
         assert_eq!(
             violated(|w| {
                 w.brokers[1].log[0].value = 9;
@@ -868,34 +900,69 @@ mod tests {
         assert_eq!(violated(|w| w.ghost.read_differs = true), ["consistent-read"]);
         assert_eq!(violated(|w| w.ghost.leader_hw_fell = true), ["leader-hw-monotone"]);
         assert_eq!(violated(|w| w.brokers[1].hw = 3), ["hw-in-log"]);
+
+        // The epoch cache must be in order, and must agree with the log.
         assert_eq!(violated(|w| w.brokers[0].epochs[1].offset = 0), ["epochs-ordered"]);
         assert_eq!(violated(|w| w.brokers[1].epochs.truncate(1)), ["epochs-ordered"]);
         let begun_at = |offset| violated(|w| w.brokers[1].epochs.push((2, offset).into()));
-        assert_eq!(begun_at(2), [""; 0], "an epoch without records");
+        assert_eq!(begun_at(2), NONE, "an epoch without records");
         assert_eq!(begun_at(3), ["epochs-ordered"], "a start beyond the log end");
     }
 
     #[test]
     fn each_membership_and_produce_property_detects_only_its_own_violation() {
+        // b2 lacks a committed record. That matters only while it is in the ISR, and its registered
+        // incarnation is running or has stopped cleanly.
         let outside = |w: &mut ClusterView| w.controller.image.isr = vec![1];
         let short = |w: &mut ClusterView| {
             w.brokers[1].log.pop();
             w.brokers[1].epochs.pop();
         };
         assert_eq!(violated(short), ["candidates-complete"]);
-        assert_eq!(violated(|w| (short(w), outside(w)).0), [""; 0], "no member");
-        assert_eq!(violated(|w| (short(w), w.brokers[1].life = ProcessState::Crashed).0), [""; 0]);
-        assert_eq!(violated(|w| (short(w), w.brokers[1].broker_epoch = 3).0), [""; 0], "restarted");
-        let stopped = violated(|w| (short(w), w.brokers[1].life = ProcessState::Stopped).0);
+        assert_eq!(
+            violated(|w| {
+                short(w);
+                outside(w);
+            }),
+            NONE,
+            "no member"
+        );
+        assert_eq!(
+            violated(|w| {
+                short(w);
+                w.brokers[1].life = ProcessState::Crashed;
+            }),
+            NONE
+        );
+        assert_eq!(
+            violated(|w| {
+                short(w);
+                w.brokers[1].broker_epoch = 3;
+            }),
+            NONE,
+            "restarted"
+        );
+        let stopped = violated(|w| {
+            short(w);
+            w.brokers[1].life = ProcessState::Stopped;
+        });
         assert_eq!(stopped, ["candidates-complete"]);
         assert_eq!(violated(|w| w.ghost.dishonest = true), ["acknowledged-honestly"]);
         assert_eq!(violated(|w| w.ghost.epoch_shared = true), ["one-leader-per-epoch"]);
+
+        // Both brokers lead in epoch 1.
         let both = |w: &mut ClusterView| {
             w.brokers[1].role = w.brokers[0].role.clone();
             w.brokers[1].hw = 2;
         };
         assert_eq!(violated(both), ["one-leader-per-epoch"]);
-        assert_eq!(violated(|w| (both(w), w.brokers[1].life = ProcessState::Crashed).0), [""; 0]);
+        assert_eq!(
+            violated(|w| {
+                both(w);
+                w.brokers[1].life = ProcessState::Crashed;
+            }),
+            NONE
+        );
         assert_eq!(violated(|w| w.ghost.sequences.has_duplicate = true), ["no-duplicates"]);
         assert_eq!(violated(|w| w.ghost.sequences.has_gap = true), ["no-gaps"]);
         assert_eq!(violated(|w| w.ghost.refused_written = true), ["refused-writes-nothing"]);
@@ -904,32 +971,39 @@ mod tests {
     #[test]
     fn every_kind_of_unsound_isr_is_detected() {
         let isr = |change: fn(&mut ClusterView)| violated(change);
-        assert_eq!(isr(|w| w.controller.image.leader = Some(2)), [""; 0]);
+        assert_eq!(isr(|w| w.controller.image.leader = Some(2)), NONE);
         let leader_outside = |w: &mut ClusterView| w.controller.image.isr = vec![2];
         assert_eq!(isr(leader_outside), ["isr-sound"]);
         for state in [Session::Fenced, Session::ShuttingDown] {
             assert_eq!(violated(|w| w.controller.image.brokers[1].state = state), ["isr-sound"]);
         }
         assert_eq!(isr(|w| w.controller.image.elr = vec![2]), ["isr-sound"], "in both");
+
+        // An ELR is allowed only while the ISR is under min ISR.
         let eligible = |w: &mut ClusterView| {
             w.controller.image.isr = vec![1];
             w.controller.image.elr = vec![2];
         };
-        assert_eq!(isr(eligible), [""; 0]);
-        let full = violated(|w| (eligible(w), w.controller.image.min_isr = 1).0);
+        assert_eq!(isr(eligible), NONE);
+        let full = violated(|w| {
+            eligible(w);
+            w.controller.image.min_isr = 1;
+        });
         assert_eq!(full, ["isr-sound"], "although min ISR is met");
+
+        // The current leader's maximal ISR must include the controller's ISR.
         assert_eq!(isr(|w| *w.leader().1 = vec![1]), ["isr-sound"], "not maximal");
         let proposed = violated(|w| {
             *w.leader().1 = vec![1];
             let isr = vec![(1, Some(1)), (2, Some(2))];
             *w.leader().2 = Some(Proposal { isr, outcome: Outcome::Unknown });
         });
-        assert_eq!(proposed, [""; 0], "a proposed member is in the maximal ISR");
+        assert_eq!(proposed, NONE, "a proposed member is in the maximal ISR");
         let older = violated(|w| {
             *w.leader().1 = vec![1];
             *w.leader().0 = 0;
         });
-        assert_eq!(older, [""; 0], "a leader of an older epoch");
+        assert_eq!(older, NONE, "a leader of an older epoch");
     }
 
     #[test]
@@ -943,8 +1017,20 @@ mod tests {
             w.brokers[0].hw = 0;
         };
         assert_eq!(violated(lost), ["committed-survives"]);
-        assert_eq!(violated(|w| (lost(w), *w.leader().0 = 0).0), [""; 0]);
-        assert_eq!(violated(|w| (lost(w), w.brokers[0].life = ProcessState::Crashed).0), [""; 0]);
+        assert_eq!(
+            violated(|w| {
+                lost(w);
+                *w.leader().0 = 0;
+            }),
+            NONE
+        );
+        assert_eq!(
+            violated(|w| {
+                lost(w);
+                w.brokers[0].life = ProcessState::Crashed;
+            }),
+            NONE
+        );
     }
 
     #[test]
@@ -955,7 +1041,7 @@ mod tests {
             w.brokers[0].log.pop();
             w.brokers[0].hw = 1;
         };
-        assert_eq!(violated(|w| lose_the_second(w, 1)), [""; 0]);
+        assert_eq!(violated(|w| lose_the_second(w, 1)), NONE);
         assert!(violated(|w| lose_the_second(w, 0)).contains(&"committed-survives"));
     }
 
@@ -991,8 +1077,14 @@ mod tests {
             delete_first_record(w, 2);
             w.ghost.deleted = 1;
         };
-        assert_eq!(violated(deleted), [""; 0]);
-        assert_eq!(violated(|w| (deleted(w), w.brokers[1].hw = 0).0), ["hw-in-log"]);
+        assert_eq!(violated(deleted), NONE);
+        assert_eq!(
+            violated(|w| {
+                deleted(w);
+                w.brokers[1].hw = 0;
+            }),
+            ["hw-in-log"]
+        );
         let lost = violated(|w| {
             deleted(w);
             w.brokers[1].log.pop();
@@ -1015,7 +1107,7 @@ mod tests {
         };
         let sound = ["logs-match", "candidates-complete", "no-false-alarm"];
         assert_eq!(violated(|w| objects(w, false)), sound);
-        assert_eq!(violated(|w| objects(w, true)), [""; 0]);
+        assert_eq!(violated(|w| objects(w, true)), NONE);
         let wrong = violated(|w| {
             objects(w, true);
             (w.ghost.disks.has_given_up, w.ghost.disks.has_misjudged) = (true, true);

@@ -329,6 +329,7 @@ impl Trace {
     /// The steps do not always show under which rules a reassignment was recorded, so the recorder
     /// asks for [`LATEST_VERSION`] in the header.
     pub fn needed_version(&self) -> u32 {
+        // From the newest format down, take the first whose rules can make a difference here.
         if self.header.version == LATEST_VERSION && self.meets_the_horizon() {
             return LATEST_VERSION;
         }
@@ -371,8 +372,9 @@ impl Trace {
         false
     }
 
-    /// Whether rules EP4 to EP6 can make a difference: after an unclean election, or when the
-    /// controller forgets a start or could.
+    /// Whether rules EP4 to EP6 can make a difference. They concern the *horizon*: how far back the
+    /// controller remembers the offsets at which leader epochs start. So they matter after an
+    /// unclean election, and when the controller forgets a start or has more than it must keep.
     pub(crate) fn meets_the_horizon(&self) -> bool {
         let mut earlier_starts: &[EpochStart] = &[];
         for controller in self.steps.iter().filter_map(|step| step.controller.as_ref()) {

@@ -95,6 +95,8 @@ const LIBRARY_MESSAGES: [(&str, &str); 7] = [
 pub fn in_plain_words(message: &str) -> String {
     let mut plain = message.to_owned();
 
+    // An error of the system is printed as `TEXT (os error CODE)`. Rebuild it from its code, so
+    // that only that exact text is replaced.
     for rest in message.split("(os error ").skip(1) {
         let Some(Ok(code)) = rest.split(')').next().map(str::parse) else { continue };
         let error = io::Error::from_raw_os_error(code);

@@ -117,12 +117,15 @@ impl MetadataVersion {
     /// The version at which to replay a trace. That is the newest, unless the trace depends on
     /// rules that it was recorded without.
     pub fn of(trace: &Trace) -> Self {
+        // `VERSION` is format 1. It lacks the recovery rules, on which these steps would depend.
         if trace.header.version == VERSION && trace.needed_version() == RECOVERY_VERSION {
             return Self::V1;
         }
+        // The steps would depend on the rules of format 4, and the trace has an older format.
         if trace.lacks_latest_rules() {
             return Self::V2;
         }
+        // Before format 5, the safeguards had no epoch starts.
         if trace.header.version < STARTS_VERSION && trace.header.has_safeguards() {
             return Self::V3;
         }

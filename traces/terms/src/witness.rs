@@ -11,6 +11,16 @@ use crate::action::{Action, Node};
 use crate::message::{ClientResponse, Envelope, Image, Message};
 use crate::view::{BrokerView, FollowerState, ProcessState, Role, World};
 
+// Kafka's error codes.
+const NO_ERROR: i16 = 0;
+const REQUEST_TIMED_OUT: i16 = 7;
+const NOT_ENOUGH_REPLICAS: i16 = 19;
+const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
+const NOT_CONTROLLER: i16 = 41;
+const FENCED_LEADER_EPOCH: i16 = 74;
+const UNKNOWN_LEADER_EPOCH: i16 = 75;
+const NEW_LEADER_ELECTED: i16 = 108;
+
 /// One step, with the states before and after it.
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
@@ -40,7 +50,19 @@ impl<'a, W> Transition<'a, W> {
 ///
 /// An entry has one of two predicates. `reaches` takes the whole [`World`] after the step. `occurs`
 /// takes a [`Transition`], and may read only the nodes that take part in the step. Searches memoize
-/// the result of `occurs`, with those nodes as the cache key.
+/// the result of `occurs`, with those nodes as the cache key. For example:
+///
+/// ```text
+/// Error19 {
+///     id: "error-19",
+///     sentence: "acks=all is rejected before the append, because the ISR is under min ISR",
+///     occurs: |step| produce_response(step, NOT_ENOUGH_REPLICAS),
+/// }
+/// ```
+///
+/// This defines `Witness::Error19`, its row `(Witness::Error19, id, sentence)` in the table, and
+/// its arm in [`Witness::occurs_in`]. An entry with `reaches` also gets an arm in
+/// [`Witness::holds_in`], and its `occurs_in` applies the predicate to the state after the step.
 macro_rules! witnesses {
     ($($name:ident {
         id: $id:literal,
@@ -136,7 +158,7 @@ witnesses! {
     Error19 {
         id: "error-19",
         sentence: "acks=all is rejected before the append, because the ISR is under min ISR",
-        occurs: |step| produce_response(step, 19),
+        occurs: |step| produce_response(step, NOT_ENOUGH_REPLICAS),
     }
 
     IsrShrunk {
@@ -158,7 +180,7 @@ witnesses! {
     Fenced {
         id: "fenced-epoch",
         sentence: "a request with an older leader epoch gets error 74",
-        occurs: |step| fetch_response(step, |_, error, _| error == 74),
+        occurs: |step| fetch_response(step, |_, error, _| error == FENCED_LEADER_EPOCH),
     }
 
     IsrExpanded {
@@ -175,19 +197,19 @@ witnesses! {
         id: "error-20",
         sentence: "a produce below the high watermark gets error 20, because the ISR shrank before \
             it completed",
-        occurs: |step| produce_response(step, 20),
+        occurs: |step| produce_response(step, NOT_ENOUGH_REPLICAS_AFTER_APPEND),
     }
 
     TimedOut {
         id: "error-7",
         sentence: "a delayed produce times out with error 7, its outcome unknown",
-        occurs: |step| produce_response(step, 7),
+        occurs: |step| produce_response(step, REQUEST_TIMED_OUT),
     }
 
     UnknownEpoch {
         id: "unknown-epoch",
         sentence: "a request with a newer leader epoch than the receiver's gets error 75",
-        occurs: |step| fetch_response(step, |_, error, _| error == 75),
+        occurs: |step| fetch_response(step, |_, error, _| error == UNKNOWN_LEADER_EPOCH),
     }
 
     BelowEpochStart {
@@ -307,7 +329,7 @@ witnesses! {
         id: "acknowledged",
         sentence: "a delayed acks=all produce succeeds",
         occurs: |step| {
-            matches!(step.action, Action::Verdict { .. }) && produce_response(step, 0)
+            matches!(step.action, Action::Verdict { .. }) && produce_response(step, NO_ERROR)
         },
     }
 
@@ -332,7 +354,7 @@ witnesses! {
         id: "answered-by-append",
         sentence: "a produce succeeds as soon as the leader has appended the record",
         occurs: |step| {
-            matches!(step.action, Action::Produce { .. }) && produce_response(step, 0)
+            matches!(step.action, Action::Produce { .. }) && produce_response(step, NO_ERROR)
         },
     }
 
@@ -404,7 +426,10 @@ witnesses! {
             decision",
         occurs: |step| {
             step.sent.iter().any(|envelope| {
-                matches!(*envelope.message, Message::AlterPartitionAnswer { error: 41, .. })
+                matches!(
+                    *envelope.message,
+                    Message::AlterPartitionAnswer { error: NOT_CONTROLLER, .. }
+                )
             })
         },
     }
@@ -441,7 +466,10 @@ witnesses! {
         sentence: "a leader's proposal completes the reassignment that removes this leader",
         occurs: |step| {
             step.sent.iter().any(|envelope| {
-                matches!(*envelope.message, Message::AlterPartitionAnswer { error: 108, .. })
+                matches!(
+                    *envelope.message,
+                    Message::AlterPartitionAnswer { error: NEW_LEADER_ELECTED, .. }
+                )
             })
         },
     }

@@ -59,7 +59,8 @@ impl Ghost {
         latest.is_some_and(|record| choice.keeps(offset, record))
     }
 
-    /// Notes how far a leader of this epoch has committed the elected log.
+    /// Notes how far a leader of this epoch has committed the elected log. `committed_at` is the
+    /// record that the ghost state has as committed at an offset, and `commit` replaces it.
     #[inline]
     pub(super) fn commit_choice(&mut self, epoch: u8, leader: &BrokerView) {
         let Some(choice) = self.choice.as_mut().filter(|choice| choice.epoch <= epoch) else {
@@ -73,7 +74,8 @@ impl Ghost {
             choice.committed = choice.committed.max(*last as u8 + 1);
         }
 
-        // A record that an earlier election gave up comes back. It may have only this one copy.
+        // A record that an earlier election gave up comes back. It may have only this one copy,
+        // so it is committed with a min ISR of 1. `is_news` says that it is committed in this step.
         for (offset, record) in chosen {
             if self.committed_at(offset as u8) != Some(*record) {
                 let commit = super::Commit { epoch, min_isr: 1, is_news: true };

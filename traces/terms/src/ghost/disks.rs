@@ -47,6 +47,8 @@ impl Disks {
 impl Ghost {
     /// Updates [`Self::disks`] for a step.
     pub(super) fn follow_disks<W: World>(&mut self, before: &W, after: &W, action: Action) {
+        // Note a disk that goes wrong, and the two violations: a follower that gives up a committed
+        // record, and a dispute whose winner lacks one.
         match action {
             Action::AlterDisk { .. } => {
                 self.disks.is_altered = true;
@@ -68,6 +70,7 @@ impl Ghost {
             _ => {}
         }
 
+        // Whatever is below a leader's high watermark is committed. The list stays sorted.
         for leader in after.nodes().filter(|node| after.leads(*node).is_some()) {
             for committed in known_committed(after.broker(leader)) {
                 if let Err(index) = self.disks.committed.binary_search(&committed) {

@@ -219,8 +219,10 @@ impl Ghost {
         }
     }
 
-    /// Records that a record is committed. It takes the place of an excused record, but of no
-    /// other.
+    /// Records that a leader commits `record` at `offset`.
+    ///
+    /// The first commit at an offset always counts. A later one counts only if the record that was
+    /// committed there is excused, and then takes its place in `latest`.
     #[inline]
     pub(super) fn commit(&mut self, offset: u8, record: Record, by: Commit) {
         let index = usize::from(offset);
@@ -235,18 +237,22 @@ impl Ghost {
             }
 
             if former != record && offset < self.deleted {
-                // The deletion concerned the former records at these offsets, not the new ones.
+                // `self.deleted` says that leaders have deleted the records below it. From this
+                // offset on, that holds only for the former records. They are gone, whereas the new
+                // ones must be checked.
                 let deleted = self.surviving.iter_mut().take(self.deleted.into()).skip(index);
                 deleted.for_each(|value| *value = None);
                 self.deleted = offset;
             }
-            // Losses count from the commit on.
+
+            // The record is covered again, and its losses count from this commit on.
             if let Some(losers) = self.lost.get_mut(index) {
                 *losers = 0;
             }
             self.excused.retain(|excused| *excused != (offset, record));
         }
 
+        // `committed` keeps its first value, and the other lists describe this commit.
         first_value(&mut self.committed, offset, record.value);
         self.latest.resize(self.committed.len(), None);
         self.latest[index] = Some(record);

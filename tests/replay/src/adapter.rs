@@ -18,6 +18,11 @@
 //! A *trace* is one run of the model, and its *bounds* give a *budget* for each kind of failure. A
 //! *frame* is an encoded Kafka request or response. An *image* is the controller's metadata, and a
 //! *notice* is what a broker is told beside it. A *view* is a node's state in the trace format.
+//!
+//! A *wrong* disk has lost records without its broker knowing it. klog's *safeguards* against that
+//! are a replica's objection to its leader, and the *epoch starts*: the offsets at which the leader
+//! epochs began, which the controller records. The *metadata version* says which of klog's rules
+//! are in force. `Known` is an exhaustive copy of `Action`, so that no action can be forgotten.
 
 mod broker;
 mod clients;
@@ -187,6 +192,7 @@ impl<D: Storage> Cluster<D> {
             storage_root,
         };
 
+        // Start each broker on an empty disk, with the first image waiting for it.
         for id in 1..=brokers {
             let disk = D::fresh(&cluster.storage_root, id)?;
             let replica = cluster.time.config(BrokerEpoch(id.into()));
@@ -203,6 +209,7 @@ impl<D: Storage> Cluster<D> {
             }));
         }
 
+        // Each broker applies that one image, which gives it its role.
         for id in 1..=brokers {
             cluster.apply_metadata(id, 1, &mut StepOutput::default())?;
         }
@@ -413,7 +420,8 @@ impl From<DiskError> for AdapterError {
     }
 }
 
-/// Sets up the controller for these rules. The spare brokers are registered and unfenced.
+/// Sets up the controller for these rules. The *spare* brokers, which start without a replica, are
+/// registered and unfenced.
 fn initial_controller(rule_set: RuleSet, bounds: &Bounds, elections: Elections) -> Controller {
     let ids = (1..=bounds.replicas()).map(|id| BrokerId(id.into())).collect();
     let elr = match bounds.elr {
@@ -430,6 +438,8 @@ fn initial_controller(rule_set: RuleSet, bounds: &Bounds, elections: Elections) 
     if rule_set.metadata >= MetadataVersion::V2 {
         controller = controller.with_recovery_by_logs();
     }
+    // The real controller's `with_safeguards` enables all rules of metadata version 3, whether or
+    // not this rule set has objections and epoch starts.
     if rule_set.metadata >= MetadataVersion::V3 {
         controller = controller.with_safeguards();
     }

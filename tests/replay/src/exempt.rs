@@ -38,6 +38,11 @@ pub struct Row {
     pub fate: Treatment,
 }
 
+/// Defines [`FIELDS`], and checks at compile time that it lists every field.
+///
+/// The entry `Role as Role::Leader { 0: Compared("see Leader") }` adds the row `Row { of:
+/// "Role::Leader", field: "0", fate: Treatment::Compared("see Leader") }`. It also generates a
+/// closure that matches a `&Role` against `Role::Leader { 0: _ }`.
 macro_rules! treatments {
     ($($of:ty as $pattern:path { $($field:tt: $treatment:ident($why:literal)),* $(,)? })*) => {
         /// Every field of the replica and then the controller, from the outermost struct inwards.

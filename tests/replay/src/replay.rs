@@ -65,6 +65,7 @@ pub fn replay_with_differences<D: Storage>(
     check_shape(trace)?;
     let mut run = Run::<D>::start(trace)?;
     for step in &trace.steps {
+        // Execute the step on the real code, and compare the result with the trace.
         let before = run.observed.clone();
         let output = run.step(step)?;
         let differences = run.compare(step, &output);
@@ -73,6 +74,8 @@ pub fn replay_with_differences<D: Storage>(
             return Err(Failure::at(step.step, Some(step.action), FailureKind::NotEnabled(what)));
         }
 
+        // Any difference but the predicted one is a failure. The properties must hold even in the
+        // step in which the code diverges.
         let diverged_at = check_divergence(trace, step, &differences)?;
         let committed = run.advance_ghost(step, &output, &before);
         if let Some((property, reason)) = run.violations().next() {
@@ -83,6 +86,7 @@ pub fn replay_with_differences<D: Storage>(
             return Ok((run.summary(diverged_at), differences));
         }
 
+        // The code agrees so far. It must also commit the same records, and ignore stale messages.
         run.compare_committed(step, &committed)?;
         let discarded = run.cluster.discard(&step.discarded);
         discarded.map_err(|error| Run::<D>::failure(step, error))?;
@@ -92,6 +96,7 @@ pub fn replay_with_differences<D: Storage>(
         }
     }
 
+    // A predicted divergence would have ended the loop.
     match &trace.header.expect {
         Expect::Conform => Ok((run.summary(None), Vec::new())),
         Expect::Diverge(predicted) => Err(missing_divergence(trace, trace.steps.len(), predicted)),

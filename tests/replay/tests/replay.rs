@@ -1,5 +1,9 @@
 //! Replays the committed traces on the real code. The code must match each trace or diverge as
 //! predicted. It must also ignore stale messages.
+//!
+//! A *trace* is one run of the model. If the run has a planted bug, its header predicts the step,
+//! the node and the field in which correct code must *diverge* from it. A *stale* message is one
+//! that the model discards, because no node would act on it.
 
 #[cfg(feature = "mutants")]
 extern crate klog_mutated as klog;
@@ -17,6 +21,12 @@ use klog_replay::exempt::{FIELDS, Treatment};
 use klog_replay::replay::{FailureKind, ReplaySummary, StaleCheck, replay};
 use klog_terms::trace::{DiscardedMessage, Divergence};
 use klog_terms::{Connection, EpochStart, Expect, Trace};
+
+/// The exit code of `conform replay` if the code differs from the trace in an unpredicted way.
+const DIFFERS: u8 = 17;
+
+/// Its exit code if a step is not enabled, or the code agrees where it was predicted to diverge.
+const WRONG_TRACE: u8 = 18;
 
 struct NamedTrace {
     /// The path from the root of the checkout, so that the commands in a report work as printed.
@@ -95,6 +105,8 @@ fn diverging() -> Vec<(NamedTrace, Divergence)> {
     all.map(with).collect()
 }
 
+/// Replays the trace with this prediction in its header. Returns 0 if the code diverges as
+/// predicted.
 fn exit_code(trace: &Trace, predicted: Divergence) -> u8 {
     let mut trace = trace.clone();
     trace.header.expect = Expect::Diverge(predicted);
@@ -108,10 +120,10 @@ fn another_step_is_rejected() {
         let at = |step| Divergence { step, ..predicted.clone() };
         assert_eq!(exit_code(&trace, at(predicted.step)), 0, "{name}");
         for later in predicted.step + 1..=trace.steps.len() + 1 {
-            assert_eq!(exit_code(&trace, at(later)), 17, "{name}: parts too early");
+            assert_eq!(exit_code(&trace, at(later)), DIFFERS, "{name}: parts too early");
         }
         for earlier in 1..predicted.step {
-            assert_eq!(exit_code(&trace, at(earlier)), 18, "{name}: agrees there");
+            assert_eq!(exit_code(&trace, at(earlier)), WRONG_TRACE, "{name}: agrees there");
         }
         assert_ne!(exit_code(&trace, at(0)), 0, "{name}: there is no step 0");
     }
@@ -131,14 +143,14 @@ fn another_node_field_or_value_is_rejected() {
         for (number, change) in changes.iter().enumerate() {
             let mut other = predicted.clone();
             change(&mut other);
-            assert_eq!(exit_code(&trace, other), 17, "{name}: change {number}");
+            assert_eq!(exit_code(&trace, other), DIFFERS, "{name}: change {number}");
         }
         let swapped = Divergence {
             faulty: predicted.correct.clone(),
             correct: predicted.faulty.clone(),
             ..predicted
         };
-        assert_eq!(exit_code(&trace, swapped), 17, "{name}: values swapped");
+        assert_eq!(exit_code(&trace, swapped), DIFFERS, "{name}: values swapped");
     }
 }
 
@@ -147,7 +159,7 @@ fn a_trace_of_a_fault_does_not_conform() {
     for (NamedTrace { name, mut trace }, predicted) in diverging() {
         trace.header.expect = Expect::Conform;
         let failure = replay::<MemDisk>(&trace, StaleCheck::Once).expect_err("the code is correct");
-        assert_eq!((failure.step, failure.exit_code()), (predicted.step, 17), "{name}");
+        assert_eq!((failure.step, failure.exit_code()), (predicted.step, DIFFERS), "{name}");
     }
 }
 
@@ -163,7 +175,7 @@ fn agreement_to_the_end_is_no_divergence() {
                 faulty: "1".into(),
                 correct: "0".into(),
             };
-            assert_eq!(exit_code(&trace, predicted), 18, "{name}: step {step}");
+            assert_eq!(exit_code(&trace, predicted), WRONG_TRACE, "{name}: step {step}");
         }
     }
 }
@@ -184,18 +196,21 @@ fn a_stale_message_delivered_late_changes_nothing() {
 fn a_message_that_matters_is_not_stale() {
     let mut tried = 0;
     for NamedTrace { name, mut trace } in conforming() {
+        // Take a trace whose first step leaves the first fetch and its sender alone.
         let Some(fetch) = trace.start.in_flight.first().cloned() else {
             continue;
         };
         let step = &mut trace.steps[0];
         let leads = trace.start.brokers[&fetch.to].leads().is_some();
-        if !leads || !step.brokers.is_empty() && step.brokers.contains_key(&fetch.from) {
+        if !leads || step.brokers.contains_key(&fetch.from) {
             continue;
         }
-        let touched = step.discarded.iter().any(|d| d.envelope == fetch);
-        if touched || is_about(step.action, fetch.from, fetch.to) {
+        let is_discarded = step.discarded.iter().any(|discarded| discarded.envelope == fetch);
+        if is_discarded || is_about(step.action, fetch.from, fetch.to) {
             continue;
         }
+
+        // Claim that the step discards that fetch as stale. The replay must notice its effect.
         step.discarded.push(DiscardedMessage { connection: Connection::Open, envelope: fetch });
         let failure = replay::<MemDisk>(&trace, StaleCheck::Once).expect_err("it matters");
         assert!(
@@ -203,7 +218,7 @@ fn a_message_that_matters_is_not_stale() {
             "{name}: {}",
             failure.headline()
         );
-        assert_eq!((failure.step, failure.exit_code()), (1, 17), "{name}");
+        assert_eq!((failure.step, failure.exit_code()), (1, DIFFERS), "{name}");
         tried += 1;
     }
     assert!(tried > 0, "no trace begins with a fetch that is left alone");
@@ -226,7 +241,7 @@ fn a_message_that_was_never_sent_cannot_be_discarded() {
     std::mem::swap(&mut envelope.from, &mut envelope.to);
     trace.steps[0].discarded.push(DiscardedMessage { connection: Connection::Open, envelope });
     let failure = replay::<MemDisk>(&trace, StaleCheck::Once).expect_err("there is none");
-    assert_eq!((failure.step, failure.exit_code()), (1, 18));
+    assert_eq!((failure.step, failure.exit_code()), (1, WRONG_TRACE));
     assert!(failure.headline().contains("none can be discarded"));
 }
 
@@ -265,19 +280,23 @@ fn a_torn_record_is_not_found_again() {
     let name = "00000000000000000000.log";
     let whole = recover(disk.clone(), 1).expect("an empty disk");
     assert!(whole.view.log.is_empty() && !whole.clean);
+
+    // The first segment has some zeros, which are no valid batch. `moments` has each state of the
+    // disk during the recovery, so a second one shows that the recovery has changed it.
     disk.create(name).expect("a new name");
     disk.append(name, &[0; 70]).expect("it exists");
     let torn = recover(CrashKind::Process.apply(&disk), 1).expect("a torn tail is repaired");
     assert!(torn.view.log.is_empty() && torn.moments.len() > 1, "it is cut off the disk");
 }
 
-const MOST: u8 = 4;
+/// The bound on the epochs and offsets that are tried.
+const LIMIT: u8 = 4;
 
-/// Returns every leader epoch cache with epochs and offsets below [`MOST`], both strictly
+/// Returns every leader epoch cache with epochs and offsets below [`LIMIT`], both strictly
 /// increasing.
 fn caches() -> Vec<Vec<EpochStart>> {
     let mut caches = vec![Vec::new()];
-    let entries = (0..MOST).flat_map(|epoch| (0..MOST).map(move |offset| (epoch, offset)));
+    let entries = (0..LIMIT).flat_map(|epoch| (0..LIMIT).map(move |offset| (epoch, offset)));
     for (epoch, offset) in entries {
         let fits = |cache: &&Vec<EpochStart>| {
             cache.last().is_none_or(|last| last.epoch < epoch && last.offset < offset)
@@ -297,7 +316,7 @@ fn code_and_model_give_the_same_end_of_every_epoch() {
         let entries = cache.iter().map(|e| (Epoch(e.epoch.into()), Offset(e.offset.into())));
         let real = EpochCache::new(entries.collect());
         let first = cache.last().map_or(0, |newest| newest.offset);
-        for (leo, asked) in (first..=MOST).flat_map(|leo| (0..=MOST).map(move |e| (leo, e))) {
+        for (leo, asked) in (first..=LIMIT).flat_map(|leo| (0..=LIMIT).map(move |e| (leo, e))) {
             let model = (Rules::correct().epoch_end)(&cache, leo, asked);
             let model = model.map(|e| (Epoch(e.epoch.into()), Offset(e.offset.into())));
             let code = real.end_offset_for_peer(Epoch(asked.into()), Offset(leo.into()));

@@ -40,6 +40,9 @@ impl<D: Storage> Cluster<D> {
             let (files, _) = &*snapshot;
             overwrite(&mut disk, files)?;
         }
+
+        // The disk loses its clean shutdown marker, and the broker counts as having lost power. So
+        // it registers as one that may have lost records.
         klog::node::take_clean_shutdown(&mut disk)?;
         let disk = keep_only(disk.reopened()?, 0, end)?;
         self.broker(id).flushed = 0;

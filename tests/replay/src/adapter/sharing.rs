@@ -111,7 +111,7 @@ impl SharedMessage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FingerprintScope {
     /// Every byte of the replicas, logs, disks and frames in flight. Correlation ids are left out,
-    /// because they only count up and are only compared for equality. A shard's state outside the
+    /// because they only count up and are only compared for equality. What a node keeps beside its
     /// replica, such as a backoff, is left out too.
     Whole,
     /// Like `Whole`, but also leaves out the state that no rule depends on:
@@ -198,6 +198,7 @@ impl Cluster<MemDisk> {
     }
 
     fn hash_node(&self, node: &Node<MemDisk>, scope: FingerprintScope, hasher: &mut impl Hasher) {
+        // What the metadata has told the replica.
         let Whole { parts, is_relied_on, doubts_log_start, checks, objection } =
             node.replica().whole();
         (is_relied_on, doubts_log_start, checks, objection).hash(hasher);
@@ -209,6 +210,7 @@ impl Cluster<MemDisk> {
         let known = registration.map(|known| Registration { replicas: Vec::new(), ..*known });
         (id, config, known, proposed_at, node.failure()).hash(hasher);
 
+        // The log's offsets, and with `Whole` its bytes and the outstanding requests.
         let LogState { start, leo, hw, epochs, flushed } = log;
         (start, leo, hw, epochs).hash(hasher);
         if scope == FingerprintScope::Whole {
@@ -216,6 +218,7 @@ impl Cluster<MemDisk> {
             node.sent().for_each(|(_, sent)| sent.hash(hasher));
         }
 
+        // Only a leader has further state: its ISR, its followers and its delayed produces.
         std::mem::discriminant(role).hash(hasher);
         let Role::Leader(Leader { epoch_start, isr, waiting }) = role else { return };
         let IsrState { leader, membership, followers } = isr;

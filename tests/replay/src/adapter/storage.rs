@@ -236,6 +236,8 @@ impl Disk for SnapshotDisk {
 /// Returns the lengths at which to tear an append. They cover the first byte, several field
 /// boundaries in the batch header, half of the data, and all but the last byte.
 fn torn_lengths(bytes: usize) -> impl Iterator<Item = usize> {
+    // The base offset ends at byte 8, the length at 12, the leader epoch at 16, the checksum at 21,
+    // and the header at 61.
     let mut lengths = vec![1, 8, 12, 16, 21, 61, bytes / 2, bytes.saturating_sub(1)];
     lengths.retain(|length| (1..bytes).contains(length));
     lengths.sort_unstable();

@@ -1,4 +1,8 @@
 //! Why a replay failed, and how that is reported.
+//!
+//! A *replay* drives the real code through a *trace*, which is one run of the model, and compares
+//! the two after each step. If the run has a planted bug, the trace's header *predicts* where
+//! correct code must diverge from it.
 
 use std::fmt::{self, Write as _};
 
@@ -137,6 +141,7 @@ pub struct Failure {
 impl Failure {
     #[doc(hidden)]
     pub fn at(step: usize, action: Option<Action>, why: FailureKind) -> Box<Self> {
+        // The header and the initial state come before the steps.
         Box::new(Self { step, line: step + 2, action, why })
     }
 

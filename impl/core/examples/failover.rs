@@ -19,6 +19,7 @@ use klog_core::types::{BrokerId, ErrorCode, Offset};
 const NOW_MS: i64 = 0;
 const ACKS_ALL: i16 = -1;
 const MIN_ISR: u32 = 2;
+const TIMEOUT_MS: i32 = 30_000;
 
 struct Broker {
     replica: Replica,
@@ -146,7 +147,9 @@ fn main() {
     cluster.publish_metadata();
 
     let write = RequestId(1);
-    cluster.broker(b1).handle(ReplicaInput::produce(NOW_MS, write, ACKS_ALL, 1, 30_000), &["v1"]);
+    let one_record = ReplicaInput::produce(NOW_MS, write, ACKS_ALL, 1, TIMEOUT_MS);
+    cluster.broker(b1).handle(one_record, &["v1"]);
+
     // A follower's first fetch copies the record, and its second tells the leader so.
     for follower in [b2, b3, b2, b3] {
         assert_eq!(cluster.broker(b1).acknowledged, []);
@@ -155,6 +158,8 @@ fn main() {
     assert_eq!(cluster.broker(b1).acknowledged, [write]);
     println!("b1 leads, and has acknowledged {:?}.", cluster.broker(b1).committed());
 
+    // b1 crashes, and the controller elects b2 once b1's session has expired. b3's first fetch
+    // from b2 shows that it has the record too.
     cluster.running.remove(&b1);
     cluster.controller.step(ControllerInput::SessionExpired { broker: b1 }, &mut Vec::new());
     cluster.publish_metadata();

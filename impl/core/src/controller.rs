@@ -529,14 +529,17 @@ impl Controller {
         election: Election,
     ) {
         // With the safeguards, a reassignment that removes replicas is completed by
-        // `confirm_flush`.
+        // `confirm_flush`. Any other one is complete once its target is in the ISR.
         if self.safeguards.is_none() || placement.reassignment.removing.is_empty() {
             placement.complete(&mut isr);
         }
+
+        // Store the assignment. `moved` says whether it has changed.
         let drops = self.partition.replicas.iter().any(|id| !placement.replicas.contains(id));
         let election = if drops { Election::Online } else { election };
         let moved = self.place(placement);
 
+        // Choose the leader, and then fit the ISR and the ELR to that choice.
         let mut elr = self.target_elr(&isr, lost);
         elr.retain(|id| self.partition.replicas.contains(id));
         let old = self.partition.leader;
@@ -581,6 +584,7 @@ impl Controller {
             return;
         }
 
+        // Something has changed, so the record is written.
         self.partition.last_leader = self.last_known_leader(leader);
         self.partition.leader = leader;
         self.partition.isr = isr;

@@ -7,6 +7,8 @@ pub use error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// Defines a newtype that is displayed as the number in it. `number!(Offset(u64))` defines
+/// `pub struct Offset(pub u64)`.
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
         $(#[$doc])*

@@ -6,6 +6,9 @@
 //! leader epochs began, as the controller has recorded them. A log is *outdated* if its last record
 //! is older than a start that is forgotten. In a *dispute*, a replica has objected that the deposed
 //! leader lacks a committed record, and the winner must have that record.
+//!
+//! `deletable` is the offset below which records may be deleted. The partition *has forked* from an
+//! unclean election until its ISR is full again.
 
 use std::cmp::Reverse;
 
@@ -39,7 +42,8 @@ impl Controller {
         }
 
         // No log is sure to be complete, so rank them for an operator. Among otherwise equal logs,
-        // one that needs an operator anyway comes first, by its uncut length.
+        // one that needs an operator anyway comes first, by its uncut length. The greatest rank
+        // wins, and the first log wins a tie.
         let rank = |log: &&LogReport| {
             let spares_all = logs.iter().all(|other| !self.has_lost_front(log, other));
             let revived = self.needs_operator(whole(log)).then(|| whole(log).leo);

@@ -18,13 +18,15 @@ impl Controller {
     /// lack a committed record that another reported log has.
     pub(super) fn best_log(&self) -> Option<(BrokerId, bool)> {
         let Recovery { members, reports, has_forked, restored } = self.recovery.as_ref()?;
+
+        // The last leader's log, which counts as empty if it is a backup.
         let reported = self.partition.last_leader.and_then(|id| reports.get(&id));
-        // A backup shows nothing of the last leader's log.
         let backup = reported.filter(|log| restored.contains(&log.broker));
         let emptied = backup.map(|log| LogReport { leo: Offset(0), epochs: vec![], ..log.clone() });
         let last_leader = emptied.as_ref().or(reported);
 
         // Rule Y5: the *base* is the longest log of a member that continues the last leader's log.
+        // `longer` starts with the logs of all other replicas.
         let is_known = |id: &BrokerId| members.contains(id) && !restored.contains(id);
         let (known, mut longer): (Vec<_>, Vec<_>) =
             self.reported().partition(|log| is_known(&log.broker));
@@ -46,6 +48,8 @@ impl Controller {
             let hides = |log: &LogReport| {
                 log.epochs.is_empty() && best.epochs.first().is_some_and(|first| first.1 < log.leo)
             };
+            // Rule Y9 extends that doubt from the base to the longer logs. It comes with the
+            // safeguards, which are the rules of metadata version 3.
             let doubts_longer = self.safeguards.is_some() && longer.iter().copied().any(hides);
             let overlaps = base.is_some_and(hides) || doubts_longer;
             return Some((best.broker, !overlaps));

@@ -10,6 +10,8 @@ fn ids(of: &[i32]) -> BTreeSet<BrokerId> {
     of.iter().map(|&id| BrokerId(id)).collect()
 }
 
+/// Brokers 1 to 3 with the broker epochs 1 to 3, all active and in the ISR. Broker 1 leads, and the
+/// leader epoch and the partition epoch are 0.
 fn three(min_isr: u32, elr: Elr) -> Controller {
     Controller::new([1, 2, 3].map(BrokerId).to_vec(), min_isr, elr)
 }
@@ -20,6 +22,7 @@ fn step(controller: &mut Controller, input: ControllerInput) -> Vec<ControllerEf
     effects
 }
 
+/// Lets the broker's session expire.
 fn fence(controller: &mut Controller, id: i32) {
     step(controller, ControllerInput::SessionExpired { broker: BrokerId(id) });
 }
@@ -34,6 +37,10 @@ fn unfence(controller: &mut Controller, id: i32) {
 fn register(controller: &mut Controller, id: i32, clean: Option<i64>) -> Vec<ControllerEffect> {
     let clean_shutdown = clean.map(BrokerEpoch);
     step(controller, ControllerInput::Register { broker: BrokerId(id), clean_shutdown })
+}
+
+fn leader(controller: &Controller) -> Option<i32> {
+    controller.partition().leader.map(|id| id.0)
 }
 
 fn last_leader(controller: &Controller) -> Option<i32> {
@@ -54,6 +61,7 @@ fn shape(controller: &Controller) -> (Option<i32>, i32, i32, Vec<i32>, Vec<i32>)
     )
 }
 
+/// A valid AlterPartition request of the current leader for this ISR.
 fn proposal(controller: &Controller, isr: &[i32]) -> AlterPartitionRequest {
     let partition = controller.partition();
     let broker = partition.leader.expect("a leader");
@@ -67,6 +75,7 @@ fn proposal(controller: &Controller, isr: &[i32]) -> AlterPartitionRequest {
     }
 }
 
+/// Delivers an AlterPartition request, and returns the response.
 fn alter(controller: &mut Controller, request: AlterPartitionRequest) -> AlterPartitionResponse {
     let from = request.broker;
     let input = ControllerInput::AlterPartition { from, request: request.clone() };
@@ -174,11 +183,13 @@ fn oracle(controller: &Controller, target: &[i32], lost: Option<i32>) -> Outcome
 #[test]
 fn every_change_record_matches_the_oracle() {
     let mut changes = 0;
-    let mut uncertain = 0;
+    let mut unclean_elections = 0;
     every_registration(|registration| {
         for unclean in [UncleanElection::Forbidden, UncleanElection::Allowed] {
             let before = registration.clone().with_unclean_election(unclean);
             let (leader, leader_epoch, partition_epoch, isr, elr) = shape(&before);
+
+            // One broker leaves the ISR, and may have lost records.
             for lost in [None, Some(1), Some(2), Some(3)] {
                 for removed in 1..=3 {
                     let left = isr.iter().copied().filter(|&id| id != removed);
@@ -186,12 +197,16 @@ fn every_change_record_matches_the_oracle() {
                     if lost.is_some_and(|id| id != removed) {
                         continue;
                     }
+
                     let mut after = before.clone();
                     after.apply_change(ids(&target), lost.map(BrokerId), Election::Online);
+
+                    // Any change bumps the partition epoch. A change of the leader also bumps the
+                    // leader epoch.
                     let (next, next_isr, next_elr, last) = oracle(&before, &target, lost);
                     let recorded = (next, &next_isr, &next_elr) != (leader, &isr, &elr);
                     let known = isr.iter().chain(&elr).any(|&id| Some(id) == next);
-                    uncertain += u32::from(next.is_some() && !known);
+                    unclean_elections += u32::from(next.is_some() && !known);
                     let expected = (
                         next,
                         leader_epoch + i32::from(next != leader),
@@ -208,7 +223,7 @@ fn every_change_record_matches_the_oracle() {
         }
     });
     assert!(changes > 10_000, "only {changes} changes");
-    assert!(uncertain > 100, "only {uncertain} unclean elections");
+    assert!(unclean_elections > 100, "only {unclean_elections} unclean elections");
 }
 
 /// Makes a proposal invalid in one way.
@@ -221,6 +236,8 @@ fn a_proposal_rejected_as_ineligible_is_not_accepted_later() {
     let mut controller = three(1, Elr::On);
     let request = proposal(&controller, &[1, 2]);
     fence(&mut controller, 2);
+
+    // The leader proposes the fenced broker 2, and the rejection bumps the partition epoch.
     let ineligible = proposal(&controller, &[1, 2]);
     let before = controller.partition().partition_epoch;
     let answer = alter(&mut controller, ineligible.clone());
@@ -230,6 +247,8 @@ fn a_proposal_rejected_as_ineligible_is_not_accepted_later() {
         PartitionEpoch(before.0 + 1),
         "a new version"
     );
+
+    // Broker 2 is eligible again, but both proposals are stale by now.
     let epoch = controller.brokers()[&BrokerId(2)].epoch;
     step(&mut controller, ControllerInput::Unfence { broker: BrokerId(2), epoch });
     let stale = AlterPartitionResponse::Refused(ErrorCode::InvalidUpdateVersion);
@@ -239,10 +258,12 @@ fn a_proposal_rejected_as_ineligible_is_not_accepted_later() {
 
 #[test]
 fn alter_partition_checks_run_in_order() {
+    // Broker 2 leads in leader epoch 1 and partition epoch 2. There is no broker 9.
     let mut controller = three(1, Elr::On);
     step(&mut controller, ControllerInput::MoveLeader { to: BrokerId(2) });
     fence(&mut controller, 3);
     let good = proposal(&controller, &[1, 2]);
+
     // Each step adds a defect that the controller checks earlier than the previous defects. The
     // newest defect must therefore decide the error.
     let steps: [(Corruption, ErrorCode); 11] = [
@@ -261,17 +282,21 @@ fn alter_partition_checks_run_in_order() {
         (|request| request.broker_epoch = BrokerEpoch(0), ErrorCode::StaleBrokerEpoch),
         (|request| request.broker = BrokerId(9), ErrorCode::StaleBrokerEpoch),
     ];
+
     let before = controller.clone();
     let mut request = good.clone();
     for (corrupt, error) in steps {
         corrupt(&mut request);
         let answer = alter(&mut controller, request.clone());
         assert_eq!(answer, AlterPartitionResponse::Refused(error), "{request:?}");
+
+        // This error alone bumps the partition epoch, which is undone for the next step.
         if error == ErrorCode::IneligibleReplica {
             controller = before.clone();
         }
         assert_eq!(controller, before, "a rejected proposal changes nothing");
     }
+
     let accepted = AlterPartitionResponse::Accepted {
         leader: Some(BrokerId(2)),
         leader_epoch: Epoch(1),
@@ -307,6 +332,8 @@ fn an_inactive_broker_or_a_wrong_broker_epoch_may_not_join() {
 fn each_record_bumps_the_partition_epoch_and_only_a_leader_change_the_leader_epoch() {
     let mut controller = three(2, Elr::On);
     assert_eq!(shape(&controller), (Some(1), 0, 0, vec![1, 2, 3], vec![]));
+
+    // Broker 3 leaves the ISR, so fencing it does not change the partition.
     let request = proposal(&controller, &[1, 2]);
     alter(&mut controller, request);
     assert_eq!(shape(&controller), (Some(1), 0, 1, vec![1, 2], vec![]));
@@ -316,16 +343,22 @@ fn each_record_bumps_the_partition_epoch_and_only_a_leader_change_the_leader_epo
         (Some(1), 0, 1, vec![1, 2], vec![]),
         "no record for the partition"
     );
+
+    // The ISR falls under min ISR, so the last two members stay eligible.
     fence(&mut controller, 1);
     assert_eq!(shape(&controller), (Some(2), 1, 2, vec![2], vec![1]), "Z2");
     fence(&mut controller, 2);
     assert_eq!(shape(&controller), (None, 2, 3, vec![], vec![1, 2]), "Z4");
     assert_eq!(last_leader(&controller), Some(2), "Z3");
+
+    // Only one of those two can lead again.
     unfence(&mut controller, 3);
     assert_eq!(shape(&controller), (None, 2, 3, vec![], vec![1, 2]), "not eligible");
     unfence(&mut controller, 2);
     assert_eq!(last_leader(&controller), None, "Z3");
     assert_eq!(shape(&controller), (Some(2), 3, 4, vec![2], vec![1]), "O4");
+
+    // The ELR is cleared once min ISR is met.
     unfence(&mut controller, 1);
     let request = proposal(&controller, &[1, 2]);
     alter(&mut controller, request);
@@ -338,6 +371,7 @@ fn only_replicas_that_leave_under_min_isr_join_the_elr() {
     let request = proposal(&controller, &[1]);
     alter(&mut controller, request);
     assert_eq!(shape(&controller), (Some(1), 0, 1, vec![1], vec![2, 3]), "Z2: both at once");
+
     let mut controller = three(2, Elr::On);
     let request = proposal(&controller, &[1, 2]);
     alter(&mut controller, request);
@@ -353,21 +387,25 @@ fn only_replicas_that_leave_under_min_isr_join_the_elr() {
 
 #[test]
 fn b54_the_last_replica_standing_that_lost_its_log_does_not_lead() {
+    // All three are fenced in turn. The last two stay eligible.
     let mut controller = three(2, Elr::On);
     fence(&mut controller, 1);
     fence(&mut controller, 2);
     assert_eq!(shape(&controller), (Some(3), 2, 2, vec![3], vec![2]));
     fence(&mut controller, 3);
     assert_eq!(shape(&controller), (None, 3, 3, vec![], vec![2, 3]));
+
+    // Broker 3 returns from an unclean shutdown, so it leaves the ELR.
     register(&mut controller, 3, None);
     assert_eq!(shape(&controller), (None, 3, 4, vec![], vec![2]));
     unfence(&mut controller, 3);
     unfence(&mut controller, 1);
     assert_eq!(
-        (shape(&controller).0, last_leader(&controller)),
+        (leader(&controller), last_leader(&controller)),
         (None, Some(3)),
         "2 is eligible, so 3 must wait"
     );
+
     unfence(&mut controller, 2);
     assert_eq!(shape(&controller), (Some(2), 4, 5, vec![2], vec![]));
 }
@@ -379,16 +417,20 @@ fn the_last_known_leader_is_elected_when_isr_and_elr_are_empty() {
         fence(&mut controller, id);
     }
     assert_eq!(shape(&controller), (None, 1, 3, vec![], vec![1]));
+
+    // Broker 1, the only eligible one, returns from an unclean shutdown.
     register(&mut controller, 1, None);
     assert_eq!(shape(&controller), (None, 1, 4, vec![], vec![]), "fenced it does not lead");
     unfence(&mut controller, 2);
     assert_eq!(
-        (shape(&controller).0, last_leader(&controller)),
+        (leader(&controller), last_leader(&controller)),
         (None, Some(1)),
         "2 never led last"
     );
+
+    // It stays the last known leader across a change of min ISR, and leads once it is active.
     step(&mut controller, ControllerInput::ChangeMinIsr { min_isr: 2 });
-    assert_eq!((shape(&controller).0, last_leader(&controller)), (None, Some(1)), "Z4");
+    assert_eq!((leader(&controller), last_leader(&controller)), (None, Some(1)), "Z4");
     unfence(&mut controller, 1);
     assert_eq!(shape(&controller), (Some(1), 2, 6, vec![1], vec![]), "O2, O5");
     assert_eq!(last_leader(&controller), None, "Z3");
@@ -403,6 +445,8 @@ fn the_last_known_leader_is_elected_as_soon_as_the_elr_empties() {
     register(&mut controller, 3, None);
     unfence(&mut controller, 3);
     assert_eq!(shape(&controller), (None, 3, 4, vec![], vec![2]));
+
+    // Broker 2 leaves the ELR too. The two effects are its registration and the new metadata.
     assert_eq!(register(&mut controller, 2, None).len(), 2);
     assert_eq!(shape(&controller), (Some(3), 4, 5, vec![3], vec![]));
 }
@@ -415,19 +459,23 @@ fn an_unclean_election_picks_the_first_active_replica_if_allowed() {
         (UncleanElection::Allowed, Elr::On),
         (UncleanElection::Allowed, Elr::Off),
     ] {
+        // Brokers 1 and 2 leave the ISR, and become active again.
         let mut controller = three(2, elr).with_unclean_election(unclean);
         for id in [1, 2] {
             fence(&mut controller, id);
         }
         unfence(&mut controller, 2);
         unfence(&mut controller, 1);
-        assert_eq!(shape(&controller).0, Some(3), "nobody is elected while one leads");
+        assert_eq!(leader(&controller), Some(3), "nobody is elected while one leads");
+
+        // Broker 3 goes away. A controlled shutdown has the same effect as an expired session.
         let mut by_shutdown = controller.clone();
         let broker = BrokerId(3);
         let epoch = BrokerEpoch(3);
         step(&mut by_shutdown, ControllerInput::ShutDown { broker, epoch });
         fence(&mut controller, 3);
         assert_eq!(shape(&controller), shape(&by_shutdown), "at each event");
+
         let expected = match (elr, unclean) {
             // Broker 2 is eligible and active, so no unclean election is needed.
             (Elr::On, _) => (Some(2), 3, 3, vec![2], vec![3]),
@@ -483,7 +531,7 @@ fn b07_without_an_elr_the_last_member_stays_and_leads_again() {
     fence(&mut controller, 3);
     assert_eq!(shape(&controller), (None, 3, 3, vec![3], vec![]));
     unfence(&mut controller, 1);
-    assert_eq!(shape(&controller).0, None);
+    assert_eq!(leader(&controller), None);
     unfence(&mut controller, 3);
     assert_eq!(shape(&controller), (Some(3), 4, 4, vec![3], vec![]));
 }
@@ -515,12 +563,13 @@ fn a_registration_is_rejected_while_the_previous_session_lasts() {
 /// Tries every sequence of six registrations and session expiries of two brokers.
 #[test]
 fn no_broker_epoch_is_assigned_twice() {
-    let mut most = 0;
+    let mut max_registrations = 0;
     for order in 0..4_u32.pow(6) {
         let mut controller = Controller::new([1, 2].map(BrokerId).to_vec(), 1, Elr::On);
         let mut newest = controller.brokers().values().map(|b| b.epoch).max().unwrap();
         let mut given = 0;
         for turn in 0..6 {
+            // Each digit of `order` in base 4 selects a broker, and whether its session ends.
             let choice = order / 4_u32.pow(turn) % 4;
             let id = choice as i32 / 2 + 1;
             let ends = choice % 2 == 0;
@@ -537,9 +586,9 @@ fn no_broker_epoch_is_assigned_twice() {
             unfence(&mut controller, id);
         }
         assert_eq!(controller.last_broker_epoch(), newest);
-        most = most.max(given);
+        max_registrations = max_registrations.max(given);
     }
-    assert_eq!(most, 3, "half of the turns end a session");
+    assert_eq!(max_registrations, 3, "half of the turns end a session");
 }
 
 #[test]
@@ -580,14 +629,14 @@ fn after_an_unclean_shutdown_a_broker_must_rejoin_the_isr_to_lead() {
     }
     unfence(&mut controller, 2);
     fence(&mut controller, 3);
-    assert_eq!(shape(&controller).0, None, "2 is active and not eligible");
+    assert_eq!(leader(&controller), None, "2 is active and not eligible");
     register(&mut controller, 3, Some(3));
     unfence(&mut controller, 3);
-    assert_eq!(shape(&controller).0, Some(3), "3 shut down cleanly");
+    assert_eq!(leader(&controller), Some(3), "3 shut down cleanly");
     let request = proposal(&controller, &[2, 3]);
     alter(&mut controller, request);
     step(&mut controller, ControllerInput::MoveLeader { to: BrokerId(2) });
-    assert_eq!(shape(&controller).0, Some(2));
+    assert_eq!(leader(&controller), Some(2));
 }
 
 #[test]
@@ -602,7 +651,7 @@ fn without_an_elr_clean_and_unclean_shutdowns_have_the_same_effect() {
         register(&mut controller, 3, clean);
         assert_eq!(shape(&controller), before, "BR7");
         unfence(&mut controller, 3);
-        assert_eq!(shape(&controller).0, Some(3));
+        assert_eq!(leader(&controller), Some(3));
     }
 }
 
@@ -619,7 +668,7 @@ fn a_new_broker_registers_fenced_and_outside_isr_and_elr() {
         for id in 1..=3 {
             fence(&mut controller, id);
         }
-        assert_eq!(shape(&controller).0, None);
+        assert_eq!(leader(&controller), None);
     }
 }
 
@@ -683,12 +732,15 @@ fn a_session_expires_one_millisecond_after_its_timeout() {
         let epoch = controller.brokers()[&BrokerId(id)].epoch;
         step(controller, ControllerInput::Heartbeat { now_ms, broker, epoch })
     };
+
+    // A session lasts 9 s. Broker 3 sends no heartbeat, so its session counts from the first tick.
     assert_eq!(tick(&mut controller, 1_000), [], "from the first tick on");
     beat(&mut controller, 1, 9_000);
     beat(&mut controller, 2, 9_000);
     assert_eq!(tick(&mut controller, 10_000), []);
     assert_eq!(tick(&mut controller, 10_001).len(), 1);
     assert_eq!(shape(&controller), (Some(1), 0, 1, vec![1, 2], vec![]));
+
     // Two sessions that expire together produce two change records, but one image.
     assert_eq!(tick(&mut controller, 18_001).len(), 1);
     assert_eq!(shape(&controller), (None, 2, 3, vec![], vec![1, 2]));
@@ -705,6 +757,8 @@ fn a_new_incarnation_gets_a_new_session() {
     step(&mut controller, ControllerInput::Heartbeat { now_ms: 0, broker, epoch });
     register(&mut controller, 2, None);
     unfence(&mut controller, 2);
+
+    // The new session counts from the first tick, and lasts 9 s.
     let state = |controller: &Controller| controller.brokers()[&broker].state;
     for (now_ms, expected) in
         [(9_001, BrokerState::Active), (18_001, BrokerState::Active), (18_002, BrokerState::Fenced)]
@@ -720,6 +774,9 @@ fn a_clock_that_jumps_back_extends_a_session_by_at_most_one_timeout() {
     let tick = |controller: &mut Controller, now_ms| {
         step(controller, ControllerInput::Tick { now_ms }).len()
     };
+
+    // The sessions begin at one hour, and the clock then returns to 0. They expire 9 s later, which
+    // publishes one image.
     let back = 3_600_000;
     assert_eq!(tick(&mut controller, back), 0);
     assert_eq!(tick(&mut controller, 0), 0);
@@ -787,21 +844,29 @@ fn assert_transition(
 ) {
     let old = before.partition();
     let new = after.partition();
+
+    // A change bumps the partition epoch once, and a new leader needs a new leader epoch.
     let records = new.partition_epoch.0 - old.partition_epoch.0;
     let elections = new.leader_epoch.0 - old.leader_epoch.0;
     assert!(records == i32::from(old != new), "{input:?} of {before:?}");
     assert!((0..=records).contains(&elections), "{input:?} of {before:?}");
     assert!(elections == 1 || old.leader == new.leader, "a leader without an epoch of its own");
+
+    // A leader from outside the ISR and the ELR needs an unclean election, or is the last known
+    // leader.
     if let Some(leader) = new.leader {
         let complete = old.isr.contains(&leader) || old.elr.contains(&leader);
         let risked = after.unclean == UncleanElection::Allowed || old.last_leader == new.leader;
         assert!(complete || risked, "{input:?} of {before:?}");
     }
+
+    // A rejected registration changes nothing, and any change is published once.
     let rejected = |e: &ControllerEffect| matches!(e, ControllerEffect::RegistrationRefused { .. });
     assert!(!effects.iter().any(rejected) || before == after, "{input:?} of {before:?}");
     let image = |e: &ControllerEffect| matches!(e, ControllerEffect::Metadata(_));
     let changed = before.image() != after.image();
     assert_eq!(effects.iter().filter(|e| image(e)).count(), usize::from(changed));
+
     for (id, broker) in after.brokers() {
         assert!(
             before.brokers().get(id).is_none_or(|b| b.epoch <= broker.epoch),
@@ -856,17 +921,22 @@ fn the_completion_elects_the_first_of_the_target() {
 /// A regression test for bug B112.
 #[test]
 fn an_added_leader_outlasts_a_replacement_but_not_a_cancellation() {
+    // Broker 2 is being added, joins the ISR, and becomes the leader.
     let mut controller = with_spares();
     reassign(&mut controller, &[2, 3]).unwrap();
     let request = proposal(&controller, &[1, 2]);
     alter(&mut controller, request);
     step(&mut controller, ControllerInput::MoveLeader { to: BrokerId(2) });
+
+    // A new target without broker 2 only marks it for removal.
     reassign(&mut controller, &[3]).unwrap();
     assert_eq!(shape(&controller), (Some(2), 1, 4, vec![1, 2], vec![]));
     assert_eq!(
         *controller.reassignment(),
         Reassignment { adding: ids(&[2, 3]), removing: ids(&[1, 2]) }
     );
+
+    // A cancellation returns to broker 1 at once.
     controller.reassign(None, &mut vec![]).unwrap();
     assert_eq!(shape(&controller), (Some(1), 2, 5, vec![1], vec![]));
     assert_eq!(controller.partition().replicas, [BrokerId(1)]);

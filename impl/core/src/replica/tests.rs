@@ -27,6 +27,15 @@ fn ids(of: &[i32]) -> BTreeSet<BrokerId> {
 /// The time at which each test starts.
 pub const T0: i64 = 1_700_000_000_000;
 
+/// The `acks` of a produce that is acknowledged once the high watermark has passed it.
+pub const ACKS_ALL: i16 = -1;
+
+/// The `acks` of a produce that is acknowledged as soon as the leader has appended it.
+pub const ACKS_LEADER: i16 = 1;
+
+/// `replica.lag.time.max.ms`. A follower that is behind for longer than this leaves the ISR.
+pub const MAX_LAG_MS: i64 = 30_000;
+
 /// A record's leader epoch, and the id of the produce request that wrote it.
 pub type Record = (Epoch, u64);
 
@@ -43,8 +52,10 @@ pub struct Reply {
 #[derive(Debug)]
 pub struct Node {
     pub replica: Replica,
+    /// The log start offset, which is the offset of the first of `records`.
     pub start: u64,
     pub records: Vec<Record>,
+    /// The leader epoch cache as it is on disk.
     stored_epochs: Vec<(Epoch, Offset)>,
     /// The receiver and the content of the broker's latest fetch.
     pub fetch: Option<(i32, FetchRequest)>,
@@ -57,12 +68,13 @@ pub struct World {
     pub now: i64,
     pub controller: Controller,
     pub nodes: BTreeMap<i32, Node>,
+    /// Every metadata image that the controller has published, oldest first.
     pub images: Vec<MetadataImage>,
     /// AlterPartition requests in flight, oldest first.
     pub proposals: Vec<AlterPartitionRequest>,
     /// AlterPartition responses in flight, oldest first.
     pub decisions: Vec<(AlterPartitionRequest, AlterPartitionResponse)>,
-    /// The produce responses so far.
+    /// The error code and base offset of each produce response so far, by request id.
     pub completed: BTreeMap<u64, (ErrorCode, Option<Offset>)>,
     last_request: u64,
 }
@@ -198,6 +210,7 @@ impl World {
         effects
     }
 
+    /// Carries out an effect of broker `id`. `reply` is the fetch response that it is handling.
     fn execute(&mut self, id: i32, effect: &ReplicaEffect, reply: Option<&Reply>) {
         let node = self.nodes.get_mut(&id).expect("a broker");
         match effect {
@@ -206,6 +219,8 @@ impl World {
                 node.records.push((*epoch, request.0));
             }
             ReplicaEffect::AppendReplicated { batches } => {
+                // The effect has only the offsets of the batches. Their records are in the
+                // response, which starts at the fetch offset.
                 let reply = reply.expect("a response is being handled");
                 for batch in batches {
                     assert_eq!(batch.base.0, node.start + node.records.len() as u64);
@@ -404,7 +419,7 @@ impl World {
 
     /// Advances the clock past `replica.lag.time.max.ms`, and completes the resulting ISR shrink.
     pub fn shrink_isr(&mut self, leader: i32) {
-        self.now += 30_001;
+        self.now += MAX_LAG_MS + 1;
         self.tick(leader);
         self.deliver_proposal();
         self.deliver_decision(leader);

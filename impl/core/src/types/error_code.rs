@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Defines [`ErrorCode`] and [`ErrorCode::from_code`] from one list. The entry
+/// `RequestTimedOut = 7` becomes that variant, and the arm `7 => Some(Self::RequestTimedOut)`.
 macro_rules! error_codes {
     ($($(#[$doc:meta])* $name:ident = $code:literal,)*) => {
         /// Every error code of Kafka 4.4, under Kafka's names.

@@ -1,12 +1,17 @@
 //! The follower's rules, one by one, and truncation over all small pairs of logs.
 //!
-//! A `World` has brokers 1 to n and a controller, and broker 1 leads at first. Nothing is delivered
-//! unless the test says so: `apply_metadata` gives a broker the newest metadata, and `fetch_round`
-//! is a follower's fetch with its response. A *proposal* is an AlterPartition request, and a
-//! *decision* is its response. `produce` takes a broker and `acks`, and `tick` fires a broker's
-//! timers.
+//! `World::new(n, min_isr)` has a controller and the brokers 1 to n, which are all in the ISR.
+//! Broker 1 leads at first. Nothing is delivered unless the test says so: `apply_metadata` gives a
+//! broker the newest metadata, and `fetch_round` is a follower's fetch with its response. A
+//! *proposal* is an AlterPartition request, and a *decision* is its response. `produce` takes a
+//! broker and `acks`, and `tick` fires a broker's timers.
+//!
+//! A fetch acknowledges what the follower had when it sent it. So one round copies a record, and a
+//! second one lets the leader commit it. `deliver_fetch` and `deliver_reply` are the two halves of
+//! a round. `shrink_isr` lets the lag limit pass, and completes the ISR change that follows. Each
+//! `move_leader` begins the next leader epoch, and broker n starts with broker epoch n.
 
-use super::World;
+use super::{ACKS_LEADER, World};
 use crate::controller::ControllerInput;
 use crate::replica::Role;
 use crate::replica::follower::truncation_offset;
@@ -49,7 +54,7 @@ fn respond(world: &World, answer: FetchResponse) -> (Vec<ReplicaEffect>, (u64, u
 fn following() -> World {
     let mut world = World::new(2, 1);
     for _ in 0..2 {
-        world.produce(1, 1);
+        world.produce(1, ACKS_LEADER);
         world.fetch_round(2);
     }
     assert_eq!(world.leo_and_hw(2), (2, 1));
@@ -108,6 +113,8 @@ fn a_response_counts_only_for_the_current_epoch_leader_and_leo() {
     let mut world = following();
     let (_, request) = world.node(2).fetch.unwrap();
     let before = world.node(2).replica.clone();
+
+    // Broker 2 follows broker 1 in epoch 0, at offset 2. It ignores the outcome of any other fetch.
     for current_epoch in [None, Some(Epoch(1)), Some(Epoch(-1))] {
         let request = FetchRequest { current_epoch, ..request };
         assert_eq!(deliver(&mut world, 2, 1, request), []);
@@ -121,6 +128,7 @@ fn a_response_counts_only_for_the_current_epoch_leader_and_leo() {
         assert_eq!(deliver(&mut world, 2, from, request), []);
     }
     assert_eq!(world.node(2).replica, before);
+
     assert_eq!(deliver(&mut world, 1, 1, request), [], "a leader does not fetch");
     let from = BrokerId(1);
     let effects = world.step(2, ReplicaInput::FetchLost { from, request });
@@ -267,6 +275,9 @@ fn truncating_below_the_log_start_empties_the_log() {
     world.fetch_round(2);
     let mut divergent = success(2, &[]);
     divergent.diverging = Some((Epoch(0), Offset(0)));
+
+    // The leader says that the logs diverge at 0. With log start 1 the follower still has a record,
+    // and starts over at 0. With log start 2 it has none, and stays there.
     for (start, start_at) in [(1, 0), (2, 2)] {
         world.step(2, ReplicaInput::AdvanceLogStart { to: Offset(start) });
         let (effects, leo_and_hw) = respond(&world, divergent.clone());
@@ -281,11 +292,16 @@ fn truncating_below_the_log_start_empties_the_log() {
 
 #[test]
 fn a_log_that_the_leader_cannot_compare_is_discarded_unless_it_is_committed() {
+    // Broker 2 has two records of epoch 0 and a high watermark of 1. It follows in epoch 2.
     let mut world = following();
     world.move_leader(2);
     world.move_leader(1);
     world.apply_metadata(2);
-    let restart = |world: &World, start, diverges: bool, batches: &[BatchShape]| {
+
+    // Responds to a clone of broker 2, from a leader whose log starts at `start`. If `diverges`,
+    // the leader says that epoch 0 ends there. Returns the offset at which the follower starts over
+    // with an empty log, if it does.
+    let starts_over_at = |world: &World, start, diverges: bool, batches: &[BatchShape]| {
         let diverging = diverges.then_some((Epoch(0), Offset(start)));
         let answer =
             FetchResponse { log_start: Some(Offset(start)), diverging, ..success(2, batches) };
@@ -294,22 +310,34 @@ fn a_log_that_the_leader_cannot_compare_is_discarded_unless_it_is_committed() {
             _ => None,
         }
     };
-    assert_eq!(restart(&world, 2, false, &[]), Some(2));
-    assert_eq!(restart(&world, 2, false, &[batch(2, 3, 1)]), Some(2));
-    assert_eq!(restart(&world, 2, false, &[batch(1, 3, 1)]), Some(1), "T12");
-    assert_eq!(restart(&world, 2, false, &[batch(2, 3, 0)]), None, "the leader has its epoch");
-    assert_eq!(restart(&world, 1, false, &[]), None, "the leader has its last record");
-    assert_eq!(restart(&world, 1, true, &[]), None, "all that stays is committed");
+
+    // A leader whose log starts at 2 has deleted the follower's uncommitted record, so it cannot
+    // compare it.
+    assert_eq!(starts_over_at(&world, 2, false, &[]), Some(2));
+    assert_eq!(starts_over_at(&world, 2, false, &[batch(2, 3, 1)]), Some(2));
+    assert_eq!(starts_over_at(&world, 2, false, &[batch(1, 3, 1)]), Some(1), "T12");
+
+    // In these cases, the follower keeps its log.
+    assert_eq!(
+        starts_over_at(&world, 2, false, &[batch(2, 3, 0)]),
+        None,
+        "the leader has its epoch"
+    );
+    assert_eq!(starts_over_at(&world, 1, false, &[]), None, "the leader has its last record");
+    assert_eq!(starts_over_at(&world, 1, true, &[]), None, "all that stays is committed");
+
+    // The follower learns that both records are committed.
     let now_ms = world.now;
     let from = BrokerId(1);
     let (_, request) = world.node(2).fetch.unwrap();
     world.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer: success(2, &[]) });
-    assert_eq!(restart(&world, 2, false, &[]), None, "all is committed");
-    assert_eq!(restart(&world, 1, true, &[]), Some(1), "committed records have diverged");
+    assert_eq!(starts_over_at(&world, 2, false, &[]), None, "all is committed");
+    assert_eq!(starts_over_at(&world, 1, true, &[]), Some(1), "committed records have diverged");
 }
 
 #[test]
 fn an_empty_log_accepts_a_batch_that_straddles_its_start() {
+    // The leader's log starts at 5, so the empty follower moves there.
     let mut world = World::new(2, 1);
     let (_, request) = world.node(2).fetch.unwrap();
     let mut rejected = success(9, &[]);
@@ -319,6 +347,9 @@ fn an_empty_log_accepts_a_batch_that_straddles_its_start() {
     let from = BrokerId(1);
     world.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer: rejected });
     assert_eq!(world.leo_and_hw(2), (5, 5));
+
+    // The leader's first batch has the offsets 3 to 7. The follower starts over at 3, appends the
+    // whole batch, and returns to log start 5. Effects 1 and 2 store the epoch cache.
     let mut whole = success(8, &[batch(3, 8, 0)]);
     whole.log_start = Some(Offset(5));
     let (effects, leo_and_hw) = respond(&world, whole);
@@ -331,7 +362,7 @@ fn an_empty_log_accepts_a_batch_that_straddles_its_start() {
 #[test]
 fn a_restarted_broker_resumes_no_epoch() {
     let mut world = World::new(1, 1);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     let old = world.images.len() - 1;
     world.crash(1);
     world.unfence(1);
@@ -343,7 +374,7 @@ fn a_restarted_broker_resumes_no_epoch() {
 
     // After a restart, the broker does not lead again in the same leader epoch, even if the
     // metadata names it as the leader. Its log already has records of that epoch.
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.restart(1);
     assert_eq!(world.apply_metadata(1), []);
     assert_eq!(world.node(1).replica.role(), &Role::Idle);
@@ -401,6 +432,8 @@ fn an_invalid_image_is_ignored() {
 fn joining_and_leaving_the_assignment_in_one_epoch() {
     let mut world = World::new(3, 1);
     let (_, request) = world.node(3).fetch.unwrap();
+
+    // Broker 3 is removed. It stops fetching, and the leader rejects its last fetch.
     let without = image_with(&world, |image| {
         image.partition.replicas.pop();
         image.partition.isr.remove(&BrokerId(3));
@@ -410,6 +443,8 @@ fn joining_and_leaving_the_assignment_in_one_epoch() {
     assert_eq!(world.node(3).replica.role(), &Role::Idle);
     world.step(1, without);
     assert_eq!(world.fetch(1, request).error, ErrorCode::UnknownLeaderEpoch, "F3");
+
+    // Broker 3 is put back, still in the same leader epoch.
     let again = image_with(&world, |image| {
         image.partition.partition_epoch = PartitionEpoch(2);
     });
@@ -418,11 +453,12 @@ fn joining_and_leaving_the_assignment_in_one_epoch() {
     assert_eq!(world.fetch(1, request).error, ErrorCode::None);
 }
 
-/// Returns every log that has at most `most` records and only epochs in `0..epochs`.
-fn logs(most: usize, epochs: i32) -> Vec<Vec<i32>> {
+/// Returns every log that has at most `max_records` records and only epochs in `0..epochs`. A log
+/// is written as the leader epoch of each record.
+fn logs(max_records: usize, epochs: i32) -> Vec<Vec<i32>> {
     let mut all = vec![vec![]];
     let mut last = all.clone();
-    for _ in 0..most {
+    for _ in 0..max_records {
         let longer = |log: &Vec<i32>| {
             let from = log.last().copied().unwrap_or(0);
             (from..epochs).map(|e| [&log[..], &[e]].concat()).collect::<Vec<_>>()
@@ -519,6 +555,8 @@ fn an_empty_epochs_entry_is_removed_in_at_most_one_round() {
 
 #[test]
 fn the_seven_textbook_cases() {
+    // A row has the epochs of the leader's records, those of the follower's, and the follower's LEO
+    // after the truncation.
     let rows: [(&str, &[i32], &[i32], usize); 7] = [
         ("A: same epoch, shorter", &[1, 1, 1, 4], &[1, 1], 2),
         ("B: leader has a later epoch", &[1, 1, 2, 4], &[1, 1], 2),

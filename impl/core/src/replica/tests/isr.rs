@@ -11,13 +11,16 @@ use crate::replica::isr::*;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
 use std::collections::BTreeMap;
 
+/// `replica.lag.time.max.ms`.
 const LAG: i64 = 30_000;
 
+/// A fetch with broker epoch 2.
 fn observation(offset: u64, leader_leo: u64, now_ms: i64) -> Observation {
     let broker_epoch = Some(BrokerEpoch(2));
     Observation { offset: Offset(offset), broker_epoch, leader_leo: Offset(leader_leo), now_ms }
 }
 
+/// The leader's state at the start of its epoch, at time `T0`, with this ISR.
 fn state(isr: &[i32]) -> IsrState {
     IsrState::new(BrokerId(1), [1, 2, 3].map(BrokerId), ids(isr), T0)
 }
@@ -79,8 +82,11 @@ fn all_lagging_followers_leave_at_once_and_the_leader_stays() {
 fn a_follower_joins_exactly_under_the_conditions_of_e1() {
     let states = [BrokerState::Active, BrokerState::Fenced, BrokerState::ShuttingDown];
     let mut joined = 0;
+
+    // Broker 2 is registered with broker epoch 2 in one of these states, or not at all.
     for fetched_epoch in [None, Some(1), Some(2), Some(3)] {
         for broker in states.map(Some).into_iter().chain([None]) {
+            // Its LEO, the high watermark and the epoch's start each range over 0 to 2.
             for (leo, hw, start) in (0..27).map(|n| (n % 3, n / 3 % 3, n / 9)) {
                 for (member, is_change_pending) in [(false, false), (true, false), (false, true)] {
                     let members: &[i32] = if member { &[1, 2] } else { &[1] };
@@ -91,10 +97,12 @@ fn a_follower_joins_exactly_under_the_conditions_of_e1() {
                     if is_change_pending {
                         isr.membership = pending(members, &[1, 3]);
                     }
+
                     let image = |state| BrokerImage { epoch: BrokerEpoch(2), state };
                     let brokers = broker.map(|state| (BrokerId(2), image(state)));
                     let brokers = brokers.into_iter().collect();
                     let floor = JoinFloor { hw: Offset(hw), epoch_start: Offset(start) };
+
                     let may_join = matches!(fetched_epoch, None | Some(2))
                         && broker == Some(BrokerState::Active)
                         && leo >= hw
@@ -109,6 +117,7 @@ fn a_follower_joins_exactly_under_the_conditions_of_e1() {
         }
     }
     assert!(joined > 0);
+
     let floor = JoinFloor { hw: Offset(0), epoch_start: Offset(0) };
     let never_fetched = state(&[1]).expand_isr(BrokerId(2), &BTreeMap::new(), floor);
     assert_eq!(never_fetched, None, "its LEO is not known");
@@ -176,6 +185,7 @@ fn caught_up_oracle(fetches: &[Observation]) -> Option<i64> {
 
 #[test]
 fn the_caught_up_time_matches_the_fetch_history() {
+    // Build every sequence of five fetches in which the leader's LEO and the time never fall.
     let mut histories: Vec<Vec<Observation>> = vec![vec![]];
     for _ in 0..5 {
         let longer = |history: &Vec<Observation>| {
@@ -195,6 +205,7 @@ fn the_caught_up_time_matches_the_fetch_history() {
         histories = histories.iter().flat_map(longer).collect();
     }
     assert!(histories.len() > 5_000);
+
     for history in histories {
         let mut progress = Progress::default();
         for (nth, &fetch) in history.iter().enumerate() {
@@ -203,8 +214,8 @@ fn the_caught_up_time_matches_the_fetch_history() {
             assert_eq!(change == LeoChange::Changed, before != Some(fetch.offset));
             assert_eq!(progress.leo, Some(fetch.offset), "also down (U3)");
             assert_eq!(progress.last_caught_up_ms, caught_up_oracle(&history[..=nth]));
-            let most = history[..=nth].iter().map(|fetch| fetch.leader_leo).max();
-            assert_eq!(progress.leader_leo_at_fetch, most);
+            let highest_leo = history[..=nth].iter().map(|fetch| fetch.leader_leo).max();
+            assert_eq!(progress.leader_leo_at_fetch, highest_leo);
         }
     }
 }
@@ -215,9 +226,11 @@ fn a_follower_always_one_round_behind_stays_caught_up() {
     for round in 0..100 {
         progress.observe(observation(round, round + 1, 20_000 * round as i64));
     }
+
+    // The fetch of round 99 shows that the follower was caught up at round 98, which is 40 s ago.
     let now = 20_000 * 100;
-    assert!(!progress.is_caught_up(Offset(100), now, 30_000), "last known at round 98");
-    assert!(progress.is_caught_up(Offset(100), now - 10_000, 30_000));
+    assert!(!progress.is_caught_up(Offset(100), now, LAG), "last known at round 98");
+    assert!(progress.is_caught_up(Offset(100), now - 10_000, LAG));
 }
 
 #[test]
@@ -231,25 +244,25 @@ fn a_follower_is_caught_up_by_offset_or_by_time() {
         (4, 31_001, false),
         (4, i64::MAX, false),
     ] {
-        let is = progress.is_caught_up(Offset(leader_leo), now_ms, 30_000);
+        let is = progress.is_caught_up(Offset(leader_leo), now_ms, LAG);
         assert_eq!(is, expected, "leader at {leader_leo}, now {now_ms}");
     }
-    assert!(!Progress::default().is_caught_up(Offset(0), 0, 30_000), "never fetched");
+    assert!(!Progress::default().is_caught_up(Offset(0), 0, LAG), "never fetched");
 }
 
 #[test]
 fn future_timestamps_do_not_count_as_caught_up() {
     let mut progress = Progress::default();
     progress.observe(observation(3, 3, 1_000_000));
-    assert!(!progress.is_caught_up(Offset(4), 999_999, 30_000), "a future timestamp");
-    assert!(!progress.is_caught_up(Offset(4), i64::MIN, 30_000));
+    assert!(!progress.is_caught_up(Offset(4), 999_999, LAG), "a future timestamp");
+    assert!(!progress.is_caught_up(Offset(4), i64::MIN, LAG));
     // Once dropped, a future timestamp does not count even after the clock catches up with it.
     progress.drop_future_timestamps(999_999);
-    assert!(!progress.is_caught_up(Offset(4), 1_000_000, 30_000));
+    assert!(!progress.is_caught_up(Offset(4), 1_000_000, LAG));
     // After the clock goes back, the next fetch must reach the leader's LEO to count as caught up.
     let mut late = progress;
     late.observe(observation(3, 4, 5_000));
     assert_eq!(late.last_caught_up_ms, None, "the previous fetch time was dropped");
     progress.observe(observation(4, 4, 5_000));
-    assert!(progress.is_caught_up(Offset(5), 35_000, 30_000));
+    assert!(progress.is_caught_up(Offset(5), 35_000, LAG));
 }

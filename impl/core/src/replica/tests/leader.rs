@@ -1,12 +1,17 @@
 //! The leader's rules, check by check.
 //!
-//! A `World` has brokers 1 to n and a controller, and broker 1 leads at first. Nothing is delivered
-//! unless the test says so: `apply_metadata` gives a broker the newest metadata, and `fetch_round`
-//! is a follower's fetch with its response. A *proposal* is an AlterPartition request, and a
-//! *decision* is its response. `produce` takes a broker and `acks`, and `tick` fires a broker's
-//! timers.
+//! `World::new(n, min_isr)` has a controller and the brokers 1 to n, which are all in the ISR.
+//! Broker 1 leads at first. Nothing is delivered unless the test says so: `apply_metadata` gives a
+//! broker the newest metadata, and `fetch_round` is a follower's fetch with its response. A
+//! *proposal* is an AlterPartition request, and a *decision* is its response. `produce` takes a
+//! broker and `acks`, and `tick` fires a broker's timers.
+//!
+//! A fetch acknowledges what the follower had when it sent it. So one round copies a record, and a
+//! second one lets the leader commit it. `deliver_fetch` and `deliver_reply` are the two halves of
+//! a round. `shrink_isr` lets the lag limit pass, and completes the ISR change that follows. Each
+//! `move_leader` begins the next leader epoch, and broker n starts with broker epoch n.
 
-use super::{FetchResult, T0, World, fetch_result};
+use super::{ACKS_ALL, ACKS_LEADER, FetchResult, MAX_LAG_MS, T0, World, fetch_result};
 use crate::replica::Role;
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, FetchRequest, OffsetSpec, ReadRange,
@@ -17,10 +22,16 @@ use crate::replica::leader::{Isolation, IsrGate, Verdict, advance_hw, check_epoc
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The id of the requests that the tests build themselves. `World` numbers its own from 1.
+const REQUEST: RequestId = RequestId(900);
+
+const TIMEOUT_MS: i32 = 1_000;
+
+/// A produce that arrives at `T0`, and so times out at `T0 + TIMEOUT_MS`.
 fn produce(acks: i16, records: u32) -> ReplicaInput {
     let now_ms = T0;
-    let request = RequestId(900);
-    ReplicaInput::Produce { now_ms, request, acks, records, timeout_ms: 1_000 }
+    let request = REQUEST;
+    ReplicaInput::Produce { now_ms, request, acks, records, timeout_ms: TIMEOUT_MS }
 }
 
 /// The error code of the produce response, if any, and the number of appends.
@@ -49,9 +60,11 @@ fn acks_determines_when_the_response_is_sent_but_not_what_is_written() {
 
 #[test]
 fn a_rejected_produce_writes_nothing() {
+    // The leader is alone in the ISR, and so under min ISR.
     let mut alone = World::new(2, 2);
-    alone.produce(1, 1);
+    alone.produce(1, ACKS_LEADER);
     alone.shrink_isr(1);
+
     let under_min = ErrorCode::NotEnoughReplicas;
     for (acks, records, error, appends) in [
         (2, 1, Some(ErrorCode::InvalidRequiredAcks), 0),
@@ -62,6 +75,8 @@ fn a_rejected_produce_writes_nothing() {
         (0, 1, None, 1),
     ] {
         let before = alone.leo_and_hw(1).0;
+
+        // Every produce has the same id, and the world allows one response for each id.
         alone.completed.clear();
         let effects = alone.step(1, produce(acks, records));
         assert_eq!(outcome(&effects), (error, appends), "acks {acks}, {records} records");
@@ -71,6 +86,8 @@ fn a_rejected_produce_writes_nothing() {
             "the HW does not advance (H1)"
         );
     }
+
+    // Broker 2 does not lead. It says so, unless the `acks` are invalid.
     for acks in [-1, 0, 1] {
         alone.completed.clear();
         let effects = alone.step(2, produce(acks, 1));
@@ -84,15 +101,15 @@ fn a_rejected_produce_writes_nothing() {
 #[test]
 fn the_request_id_of_a_delayed_produce_cannot_be_reused() {
     let mut world = World::new(2, 1);
-    world.step(1, produce(-1, 1));
-    let effects = world.step(1, produce(-1, 1));
+    world.step(1, produce(ACKS_ALL, 1));
+    let effects = world.step(1, produce(ACKS_ALL, 1));
     assert_eq!(outcome(&effects), (Some(ErrorCode::InvalidRequest), 0));
 }
 
 #[test]
 fn a_delayed_produce_times_out_at_its_deadline() {
     let mut world = World::new(2, 1);
-    world.step(1, produce(-1, 1));
+    world.step(1, produce(ACKS_ALL, 1));
     world.now = T0 + 999;
     assert_eq!(outcome(&world.tick(1)), (None, 0));
     world.now = T0 + 1_000;
@@ -101,23 +118,26 @@ fn a_delayed_produce_times_out_at_its_deadline() {
 
     // A produce that can already complete does not time out.
     world.completed.clear();
-    world.step(1, produce(-1, 1));
+    world.step(1, produce(ACKS_ALL, 1));
     world.fetch_round(2);
     world.fetch_round(2);
     world.now = T0 + 2_000;
     assert_eq!(outcome(&world.tick(1)), (None, 0));
-    assert_eq!(world.produce_result(1, 900), Some(ErrorCode::None));
-    assert_eq!(world.completed[&900].1, Some(Offset(1)));
+    assert_eq!(world.produce_result(1, REQUEST.0), Some(ErrorCode::None));
+    assert_eq!(world.completed[&REQUEST.0].1, Some(Offset(1)));
 }
 
 #[test]
 fn a_shrink_between_hw_advance_and_completion_is_error_20() {
     let mut world = World::new(2, 2);
-    let request = world.produce(1, -1);
+    let request = world.produce(1, ACKS_ALL);
     world.fetch_round(2);
     world.fetch_round(2);
     assert_eq!(world.leo_and_hw(1), (1, 1));
-    world.produce(1, 1);
+
+    // The record is committed, but its produce is not completed yet. A second record makes broker 2
+    // lag, so the ISR falls under min ISR.
+    world.produce(1, ACKS_LEADER);
     world.shrink_isr(1);
     assert_eq!(world.produce_result(1, request), Some(ErrorCode::NotEnoughReplicasAfterAppend));
 }
@@ -126,10 +146,10 @@ fn a_shrink_between_hw_advance_and_completion_is_error_20() {
 fn the_isr_shrinks_one_millisecond_after_the_limit() {
     let mut world = World::new(2, 2);
     world.fetch_round(2);
-    world.produce(1, 1);
-    world.now = T0 + 30_000;
+    world.produce(1, ACKS_LEADER);
+    world.now = T0 + MAX_LAG_MS;
     assert_eq!(world.tick(1), []);
-    world.now = T0 + 30_001;
+    world.now = T0 + MAX_LAG_MS + 1;
     let effects = world.tick(1);
     let expected = AlterPartitionRequest {
         broker: BrokerId(1),
@@ -148,7 +168,7 @@ fn the_isr_shrinks_one_millisecond_after_the_limit() {
 fn a_clock_that_jumps_back_keeps_no_one_in_sync() {
     let mut world = World::new(2, 1);
     world.fetch_round(2);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.now = T0 - 3_600_000;
     world.tick(1);
     assert_eq!(world.proposals.len(), 1);
@@ -163,10 +183,12 @@ fn follower_fetch(world: &World, id: i32) -> FetchRequest {
 
 #[test]
 fn fetch_checks_run_in_order() {
+    // Broker 2 leads epoch 1, and there is no broker 9.
     let mut world = World::new(3, 1);
     world.move_leader(2);
     world.apply_metadata_everywhere();
     let fetch = follower_fetch(&world, 1);
+
     let fenced = ErrorCode::FencedLeaderEpoch;
     let unknown = ErrorCode::UnknownLeaderEpoch;
     let not_leader = ErrorCode::NotLeaderOrFollower;
@@ -212,9 +234,11 @@ fn every_epoch_is_newer_than_none() {
 
 #[test]
 fn below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
+    // Broker 1 commits three records in epoch 0, deletes two, and then leads epoch 2. Its log has
+    // only offset 2, and it has never seen epoch 1.
     let mut world = World::new(2, 1);
     for _ in 0..3 {
-        world.produce(1, 1);
+        world.produce(1, ACKS_LEADER);
         world.fetch_round(2);
     }
     world.fetch_round(2);
@@ -223,6 +247,8 @@ fn below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
     world.move_leader(1);
     world.apply_metadata(1);
     world.apply_metadata(2);
+
+    // A row has the fetch offset and the last fetched epoch. The rows without an error diverge.
     let fetch = follower_fetch(&world, 2);
     let before = world.leader(1).clone();
     for (offset, last, error) in [
@@ -249,12 +275,16 @@ fn below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
 fn a_consumer_reads_what_is_committed_and_a_follower_all() {
     assert_eq!(isolation_of(Some(BrokerId(2))), Isolation::LogEnd);
     assert_eq!(isolation_of(None), Isolation::HighWatermark);
+
+    // The leader has two records, of which one is committed.
     let mut world = World::new(2, 1);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.fetch_round(2);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.deliver_fetch(2);
     assert_eq!(world.leo_and_hw(1), (2, 1));
+
+    // A consumer gets only that one, but may fetch at any offset up to the LEO.
     let read = |from, upto| Some(ReadRange { from: Offset(from), upto: Offset(upto) });
     assert_eq!(world.consume(1, 0).read, read(0, 1));
     for offset in [1, 2] {
@@ -266,9 +296,12 @@ fn a_consumer_reads_what_is_committed_and_a_follower_all() {
         );
     }
     assert_eq!(world.consume(1, 3).error, ErrorCode::OffsetOutOfRange);
+
     let before = world.leader(1).clone();
     world.consume(1, 2);
     assert_eq!(world.leader(1), &before, "a consumer acknowledges nothing");
+
+    // A follower gets both.
     let fetch = world.node(2).reply.as_ref().unwrap().request;
     assert_eq!(world.fetch(1, FetchRequest { offset: Offset(0), ..fetch }).read, read(0, 2));
 }
@@ -276,7 +309,7 @@ fn a_consumer_reads_what_is_committed_and_a_follower_all() {
 #[test]
 fn a_consumer_that_names_epochs_is_checked_like_a_follower() {
     let mut world = World::new(2, 1);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.move_leader(2);
     world.apply_metadata(2);
     let of_epoch_0 = FetchRequest {
@@ -296,16 +329,21 @@ fn a_delayed_fetch_does_not_count_as_progress() {
     let mut world = World::new(2, 1);
     let fetch = follower_fetch(&world, 2);
     world.fetch(1, fetch);
-    world.produce(1, 1);
-    world.now += 30_001;
+    world.produce(1, ACKS_LEADER);
+    world.now += MAX_LAG_MS + 1;
+
+    // The waiting fetch is evaluated again, and returns the new record. The leader's state stays
+    // the same.
     let before = world.leader(1).clone();
-    let request = RequestId(900);
+    let request = REQUEST;
     let effects = world.step(1, ReplicaInput::Reread { request, fetch });
     assert!(
         matches!(effects[..], [ReplicaEffect::AnswerFetch { read: Some(_), .. }]),
         "{effects:?}"
     );
     assert_eq!(world.leader(1), &before);
+
+    // It is still checked for its leader epoch.
     world.move_leader(2);
     world.apply_metadata(1);
     let effects = world.step(1, ReplicaInput::Reread { request, fetch });
@@ -314,12 +352,15 @@ fn a_delayed_fetch_does_not_count_as_progress() {
 
 #[test]
 fn only_the_leader_serves_offset_for_leader_epoch() {
+    // Broker 2 leads epoch 1 with an empty log.
     let mut world = World::new(2, 1);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.move_leader(2);
     world.apply_metadata(2);
+
+    // Asks broker `id` where `epoch` ends. `current` is the sender's own leader epoch.
     let end = |world: &mut World, id, current: Option<i32>, epoch| {
-        let request = RequestId(900);
+        let request = REQUEST;
         let current_epoch = current.map(Epoch);
         let input = ReplicaInput::EndOffset { request, current_epoch, epoch: Epoch(epoch) };
         match world.step(id, input)[..] {
@@ -328,6 +369,7 @@ fn only_the_leader_serves_offset_for_leader_epoch() {
         }
     };
     let found = |epoch, at| (ErrorCode::None, Some((Epoch(epoch), Offset(at))));
+
     assert_eq!(end(&mut world, 2, Some(1), 1), found(1, 0));
     assert_eq!(end(&mut world, 2, None, 0), found(0, 0));
     assert_eq!(end(&mut world, 2, None, 2), (ErrorCode::None, None));
@@ -341,10 +383,10 @@ fn only_the_leader_serves_offset_for_leader_epoch() {
 type ListOffsetsResult = (ErrorCode, Option<u64>, Option<i32>);
 
 fn list(world: &mut World, id: i32, current: Option<i32>, wanted: OffsetSpec) -> ListOffsetsResult {
-    let request = RequestId(900);
+    let request = REQUEST;
     let current_epoch = current.map(Epoch);
     match world.step(id, ReplicaInput::ListOffset { request, current_epoch, wanted })[..] {
-        [ReplicaEffect::AnswerListOffset { request: RequestId(900), error, offset, epoch }] => {
+        [ReplicaEffect::AnswerListOffset { request: REQUEST, error, offset, epoch }] => {
             (error, offset.map(|offset| offset.0), epoch.map(|epoch| epoch.0))
         }
         ref other => panic!("{other:?}"),
@@ -353,15 +395,17 @@ fn list(world: &mut World, id: i32, current: Option<i32>, wanted: OffsetSpec) ->
 
 #[test]
 fn list_offsets_is_fenced_like_a_fetch() {
+    // Broker 2 leads epoch 1, with log start 1 and high watermark 2.
     let mut world = World::new(2, 1);
     world.move_leader(2);
     world.apply_metadata(2);
     world.apply_metadata(1);
     for _ in 0..3 {
-        world.produce(2, 1);
+        world.produce(2, ACKS_LEADER);
         world.fetch_round(1);
     }
     world.step(2, ReplicaInput::AdvanceLogStart { to: Offset(1) });
+
     let rejected = |error| (error, None, None);
     for (wanted, offset) in [(OffsetSpec::Latest, 2), (OffsetSpec::Earliest, 1)] {
         for (current, response) in [
@@ -376,9 +420,11 @@ fn list_offsets_is_fenced_like_a_fetch() {
         assert_eq!(list(&mut world, 1, Some(1), wanted), not_leader);
         assert_eq!(list(&mut world, 1, Some(0), wanted), rejected(ErrorCode::FencedLeaderEpoch));
     }
+
     let before = world.leader(2).clone();
     list(&mut world, 2, None, OffsetSpec::Latest);
     assert_eq!(world.leader(2), &before, "it records no progress");
+
     world.step(2, ReplicaInput::AppendFailed);
     for wanted in [OffsetSpec::Latest, OffsetSpec::Earliest] {
         assert_eq!(list(&mut world, 2, None, wanted), rejected(ErrorCode::KafkaStorageError), "D6");
@@ -387,17 +433,19 @@ fn list_offsets_is_fenced_like_a_fetch() {
 
 #[test]
 fn b66_a_new_leader_withholds_the_latest_offset_until_its_hw_reaches_the_epoch_start() {
+    // The latest offset is the leader's high watermark.
     let mut world = World::new(2, 1);
     for _ in 0..3 {
-        world.produce(1, 1);
+        world.produce(1, ACKS_LEADER);
         world.fetch_round(2);
     }
     let latest = |world: &mut World, id| list(world, id, None, OffsetSpec::Latest);
     assert_eq!(latest(&mut world, 1), (ErrorCode::None, Some(2), Some(0)));
     world.fetch_round(2);
     assert_eq!(latest(&mut world, 1), (ErrorCode::None, Some(3), Some(0)), "seen by a consumer");
+
     // The new leader has every record but a lower high watermark, which consumers must not see.
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.fetch_round(2);
     world.deliver_fetch(2);
     assert_eq!(latest(&mut world, 1), (ErrorCode::None, Some(4), Some(0)));
@@ -405,13 +453,17 @@ fn b66_a_new_leader_withholds_the_latest_offset_until_its_hw_reaches_the_epoch_s
     world.apply_metadata(2);
     world.apply_metadata(1);
     assert_eq!((world.leo_and_hw(2), world.leader(2).epoch_start), ((4, 3), Offset(4)));
+
+    // Broker 2 withholds only the latest offset.
     let not_yet = (ErrorCode::OffsetNotAvailable, None, None);
     assert_eq!(latest(&mut world, 2), not_yet);
-    world.produce(2, 1);
+    world.produce(2, ACKS_LEADER);
     assert_eq!(latest(&mut world, 2), not_yet, "a record more does not help");
     let earliest = list(&mut world, 2, None, OffsetSpec::Earliest);
     assert_eq!(earliest, (ErrorCode::None, Some(0), Some(0)), "the start is always available");
     assert_eq!(list(&mut world, 2, Some(0), OffsetSpec::Latest).0, ErrorCode::FencedLeaderEpoch);
+
+    // Broker 1's fetch brings the high watermark to the start of the epoch.
     world.fetch_round(1);
     assert_eq!(world.leo_and_hw(2), (5, 4));
     assert_eq!(latest(&mut world, 2), (ErrorCode::None, Some(4), Some(1)), "reached is enough");
@@ -419,18 +471,22 @@ fn b66_a_new_leader_withholds_the_latest_offset_until_its_hw_reaches_the_epoch_s
 
 #[test]
 fn a_lost_proposal_is_resent_unchanged() {
+    // The leader proposes to add broker 2 again, and the request never arrives.
     let mut world = World::new(2, 1);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.shrink_isr(1);
     world.fetch_round(2);
     world.fetch_round(2);
     let sent = world.proposals.remove(0);
+
+    // Each of these outcomes calls for a retry.
     for response in [
         AlterPartitionResponse::Lost,
         AlterPartitionResponse::Refused(ErrorCode::NotController),
         AlterPartitionResponse::Refused(ErrorCode::StaleBrokerEpoch),
     ] {
         assert_eq!(world.respond_to_proposal(1, sent.clone(), response), [], "not at once");
+
         // Broker 2 restarts and fetches meanwhile. The proposal keeps its old broker epoch.
         world.crash(2);
         world.unfence(2);
@@ -438,6 +494,8 @@ fn a_lost_proposal_is_resent_unchanged() {
         world.apply_metadata(2);
         world.deliver_fetch(2);
         assert_eq!(world.proposals, []);
+
+        // The timer resends it.
         let sends = |e: &ReplicaEffect| matches!(e, ReplicaEffect::SendAlterPartition { .. });
         assert_eq!(world.tick(1).iter().filter(|e| sends(e)).count(), 1);
         assert_eq!(world.proposals.pop().as_ref(), Some(&sent));
@@ -448,25 +506,33 @@ fn a_lost_proposal_is_resent_unchanged() {
 
 #[test]
 fn each_timer_does_only_its_own_work() {
+    // Broker 2 lags, and a produce is past its deadline.
     let mut world = World::new(2, 1);
     world.fetch_round(2);
-    world.step(1, produce(-1, 1));
-    world.now = T0 + 30_001;
+    world.step(1, produce(ACKS_ALL, 1));
+    world.now = T0 + MAX_LAG_MS + 1;
     let now_ms = world.now;
     let lag = ReplicaInput::CheckLag { now_ms };
     let resend = ReplicaInput::ResendProposal { now_ms };
     let expire = ReplicaInput::ExpireProduces { now_ms };
+
+    // Only `expire` times a produce out, and only `lag` proposes a shrink. The second produce is
+    // past its deadline too, and waits until `expire` runs again.
     assert_eq!(world.step(1, resend.clone()), [], "nothing is proposed");
     assert_eq!(outcome(&world.step(1, expire.clone())), (Some(ErrorCode::RequestTimedOut), 0));
     assert_eq!(world.proposals, [], "a timeout proposes nothing");
     world.completed.clear();
-    world.step(1, produce(-1, 1));
+    world.step(1, produce(ACKS_ALL, 1));
     assert!(matches!(world.step(1, lag.clone())[..], [ReplicaEffect::SendAlterPartition { .. }]));
     let sent = world.proposals.remove(0);
+
+    // While the proposal is in flight, neither timer sends it again.
     world.now += 1_000;
     for input in [&lag, &resend] {
         assert_eq!(world.step(1, input.clone()), [], "in flight, and no timeout");
     }
+
+    // Once it is lost, only `resend` does.
     world.respond_to_proposal(1, sent.clone(), AlterPartitionResponse::Lost);
     let timed_out = (Some(ErrorCode::RequestTimedOut), 0);
     assert_eq!(world.step(1, lag.clone()), [], "not its work");
@@ -476,10 +542,12 @@ fn each_timer_does_only_its_own_work() {
         world.step(1, resend.clone()),
         [ReplicaEffect::SendAlterPartition { proposal: sent.clone() }]
     );
+
     // A proposal that is obsolete, or whose outcome is unknown, is not resent.
     let rejected = AlterPartitionResponse::Refused(ErrorCode::InvalidUpdateVersion);
     world.respond_to_proposal(1, sent, rejected);
     assert_eq!(world.step(1, resend.clone()), []);
+
     for input in [lag, resend, expire] {
         assert_eq!(world.step(2, input), [], "not the leader");
     }
@@ -488,10 +556,13 @@ fn each_timer_does_only_its_own_work() {
 #[test]
 fn an_inconsistent_alter_partition_response_leaves_the_isr_unchanged() {
     let mut world = World::new(2, 1);
-    world.produce(1, 1);
-    world.now += 30_001;
+    world.produce(1, ACKS_LEADER);
+    world.now += MAX_LAG_MS + 1;
     world.tick(1);
     let sent = world.proposals[0].clone();
+
+    // The responses have another leader epoch, an older partition epoch, an ISR without the leader,
+    // and an ISR with a broker that has no replica.
     let isr = |of: &[i32]| of.iter().map(|&id| BrokerId(id)).collect::<BTreeSet<_>>();
     for (epoch, partition_epoch, members) in
         [(1, 1, isr(&[1])), (0, -1, isr(&[1])), (0, 1, isr(&[2])), (0, 1, isr(&[1, 9]))]
@@ -511,15 +582,22 @@ fn an_inconsistent_alter_partition_response_leaves_the_isr_unchanged() {
 #[test]
 fn a_replica_serves_nothing_after_a_failed_write() {
     let mut world = World::new(2, 1);
-    let request = world.produce(1, -1);
+    let request = world.produce(1, ACKS_ALL);
     world.step(1, ReplicaInput::AppendFailed);
     assert_eq!(world.completed[&request].0, ErrorCode::KafkaStorageError);
-    assert_eq!(outcome(&world.step(1, produce(1, 1))), (Some(ErrorCode::KafkaStorageError), 0));
+    assert_eq!(
+        outcome(&world.step(1, produce(ACKS_LEADER, 1))),
+        (Some(ErrorCode::KafkaStorageError), 0)
+    );
     assert_eq!(world.consume(1, 0).error, ErrorCode::KafkaStorageError);
+
+    // A new election does not revive it.
     world.move_leader(2);
     world.move_leader(1);
     assert_eq!(world.apply_metadata(1), []);
     assert_eq!(world.node(1).replica.role(), &Role::Failed);
+
+    // The same goes for a follower.
     world.step(2, ReplicaInput::AppendFailed);
     world.apply_metadata(2);
     let (_, request) = world.node(2).fetch.unwrap();
@@ -530,10 +608,10 @@ fn a_replica_serves_nothing_after_a_failed_write() {
 #[test]
 fn the_watermark_of_a_new_leader_is_neither_raised_nor_lowered() {
     let mut world = World::new(2, 1);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.fetch_round(2);
     world.fetch_round(2);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.fetch_round(2);
     assert_eq!(world.leo_and_hw(2), (2, 1));
     world.move_leader(2);
@@ -550,7 +628,9 @@ fn the_hw_candidate_is_the_minimum_counted_leo() {
     let mut proposed = 0;
     for leader in 0..4 {
         for (second, third) in leos.into_iter().flat_map(|a| leos.map(|b| (a, b))) {
-            // Bit 0 of `counts` says that broker 2 is counted, and bit 1 that broker 3 is.
+            // `second` and `third` are the LEOs of brokers 2 and 3. Bit 0 of `counts` says that
+            // broker 2 is counted, and bit 1 that broker 3 is. The 48 cases combine those four sets
+            // with a committed ISR of 0 to 3 members, and a min ISR of 0 to 2.
             for (counts, committed, min_isr) in (0..48).map(|n| (n % 4, n / 4 % 4, n as u32 / 16)) {
                 let followers = BTreeMap::from([(BrokerId(2), second), (BrokerId(3), third)]);
                 let followers: BTreeMap<_, _> =
@@ -561,12 +641,15 @@ fn the_hw_candidate_is_the_minimum_counted_leo() {
                     .filter(|(bit, _)| counts & bit != 0)
                     .map(|(_, id)| *id)
                     .collect();
+
+                // The oracle sorts the counted LEOs, and takes the first.
                 let mut list = vec![Some(leader)];
                 list.extend((counts & 1 != 0).then_some(second));
                 list.extend((counts & 2 != 0).then_some(third));
                 list.sort_unstable(); // an unknown LEO (`None`) comes first
                 let blocked = committed < min_isr as usize;
                 let oracle = if blocked { None } else { list[0].map(Offset) };
+
                 let hw = advance_hw(Offset(leader), &followers, &counted, committed, min_isr);
                 assert_eq!(hw, oracle, "{leader} {followers:?} {counted:?} {committed}/{min_isr}");
                 proposed += usize::from(hw.is_some());

@@ -5,6 +5,7 @@ use crate::replica::io::{LogShape, ReplicaEffect, RequestId};
 use crate::replica::log_state::{CacheChange, EpochCache, LogState, MAX_OFFSET};
 use crate::types::{Epoch, Offset};
 
+/// A recovered log of epoch 0, with this checkpoint of the high watermark.
 fn log(start: u64, leo: u64, hw: Option<u64>) -> LogState {
     let epochs = vec![(Epoch(0), Offset(start))];
     let shape = LogShape { start: Offset(start), leo: Offset(leo), epochs };
@@ -62,7 +63,9 @@ fn offsets_never_exceed_the_wire_maximum() {
 struct Oracle {
     /// The offset of the first record.
     first: u64,
+    /// The leader epoch of each record.
     records: Vec<i32>,
+    /// The latest epoch, if it has no records.
     begun: Option<i32>,
 }
 
@@ -128,13 +131,14 @@ impl Oracle {
     }
 }
 
+/// Every set of `size` numbers below `of`, each in ascending order.
 fn subsets(of: u32, size: u32) -> impl Iterator<Item = Vec<u32>> {
     let picked = move |mask: u32| (0..of).filter(|bit| mask >> bit & 1 == 1).collect();
     (0..1_u32 << of).filter(move |mask| mask.count_ones() == size).map(picked)
 }
 
 /// Calls `test` with every cache whose epochs and start offsets are in 0..6, and with every LEO up
-/// to 6 that is valid for that cache.
+/// to 6 that is valid for that cache. Returns the number of calls.
 fn every_log(mut test: impl FnMut(&EpochCache, u64)) -> usize {
     let mut logs = 0;
     for size in 0..=4 {
@@ -213,19 +217,24 @@ fn epoch_lookup_examples() {
     let cache = |entries: &[(i32, u64)]| {
         EpochCache::new(entries.iter().map(|&(e, s)| (Epoch(e), Offset(s))).collect())
     };
-    let chapter = cache(&[(0, 0), (1, 5), (3, 6)]);
+
+    // The rows are the epoch found and its end offset, for the requested epochs 0, 1, 2 and so on.
+    let by_floor = cache(&[(0, 0), (1, 5), (3, 6)]);
     let rows = [Some((0, 5)), Some((1, 6)), Some((1, 6)), Some((3, 6)), Some((3, 6))];
     for (requested, row) in (0..).zip(rows) {
-        assert_eq!(chapter.end_offset_for_epoch(Epoch(requested), Offset(6)), typed(row));
+        assert_eq!(by_floor.end_offset_for_epoch(Epoch(requested), Offset(6)), typed(row));
     }
-    assert_eq!(chapter.end_offset_for_epoch(Epoch(-1), Offset(6)), None);
-    let wire = cache(&[(2, 0), (4, 6), (7, 10)]);
+    assert_eq!(by_floor.end_offset_for_epoch(Epoch(-1), Offset(6)), None);
+
+    // These rows begin at epoch 1, which is below the first entry.
+    let for_peer = cache(&[(2, 0), (4, 6), (7, 10)]);
     let rows = [(1, 0), (2, 6), (2, 6), (4, 10), (4, 10), (4, 10), (7, 12)];
     for (requested, row) in (1..).zip(rows) {
-        assert_eq!(wire.end_offset_for_peer(Epoch(requested), Offset(12)), typed(Some(row)));
+        assert_eq!(for_peer.end_offset_for_peer(Epoch(requested), Offset(12)), typed(Some(row)));
     }
-    assert_eq!(wire.end_offset_for_peer(Epoch(8), Offset(12)), None);
-    assert_eq!(wire.end_offset_for_peer(Epoch(-1), Offset(12)), None);
+    assert_eq!(for_peer.end_offset_for_peer(Epoch(8), Offset(12)), None);
+    assert_eq!(for_peer.end_offset_for_peer(Epoch(-1), Offset(12)), None);
+
     let late = cache(&[(5, 10)]);
     assert_eq!(late.end_offset_for_peer(Epoch(4), Offset(10)), typed(Some((4, 10))));
 }
@@ -245,6 +254,8 @@ fn an_offset_has_the_epoch_of_its_record() {
 fn truncation_leaves_the_epochs_of_what_remains() {
     every_log(|cache, leo| {
         let oracle = Oracle::of(cache.entries(), leo);
+
+        // Truncation removes a suffix.
         for offset in 0..=7 {
             let mut truncated = cache.clone();
             let change = truncated.truncate_from_end(Offset(offset));
@@ -255,6 +266,8 @@ fn truncation_leaves_the_epochs_of_what_remains() {
             );
             assert_eq!(change == CacheChange::Changed, truncated != *cache);
         }
+
+        // Deletion removes a prefix.
         for offset in 0..=leo {
             let mut truncated = cache.clone();
             let change = truncated.truncate_from_start(Offset(offset));
@@ -280,6 +293,9 @@ fn assigning_an_epoch_removes_conflicting_entries() {
         {
             let mut assigned = cache.clone();
             let change = assigned.assign(epoch, offset);
+
+            // The latest epoch is left alone. Any other one replaces each entry that is not below
+            // it in both epoch and offset.
             let known = cache
                 .entries()
                 .last()

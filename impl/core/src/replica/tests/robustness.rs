@@ -1,12 +1,17 @@
 //! Property tests: arbitrary input to one replica, and random histories of a whole partition.
 //!
-//! A `World` has brokers 1 to n and a controller, and broker 1 leads at first. Nothing is delivered
-//! unless the test says so: `apply_metadata` gives a broker the newest metadata, and `fetch_round`
-//! is a follower's fetch with its response. A *proposal* is an AlterPartition request, and a
-//! *decision* is its response. `produce` takes a broker and `acks`, and `tick` fires a broker's
-//! timers.
+//! `World::new(n, min_isr)` has a controller and the brokers 1 to n, which are all in the ISR.
+//! Broker 1 leads at first. Nothing is delivered unless the test says so: `apply_metadata` gives a
+//! broker the newest metadata, and `fetch_round` is a follower's fetch with its response. A
+//! *proposal* is an AlterPartition request, and a *decision* is its response. `produce` takes a
+//! broker and `acks`, and `tick` fires a broker's timers.
+//!
+//! A fetch acknowledges what the follower had when it sent it. So one round copies a record, and a
+//! second one lets the leader commit it. `deliver_fetch` and `deliver_reply` are the two halves of
+//! a round. `shrink_isr` lets the lag limit pass, and completes the ISR change that follows. Each
+//! `move_leader` begins the next leader epoch, and broker n starts with broker epoch n.
 
-use super::{Record, World};
+use super::{ACKS_ALL, ACKS_LEADER, MAX_LAG_MS, Record, World};
 use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr, UncleanElection};
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerImage, BrokerState,
@@ -42,6 +47,7 @@ impl ByteRng<'_> {
         (!self.one_in(4)).then_some(value)
     }
 
+    /// Mostly a small offset, and sometimes one at the limits of `i64` and `u64`.
     fn offset(&mut self) -> Offset {
         const FAR: [u64; 4] = [i64::MAX as u64 - 1, i64::MAX as u64, 1 << 63, u64::MAX];
         if self.one_in(16) {
@@ -62,6 +68,7 @@ impl ByteRng<'_> {
         BrokerEpoch(i64::from(self.below(3)))
     }
 
+    /// A time. Most pairs of these are more than the lag limit apart.
     fn now(&mut self) -> i64 {
         [i64::MIN, 0, 10, 30_011, 60_100, i64::MAX][usize::from(self.below(6))]
     }
@@ -246,26 +253,37 @@ fn some_replica(rng: &mut ByteRng<'_>) -> Replica {
     Replica::restore(BrokerId(1), Config::new(BrokerEpoch(1)), shape, rng.maybe(hw))
 }
 
+/// The leader epoch, if the replica leads.
+fn led_epoch(replica: &Replica) -> Option<Epoch> {
+    replica.leader()?;
+    Some(replica.registration()?.leader_epoch)
+}
+
 /// Feeds arbitrary inputs to a replica, which asserts its own invariants. Returns the roles that
 /// the replica reached.
 fn feed_arbitrary(bytes: &[u8]) -> BTreeSet<&'static str> {
     let mut rng = ByteRng(bytes.iter());
     let mut replica = some_replica(&mut rng);
-    // The copy takes the same inputs through the released facade.
+    // The copy takes the same inputs through `step`, the interface of release 0.2, and must behave
+    // in the same way.
     let mut copy = replica.clone();
     let mut coverage = BTreeSet::new();
     while rng.0.len() > 0 {
         let input = some_input(&mut rng, &replica);
         let mut effects = vec![];
         let mut again = vec![];
-        let before = replica.hw();
-        let epoch = replica.leader().and(replica.registration().map(|known| known.leader_epoch));
+        let hw_before = replica.hw();
+        let epoch_before = led_epoch(&replica);
+
         replica.handle(input.clone(), &mut effects);
         copy.step(input.try_into().expect("it is a released input"), &mut again);
         let again: Vec<_> = again.into_iter().map(ReplicaEffect::from).collect();
         assert_eq!((&replica, &effects), (&copy, &again), "same input, same step");
-        let now = replica.leader().and(replica.registration().map(|known| known.leader_epoch));
-        assert!(epoch.is_none() || epoch != now || before <= replica.hw(), "H3");
+
+        // Rule H3: a leader's high watermark does not fall within its epoch.
+        let still_leads = epoch_before.is_some() && epoch_before == led_epoch(&replica);
+        assert!(!still_leads || hw_before <= replica.hw(), "H3");
+
         coverage.insert(match replica.role() {
             Role::Idle => "idle",
             Role::Follower => "follower",
@@ -291,6 +309,8 @@ fn no_input_breaks_a_replica() {
         Ok(())
     });
     run.unwrap_or_else(|failure| panic!("{failure}"));
+
+    // The inputs have reached each of the roles that `feed_arbitrary` tells apart.
     assert_eq!(coverage.borrow().len(), 6, "{:?}", coverage.borrow());
 }
 
@@ -298,7 +318,8 @@ fn no_input_breaks_a_replica() {
 struct History {
     world: World,
     brokers: i32,
-    may_lose: bool,
+    /// Whether a broker may still lose power. That happens at most once in a history.
+    may_lose_power: bool,
     /// Brokers whose log got shorter and that have not been in the ISR since.
     lost: BTreeSet<i32>,
     /// Which image each broker has applied.
@@ -339,11 +360,20 @@ impl History {
         let applied = (1..=brokers).map(|id| (id, 0)).collect();
         // Durability is guaranteed only while fewer than min ISR brokers lose records to a power
         // loss.
-        let may_lose = min_isr > 1 && elr == Elr::On;
+        let may_lose_power = min_isr > 1 && elr == Elr::On;
         let lost = BTreeSet::new();
         let committed = BTreeMap::new();
         let coverage = Coverage::default();
-        Self { world, brokers, may_lose, lost, applied, committed, must_be_durable: true, coverage }
+        Self {
+            world,
+            brokers,
+            may_lose_power,
+            lost,
+            applied,
+            committed,
+            must_be_durable: true,
+            coverage,
+        }
     }
 
     /// Takes one random step at a random broker. The width of a range is the weight of its step,
@@ -353,7 +383,7 @@ impl History {
         let broker = BrokerId(id);
         match rng.below(24) {
             0..=2 if self.world.node(id).replica.leader().is_some() => {
-                let acks = if rng.one_in(3) { 1 } else { -1 };
+                let acks = if rng.one_in(3) { ACKS_LEADER } else { ACKS_ALL };
                 self.world.produce(id, acks);
             }
             3..=7 if self.world.node(id).fetch.is_some() => drop(self.world.deliver_fetch(id).read),
@@ -361,6 +391,7 @@ impl History {
             13 if !self.world.proposals.is_empty() => self.world.deliver_proposal(),
             14 if !self.world.decisions.is_empty() => self.deliver_decision(!rng.one_in(4)),
             15 | 16 => {
+                // The broker applies its latest image again, or any later one.
                 let from = self.applied[&id];
                 let nth = from + usize::from(rng.below((self.world.images.len() - from) as u8));
                 self.world.apply_image(id, nth);
@@ -370,7 +401,8 @@ impl History {
             18 => drop(self.control(ControllerInput::SessionExpired { broker })),
             19 => self.unfence(broker),
             20 => {
-                self.world.now += i64::from(rng.below(4)) * 15_001;
+                // Two of these units exceed the lag limit.
+                self.world.now += i64::from(rng.below(4)) * (MAX_LAG_MS / 2 + 1);
                 let timer = some_timer(rng, self.world.now);
                 self.world.step(id, timer);
             }
@@ -379,8 +411,8 @@ impl History {
                 let ends = [Exit::Clean, Exit::Killed];
                 self.restart(id, ends[usize::from(rng.below(2))]);
             }
-            23 if self.may_lose && rng.one_in(3) => {
-                self.may_lose = false;
+            23 if self.may_lose_power && rng.one_in(3) => {
+                self.may_lose_power = false;
                 let kept = rng.below(4);
                 let node = self.world.nodes.get_mut(&id).unwrap();
                 node.records.truncate(usize::from(kept));
@@ -447,6 +479,8 @@ impl History {
         if !self.must_be_durable {
             return;
         }
+
+        // Whatever is below a leader's high watermark is committed.
         for node in self.world.nodes.values() {
             if node.replica.leader().is_none() {
                 continue;
@@ -457,6 +491,9 @@ impl History {
                 assert_eq!(committed, record, "two records at {offset}");
             }
         }
+
+        // The current leader has every committed record, and no replica has another record below
+        // its high watermark.
         let newest = self.world.controller.partition();
         for node in self.world.nodes.values() {
             let known = node.replica.registration().map(|known| known.leader_epoch);
@@ -526,6 +563,8 @@ struct Setting {
     unclean: UncleanElection,
 }
 
+/// Runs random histories, each of which must keep its committed records and converge. Returns the
+/// sums of their notable events.
 fn run_histories(setting: Setting) -> Coverage {
     const CASES: u32 = 400;
     let mut runner = proptest::test_runner::TestRunner::new(config(CASES));
@@ -547,6 +586,8 @@ fn run_histories(setting: Setting) -> Coverage {
         Ok(())
     });
     run.unwrap_or_else(|failure| panic!("{failure}"));
+
+    // The histories must not pass vacuously.
     let coverage = *totals.borrow();
     let must_be_durable = setting.unclean == UncleanElection::Forbidden;
     assert!(coverage.committed > CASES as usize || !must_be_durable, "{coverage:?}");

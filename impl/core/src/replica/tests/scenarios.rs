@@ -1,13 +1,18 @@
 //! Publicly reported replication bugs as regression tests. The prefix of a name is the case's
 //! number in `check list cases`.
 //!
-//! A `World` has brokers 1 to n and a controller, and broker 1 leads at first. Nothing is delivered
-//! unless the test says so: `apply_metadata` gives a broker the newest metadata, and `fetch_round`
-//! is a follower's fetch with its response. A *proposal* is an AlterPartition request, and a
-//! *decision* is its response. `produce` takes a broker and `acks`, and `tick` fires a broker's
-//! timers.
+//! `World::new(n, min_isr)` has a controller and the brokers 1 to n, which are all in the ISR.
+//! Broker 1 leads at first. Nothing is delivered unless the test says so: `apply_metadata` gives a
+//! broker the newest metadata, and `fetch_round` is a follower's fetch with its response. A
+//! *proposal* is an AlterPartition request, and a *decision* is its response. `produce` takes a
+//! broker and `acks`, and `tick` fires a broker's timers.
+//!
+//! A fetch acknowledges what the follower had when it sent it. So one round copies a record, and a
+//! second one lets the leader commit it. `deliver_fetch` and `deliver_reply` are the two halves of
+//! a round. `shrink_isr` lets the lag limit pass, and completes the ISR change that follows. Each
+//! `move_leader` begins the next leader epoch, and broker n starts with broker epoch n.
 
-use super::{World, ids};
+use super::{ACKS_ALL, ACKS_LEADER, MAX_LAG_MS, World, ids};
 use crate::controller::ControllerInput;
 use crate::replica::io::{
     AlterPartitionResponse, FetchRequest, FetchResponse, ReplicaEffect, ReplicaInput,
@@ -24,7 +29,7 @@ fn committed(of: &[i32]) -> Membership {
 fn pair_with(records: usize) -> World {
     let mut world = World::new(2, 1);
     for _ in 0..records {
-        world.produce(1, 1);
+        world.produce(1, ACKS_LEADER);
         world.fetch_round(2);
     }
     world.fetch_round(2);
@@ -38,7 +43,7 @@ fn pair_with(records: usize) -> World {
 /// Returns two brokers. Broker 2 is out of the ISR, and broker 1 has committed one record alone.
 fn leader_alone() -> World {
     let mut world = World::new(2, 1);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.shrink_isr(1);
     assert_eq!(world.leader(1).isr.membership, committed(&[1]));
     assert_eq!(world.leo_and_hw(1), (1, 1));
@@ -47,17 +52,20 @@ fn leader_alone() -> World {
 
 #[test]
 fn the_hw_lags_one_fetch_round() {
+    // Each round copies one record, and commits the one before it.
     let mut world = World::new(2, 2);
     for round in 1..=4 {
-        world.produce(1, 1);
+        world.produce(1, ACKS_LEADER);
         let result = world.fetch_round(2);
         let shipped = result.read.map_or(0, |r| r.upto.0 - r.from.0);
         assert_eq!(world.leo_and_hw(1), (round, round - 1));
         assert_eq!(world.leo_and_hw(2), (round, round - 1));
         assert_eq!((shipped, result.hw), (1, Some(Offset(round - 1))));
     }
+
+    // Without a new record, the second round is empty and only commits.
     let mut world = World::new(2, 2);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.fetch_round(2);
     assert_eq!((world.leo_and_hw(1), world.leo_and_hw(2)), ((1, 0), (1, 0)));
     let result = world.fetch_round(2);
@@ -66,19 +74,21 @@ fn the_hw_lags_one_fetch_round() {
 
 #[test]
 fn b07_a_response_from_an_older_epoch_truncates_nothing() {
+    // Broker 2 writes five records in epoch 1. Broker 1 copies three, and broker 3 all.
     let mut world = World::new(3, 1);
     world.move_leader(2);
     world.apply_metadata_everywhere();
     for _ in 0..3 {
-        world.produce(2, 1);
+        world.produce(2, ACKS_LEADER);
     }
     world.fetch_round(1);
     for _ in 0..2 {
-        world.produce(2, 1);
+        world.produce(2, ACKS_LEADER);
     }
     world.fetch_round(3);
     assert_eq!((world.leo_and_hw(1).0, world.leo_and_hw(2).0, world.leo_and_hw(3).0), (3, 5, 5));
 
+    // Broker 1 leads epoch 2, and tells broker 2 to truncate to 3. That response is delayed.
     world.move_leader(1);
     world.apply_metadata(1);
     world.apply_metadata(2);
@@ -86,6 +96,7 @@ fn b07_a_response_from_an_older_epoch_truncates_nothing() {
     assert_eq!(result.diverging, Some((Epoch(1), Offset(3))));
     let late = world.node(2).reply.clone().unwrap();
 
+    // Broker 3 leads epoch 3. Broker 2 ignores the late response, even from its new leader.
     world.move_leader(3);
     world.apply_metadata(3);
     world.apply_metadata(2);
@@ -97,6 +108,8 @@ fn b07_a_response_from_an_older_epoch_truncates_nothing() {
         let effects = world.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
         assert_eq!((effects, world.leo_and_hw(2).0), (vec![], 5), "silently dropped");
     }
+
+    // The new leader has all five records, so there was nothing to truncate.
     world.deliver_fetch(2);
     assert!(world.node(2).reply.as_ref().unwrap().answer.diverging.is_none());
 }
@@ -105,20 +118,24 @@ fn b07_a_response_from_an_older_epoch_truncates_nothing() {
 /// truncate to offset 3.
 #[test]
 fn b10_a_late_response_does_not_truncate_a_new_leader() {
+    // Broker 2 writes five records in epoch 1, of which broker 1 copies the first three.
     let mut world = World::new(2, 1);
     world.move_leader(2);
     world.apply_metadata_everywhere();
     for n in 0..5 {
-        world.produce(2, 1);
+        world.produce(2, ACKS_LEADER);
         if n == 2 {
             world.fetch_round(1);
         }
     }
+
+    // Broker 1 leads epoch 2, and tells broker 2 to truncate. That response is delayed.
     world.move_leader(1);
     world.apply_metadata_everywhere();
     assert_eq!(world.deliver_fetch(2).diverging, Some((Epoch(1), Offset(3))));
     let late = world.node(2).reply.clone().unwrap();
 
+    // Broker 2 leads epoch 3, and broker 1 fetches until everything is committed.
     world.move_leader(2);
     world.apply_metadata_everywhere();
     for _ in 0..4 {
@@ -129,6 +146,8 @@ fn b10_a_late_response_does_not_truncate_a_new_leader() {
         ((5, 5), (5, 5)),
         "all five are committed"
     );
+
+    // The response is ignored, even if it names the current leader and the current epoch.
     let now_ms = world.now;
     let before = world.node(2).replica.clone();
     let epochs = [late.request.current_epoch, Some(Epoch(3))];
@@ -143,21 +162,26 @@ fn b10_a_late_response_does_not_truncate_a_new_leader() {
 
 #[test]
 fn b14_a_diverging_fetch_is_not_an_ack() {
+    // Broker 1 writes three records in epoch 0, and broker 2 five others in epoch 1.
     let mut world = World::new(2, 1);
     for _ in 0..3 {
-        world.produce(1, 1);
+        world.produce(1, ACKS_LEADER);
     }
     world.move_leader(2);
     world.apply_metadata(2);
     for _ in 0..5 {
-        world.produce(2, 1);
+        world.produce(2, ACKS_LEADER);
     }
+
+    // Broker 1 fetches at offset 3, which must not count as an acknowledgement of three records.
     world.apply_metadata(1);
     let result = world.deliver_fetch(1);
     assert_eq!((result.error, result.diverging), (ErrorCode::None, Some((Epoch(0), Offset(0)))));
     assert_eq!(result.read, None, "no records with it");
     assert_eq!(world.leader(2).isr.followers[&BrokerId(1)].leo, None);
     assert_eq!(world.leo_and_hw(2), (5, 0));
+
+    // Broker 1 truncates everything, and copies the leader's records.
     world.deliver_reply(1);
     assert_eq!(world.leo_and_hw(1), (0, 0));
     world.fetch_round(1);
@@ -169,11 +193,13 @@ fn b14_a_diverging_fetch_is_not_an_ack() {
 #[test]
 fn b15_a_failed_fetch_is_no_progress() {
     let mut world = World::new(2, 1);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.fetch_round(2);
     world.fetch_round(2);
     let known = world.leader(1).clone();
     assert_eq!(known.isr.followers[&BrokerId(2)].leo, Some(Offset(1)));
+
+    // One fetch has a newer epoch than the leader, and one an offset above its log.
     let fetch = world.node(2).fetch.unwrap().1;
     let mut newer = fetch;
     let mut above = fetch;
@@ -189,14 +215,16 @@ fn b15_a_failed_fetch_is_no_progress() {
 
 #[test]
 fn b18_an_epoch_without_records_ends_the_one_before() {
+    // Broker 2 writes a second record in epoch 1. Broker 1 then leads epoch 2 without it.
     let mut world = pair_with(1);
     world.move_leader(2);
     world.apply_metadata(2);
-    world.produce(2, 1);
+    world.produce(2, ACKS_LEADER);
     world.fence(2);
     world.apply_metadata(1);
     assert_eq!(world.node(1).replica.log().epochs.latest(), Some(Epoch(2)), "no record of it yet");
 
+    // Broker 2 returns. The leader's entry for epoch 2 shows that epoch 0 ended at offset 1.
     world.crash(2);
     world.apply_metadata(2);
     assert_eq!(world.node(2).fetch.unwrap().1.last_fetched_epoch, Some(Epoch(1)));
@@ -213,12 +241,15 @@ fn b18_an_epoch_without_records_ends_the_one_before() {
 
 #[test]
 fn b19_an_entry_without_records_is_dropped_and_costs_one_round() {
+    // Broker 2 leads epoch 1 without writing, so only its epoch cache has that epoch.
     let mut world = pair_with(5);
     world.move_leader(2);
     world.apply_metadata(2);
     world.move_leader(1);
     world.apply_metadata(1);
     world.apply_metadata(2);
+
+    // The next leader does not know epoch 1. Broker 2 drops the entry, and keeps its records.
     let result = world.deliver_fetch(2);
     assert_eq!(result.diverging, Some((Epoch(0), Offset(5))));
     let effects = world.deliver_reply(2);
@@ -251,15 +282,18 @@ fn b28_out_of_range_keeps_a_log_that_reaches_the_leaders_start() {
 
 #[test]
 fn b32_a_follower_must_reach_the_epoch_start_to_join() {
+    // All three brokers get the first record, and only broker 2 copies the second.
     let mut world = World::new(3, 1);
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     for _ in 0..2 {
         world.fetch_round(2);
         world.fetch_round(3);
     }
-    world.produce(1, 1);
+    world.produce(1, ACKS_LEADER);
     world.fetch_round(2);
-    world.now += 30_001;
+
+    // Broker 3 leaves the ISR, which commits the second record. Broker 2 does not know that yet.
+    world.now += MAX_LAG_MS + 1;
     world.fetch_round(2);
     world.tick(1);
     world.deliver_proposal();
@@ -269,6 +303,8 @@ fn b32_a_follower_must_reach_the_epoch_start_to_join() {
         ((2, 2), (2, 1), 1)
     );
 
+    // Broker 2 leads with a stale high watermark of 1. Broker 3 has reached that, but lacks a
+    // committed record.
     world.move_leader(2);
     world.apply_metadata(2);
     world.apply_metadata(3);
@@ -280,6 +316,8 @@ fn b32_a_follower_must_reach_the_epoch_start_to_join() {
         "at the watermark"
     );
     assert_eq!(world.proposals, [], "but below the start of the epoch");
+
+    // Broker 3 is proposed once it has copied that record.
     world.deliver_reply(3);
     world.deliver_fetch(3);
     assert_eq!(world.proposals.len(), 1);
@@ -291,10 +329,14 @@ fn b33_a_member_counts_as_soon_as_it_is_proposed() {
     world.fetch_round(2);
     world.fetch_round(2);
     assert_eq!(world.leader(1).isr.membership.maximal(), ids(&[1, 2]));
+
+    // The controller adds broker 2, but the leader never gets the response.
     world.deliver_proposal();
     let lost = world.decisions.pop();
     assert!(matches!(lost, Some((_, AlterPartitionResponse::Accepted { .. }))));
-    let request = world.produce(1, -1);
+
+    // A new record waits for broker 2 all the same.
+    let request = world.produce(1, ACKS_ALL);
     assert_eq!((world.leo_and_hw(1), world.produce_result(1, request)), ((2, 1), None));
     world.fetch_round(2);
     assert_eq!(world.produce_result(1, request), None);
@@ -308,8 +350,8 @@ fn b33_a_member_counts_as_soon_as_it_is_proposed() {
 #[test]
 fn b33_a_member_to_be_removed_counts_until_it_is() {
     let mut world = World::new(2, 1);
-    let request = world.produce(1, -1);
-    world.now += 30_001;
+    let request = world.produce(1, ACKS_ALL);
+    world.now += MAX_LAG_MS + 1;
     world.tick(1);
     assert_eq!(world.proposals.len(), 1);
     assert_eq!((world.leo_and_hw(1), world.produce_result(1, request)), ((1, 0), None));
@@ -321,7 +363,7 @@ fn b33_a_member_to_be_removed_counts_until_it_is() {
 #[test]
 fn b35_an_accepted_isr_change_advances_the_hw() {
     let mut world = World::new(2, 1);
-    let request = world.produce(1, -1);
+    let request = world.produce(1, ACKS_ALL);
     world.shrink_isr(1);
     assert_eq!(
         (world.leo_and_hw(1), world.produce_result(1, request)),
@@ -331,14 +373,18 @@ fn b35_an_accepted_isr_change_advances_the_hw() {
 
 #[test]
 fn b36_a_response_matches_only_its_proposal_and_an_equal_partition_epoch_is_success() {
+    // The controller accepts the removal of broker 2, and its response is in flight.
     let mut world = World::new(2, 1);
-    world.produce(1, 1);
-    world.now += 30_001;
+    world.produce(1, ACKS_LEADER);
+    world.now += MAX_LAG_MS + 1;
     world.tick(1);
     world.deliver_proposal();
+
     // The metadata update overtakes the response.
     world.apply_metadata(1);
     assert_eq!(world.leader(1).isr.membership, committed(&[1]));
+
+    // Broker 2 catches up, but the leader proposes it only after that response has arrived.
     world.fetch_round(2);
     world.fetch_round(2);
     assert_eq!(world.proposals, [], "the first response is still in flight (S3)");
@@ -347,10 +393,13 @@ fn b36_a_response_matches_only_its_proposal_and_an_equal_partition_epoch_is_succ
     assert_eq!(world.leader(1).isr.membership, committed(&[1]));
     world.fetch_round(2);
     assert_eq!(world.proposals.len(), 1);
+
+    // A second copy of the old response does not settle the new proposal.
     world.respond_to_proposal(1, old, answer);
     let Membership::Pending { proposal, .. } = &world.leader(1).isr.membership else {
         panic!("an old response was matched with the new proposal");
     };
+
     // The controller responds with an unchanged partition epoch: nothing had to be written.
     let proposal = proposal.clone();
     let answer = AlterPartitionResponse::Accepted {
@@ -370,7 +419,7 @@ fn b39_the_hw_does_not_wait_for_an_ineligible_follower() {
     world.fetch_round(3);
     world.control(ControllerInput::ShutDown { broker: BrokerId(3), epoch: BrokerEpoch(3) });
     world.apply_metadata(1);
-    let request = world.produce(1, -1);
+    let request = world.produce(1, ACKS_ALL);
     world.fetch_round(2);
     world.fetch_round(2);
     assert_eq!(
@@ -379,14 +428,17 @@ fn b39_the_hw_does_not_wait_for_an_ineligible_follower() {
     );
 }
 
-/// Applies one of nine events that can affect the ISR on the leader or on the controller.
+/// The number of events that [`apply_event`] knows.
+const KINDS_OF_EVENT: usize = 9;
+
+/// Applies one of the events that can affect the ISR on the leader or on the controller.
 fn apply_event(world: &mut World, nth: usize) {
     match nth {
         0 => {
             world.fetch_round(2);
         }
         1 => {
-            world.now += 30_001;
+            world.now += MAX_LAG_MS + 1;
             world.tick(1);
         }
         2 if !world.proposals.is_empty() => world.deliver_proposal(),
@@ -403,6 +455,7 @@ fn apply_event(world: &mut World, nth: usize) {
         6 => world.fence(2),
         7 => world.unfence(2),
         8 => {
+            // The min ISR alternates between 1 and 2.
             let min_isr = 3 - world.controller.partition().min_isr;
             world.control(ControllerInput::ChangeMinIsr { min_isr });
         }
@@ -427,10 +480,13 @@ fn b43_one_partition_epoch_has_one_isr() {
 /// the number of sequences in which broker 2 joins the ISR.
 fn one_partition_epoch_has_one_isr(events: u32) -> usize {
     let mut followed = 0;
-    for number in 0..9_usize.pow(events) {
+
+    // Each digit of `number` selects one event of the sequence.
+    for number in 0..KINDS_OF_EVENT.pow(events) {
         let mut world = leader_alone();
         for nth in 0..events {
-            apply_event(&mut world, number / 9_usize.pow(nth) % 9);
+            apply_event(&mut world, number / KINDS_OF_EVENT.pow(nth) % KINDS_OF_EVENT);
+
             let known = world.node(1).replica.registration().unwrap();
             let version = known.partition_epoch;
             let written = world.images.iter().filter(|i| i.partition.partition_epoch == version);
@@ -438,6 +494,7 @@ fn one_partition_epoch_has_one_isr(events: u32) -> usize {
             let held = world.leader(1).isr.membership.committed();
             assert_eq!(written, BTreeSet::from([held]), "version {version:?} of {number}");
         }
+
         followed += usize::from(world.leader(1).isr.membership.committed() == &ids(&[1, 2]));
         world.apply_metadata(1);
         assert_eq!(world.leader(1).isr.membership.committed(), &world.controller.partition().isr);
@@ -447,10 +504,13 @@ fn one_partition_epoch_has_one_isr(events: u32) -> usize {
 
 #[test]
 fn b47_a_proposal_for_an_old_incarnation_does_not_admit_the_new_one() {
+    // The leader proposes to add broker 2, with its broker epoch 2.
     let mut world = leader_alone();
     world.fetch_round(2);
     world.deliver_fetch(2);
     assert_eq!(world.proposals[0].isr[1], (BrokerId(2), Some(BrokerEpoch(2))));
+
+    // Broker 2 registers again before the proposal arrives, so the controller rejects it.
     world.fence(2);
     let broker = BrokerId(2);
     let clean_shutdown = None;
@@ -461,6 +521,7 @@ fn b47_a_proposal_for_an_old_incarnation_does_not_admit_the_new_one() {
     assert_eq!(answer, AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica));
     assert_eq!(world.controller.partition().isr, ids(&[1]));
     assert_eq!(world.leader(1).isr.membership, committed(&[1]));
+
     // Once the leader knows the new broker epoch, it rejects fetches with the old one (rule U1).
     let stale = world.node(2).reply.as_ref().unwrap().request;
     world.apply_metadata(1);
@@ -474,9 +535,25 @@ fn b47_a_proposal_for_an_old_incarnation_does_not_admit_the_new_one() {
 /// incarnation is proposed only after it has reached the high watermark itself.
 #[test]
 fn b48_a_new_incarnation_does_not_inherit_progress() {
-    let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
+    #[derive(Clone, Copy, Debug)]
+    enum Event {
+        OldFetch,
+        NewFetch,
+        Metadata,
+    }
+    use Event::{Metadata, NewFetch, OldFetch};
+
+    let orders = [
+        [OldFetch, NewFetch, Metadata],
+        [OldFetch, Metadata, NewFetch],
+        [NewFetch, OldFetch, Metadata],
+        [NewFetch, Metadata, OldFetch],
+        [Metadata, OldFetch, NewFetch],
+        [Metadata, NewFetch, OldFetch],
+    ];
     let mut proposed_old = 0;
     for order in orders {
+        // Broker 2 copies the record, and restarts while its next fetch is in flight.
         let mut world = leader_alone();
         world.fetch_round(2);
         let (_, stale) = world.node(2).fetch.unwrap();
@@ -490,15 +567,20 @@ fn b48_a_new_incarnation_does_not_inherit_progress() {
             last_fetched_epoch: None,
             ..stale
         };
+
         for event in order {
             match event {
-                0 => assert_eq!(world.fetch(1, stale).diverging, None),
-                1 => assert_eq!(world.fetch(1, fresh).diverging, None),
-                _ => drop(world.apply_metadata(1)),
+                OldFetch => assert_eq!(world.fetch(1, stale).diverging, None),
+                NewFetch => assert_eq!(world.fetch(1, fresh).diverging, None),
+                Metadata => drop(world.apply_metadata(1)),
             }
+
+            // The leader never pairs the old offset with the new broker epoch.
             let known = &world.leader(1).isr.followers[&BrokerId(2)];
             let mixed = (Some(stale.offset), Some(new));
             assert_ne!((known.leo, known.broker_epoch), mixed, "mixed incarnations: {order:?}");
+
+            // The leader may propose the old incarnation, which the controller then rejects.
             world.tick(1);
             let incarnations: Vec<_> = world.proposals.iter().flat_map(|p| &p.isr).collect();
             let incarnation = |epoch| (BrokerId(2), Some(epoch));
@@ -511,6 +593,8 @@ fn b48_a_new_incarnation_does_not_inherit_progress() {
             }
             assert_eq!(world.controller.partition().isr, ids(&[1]));
         }
+
+        // The new incarnation joins once it fetches at the high watermark.
         world.apply_metadata(1);
         world.fetch(1, FetchRequest { offset: Offset(1), ..fresh });
         assert_eq!(world.proposals[0].isr[1], (BrokerId(2), Some(new)), "{order:?}");
@@ -534,10 +618,12 @@ fn b49_a_fenced_broker_does_not_join() {
         AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica)
     );
     assert_eq!(world.leader(1).isr.membership, committed(&[1]));
+
     // Once the leader knows that broker 2 is fenced, it makes no proposal.
     world.apply_metadata(1);
     world.fetch_round(2);
     assert_eq!(world.proposals, []);
+
     // Once the follower is unfenced, it joins the ISR.
     world.unfence(2);
     world.apply_metadata(1);
@@ -557,18 +643,24 @@ fn b51_a_re_elected_leader_that_skipped_updates_starts_a_new_epoch() {
         world.fence(1);
         world.unfence(1);
     };
+
     for away in [moved, fenced] {
         let mut world = pair_with(1);
         away(&mut world);
         let now = world.controller.partition().clone();
         assert_eq!((now.leader, now.leader_epoch), (Some(BrokerId(1)), Epoch(2)));
+
+        // The controller has bumped the leader epoch with each change of the leader, and only then.
         for pair in world.images.windows(2) {
             let [a, b] = [0, 1].map(|nth| &pair[nth].partition);
             assert_eq!(a.leader == b.leader, a.leader_epoch == b.leader_epoch, "{a:?}, {b:?}");
         }
+
+        // Broker 1 sees only the last image. It forgets its follower's progress, and writes in the
+        // new epoch.
         world.apply_metadata(1);
         assert_eq!(world.leader(1).isr.followers[&BrokerId(2)].leo, None, "of this epoch");
-        world.produce(1, 1);
+        world.produce(1, ACKS_LEADER);
         let epochs = world.node(1).records.iter().map(|record| record.0);
         assert!(epochs.eq([Epoch(0), Epoch(2)]), "{:?}", world.node(1).records);
     }
@@ -577,7 +669,7 @@ fn b51_a_re_elected_leader_that_skipped_updates_starts_a_new_epoch() {
 #[test]
 fn b52_an_offset_above_the_log_is_no_ack() {
     let mut world = World::new(2, 1);
-    let request = world.produce(1, -1);
+    let request = world.produce(1, ACKS_ALL);
     let mut fetch = world.node(2).fetch.unwrap().1;
     for offset in [2, 3, u64::MAX] {
         fetch.offset = Offset(offset);
@@ -595,11 +687,12 @@ fn b52_an_offset_above_the_log_is_no_ack() {
 
 #[test]
 fn b70_a_produce_is_not_acknowledged_in_another_epoch() {
+    // Broker 1 is deposed while a produce waits, and broker 2 writes another record at its offset.
     let mut world = pair_with(1);
-    let request = world.produce(1, -1);
+    let request = world.produce(1, ACKS_ALL);
     world.move_leader(2);
     world.apply_metadata(2);
-    world.produce(2, 1);
+    world.produce(2, ACKS_LEADER);
     world.apply_metadata(1);
     assert_eq!(
         world.completed[&request],
@@ -613,7 +706,7 @@ fn b70_a_produce_is_not_acknowledged_in_another_epoch() {
 
     // The same broker leads again two epochs later, without having seen the epoch in between.
     let mut world = pair_with(1);
-    let request = world.produce(1, -1);
+    let request = world.produce(1, ACKS_ALL);
     world.move_leader(2);
     world.move_leader(1);
     world.apply_metadata(1);

@@ -4,6 +4,9 @@
 //! `to_open` converts one way, and `released` the other. The macro `closed!` defines both
 //! conversions: it converts a field that is marked `as open`, and gives the fields after `else`,
 //! which only the open type has, those values.
+//!
+//! A *job* is a search to run. A *goal* is a property to violate, or a *witness*: a situation that
+//! the search should reach. A *fault* is a known change that breaks one of the protocol's rules.
 
 use klog_terms::compat::bounds::Bounds;
 use klog_terms::compat::witness::Witness;
@@ -13,18 +16,19 @@ use super::protocol::Protocol;
 use super::search::{Checks, Goal, Identity};
 use crate::job::{self as today, RunBounds};
 
-/// Pairs open goals with the values of closed ones.
+/// Converts the goal of each pair to an open one.
 #[inline]
 pub fn open_pairs(pairs: &[(Goal, usize)]) -> Vec<(crate::Goal, usize)> {
     pairs.iter().map(|(goal, value)| (goal.to_open(), *value)).collect()
 }
 
-/// Keeps the pairs whose goal is closed.
+/// Converts the goal of each pair to a closed one. Drops the pairs whose goal the release lacked.
 pub fn closed_pairs<T: Clone>(pairs: &[(crate::Goal, T)]) -> Vec<(Goal, T)> {
     pairs.iter().filter_map(|(goal, value)| Some((Goal::closed(*goal)?, value.clone()))).collect()
 }
 
-/// Lists the faults as the closed protocol names them.
+/// Makes a trace's header list the faults of this closed protocol, by their released names. The
+/// fingerprint is then computed again.
 #[inline]
 pub fn under(protocol: &Protocol, mut trace: Trace) -> Trace {
     trace.header.faults = protocol.fault_names();
@@ -38,8 +42,11 @@ klog_terms::closed! {
         scenario: String,
         protocol: Protocol as open,
         bounds: Bounds,
+        /// If set, the search looks only for the goal with this id.
         only: Option<&'static str>,
+        /// Whether to check progress too.
         asked: Checks,
+        /// Whether to apply symmetry reduction.
         symmetry: bool,
         expected: Option<Expectation> as open,
     } else {
@@ -57,6 +64,7 @@ impl Job {
         self.to_open().can_rename_brokers()
     }
 
+    /// Identifies the search, so that it does not resume the checkpoint of a different one.
     #[inline]
     pub fn identity(&self) -> Identity {
         let subject = Subject {
@@ -69,10 +77,14 @@ impl Job {
     }
 }
 
+/// What a search must find.
 #[derive(Clone, Debug)]
 pub struct Expectation {
+    /// The expected violations, each with the length of its shortest counterexample.
     pub violated: Vec<(Goal, usize)>,
+    /// The only goal of the search, if it has one.
     pub only: Option<Goal>,
+    /// The witnesses that must be reached.
     pub witnesses: Vec<Witness>,
 }
 
@@ -99,6 +111,7 @@ impl Released for Expectation {
 }
 
 klog_terms::closed! {
+    /// What a search checks, as its report names it.
     #[derive(Clone, Debug)]
     pub struct Subject for today::Subject {
         scenario: String,

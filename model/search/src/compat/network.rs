@@ -3,6 +3,10 @@
 //! They work on the *closed* types, which have exactly the released fields and variants. Each
 //! forwards to the function of the same name in `today`, which has the documentation. `to_open`
 //! converts a closed value to today's *open* type.
+//!
+//! The network is a list of queued items. A `Flight` is one element of that list, and its
+//! `message()` is the `QueueItem`. A `Step` is a successor under construction, and `step.state` is
+//! its state so far.
 
 use std::sync::Arc;
 
@@ -26,8 +30,11 @@ pub use {
 klog_terms::closed! {
     #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
     pub enum QueueItem for today::QueueItem {
+        // A message between nodes.
         Message(message: InFlight),
+        // A metadata record that this broker has not applied.
         Record(broker: Node, image: Arc<Image> as open),
+        // The last metadata that this broker has applied.
         Applied(broker: Node, image: LastImage),
     }
 }
@@ -148,13 +155,19 @@ pub fn delivered<'a>(state: &State<'a>, action: Action) -> Option<&'a InFlight> 
     today::delivered(state, action.to_open())
 }
 
-/// Reads a fetch response's records again from its sender's current log (bug B08).
+/// Reads a fetch response's records again from its sender's current log. Any other item is returned
+/// as it is.
+///
+/// This models KAFKA-18723 (bug B08), in which the records of a response are read from the log only
+/// when it is sent, and may have changed by then.
 #[inline]
 pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) -> Flight<'a> {
     let Some(message) = flight.message().message() else { return flight };
     if message.kind() != Kind::FetchAnswer {
         return flight;
     }
+
+    // `today` asks for a broker's state by its id, but only ever for the sender's.
     let sender = step.state.broker(message.envelope.from).to_open();
     today::read_again(step, flight, |_| &sender)
 }

@@ -4,6 +4,12 @@
 //! in today's *open* partition, and converts the state both ways. `to_open` and `opened` convert to
 //! the open types, and `released` and `closed_parts` convert back. A set of goals is a bit mask,
 //! and the two partitions number their goals differently.
+//!
+//! The engine's trait `System` describes a set of *actors*, which here are the controller, the
+//! brokers and the client. A *goal* is a property to violate, or a *witness*: a situation that some
+//! step should show. A `Step` is a successor under construction: `step.before` is the old state,
+//! `step.state` the new one, and `step.told` the observable output. Messages are interned, and
+//! passed by number.
 
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -28,7 +34,9 @@ use klog_protocol::goal::Goal as OpenGoal;
 
 #[derive(Clone)]
 pub struct Partition {
+    /// The open system, which takes every step.
     system: Arc<today::System>,
+    /// The caches that the open system needs to take a step.
     worker: Arc<Mutex<Worker<today::Partition>>>,
     /// The open number of each goal, by its closed number.
     numbers: Vec<usize>,
@@ -45,13 +53,17 @@ impl fmt::Debug for Partition {
     }
 }
 
+/// An input that reaches an actor at once, without passing through the network.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LocalEvent {
+    /// The sender of an incoming event, or the receiver of an outgoing one.
     pub peer: Node,
     pub event: Event,
 }
 
 impl Partition {
+    /// The number of the goal that only counts the states with more failures than the protocol
+    /// claims to survive.
     pub const OUTSIDE_CLAIM: usize = PROPERTIES.len();
     pub const FIRST_WITNESS: usize = PROPERTIES.len() + 1;
     pub const FIRST_PROGRESS: usize = Self::FIRST_WITNESS + WITNESSES.len();
@@ -66,6 +78,7 @@ impl Partition {
     /// order.
     #[inline]
     pub(super) fn of(system: Arc<today::System>) -> Self {
+        // `every_row` yields the properties, and then the witnesses.
         let goals = Goal::every_row().chain(Goal::every_progress()).map(|goal| goal.to_open());
         let of_acks = AcksGoal::ALL.iter().map(|goal| OpenGoal::Violate(goal.to_open()));
         let number = |goal| system.space().system().number(goal).expect("a goal of every search");
@@ -129,6 +142,8 @@ impl System for Partition {
         Some(item.queue())
     }
 
+    /// Runs one actor on one input. It converts the input, lets the open actor react, and converts
+    /// the effects and the actor's new state back.
     #[inline]
     fn react(
         &self,
@@ -167,6 +182,7 @@ impl System for Partition {
         self.open().choices(&opened(&self.system, state), &mut |action| each(released(&action)));
     }
 
+    /// Takes the action in the open system, and copies the result into `step`.
     #[inline]
     fn take(&self, step: &mut Step<'_, '_, Self>, action: Action) -> StepOutcome {
         let mut worker = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
@@ -182,6 +198,7 @@ impl System for Partition {
         }
         step.told = told;
 
+        // A step that changes nothing `Stays`, and has no successor.
         step.assign(closed_parts(open_step.state));
         if *step.state == *step.before { StepOutcome::Stays } else { StepOutcome::Leads }
     }
@@ -230,18 +247,22 @@ impl System for Partition {
     #[inline]
     fn scratch(&self) {}
 
+    /// Whether the state is within the limit on leader epochs. A limit of 0 means that there is
+    /// none.
     #[inline]
     fn admits(&self, (): &mut (), state: &State<'_>) -> bool {
         self.open().bounds.leader_epochs == 0
             || self.open().admits(&mut (), &opened(&self.system, state))
     }
 
+    /// Returns those of the `sought` goals that the state hits.
     #[inline]
     fn judge(&self, (): &mut (), state: &State<'_>, sought: u64) -> u64 {
         let hits = self.open().judge(&mut (), &opened(&self.system, state), u64::MAX);
         self.closed_goals(hits) & sought
     }
 
+    /// Returns those of the `sought` witnesses that the step shows.
     #[inline]
     fn judge_step(
         &self,
@@ -259,9 +280,13 @@ impl System for Partition {
             answers: &step.told.answers,
         };
 
-        let bits = (Self::FIRST_WITNESS..).map(|number| 1 << number).zip(WITNESSES);
-        let shown =
-            bits.filter(|(bit, (witness, ..))| sought & bit != 0 && witness.occurs_in(&transition));
-        shown.map(|(bit, _)| bit).sum()
+        let mut shown = 0;
+        for (number, (witness, ..)) in (Self::FIRST_WITNESS..).zip(WITNESSES) {
+            let bit = 1 << number;
+            if sought & bit != 0 && witness.occurs_in(&transition) {
+                shown |= bit;
+            }
+        }
+        shown
     }
 }

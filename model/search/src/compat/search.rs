@@ -3,6 +3,9 @@
 //! Their types are *closed*: they have exactly the released fields and variants. Each function
 //! converts its arguments to the *open* types of `today`, with `to_open` or `all_open`, calls the
 //! function of the same name there, and converts the result back with `released`.
+//!
+//! A *goal* is a property to violate, or a *witness*: a situation that the search should reach. A
+//! *row* is a state in its encoded form.
 
 use std::sync::Arc;
 
@@ -46,11 +49,18 @@ impl Identity {
 
 #[derive(Clone, Debug)]
 pub struct SearchResult {
+    /// The shortest path to each goal that was hit.
     pub paths: Vec<(Goal, Vec<Action>)>,
+    /// The goals whose path is unknown because a worker was lost, each with that path's length.
     pub unled: Vec<(Goal, usize)>,
+    /// For each path that ends in a cycle, the number of steps before the cycle.
     pub rounds: Vec<(Goal, usize)>,
+    /// The goals that are undecided, because they depend on states out of bounds. This has nothing
+    /// to do with open types.
     pub open: Vec<Goal>,
+    /// The number of states with more failures than the protocol claims to survive.
     pub outside_claim: u64,
+    /// How much was explored. Its `actions` counts the steps by the index of their kind.
     pub figures: Statistics,
 }
 
@@ -64,8 +74,9 @@ impl SearchResult {
     #[inline]
     fn of(found: today::SearchResult) -> Self {
         let mut figures = found.figures;
-        // Today an election by logs is a kind of action of its own. The release counted it under
-        // the kind of `Action::RECOVER`.
+        // Today an election by logs is a kind of action of its own. The release had no such kind,
+        // and spelled that election as `Action::RECOVER`, a tick of the controller. So save its
+        // count, cut off the kinds that the release lacked, and add the count to that of the ticks.
         let elections = figures.actions.get(Action::RECOVER.to_open().kind_index()).copied();
         figures.actions.truncate(Action::KINDS.len());
         if let Some(elections) = elections {
@@ -100,6 +111,8 @@ pub fn search_with(
     today::search_with(&system.open, goal.to_open(), checks, limits, files).map(SearchResult::of)
 }
 
+/// An automaton that selects the runs to search. Its state is one `u32`, passed as `word`. The open
+/// trait of the same name documents the methods.
 pub trait Confinement: Sync {
     fn starts(&self) -> (&[Vec<Action>], u32);
     fn reads_names(&self, word: u32, action: Action) -> bool;
@@ -118,7 +131,9 @@ type OpenAction = <Action as Released>::Open;
 
 /// Presents a closed confinement as an open one.
 struct Opened<'a> {
+    /// The closed confinement.
     by: &'a dyn Confinement,
+    /// The action sequences with which its runs may begin, converted once.
     starts: Vec<Vec<OpenAction>>,
 }
 
@@ -230,6 +245,8 @@ pub mod by_stateright {
 
         #[inline]
         fn properties(&self) -> Vec<Property<Self>> {
+            // The open model has exactly one property. A condition is a function pointer, which
+            // cannot capture anything, so it looks that property up again on each call.
             let Property { expectation, name, .. } = self.open.properties().remove(0);
             let condition = |search: &Self, row: &Row| {
                 (search.open.properties()[0].condition)(&search.open, &search.open_row(row))

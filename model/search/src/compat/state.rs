@@ -4,6 +4,10 @@
 //! today's *open* type, and `released` converts it back. The closed controller has no field for the
 //! last known ELR. So a closed state keeps that as a bit mask in the top byte of the last of its
 //! *words*, the integers that hold its budgets.
+//!
+//! A state consists of the `locals`, which are the states of the controller, the brokers and the
+//! client in that order, of the `world` with the history variables, of the words, and of the
+//! messages in flight. The engine's `Start` holds these components.
 
 use klog_terms::compat::action::Node;
 use klog_terms::compat::view::{Policy, ProcessState, Role};
@@ -24,8 +28,12 @@ use klog_protocol::rules::BrokerFacts;
 
 pub type State<'a> = levelwise::system::State<'a, Partition>;
 
-/// The position of broker 1's bit in the last word.
+/// The position of broker 1's bit in the last word. The other brokers' bits follow it.
 const LAST_KNOWN_ELR: u8 = 24;
+/// The bits of the last word that hold budgets.
+const BUDGET_BITS: u32 = (1 << LAST_KNOWN_ELR) - 1;
+/// The most brokers for which the top byte has a bit.
+const MAX_BROKERS: Node = 8;
 
 /// Returns the components of the closed state that stands for an open one.
 #[inline]
@@ -48,13 +56,19 @@ pub(super) fn opened<'a>(system: &'a today::System, state: &State<'_>) -> today:
     let mut locals: Vec<_> =
         (0..state.actors()).map(|actor| state.local(actor).to_open()).collect();
 
-    // Move the last known ELR from the budgets to the controller.
+    // Take the last known ELR out of the last word.
     let mut words = state.plain_words().to_vec();
     let elr_bits = words[Budgets::WORDS - 1] >> LAST_KNOWN_ELR;
-    words[Budgets::WORDS - 1] ^= elr_bits << LAST_KNOWN_ELR;
-    words.truncate(levelwise::system::System::words(system.space().system()));
+    words[Budgets::WORDS - 1] &= BUDGET_BITS;
+
+    // A closed state always has every word. An open one leaves out the last words, if its search
+    // never uses the budgets in them.
+    let open_words = levelwise::system::System::words(system.space().system());
+    words.truncate(open_words);
+
     if let OpenNode::Controller(controller) = &mut locals[0] {
-        controller.last_known_elr = (1..=8).filter(|n| elr_bits >> (n - 1) & 1 == 1).collect();
+        let is_member = |broker: &Node| elr_bits >> (broker - 1) & 1 == 1;
+        controller.last_known_elr = (1..=MAX_BROKERS).filter(is_member).collect();
     }
 
     let messages = state.in_flight().iter().map(|flight| flight.message().to_open()).collect();
@@ -78,6 +92,7 @@ pub trait StateExt<'a> {
     fn is_reachable(&self, n: Node) -> bool;
     fn can_shrink(&self, actor: &NodeActor, n: Node) -> bool;
     fn has_metadata(&self, n: Node) -> bool;
+    /// The leader epoch of the newest metadata record that this broker has queued or applied.
     fn last_published(&self, n: Node) -> Option<u8>;
 }
 
@@ -132,6 +147,7 @@ impl<'a> StateExt<'a> for State<'a> {
     }
 }
 
+/// The view of a state on which properties are evaluated.
 #[derive(Clone, Copy)]
 pub struct StateView<'b, 'a> {
     pub row: &'b State<'a>,
@@ -169,12 +185,14 @@ impl World for StateView<'_, '_> {
         self.partition.open().always_recovers
     }
 
+    /// The offset below which consumers may read from this broker.
     #[inline]
     fn readable(&self, broker: Node) -> u8 {
         let view = &self.row.broker(broker).to_open();
         self.partition.open().actor.rules.readable(view.hw, leo(view), view.leads().is_some())
     }
 
+    /// The latest offset that a leader reports to a ListOffsets request, if it reports one.
     #[inline]
     fn told_end(&self, broker: Node) -> Option<u8> {
         let view = &self.row.broker(broker).to_open();
@@ -183,6 +201,7 @@ impl World for StateView<'_, '_> {
         rules.reported_end_offset(view.hw, epoch_start, BrokerFacts::of(view))
     }
 
+    /// The offset up to which a group coordinator on this leader has loaded the log.
     #[inline]
     fn loaded(&self, broker: Node) -> Option<u8> {
         let view = &self.row.broker(broker).to_open();

@@ -4,6 +4,9 @@
 //! *open* type of the same name, which has the documentation. `to_open` and `opened` convert to the
 //! open types, and `released` and `closed_parts` convert back. Searches run in the open system, and
 //! only single steps convert their states. A *row* is an encoded state.
+//!
+//! A *system* is a protocol within bounds, as a transition system. A *walk* is one behaviour of it,
+//! with the caller choosing each step.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, OnceLock};
@@ -31,17 +34,27 @@ pub use {LocalEvent as Letter, StepOutput as Told, WalkOutput as Shown};
 pub struct System {
     pub protocol: Protocol,
     pub bounds: Bounds,
+    /// The open system, which takes every step.
     pub(super) open: Arc<today::System>,
+    /// Interns the closed states, so a closed row is valid only here.
     space: Arc<Actors<Partition>>,
+    /// The result of `with_former_recovery`, which is built on first use.
     former: OnceLock<Box<Self>>,
 }
 
+/// The next state and the observable output of one step.
 pub struct Outcome<'a> {
+    /// The state after the step. Despite its name, it is not encoded.
     pub row: State<'a>,
     pub sent: Vec<Envelope>,
+    /// The produce responses to clients.
     pub answers: Vec<ClientResponse>,
+    /// The messages that were dropped, because no node would act on them.
     pub discarded: Vec<InFlight>,
+    /// The follower whose fetch response was delivered within this step, because it caused nothing
+    /// but the next fetch.
     pub idle: Option<Node>,
+    /// The brokers for which a new metadata record was queued.
     pub published_to: Vec<Node>,
 }
 
@@ -69,6 +82,7 @@ impl System {
         Self::of(self.protocol, self.open.for_thread().without_step_memo())
     }
 
+    /// Wraps an open system, which must be that of this closed protocol.
     #[inline]
     fn of(protocol: Protocol, system: today::System) -> Self {
         let open = Arc::new(system);
@@ -95,6 +109,7 @@ impl System {
         self.for_thread()
     }
 
+    /// Returns the same system with Kafka's recovery rules, which klog had at first.
     #[inline]
     pub fn with_former_recovery(&self) -> &Self {
         let protocol = || self.protocol.clone().with_recovery_faults(&RecoveryFault::OF_KAFKA);
@@ -199,8 +214,11 @@ impl System {
 
 pub struct Walk<'a> {
     system: &'a System,
+    /// The open walk, which takes every step. The next two fields are closed copies of its states.
     open: today::Walk<'a>,
+    /// The current state.
     here: State<'a>,
+    /// The result of the last `try_step`.
     next: State<'a>,
 }
 
@@ -243,6 +261,7 @@ impl<'a> Walk<'a> {
         released(&self.open.enabled())
     }
 
+    /// Computes the next state, without moving there. `go` then moves.
     #[inline]
     pub fn try_step(&mut self, action: Action) -> WalkOutput<'a> {
         let output = self.open.try_step(action.to_open());
@@ -255,6 +274,8 @@ impl<'a> Walk<'a> {
         &self.here
     }
 
+    /// The last tried step, in the form that `System::step` returns. A walk neither drops messages
+    /// nor merges steps, and does not report who got metadata, so the last three fields are empty.
     #[inline]
     pub fn outcome(&self, output: &WalkOutput<'a>) -> Outcome<'a> {
         Outcome {

@@ -4,6 +4,10 @@
 //! defines their conversions to and from the *open* types in `today`, and converts the fields that
 //! are marked `as open`. Each function forwards to `today`, with `to_open` or `all_open` on its
 //! arguments and `released` on its result.
+//!
+//! A *mutant* is one of the protocol's rules with an argument or its result changed. A search
+//! *kills* it by finding a difference that matters, and otherwise it is a *survivor*. A *goal* is a
+//! property to violate, or a situation to reach.
 
 use std::fmt;
 
@@ -53,6 +57,7 @@ pub mod evaluate {
         }
     }
 
+    /// Searches these scenarios in order, until one of them kills the mutant.
     #[inline]
     pub fn evaluate(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Verdict {
         // Only a goal that the release had may kill a mutant.
@@ -69,6 +74,7 @@ impl fmt::Display for evaluate::Kill {
     }
 }
 
+/// The former names of the items in `evaluate`.
 pub mod judge {
     pub use super::evaluate::{
         Kill as Notice, LARGE, LEFT_OUT, Outcome as Fate, SCENARIOS, STATES, Verdict,
@@ -78,6 +84,7 @@ pub mod judge {
 
 pub use klog_protocol::mutants::operators;
 
+/// The former names of the items in `operators`.
 pub mod ways {
     pub use super::operators::{
         Mutate as Ways, Selector as Turn, SmallLists as Listed, can_return as can_be,
@@ -85,6 +92,7 @@ pub mod ways {
     };
 }
 
+// This module is empty, but its path was released.
 pub mod facts {}
 
 pub mod page {
@@ -113,6 +121,8 @@ pub mod page {
 pub mod survivors {
     pub use crate::mutants::survivors::{Assessment as Worth, *};
 
-    /// The rows of the release. Later rows are about rules that it does not have.
-    pub const SURVIVORS: &[Row] = crate::mutants::survivors::SURVIVORS.split_at(37).0;
+    /// How many rows the release had. Later rows are about rules that it does not have.
+    const RELEASED_ROWS: usize = 37;
+
+    pub const SURVIVORS: &[Row] = crate::mutants::survivors::SURVIVORS.split_at(RELEASED_ROWS).0;
 }

@@ -4,6 +4,10 @@
 //! *open* counterpart in `today`, which does the work, and `released` converts back. The macro
 //! `closed!` defines both: it converts a field that is marked `as open`, and gives the fields after
 //! `else`, which only the open type has, those values.
+//!
+//! A *job* is a search to run, and its *report* has one *row* for each property or witness. A
+//! *fault* is a known change that breaks one of the protocol's rules. A named version, such as
+//! `kafka-0.10`, stands for a list of faults.
 
 use std::time::Instant;
 
@@ -93,6 +97,7 @@ klog_terms::closed! {
 }
 
 impl Report {
+    /// `names` has the names of the kinds of action, and then those of the guards.
     #[expect(clippy::needless_pass_by_value, reason = "the released signature")]
     #[inline]
     pub fn new(
@@ -102,6 +107,7 @@ impl Report {
         properties: Vec<Row>,
         started: Instant,
     ) -> Self {
+        // The rows are closed already, so they are added after the conversion.
         let report = today::Report::new(subject.to_open(), figures, names, Vec::new(), started);
         Self { properties, ..released(&report) }
     }
@@ -146,6 +152,7 @@ impl Report {
     /// The open report, which also knows which faults were added to the named version.
     #[inline]
     fn opened(&self) -> today::Report {
+        // The list of faults begins with those that the version stands for.
         let inherited = Protocol::by_name(&self.protocol).map_or(0, |version| version.faults.len());
         let added = self.faults.iter().skip(inherited).cloned().collect();
         today::Report { added, ..self.to_open() }
@@ -181,28 +188,57 @@ pub mod text {
     use crate::text as today;
     pub use crate::text::{align, counted, path, thousands, within};
 
-    macro_rules! forward {
-        ($($name:ident -> $text:ty,)*) => {$(
-            #[inline]
-            pub fn $name(report: &Report) -> $text {
-                today::$name(&report.opened())
-            }
-        )*};
+    #[inline]
+    pub fn protocol(report: &Report) -> String {
+        today::protocol(&report.opened())
     }
 
-    forward! {
-        protocol -> String,
-        verdict -> String,
-        findings -> String,
-        status -> &'static str,
-        brief -> String,
-        report -> String,
-        details -> String,
-        extent -> String,
-        notes -> String,
-        bounds_text -> String,
+    #[inline]
+    pub fn verdict(report: &Report) -> String {
+        today::verdict(&report.opened())
     }
 
+    #[inline]
+    pub fn findings(report: &Report) -> String {
+        today::findings(&report.opened())
+    }
+
+    #[inline]
+    pub fn status(report: &Report) -> &'static str {
+        today::status(&report.opened())
+    }
+
+    #[inline]
+    pub fn brief(report: &Report) -> String {
+        today::brief(&report.opened())
+    }
+
+    #[inline]
+    pub fn report(report: &Report) -> String {
+        today::report(&report.opened())
+    }
+
+    #[inline]
+    pub fn details(report: &Report) -> String {
+        today::details(&report.opened())
+    }
+
+    #[inline]
+    pub fn extent(report: &Report) -> String {
+        today::extent(&report.opened())
+    }
+
+    #[inline]
+    pub fn notes(report: &Report) -> String {
+        today::notes(&report.opened())
+    }
+
+    #[inline]
+    pub fn bounds_text(report: &Report) -> String {
+        today::bounds_text(&report.opened())
+    }
+
+    /// Formats reports as a table with one line for each.
     #[deprecated(note = "lay out `findings`, `verdict` and `status` with `align`")]
     #[inline]
     pub fn table(reports: &[Report]) -> String {
@@ -223,6 +259,9 @@ pub mod text {
                 status(report).into(),
             ]
         }));
-        align(&rows, &[3, 4, 5, 6])
+
+        // These are the four columns of numbers, from `states` to `seconds`.
+        let right_aligned = [3, 4, 5, 6];
+        align(&rows, &right_aligned)
     }
 }

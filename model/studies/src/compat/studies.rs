@@ -5,6 +5,12 @@
 //! and variants. `to_open` converts one to its *open* counterpart in `today`, which does the work,
 //! and `released` converts back. The macro `closed!` defines both: it converts a field that is
 //! marked `as open`, and gives the fields after `else`, which only the open type has, those values.
+//!
+//! A *fault* is a known change that breaks one of the protocol's rules. The *former rules* are
+//! klog's rules as that release had them, before later fixes. The *safeguards* are klog's later
+//! defences against a *wrong disk*, which has been rolled back or altered unnoticed. A *goal* is a
+//! property to violate, or a *witness*: a situation that a search should reach. A *scenario* is a
+//! named set of bounds for a search.
 
 pub mod bench {
     pub use crate::bench::{Measurement as Measured, *};
@@ -45,6 +51,7 @@ pub mod cases {
     /// Converts the cases of a category at compile time, because the released table is a constant.
     const fn closed<const N: usize>(cases: &[today::Case]) -> [Case; N] {
         let newer = Coverage::NotHere { why: "only a newer fault covers it", nearest: "" };
+        // A `const fn` cannot collect an iterator, so it overwrites an array of blank cases.
         let mut closed = [Case { code: "", title: "", report: "", how: newer }; N];
         let mut index = 0;
         while index < N {
@@ -64,14 +71,30 @@ pub mod cases {
         closed
     }
 
-    macro_rules! categories {
-        ($($at:literal)*) => {[$({
-            const OPEN: today::Category = today::CATEGORIES[$at];
+    /// Converts today's category at this index. It is a macro because each category needs an array
+    /// of its own length.
+    ///
+    /// `category!(0)` expands to a `Category` with the title of `today::CATEGORIES[0]`, and with
+    /// that category's cases as `closed` converts them.
+    macro_rules! category {
+        ($index:literal) => {{
+            const OPEN: today::Category = today::CATEGORIES[$index];
             Category { title: OPEN.title, cases: &closed::<{ OPEN.cases.len() }>(OPEN.cases) }
-        }),*]};
+        }};
     }
 
-    pub const CATEGORIES: [Category; 10] = categories!(0 1 2 3 4 5 6 7 8 9);
+    pub const CATEGORIES: [Category; 10] = [
+        category!(0),
+        category!(1),
+        category!(2),
+        category!(3),
+        category!(4),
+        category!(5),
+        category!(6),
+        category!(7),
+        category!(8),
+        category!(9),
+    ];
 
     #[inline]
     pub fn cases() -> impl Iterator<Item = &'static Case> {
@@ -126,23 +149,28 @@ pub mod catalogue {
         }
     }
 
+    /// Lists the traces that the release had, by starting from today's list and undoing what has
+    /// changed. An entry says how to record one trace: in which scenario, under which protocol, and
+    /// up to which goal. Its `row` is the id of that goal.
     #[inline]
     pub fn catalogue() -> Vec<Entry> {
-        // Leave out the traces that need what the release lacked: newer faults, wrong disks, klog's
-        // safeguards and the scripted outage. An entry's `row` is the id of its goal.
+        // Leave out the traces that need what the release lacked. In this order, that is a newer
+        // fault, a wrong disk, the safeguards (which `is_klog` tests for), and the scripted outage.
         let mut entries = today::catalogue();
         entries.retain(|entry| Protocol::can_express(&entry.protocol));
         entries.retain(|entry| wrong_disks_of(entry.scenario).is_none());
         entries.retain(|entry| !entry.protocol.is_klog());
         entries.retain(|entry| entry.scenario != crate::scripts::OUTAGE);
 
-        // The released trace of this name loses a committed record on two brokers.
+        // Today the trace of this name has another scenario and goal. The released one loses a
+        // committed record on two brokers.
         for entry in entries.iter_mut().filter(|entry| entry.name == "without-epochs") {
             entry.scenario = "shutdown";
             entry.row = "committed-survives";
         }
 
-        // Under the former rules, two more scenarios show this error.
+        // Under the former rules, two more scenarios show the error NEW_LEADER_ELECTED (108). Each
+        // gets a copy of the entry that shows it today.
         let shown = entries.iter().find(|entry| entry.name == "reassign-error-108").cloned();
         let shown = shown.expect("the catalogue has it");
         for scenario in ["put-back", "reassign-twice"] {
@@ -153,13 +181,16 @@ pub mod catalogue {
     }
 
     impl Entry {
+        /// Finds the path, and records its traces. Returns `None` if there is no such path.
         #[inline]
         pub fn record(&self) -> Option<Vec<TraceFile>> {
             let wrong_disks = wrong_disks_of(self.scenario);
             let entry = today::Entry { wrong_disks, ..self.to_open() };
             let mut files: Vec<TraceFile> = released(&entry.record()?);
             for file in &mut files {
-                // A trace of the faulty run lists its faults by their released names.
+                // A counterexample is recorded twice: with its faults, and under the correct rules.
+                // Only the first trace lists the faults, and `under` gives them their released
+                // names.
                 if file.trace.header.faults == entry.protocol.without_former_rules().fault_names() {
                     file.trace = under(&self.protocol, file.trace.clone());
                 }
@@ -176,6 +207,7 @@ pub mod scripts {
     use crate::compat::protocol::Protocol;
     use crate::scripts as today;
 
+    /// A script's name, its protocol, the id of its goal, its bounds and its steps.
     pub type Script = (&'static str, Protocol, &'static str, Bounds, Vec<Action>);
 
     #[inline]
@@ -201,14 +233,19 @@ pub mod suite {
     use klog_protocol::rules::Rules;
     use klog_search::compat::job::{closed_pairs, open_pairs};
 
+    /// One search of a suite, with its expected result.
     #[derive(Clone, Debug)]
     pub struct SuiteRun {
         pub scenario: &'static str,
         pub protocol: Protocol,
+        /// The expected violations, each with the length of its shortest counterexample.
         pub violated: Vec<(Goal, usize)>,
+        /// If set, the search looks only for this goal.
         pub only: Option<Goal>,
+        /// Whether to check progress too.
         pub asked: Checks,
         pub symmetry: bool,
+        /// The depth limit.
         pub levels: Option<u32>,
     }
 
@@ -225,6 +262,9 @@ pub mod suite {
                 levels: self.levels,
             };
             let mut job = run.job();
+
+            // The job keeps this run's closed protocol as it is. So only a placeholder is converted
+            // back with the other fields.
             job.protocol = Protocol::klog().to_open();
             Job { protocol: self.protocol.clone(), ..released(&job) }
         }
@@ -260,7 +300,9 @@ pub mod suite {
         Some(expected)
     }
 
-    /// A fault's shortest counterexample may be shorter under the former rules.
+    /// Replaces the expected length of a single fault's counterexample by the released one, because
+    /// the former rules may allow a shorter path. `caught` has the goal that the fault violates,
+    /// and that length.
     #[inline]
     fn with_former_length(protocol: &Protocol, violated: Vec<(Goal, usize)>) -> Vec<(Goal, usize)> {
         let [fault] = protocol.faults[..] else { return violated };

@@ -4,15 +4,21 @@
 //! ends in a `Tag` with the *orders* in which elections may still prefer the brokers. A *class* is
 //! the fingerprint that equivalent states share. A *safe* state claims that no loss can follow, and
 //! the *lazy* reduction postpones a follower's steps.
+//!
+//! A *version* names a protocol: a release of Kafka, `klog`, or `plain-isr`, which is klog without
+//! its defences against wrong disks. The *promise* is the event after which the record must not be
+//! lost: its append, or its commit.
 
 use std::collections::{BTreeSet, VecDeque};
 
+use klog_protocol::order::Order;
 use klog_terms::Acks;
 use klog_terms::bounds::Unclean;
 
 use super::*;
 
-/// Returns bounds with one record, and one failure for each letter of `failures`.
+/// Returns bounds with one record, and one failure for each letter of `failures`. For example,
+/// `bounds(3, 2, "lpp")` has three brokers, min ISR 2, one lag check and two power losses.
 fn bounds(brokers: Node, min_isr: u8, failures: &str) -> Bounds {
     let count = |letter| failures.matches(letter).count() as u8;
     Bounds {
@@ -35,10 +41,13 @@ fn protocol(name: &str) -> Protocol {
     Protocol::by_name(name).expect("a version")
 }
 
+/// A whole state graph, with its states numbered in breadth-first order.
 #[derive(Default)]
 struct Graph {
     rows: Vec<Vec<u32>>,
+    /// For each visited state, its actions with the numbers of their successors.
     edges: Vec<Vec<(Action, usize)>>,
+    /// The number of each state, by its fingerprint.
     numbers: BTreeMap<u64, usize>,
 }
 
@@ -104,6 +113,12 @@ impl Graph {
     }
 }
 
+/// The set that has only this order.
+fn only(order: Order) -> Orders {
+    Orders(1 << order.0)
+}
+
+/// Turns a row of the unreduced system into a reduced one, which allows these orders.
 fn tagged(row: &[u32], orders: Orders) -> Vec<u32> {
     [row, &[Tag { orders, turn: None }.word()]].concat()
 }
@@ -118,12 +133,17 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
     let reductions = Reductions::of(&system.protocol, &with_three_brokers, Target::One(goal))
         .expect("they apply");
     let promise = reductions.loss.expect("a loss");
+
+    // The reference is each state's distance to a loss in the unreduced graph. It is `None` if no
+    // loss can follow.
     let graph = Graph::of(system.space());
     let distances = graph.distances(|row| {
         let state = system.state(row);
         Property::DataLoss.check(&system.view(&state)).is_some()
     });
 
+    // Visit the states nearest to a loss first, because the check of a state uses the `turns` of
+    // its successors.
     let mut nearest_first: Vec<usize> = (0..distances.len()).collect();
     nearest_first.sort_by_key(|n| distances[*n]);
     let mut classes = Classes::new(system.space(), Detail::Loss);
@@ -136,10 +156,13 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
     for n in nearest_first {
         let state = system.state(&graph.rows[n]);
         let distance = distances[n];
-        // States of one class must be equally far from a loss.
-        let class = classes.of(system.space(), &tagged(&graph.rows[n], Orders(1)));
+
+        // States of one class must be equally far from a loss. The unreduced system elects by
+        // ascending broker id, which is the order with index 0.
+        let class = classes.of(system.space(), &tagged(&graph.rows[n], only(Order::default())));
         assert_eq!(*by_class.entry(class).or_insert(distance), distance, "{version} {bounds:?}");
 
+        // No state from which a loss can follow may count as safe.
         let is_safe = safe::is_safe(&state, promise);
         if is_safe {
             safe += 1;
@@ -147,7 +170,7 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
         let Some(distance) = distance else { continue };
         assert!(!is_safe, "{version} {bounds:?}");
 
-        // Some first step of a shortest path must survive the reductions.
+        // Collect the first steps of the shortest paths that the reduced search can go on with.
         let stays_on_shortest_path = |&&(action, to): &&(Action, usize)| {
             distances[to].is_some_and(|next| next < distance)
                 && turns[to].contains(&lazy::turn_after(action, &system.state(&graph.rows[to])))
@@ -157,6 +180,9 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
             .filter(stays_on_shortest_path)
             .map(|&(action, _)| action)
             .collect();
+
+        // Apply the reductions to those steps, under each turn. At least one step must remain if no
+        // follower has the turn.
         safe::drop_harmless_failures(&mut onward, &state, promise);
         for turn in (1..=bounds.brokers).map(Some).chain([None]) {
             let mut onward = onward.clone();
@@ -197,6 +223,7 @@ fn the_distance_to_a_loss_stays_in_every_state() {
         ("plain-isr", Bounds { acks: vec![Acks::Leader], ..bounds(3, 2, "c") }),
     ] {
         let (safe, losing) = compare_distances(version, &bounds);
+        // Each case must have states of both kinds, or it would show nothing.
         assert!(safe > 0 && losing > 0, "{version} {bounds:?}: {safe}, {losing}");
     }
 }
@@ -212,6 +239,8 @@ fn compare_full_isr(version: &str, brokers: Node, failures: &str, at_once: u32) 
         Budget::spent_by(*action).is_some_and(|budget| safe::DEPOSING.contains(&budget))
     };
 
+    // Once the first of the last `at_once` failures has happened, allow nothing but the others.
+    // `depositions_left` counts the remaining failures that can replace a leader.
     let graph = Graph::overriding(space, |row, graph| {
         let state = system.state(row);
         let is_failing = (1..at_once).contains(&safe::depositions_left(state.budgets()));
@@ -234,6 +263,9 @@ fn compare_full_isr(version: &str, brokers: Node, failures: &str, at_once: u32) 
     for (row, distance) in graph.rows.iter().zip(graph.distances(is_loss)) {
         let state = system.state(row);
         let left = safe::depositions_left(state.budgets());
+
+        // The reduction is used if at most one failure is left, or if those that are left can be
+        // the failure of one zone: all fences, or all power losses.
         let is_all = |budget| u32::from(state.budgets().left(budget)) == left;
         let is_of_zone = [Budget::Fences, Budget::PowerLosses].into_iter().any(is_all);
         if left <= 1 || (left == at_once && is_of_zone) {
@@ -278,6 +310,7 @@ fn a_state_that_survives_one_failure_survives_that_of_a_zone() {
 /// The search with symmetry reduction reaches exactly the symmetry classes of the unreduced search.
 #[test]
 fn renaming_reaches_the_classes_of_the_unreduced_search() {
+    // The larger cases have no record, which keeps their unreduced graphs small.
     let idle = |bounds| Bounds { records: 0, ..bounds };
     for (version, bounds) in [
         ("klog", bounds(5, 2, "")),
@@ -291,9 +324,13 @@ fn renaming_reaches_the_classes_of_the_unreduced_search() {
         let mut class = |row: &[u32]| classes.of(system.space(), &tagged(row, all));
         let plain = Graph::of(system.space()).rows;
         let reduced = Graph::of(&Reduced::new(&system, Reductions::default())).rows;
+
+        // Both searches reach the same classes.
         let expected: BTreeSet<_> = plain.iter().map(|row| class(row)).collect();
         let found: BTreeSet<_> = reduced.iter().map(|row| class(Tag::split(row).0)).collect();
         assert!(found == expected, "{version}: {} of {}", found.len(), expected.len());
+
+        // The reduction saves states, and no class has more members than there are orders.
         assert!(reduced.len() < plain.len() && plain.len() <= found.len() * all.iter().count());
     }
 }
@@ -304,7 +341,12 @@ fn a_path_is_renamed_by_the_order_that_explains_its_election() {
     let space = Reduced::new(&system, Reductions::default());
     let fence = Action::FenceRunning { broker: 1 };
     let winners = space.winners(&mut space.worker(), &system.initial(), fence);
+
+    // Entry `n` is the set of orders under which broker `n` succeeds the fenced leader, and entry 0
+    // stands for no successor. Each of the four followers comes first in 6 of the 24 orders.
     assert_eq!(winners.map(u32::count_ones), [0, 0, 6, 6, 6, 6]);
+
+    // Renaming by any of those orders makes the winner broker 2, which the unreduced system elects.
     for (to, orders) in (0..).zip(winners.map(Orders)) {
         for order in orders.iter() {
             assert_eq!(order.rename(Action::Move { to }), Action::Move { to: 2 });
@@ -319,11 +361,16 @@ fn an_election_obeys_the_orders_that_are_left() {
     let space = Reduced::new(&system, Reductions::default());
     let mut worker = space.worker();
     let fence = |broker| Action::FenceRunning { broker };
+
+    // Broker 2 is fenced first, which leaves brokers 3 and 4 as candidates.
     let row = system.step(&system.initial(), fence(2)).row.row();
     let mut classes = BTreeSet::new();
     for order in Orders::all(4).iter() {
-        let row = tagged(&row, Orders(1 << order.0));
+        let row = tagged(&row, only(order));
         classes.insert(worker.classes.of(system.space(), &row));
+
+        // With only this order left, fencing the leader has one successor. It elects the candidate
+        // that the order prefers.
         let mut graph = Graph { edges: vec![Vec::new()], ..Graph::default() };
         space.visit(&mut worker, &row, &mut graph);
         let leader = |row| system.state(Tag::split(row).0).controller().image.leader;
@@ -331,6 +378,8 @@ fn an_election_obeys_the_orders_that_are_left() {
         let winners: Vec<_> = elections.map(|(_, to)| leader(&graph.rows[*to])).collect();
         assert_eq!(winners, [Some(order.sorted(vec![3, 4])[0])]);
     }
+
+    // Brokers 3 and 4 are interchangeable, so the six orders give only three classes.
     assert_eq!(classes.len(), 3, "one for each place of the fenced broker");
 }
 
@@ -339,9 +388,15 @@ fn other_rules_and_bounds_are_searched_in_full() {
     let target = Target::One(Violate(Property::DataLoss));
     let five = bounds(5, 2, "c");
     let of = |protocol, bounds| Reductions::of(&protocol, &bounds, target);
+
+    // A custom rule, a fault that no release of Kafka has, or a spare broker rules out every
+    // reduction.
     assert_eq!(of(Protocol::klog().with_own("any", |_| {}), five.clone()), None);
     assert_eq!(of(Protocol::klog_with(&[Fault::ElectOutsideIsr]), five.clone()), None);
     assert_eq!(of(Protocol::plain(), Bounds { spares: 1, ..five.clone() }), None);
+
+    // A very old release, a second record, or a reset still allows the renaming of brokers, but
+    // nothing more.
     let renaming = Some(Reductions::default());
     assert_eq!(of(protocol("kafka-0.10"), five.clone()), renaming);
     assert_eq!(of(Protocol::plain(), Bounds { records: 2, ..five.clone() }), renaming);

@@ -4,6 +4,10 @@
 //! and keeps sets of vectors as decision diagrams. It checks goals on *views*, which keep only the
 //! fields that the goals read. A *row* is the explicit encoding of a state. `of_value` hashes its
 //! argument with a seed, and serves as the source of random numbers.
+//!
+//! A *job* is a protocol with the bounds of a search, and a *goal* is a property to violate or a
+//! situation to reach. A *fault* is a known change that breaks one of the rules. Symmetry reduction
+//! is unsound for a protocol with an `asymmetric_rule`.
 
 use klog_protocol::fault::{Detection, Fault};
 use klog_protocol::{LADDER, Protocol};
@@ -21,7 +25,11 @@ use crate::diagram::{EMPTY, Explorer};
 use crate::job::{self, Job, Method};
 use crate::system::scope::Scope;
 
-/// The runs of the suite, which has every fault in a scenario that catches it.
+/// The most steps of one random walk.
+const WALK_LENGTH: usize = 60;
+
+/// The runs of the suite, which has every fault in a scenario that catches it. Each comes a second
+/// time with symmetry reduction, if that is sound.
 fn jobs_of_the_suite() -> impl Iterator<Item = Job> {
     suite::suite().into_iter().flat_map(|run| {
         let run = run.job();
@@ -37,6 +45,7 @@ pub fn random_job(seed: u64, failures: u8) -> Job {
     let draw = |what: &str, end: usize| of_value(what, seed) as usize % end;
     let one_in_five = |what: &str| draw(what, 5) == 0;
 
+    // A quarter of the jobs have a release of Kafka, a quarter have one fault, and the others klog.
     let protocol = match draw("protocol", 4) {
         0 => Protocol::by_name(LADDER[draw("version", LADDER.len())].0).unwrap(),
         1 => Protocol::klog_with(&[Fault::all()[draw("fault", Fault::all().len())]]),
@@ -56,6 +65,8 @@ pub fn random_job(seed: u64, failures: u8) -> Job {
         ..Bounds::NOTHING
     };
 
+    // Allow about a third of the kinds of failure. `Scope::any` returns several searches that
+    // together cover them, of which the job is one.
     let all = Scope::each_kind(&cluster, failures);
     let some =
         all.with_budgets(|kind| if draw(kind.label(), 3) == 0 { all.budget(kind) } else { 0 });
@@ -66,8 +77,8 @@ pub fn random_job(seed: u64, failures: u8) -> Job {
     Job::new(format!("seed {seed}"), protocol, scope).symmetry(symmetry)
 }
 
-/// Draws a walk's next step. Failures are rare, so that they come late too, and each walk is slow
-/// to take some other kinds of action.
+/// Draws a walk's next step, after `length` steps. Failures are rare, so that they come late too.
+/// Each seed also makes some other kinds of action rare, so that their messages are delayed.
 pub fn pick<T>(steps: Vec<(Action, T)>, seed: u64, length: usize) -> Option<(Action, T)> {
     steps.into_iter().min_by_key(|(action, _)| {
         let is_failure = Budget::spent_by(*action).is_some();
@@ -98,17 +109,19 @@ fn compare_steps(job: &Job, walks: u64) {
     let limits = Limits::default();
     let mut sets = Explorer::stepwise(Parts::new(&system, &limits));
 
+    // Take the walks, and compare the successors of each state on the way.
     let mut rows = Vec::new();
     for seed in 0..walks {
         let mut state = system.initial();
         let mut path = Vec::new();
-        while path.len() < 60 {
+        while path.len() < WALK_LENGTH {
             let vector = sets.operations.split(&state);
             let here = sets.forest.single(&vector);
             rows.push(state.row());
             let found = shortest::successors(&mut sets, here);
 
-            // The symbolic successors must include each explicit one, and have none to spare.
+            // The symbolic successors must include each explicit one, and have none to spare. Steps
+            // that change nothing or leave the bounds do not count.
             let mut enabled = Vec::new();
             let mut steps = Vec::new();
             let mut surplus = sets.forest.minus(found, here);
@@ -135,9 +148,13 @@ fn compare_steps(job: &Job, walks: u64) {
         }
     }
 
+    // Compare the goals of every state that the walks have passed.
     for (index, row) in rows.iter().enumerate() {
         compare_views(job, &system, &mut sets, row);
-        // Nodes and histories of different states violate far more properties than a walk does.
+
+        // Do the same for a state whose nodes and history each come from a random other state. Such
+        // a mixture violates far more properties than a walk does. A row begins with one word for
+        // each node, and one for the history.
         let mut mixed = row.clone();
         for (part, word) in mixed[..=system.space().system().actors()].iter_mut().enumerate() {
             *word = rows[of_value(&(index, part), 0) as usize % rows.len()][part];
@@ -152,33 +169,43 @@ fn compare_views(job: &Job, system: &System, sets: &mut Explorer<Parts<'_>>, row
     let partition = system.space().system();
     let mut goals: Vec<_> = crate::safety_goals(system).map(|(_, goal)| goal).collect();
     goals.retain(|goal| View::of(*goal).is_some());
+
+    // Find the goals that the views hit.
     let vector = sets.operations.split(&state);
     let single = sets.forest.single(&vector);
     let seen = Judge::default().hits(sets, single, &goals);
+
+    // Keep the goals that the whole state hits. `whole` has one bit for each goal's number.
     let whole = partition.judge(&mut (), &state, u64::MAX);
     goals.retain(|goal| whole >> crate::number(system, *goal) & 1 == 1);
     assert_eq!(seen, goals, "a view lacks a field in {}", name(job));
 }
 
-/// Compares the results of whole searches. Returns false if the job has more than `most` states.
-fn compare_searches(job: &Job, most: u64) -> bool {
+/// Compares the results of whole searches. Returns false, and compares nothing, if the job has more
+/// than `max_states` states, or if its explicit search renames brokers, which the symbolic one
+/// never does.
+fn compare_searches(job: &Job, max_states: u64) -> bool {
     let search = |method, states| {
         let limits = Limits { states, ..Limits::default() };
         job::search(&job.clone().method(method), &limits, &Files::default(), false).unwrap()
     };
-    let (goals, explicit) = search(Method::Explicit, Some(most));
+    let (goals, explicit) = search(Method::Explicit, Some(max_states));
     if explicit.figures.bound.is_some() || (job.symmetry && job.can_rename_brokers()) {
         return false;
     }
 
     let (_, symbolic) = search(Method::Symbolic, None);
     assert!(symbolic.is_symbolic && symbolic.figures.bound.is_none(), "{}", name(job));
+
+    // The symbolic search counts states exactly, but knows of a kind of action only whether it
+    // occurs.
     let counts = |found: &SearchResult| {
         let kinds: Vec<bool> = found.figures.actions.iter().map(|count| *count > 0).collect();
         (found.figures.unique, found.outside_claim, found.exempt.clone(), kinds)
     };
     assert_eq!(counts(&symbolic), counts(&explicit), "{}", name(job));
 
+    // It finds shortest paths only to violations.
     for goal in goals {
         assert_eq!(symbolic.has_hit(goal), explicit.has_hit(goal), "{}: {goal:?}", name(job));
         if matches!(goal, Goal::Violate(_)) {
@@ -190,17 +217,23 @@ fn compare_searches(job: &Job, most: u64) -> bool {
 
 #[test]
 fn steps_and_views_agree_in_every_run_of_the_suite() {
-    jobs_of_the_suite().for_each(|job| compare_steps(&job, 5));
+    let walks = 5;
+    jobs_of_the_suite().for_each(|job| compare_steps(&job, walks));
 }
 
 #[test]
 fn steps_and_views_agree_within_random_bounds() {
-    (0..200).for_each(|seed| compare_steps(&random_job(seed, 2 + seed as u8 % 4), 5));
+    let walks = 5;
+    for seed in 0..200 {
+        let failures = 2 + seed as u8 % 4;
+        compare_steps(&random_job(seed, failures), walks);
+    }
 }
 
 #[test]
 fn searches_agree_in_the_small_runs_of_the_suite() {
     let compared = jobs_of_the_suite().filter(|job| compare_searches(job, 10_000)).count();
+    // Enough of the jobs must be small enough to be compared.
     assert!(compared > 60, "{compared}");
 }
 
@@ -229,6 +262,7 @@ fn steps_and_views_agree_on_many_walks() {
 #[ignore = "slow"]
 fn searches_agree_for_every_fault() {
     for &fault in Fault::all().iter().filter(|fault| !fault.info().is_unbounded) {
+        // Search the scenario that catches the fault. Some faults show only with a second one.
         let caught = fault.info().caught;
         let protocol = match caught {
             Detection::With(other, ..) => Protocol::klog_with(&[fault, other]),

@@ -3,6 +3,9 @@
 //! A *report* is what a broker tells the controller about its log. It is *late* if it arrives after
 //! its sender has died. A report that the partition has had records is *idle* once no power loss is
 //! left.
+//!
+//! `BeginEpoch`, `Object` and `ReportRecords` are the arrivals of one broker's report, and
+//! `ElectByLogs` is the arrival of every broker's. All clusters here have brokers 1 and 2.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;
@@ -16,11 +19,13 @@ use super::System;
 use super::state::{State, StateExt as _};
 use crate::bfs::Bfs;
 
+/// Says whether a search may take this action in this state.
 type Filter = fn(&State<'_>, Action) -> bool;
 
 struct Explored {
     /// For each state, a hash of who leads and of what each log holds.
     outcomes: BTreeSet<u64>,
+    /// The number of transitions that were taken.
     steps: usize,
 }
 
@@ -36,6 +41,7 @@ fn explore(system: &System, is_allowed: Filter) -> Explored {
         let logs = [1, 2].map(|n| (&state.broker(n).log, state.broker(n).objection));
         outcomes.insert(of_value(&(roles, logs), 0));
 
+        // Queue each successor that has not been seen before.
         let mut actions = Vec::new();
         system.enabled(&state, &mut actions);
         for action in actions.into_iter().filter(|action| is_allowed(&state, *action)) {
@@ -50,6 +56,7 @@ fn explore(system: &System, is_allowed: Filter) -> Explored {
     Explored { outcomes, steps }
 }
 
+/// Returns klog with one record and these failures.
 fn klog(failures: &Bounds) -> System {
     let bounds = Bounds { records: 1, acks: vec![Acks::All], ..*failures };
     System::up_to_symmetry(Protocol::klog(), bounds, 0)
@@ -66,6 +73,7 @@ fn a_report_of_records_changes_nothing_once_no_power_loss_is_left() {
     ] {
         let all = explore(&klog(&failures), |_, _| true);
         let fewer = explore(&klog(&failures).skipping_idle_reports(), |_, _| true);
+        // Skipping the idle reports saves steps, and loses no outcome.
         assert!(all.outcomes == fewer.outcomes && fewer.steps < all.steps, "{failures:?}");
     }
 }
@@ -73,6 +81,7 @@ fn a_report_of_records_changes_nothing_once_no_power_loss_is_left() {
 #[test]
 #[ignore = "slow"]
 fn a_report_after_its_senders_death_is_like_one_before_it() {
+    // A report is timely if its sender is still running. Only full interleaving allows late ones.
     let is_timely: Filter = |state, action| match action {
         Action::BeginEpoch { broker }
         | Action::Object { broker }
@@ -83,8 +92,12 @@ fn a_report_after_its_senders_death_is_like_one_before_it() {
     let system =
         klog(&Bounds { power_losses: 2, interleaving: Interleaving::Full, ..Bounds::NOTHING });
     let all = explore(&system, |_, _| true);
+
+    // Leaving out the late reports saves steps, and loses no outcome.
     let timely = explore(&system, is_timely);
     assert!(all.outcomes == timely.outcomes && timely.steps < all.steps);
+
+    // The comparison can fail: leaving out timely reports too does change the outcomes.
     let silent = explore(&system, |_, action| !matches!(action, Action::BeginEpoch { .. }));
     assert!(silent.outcomes != all.outcomes);
 }

@@ -1,9 +1,13 @@
 //! Compares the port with TLC's results, using both the engine and a search that stores whole
 //! states.
 //!
-//! The *twin* is the Rust port of a public TLA+ module, with values for its constants. A table's
-//! rows are sizes, and its columns are the modules, oldest first. `None` stands where there is no
-//! figure from TLC.
+//! The *twin* is the Rust port of a public TLA+ module, with values for its constants. The *engine*
+//! is `levelwise`, which stores only fingerprints, and the *exact* search stores whole states. A
+//! *guard* is a condition of an action that a twin can be built without.
+//!
+//! A *size* such as `(3, 2, 2, 1)` gives the constants: the number of replicas, the log size, the
+//! number of records and the largest leader epoch. The initial state has depth 1, so a state at
+//! depth `d` is reached in `d - 1` steps.
 
 mod actions;
 mod packing;
@@ -18,8 +22,6 @@ use crate::exact::{self, Counts};
 
 /// Replicas, log size, records, largest leader epoch.
 type Size = (u8, u8, u8, u8);
-/// The number of distinct states and the depth, where the initial state has depth 1.
-type Figure = Option<(usize, usize)>;
 
 struct SearchResult {
     counts: Counts,
@@ -97,6 +99,7 @@ fn reachable_async(twin: AsyncIsr) -> Vec<async_isr::State> {
     all
 }
 
+/// Builds the module with this name and size. `without` is a guard to remove.
 fn twin(name: &str, size: Size, without: Option<Guard>) -> Twin {
     let module = Module::by_name(name).expect("a module");
     Twin { module, constants: constants(size), without }
@@ -127,53 +130,36 @@ fn search_async(twin: AsyncIsr) -> (usize, usize, Option<usize>) {
 
 #[test]
 fn whole_spaces_have_the_states_and_the_depth_that_tlc_finds() {
-    let rows: [(Size, [Figure; 5]); 6] = [
-        (
-            (2, 2, 2, 1),
-            [
-                Some((1_251, 16)),
-                Some((1_177, 15)),
-                Some((1_177, 15)),
-                Some((1_165, 15)),
-                Some((957, 15)),
-            ],
-        ),
-        (
-            (2, 2, 2, 2),
-            [
-                Some((10_131, 20)),
-                Some((9_045, 18)),
-                Some((9_027, 18)),
-                Some((8_429, 18)),
-                Some((5_973, 18)),
-            ],
-        ),
-        (
-            (3, 1, 1, 1),
-            [Some((10_681, 17)), None, Some((9_841, 18)), Some((9_661, 18)), Some((6_787, 18))],
-        ),
-        (
-            (3, 2, 2, 1),
-            [None, Some((59_788, 22)), Some((60_106, 22)), Some((59_092, 22)), Some((39_619, 22))],
-        ),
-        ((2, 3, 3, 2), [None, None, Some((32_713, 21)), None, Some((21_493, 22))]),
-        ((2, 2, 2, 3), [None, None, None, None, Some((28_939, 22))]),
-    ];
-    for (size, figures) in rows {
-        for (module, figure) in MODULES.iter().zip(figures) {
-            if let Some(figure) = figure {
-                let result = search(&twin(module.name, size, None), None);
-                assert_eq!(
-                    (result.counts.unique, result.counts.depth),
-                    figure,
-                    "{} {size:?}",
-                    module.name
-                );
-                let violated =
-                    module.holds.iter().find(|property| result.violated.contains_key(property));
-                assert_eq!(violated, None, "{} {size:?}", module.name);
-            }
-        }
+    for (name, size, unique, depth) in [
+        ("hw", (2, 2, 2, 1), 1_251, 16),
+        ("kip101", (2, 2, 2, 1), 1_177, 15),
+        ("kip279", (2, 2, 2, 1), 1_177, 15),
+        ("kip320-first-try", (2, 2, 2, 1), 1_165, 15),
+        ("kip320", (2, 2, 2, 1), 957, 15),
+        ("hw", (2, 2, 2, 2), 10_131, 20),
+        ("kip101", (2, 2, 2, 2), 9_045, 18),
+        ("kip279", (2, 2, 2, 2), 9_027, 18),
+        ("kip320-first-try", (2, 2, 2, 2), 8_429, 18),
+        ("kip320", (2, 2, 2, 2), 5_973, 18),
+        ("hw", (3, 1, 1, 1), 10_681, 17),
+        ("kip279", (3, 1, 1, 1), 9_841, 18),
+        ("kip320-first-try", (3, 1, 1, 1), 9_661, 18),
+        ("kip320", (3, 1, 1, 1), 6_787, 18),
+        ("kip101", (3, 2, 2, 1), 59_788, 22),
+        ("kip279", (3, 2, 2, 1), 60_106, 22),
+        ("kip320-first-try", (3, 2, 2, 1), 59_092, 22),
+        ("kip320", (3, 2, 2, 1), 39_619, 22),
+        ("kip279", (2, 3, 3, 2), 32_713, 21),
+        ("kip320", (2, 3, 3, 2), 21_493, 22),
+        ("kip320", (2, 2, 2, 3), 28_939, 22),
+    ] {
+        let twin = twin(name, size, None);
+        let result = search(&twin, None);
+        assert_eq!((result.counts.unique, result.counts.depth), (unique, depth), "{name} {size:?}");
+
+        // None of the properties that the module is expected to have may be violated.
+        let is_violated = |property: &&Property| result.violated.contains_key(*property);
+        assert_eq!(twin.module.holds.iter().find(is_violated), None, "{name} {size:?}");
     }
 }
 
@@ -193,6 +179,7 @@ fn kip320_generates_as_many_states_as_tlc_prints() {
 
 #[test]
 fn strong_isr_breaks_after_as_many_steps_as_tlc_finds() {
+    // Each row has a module, and sizes with the length of the shortest violation at each.
     let rows: [(&str, &[(Size, usize)]); 4] = [
         ("hw", &[((2, 1, 1, 1), 9), ((2, 2, 2, 1), 9), ((2, 2, 2, 2), 9), ((3, 2, 2, 2), 8)]),
         (
@@ -252,8 +239,11 @@ fn strong_isr_does_not_see_an_unfenced_fetch() {
 
 #[test]
 fn async_isr_is_the_one_that_tlc_explores() {
-    assert_eq!(search_async(async_twin(3, 1, 2, None)), (1_460, 14, None));
-    assert_eq!(search_async(async_twin(3, 2, 2, None)), (4_088, 17, None));
+    for (max_offset, unique, depth) in [(1, 1_460, 14), (2, 4_088, 17)] {
+        assert_eq!(search_async(async_twin(3, max_offset, 2, None)), (unique, depth, None));
+    }
+
+    // Without either guard, the invariant is violated after six steps.
     for guard in async_isr::Guard::ALL {
         let (_, _, violated) = search_async(async_twin(3, 2, 2, Some(guard)));
         assert_eq!(violated, Some(6), "{}", guard.name());
@@ -287,6 +277,8 @@ fn shortest(twin: &Twin, property: Property) -> Option<usize> {
 #[ignore = "slow"]
 fn every_property_not_expected_to_hold_is_violated() {
     use Property::{EpochsMonotone, HwAgree, LogMatching, StrongIsr, WeakIsr};
+    // Each row has a module. For each property that it lacks, it has a size at which the property
+    // is violated, and the length of the shortest violation there.
     let rows: [(&str, &[Violation]); 4] = [
         (
             "hw",
@@ -333,6 +325,8 @@ fn every_property_not_expected_to_hold_is_violated() {
             let what = format!("{} of {name} {size:?}", property.name());
             assert_eq!(shortest(&twin(name, size, None), property), Some(steps), "{what}");
         }
+
+        // Every property is either expected to hold, or has a violation above, and never both.
         let holds = Module::by_name(name).expect("a module").holds;
         let violated =
             |wanted: &Property| violations.iter().any(|(property, ..)| property == wanted);
@@ -341,6 +335,8 @@ fn every_property_not_expected_to_hold_is_violated() {
             "{name}"
         );
     }
+
+    // The newest module has every property, so it needs no row.
     assert_eq!(Module::by_name("kip320").expect("a module").holds, Property::ALL);
 }
 
@@ -368,6 +364,8 @@ where
     );
     assert_eq!(single_threaded.goals, multi_threaded.goals, "{model:?}");
 
+    // Symmetry reduction finds violations of the same lengths, in no more states. The 7 is an
+    // arbitrary seed for its fingerprints.
     let reduced = ReducedSpace::new(model, 7);
     let symmetric = by_engine(&reduced, &Options { threads: 2, ..Options::default() });
     assert_eq!(lengths(&single_threaded), lengths(&symmetric), "{model:?}");
@@ -404,6 +402,8 @@ fn the_engine_finds_what_the_exact_search_finds() {
             }
         }
     }
+
+    // Comparing the lengths would show little if hardly any property were violated.
     assert!(violations > 15, "only {violations} violations");
 }
 
@@ -417,6 +417,7 @@ fn the_engine_finds_the_same_violations_without_a_guard() {
     ] {
         let reduced = ReducedSpace::new(twin("kip320", (3, 2, 2, 2), Some(guard)), 0);
         let strong_isr = Property::ALL.iter().position(|property| *property == Property::StrongIsr);
+        // The engine takes its goals as a bit mask, with one bit for each property.
         let goals = 1 << strong_isr.expect("a property");
         let until = levelwise::Until::AllHit;
         let result = by_engine(&reduced, &Options { goals, until, ..Options::default() });

@@ -1,6 +1,11 @@
 //! Tests the random walks. A *finding* is a violated property with a short path to it, and a
 //! *scope* is a cluster with its budgets of failures. A violation is *shared* if the `unchanged`
 //! protocol has it too. `with_own` replaces one of a protocol's rules.
+//!
+//! A *fault* is a known change that breaks one of the rules. `LOSS` is the goal of losing a
+//! committed record, and a result's `reach` has the statistics of its walks. `Protocol::plain()` is
+//! klog without its defences against a *wrong disk*, which has been rolled back or altered
+//! unnoticed.
 
 use klog_protocol::fault::Fault;
 use klog_terms::Acks;
@@ -10,6 +15,7 @@ use super::*;
 use crate::record::split_enabled;
 use crate::scenario::by_name;
 
+/// Returns this many walks through clusters of any size, with seed 0 and no wrong disks.
 fn walks(protocol: Protocol, count: u64) -> Walks {
     Walks {
         protocol,
@@ -32,6 +38,8 @@ fn threads_do_not_affect_the_result_and_the_seed_does() {
         let walks = walks(Protocol::klog_with(faults), 3_000);
         let [one, five] = [1, 5].map(|threads| on_threads(&walks, threads));
         assert_eq!((&one.reach, &one.finding), (&five.reach, &five.finding));
+
+        // Only the fault has a finding, which ends the walks before all are taken.
         assert_eq!(one.finding.is_none(), faults.is_empty());
         assert_eq!(one.reach.walks == 3_000, faults.is_empty());
 
@@ -46,8 +54,13 @@ fn a_violation_goes_on_to_the_loss_and_both_paths_need_no_other_failure() {
     let scopes = vec![Bounds { acks: vec![Acks::All], ..cluster }.into()];
     let found = on_threads(&Walks { scopes, ..walks(protocol.clone(), 3_000) }, 1);
 
+    // The finding has two paths: one to the loss, and one to the lesser violation that the walks
+    // met first.
     let Finding { scope, paths } = found.finding.unwrap();
     assert!(paths.len() == 2 && paths[0].0 == LOSS, "{paths:?}");
+
+    // Each path must work with no failures but its own, which `needed_by` allows: every step is
+    // enabled, the goal is hit in the last one, and the path has been shortened.
     for (goal, path) in paths {
         let system = System::new(protocol.clone(), needed_by(&scope, &path));
         let (_, skipped) = split_enabled(&system, &path);
@@ -63,12 +76,18 @@ fn what_the_unchanged_rules_violate_too_is_no_finding() {
     let of_change = Walks { only: Some(LOSS), ..walks(broken.clone(), 1_000) };
     let under = |unchanged| on_threads(&Walks { unchanged, ..of_change.clone() }, 1);
 
+    // If the unchanged rules have the same fault, the loss is only listed as shared.
     let old = under(Some(broken));
-    let new = under(Some(Protocol::plain()));
     assert_eq!((old.finding, old.shared), (None, vec![LOSS]));
+
+    // If they are correct, the change is to blame.
+    let new = under(Some(Protocol::plain()));
     assert!(new.finding.is_some() && new.shared.is_empty());
 }
 
+/// `one-copy-suffices` forbids the protocol to destroy the last copy of a committed record. Even
+/// the unchanged `plain()` rules can do that, when a late fetch response makes a follower truncate.
+/// So walks *excuse* such a truncation: they count it, and do not blame it on the change.
 #[test]
 fn only_a_response_is_excused_the_truncation_of_a_last_copy_and_that_is_counted() {
     const ONE_COPY: Goal = Goal::Violate(Property::OneCopySuffices);
@@ -77,11 +96,14 @@ fn only_a_response_is_excused_the_truncation_of_a_last_copy_and_that_is_counted(
         on_threads(&Walks { only: Some(ONE_COPY), unchanged: Some(Protocol::plain()), ..walks }, 2)
     };
 
+    // This rule truncates the whole log whenever a response reports a divergence, which is excused.
     let by_a_response = of_change(Protocol::plain().with_own("deep", |rules| {
         rules.truncation_on_diverging = std::sync::Arc::new(|_, _, _, _| 0);
     }));
     assert!(by_a_response.reach.excused > 0, "{by_a_response:?}");
 
+    // This rule truncates to the high watermark whenever the metadata names no leader. No response
+    // is involved, so that is a finding.
     let by_metadata = of_change(Protocol::plain().with_own("eager", |rules| {
         rules.truncation_without_leader = std::sync::Arc::new(|_, hw, _| hw);
     }));
@@ -97,6 +119,8 @@ fn a_rule_that_panics_ends_the_walks_with_its_path() {
     assert!(panic.message == "on purpose" && !panic.path.is_empty(), "{panic:?}");
 }
 
+/// A walk *meets* a change in a step that the correct rules would take differently. The scenario
+/// `one-crash` deletes no records, so a fault in deleting makes no difference there.
 #[test]
 fn a_change_is_met_only_where_it_can_make_a_difference() {
     let meets = |fault, scenario| {
@@ -111,6 +135,7 @@ fn a_change_is_met_only_where_it_can_make_a_difference() {
 fn the_first_clusters_have_every_setting_with_any_seed() {
     for seed in 0..20 {
         let scopes = Sizes::ANY.draw(seed, &|bounds| bounds, SOME_WRONG_DISKS);
+        // Each setting must occur among the first 60 clusters, so that even a short run tries it.
         let has = |setting: fn(&Scope) -> bool| scopes[..60].iter().any(setting);
 
         assert!(has(|scope| scope.bounds.brokers == 5 && scope.bounds.min_isr == 3));
@@ -125,6 +150,7 @@ fn the_first_clusters_have_every_setting_with_any_seed() {
 
 #[test]
 fn no_cluster_has_wrong_disks_without_the_elr() {
+    // The first list gives a wrong disk to some clusters, and the second to all.
     for choices in [SOME_WRONG_DISKS, &[Some(1)]] {
         let scopes = Sizes::ANY.draw(0, &|bounds| bounds, choices);
         assert!(

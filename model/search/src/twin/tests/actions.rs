@@ -2,6 +2,10 @@
 //!
 //! `twin(module, size, without)` builds a ported TLA+ module. A size lists the replicas, the log
 //! size, the records and the largest leader epoch, and `without` is a guard to remove.
+//!
+//! `async_twin(replicas, max_offset, max_version, without)` builds the module AsyncIsr, and
+//! `reachable` lists every state of a twin. An action's `by` is its name, and `who` its arguments.
+//! Replicas count from 0, but are displayed from `r1`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,6 +73,8 @@ fn actions_are_displayed_with_their_tla_names() {
 const LAST: [Guard; 4] =
     [Guard::FenceTruncate, Guard::FenceFetch, Guard::FenceHw, Guard::FenceIsrWrite];
 
+/// A search reports how often each guard has blocked a step. Those counts must match the steps that
+/// appear once the guard is removed.
 #[test]
 fn a_guard_blocks_the_steps_that_its_removal_enables() {
     for module in &MODULES {
@@ -80,15 +86,21 @@ fn a_guard_blocks_the_steps_that_its_removal_enables() {
         };
         let mut totals = BTreeMap::new();
         for state in reachable(&guarded) {
+            // Count the steps that each guard blocks in this state. `explore` passes the enabled
+            // steps to its first callback, and the blocking guards to its second.
             let mut blocked = BTreeMap::new();
             guarded.explore(&state, &mut |_, _| (), &mut |guard| {
                 *blocked.entry(guard).or_insert(0) += 1;
             });
+
+            // Remove each guard in turn, and count the steps that this adds.
             for guard in module.guards {
                 let reported = blocked.remove(guard).unwrap_or(0);
                 let without = Twin { without: Some(*guard), ..guarded };
                 let added_steps = count_steps(&without, &state) - count_steps(&guarded, &state);
-                // If several guards block a step, only the first is reported.
+                // If several guards block a step, only the first is reported, and removing that one
+                // does not enable the step. So the counts must be equal only for a guard that comes
+                // last.
                 let fits = if LAST.contains(guard) {
                     reported == added_steps
                 } else {
@@ -99,6 +111,8 @@ fn a_guard_blocks_the_steps_that_its_removal_enables() {
             }
             assert!(blocked.is_empty(), "{}: a guard of another module", module.name);
         }
+
+        // Every guard of the module must block some step.
         assert!(totals.values().all(|reported| *reported > 0), "{}: {totals:?}", module.name);
     }
 }
@@ -181,11 +195,14 @@ fn every_permutation_is_listed_once() {
     let ids = |permutation: &Permutation, count| {
         (0..count).map(|id| permutation.of(id)).collect::<Vec<_>>()
     };
+    // `all(fixed, count)` permutes `count` replicas, and leaves the first `fixed` in place.
     assert_eq!(Permutation::all(0, 1), [Permutation::new(&[0])]);
     assert_eq!(
         Permutation::all(1, 3),
         [Permutation::new(&[0, 1, 2]), Permutation::new(&[0, 2, 1])]
     );
+
+    // Five replicas have 5! = 120 permutations, of which the first is the identity.
     let all = Permutation::all(0, 5);
     assert_eq!(ids(&all[0], 5), [0, 1, 2, 3, 4]);
     assert_eq!(
@@ -193,6 +210,8 @@ fn every_permutation_is_listed_once() {
         120
     );
     assert!(all.iter().all(|permutation| permutation.of_set(Set::first(5)) == Set::first(5)));
+
+    // This one maps replica 0 to 2 and replica 1 to 0, and so the set {0, 1} to {2, 0}.
     let permutation = Permutation::new(&[2, 0, 1]);
     assert_eq!(permutation.of_set(Set::first(2)), Set::EMPTY.with(2).with(0));
 }

@@ -2,6 +2,9 @@
 //!
 //! `twin(module, size, without)` builds a ported TLA+ module. A size lists the replicas, the log
 //! size, the records and the largest leader epoch, and `without` is a guard to remove.
+//!
+//! `async_twin(replicas, max_offset, max_version, without)` builds the module AsyncIsr, and
+//! `reachable` lists every state of a twin. A state is packed into `u32` words.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +15,9 @@ use super::*;
 #[test]
 fn bits_are_read_as_they_were_written() {
     for (one, other) in (0..=64).flat_map(|one| (0..=64).map(move |other| (one, other))) {
+        // Two fields take every width. The others move them across the boundaries of words.
         let widths = [one, 3, other, 3, 64, 3];
+        // Each field holds the low bits of one irregular pattern.
         let number = |width: u32| 0xa5c3_96e1_78d2_b40f & u64::MAX.unbounded_shr(64 - width);
         let mut words = Vec::new();
         let mut writer = Writer::new(&mut words);
@@ -27,6 +32,7 @@ fn bits_are_read_as_they_were_written() {
         let mut reader = Reader::new(&words);
         for width in widths {
             let mut bits = reader.take(width);
+            // `Bits::take` cannot take all 64 bits at once, so read the field in two halves.
             let half = width / 2;
             let read = bits.take(half) | bits.take(width - half) << half;
             assert_eq!(read, number(width), "{width} of {widths:?}");
@@ -34,6 +40,7 @@ fn bits_are_read_as_they_were_written() {
     }
 }
 
+/// Every module at small sizes, and the newest one at larger sizes and without each of its guards.
 fn twins() -> Vec<Twin> {
     let small = [(2, 1, 1, 0), (2, 1, 3, 1), (2, 2, 2, 1), (2, 2, 2, 2), (3, 1, 1, 1)];
     let of_all = MODULES.iter().flat_map(|module| small.map(|size| twin(module.name, size, None)));
@@ -90,28 +97,39 @@ fn every_state_of_async_isr_is_unpacked_as_it_was_packed() {
 /// Packs states with the largest values that fit, because no search reaches such states.
 #[test]
 fn the_largest_constants_fit() {
-    let twin = twin("kip320", (5, 8, 15, 7), None);
+    const REPLICAS: u8 = State::MAX_REPLICAS;
+    const LOG_SIZE: u8 = Log::CAPACITY;
+    const RECORDS: u8 = Log::MAX_RECORDS;
+    const EPOCHS: u8 = Requests::CAPACITY;
+
+    let twin = twin("kip320", (REPLICAS, LOG_SIZE, RECORDS, EPOCHS - 1), None);
     assert_eq!(twin.constants.check(), Ok(()));
     let mut state = twin.initial();
 
-    for (epoch, id) in (0..8).zip((0..5).cycle()) {
-        state.requests.push(LeaderAndIsr { leader: Some(id), isr: Set::first(5).without(id) });
-        state.quorum = LeaderAndIsr { leader: Some(id), isr: Set::first(5) };
+    // Use up every leader epoch, with the replicas leading in turn. Each leader applies its
+    // request, and has the highest possible high watermark.
+    let everyone = Set::first(REPLICAS);
+    for (epoch, id) in (0..EPOCHS).zip((0..REPLICAS).cycle()) {
+        state.requests.push(LeaderAndIsr { leader: Some(id), isr: everyone.without(id) });
+        state.quorum = LeaderAndIsr { leader: Some(id), isr: everyone };
         let request = state.requests.of(epoch).expect("just pushed");
         state = state.with(id, |replica| {
-            replica.hw = 8;
+            replica.hw = LOG_SIZE;
             replica.apply(epoch, request);
         });
     }
-    for id in 0..5 {
-        for offset in 0..8 {
-            let record = Record { id: offset + 7, epoch: offset };
+
+    // Fill every log with the records that have the highest ids, one from each epoch.
+    let first_record = RECORDS - LOG_SIZE;
+    for id in 0..REPLICAS {
+        for offset in 0..LOG_SIZE {
+            let record = Record { id: first_record + offset, epoch: offset };
             state = state.with(id, |replica| replica.log.push(record));
         }
     }
-    state.next_record = 15;
+    state.next_record = RECORDS;
 
-    // Packing must append to the words that are there.
+    // Packing must append to the words that are there, so begin with an arbitrary one.
     let mut words = vec![7];
     twin.pack(&state, &mut words);
     assert_eq!(words.len(), 1 + twin.words());

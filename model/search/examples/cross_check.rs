@@ -33,6 +33,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Returns the actions that a step of the stateright model may stand for. Our system enables at
 /// most one of them, or none for a step that only forwards a message.
+///
+/// A step there is a crash, a timer that raises an event at one actor, or the delivery of an event
+/// from one actor to another. The caller tries each candidate, and skips those that are not
+/// enabled.
 fn candidates(step: ActorModelAction<Msg, Event, ()>) -> Vec<Action> {
     let (from, to, event) = match step {
         ActorModelAction::Crash(broker) => return vec![Action::Crash { broker: node(broker) }],
@@ -51,9 +55,11 @@ fn candidates(step: ActorModelAction<Msg, Event, ()>) -> Vec<Action> {
         Event::Metadata(_) => Action::ApplyMetadata { broker: to, records: 1 },
         Event::Produce { acks, .. } => Action::Produce { broker: to, acks },
         Event::Unfence { broker } => Action::Unfence { broker },
+        // Here a restart is one action, and the old session must have ended before it.
         Event::Register { .. } => {
             return vec![Action::Fence { broker: from }, Action::Restart { broker: from }];
         }
+        // Here fencing a dead broker and fencing a running one are different actions.
         Event::Fence { broker } => {
             return vec![Action::Fence { broker }, Action::FenceRunning { broker }];
         }
@@ -147,6 +153,7 @@ fn in_stateright(protocol: &Protocol, bounds: &Bounds) -> Option<Violated> {
         COMPARED[N].check(&view(&model.cfg, state)).is_none()
     }
 
+    // stateright takes function pointers, so each invariant gets its own instance of `holds`.
     let conditions = [holds::<1>, holds::<2>, holds::<3>, holds::<4>, holds::<5>];
     // The model has its own `committed-survives`.
     let mut model = model(protocol, bounds);

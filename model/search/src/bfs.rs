@@ -147,10 +147,15 @@ impl<K: Ord, A: Copy, S> Visit<'_, K, A, S> {
 mod tests {
     use super::*;
 
+    /// The states are the numbers below this. Each is its own key.
+    const STATES: u32 = 50;
+
+    /// The action `+` adds one, and `*` doubles.
     fn successors(n: u32) -> [(char, u32); 2] {
-        [('+', (n + 1) % 50), ('*', n * 2 % 50)]
+        [('+', (n + 1) % STATES), ('*', n * 2 % STATES)]
     }
 
+    /// Queues the new successors, or ends the search with the path if one of them is the goal.
     fn seek(
         goal: u32,
         successors: [(char, u32); 2],
@@ -170,6 +175,7 @@ mod tests {
     fn the_path_is_a_shortest_one_and_threads_change_no_number() {
         let mut alone = Bfs::default();
         let path = alone.explore((1, 1), |n, at| seek(21, successors(n), at));
+        // The path passes through 1, 2, 4, 5, 10, 20 and 21.
         assert_eq!(path.as_deref(), Some("+*+**+"));
         for threads in [0, 1, 3, 64] {
             let mut bfs = Bfs::default();
@@ -183,8 +189,11 @@ mod tests {
     #[test]
     fn a_second_exploration_skips_what_the_first_found() {
         let mut bfs = Bfs::default();
-        assert_eq!(bfs.explore((1, 1), |n, at| seek(50, successors(n), at)), None);
-        assert_eq!(bfs.states(), 50);
+        let unreachable = STATES;
+        assert_eq!(bfs.explore((1, 1), |n, at| seek(unreachable, successors(n), at)), None);
+        assert_eq!(bfs.states(), STATES as usize);
+
+        // This visitor would break at once, but its start is known, so it is never called.
         assert_eq!(bfs.explore((7, 7), |_, _| ControlFlow::Break(())), None);
     }
 }

@@ -230,7 +230,10 @@ mod tests {
 
     #[test]
     fn the_distinct_steps_do_all_that_the_transitions_do() {
+        // Take the first of the searches for any one failure, with two brokers and one record.
         let system = System::new(Protocol::klog(), Scope::usual(2, 1, 1).swap_remove(0));
+
+        // The reference is a plain search, which notes what every transition changes.
         let mut all_changes = BTreeSet::new();
         let mut transitions = 0;
         let mut bfs = Bfs::default();
@@ -248,6 +251,7 @@ mod tests {
             Continue(())
         });
 
+        // The last steps of the paths must make exactly the same changes.
         let search_on = |threads| distinct_steps(&system, &Limits { threads, ..Limits::default() });
         let DistinctSteps { figures, paths } = search_on(1);
         let last_changes = |path: &Indices| {
@@ -261,10 +265,14 @@ mod tests {
             last
         };
         assert!(paths.iter().map(last_changes).collect::<BTreeSet<_>>() == all_changes);
+
+        // The figures count only the system's own states and transitions.
         assert_eq!(
             (figures.unique, figures.actions.iter().sum()),
             (bfs.states() as u64, transitions)
         );
+
+        // There are fewer than half as many distinct steps, and threads do not affect them.
         assert!(paths.len() as u64 * 2 < transitions, "{} of {transitions}", paths.len());
         assert!(search_on(3).paths == paths);
     }

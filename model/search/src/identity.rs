@@ -122,6 +122,8 @@ mod tests {
         Identity::of(&subject, None, false)
     }
 
+    /// Explains a mismatch with this line of a manifest. Returns the parameter, our value, and the
+    /// line's.
     fn differing(there: &str) -> (String, String, String) {
         let foreign = ResumeError::Foreign {
             file: "kept/manifest".into(),
@@ -143,10 +145,13 @@ mod tests {
             assert!(names.contains(&name), "{name} is missing");
         }
         for (n, (name, value)) in parts.iter().enumerate() {
+            // A checkpoint has another value for this parameter.
             let mut other = parts.clone();
             other[n].1 = "another".to_owned();
             let expected = (name.clone(), value.clone(), "another".to_owned());
             assert_eq!(differing(&format!("{LINE} {}", Identity(other.clone()))), expected);
+
+            // A checkpoint lacks the parameter.
             other.remove(n);
             let expected = (name.clone(), value.clone(), "nothing".to_owned());
             assert_eq!(differing(&format!("{LINE} {}", Identity(other))), expected);

@@ -150,6 +150,10 @@ impl Job {
 
     /// Builds the system to search, with each reduction that is sound for this job. An audit uses
     /// another fingerprint seed, and does not memoize steps.
+    ///
+    /// Each of the methods that it calls on the system asks for one reduction, which takes effect
+    /// only if the protocol and the bounds allow it. Renaming brokers is a separate reduction,
+    /// which [`search`] applies.
     pub(crate) fn system(&self, is_audit: bool) -> System {
         // Symmetry reduction erases values that a changed rule may read. With such a rule, a search
         // that renames brokers does only that.
@@ -164,7 +168,8 @@ impl Job {
         let mut system = new_system(self.protocol.clone(), self.scope(), seed);
 
         let target = self.target();
-        // Completing a produce then changes no state, so the order of completions adds none.
+        // Let a leader respond to a delayed produce without forgetting it. That step then changes
+        // no state, so the order of the responses adds no states.
         if self.symmetry && !target.reads_completed_produces() {
             system = system.keeping_produces();
         }
@@ -173,15 +178,17 @@ impl Job {
             system = system.skipping_idle_reports();
         }
 
-        // In a stale truncation, a late response removes the last copy of a record. That has a
-        // property of its own, unless `one-copy-suffices` is asked for alone.
+        // `one-copy-suffices` says that a committed record is not lost while some broker has a
+        // copy. In a *stale truncation*, a late fetch response removes that last copy. This is
+        // reported under a property of its own, unless `one-copy-suffices` is asked for alone.
         let is_one_copy_alone = target.goal() == Some(ONE_COPY);
         if !is_one_copy_alone {
             system = system.naming_stale_truncation();
         }
 
-        // Erase the queued metadata records that no rule reads, unless they are needed. The other
-        // reductions read them, and fairness counts their steps.
+        // Erase the queued metadata records that no rule reads, unless something else needs them.
+        // The reductions for `one-copy-suffices`, for a loss and for renaming brokers read them. A
+        // check of progress, which needs the state graph, counts their steps for fairness.
         let reduces_loss =
             may_hide_a_loss(target) && self.reductions(Target::One(DATA_LOSS)).is_some();
         let keeps_records =
@@ -309,10 +316,12 @@ pub fn search(
     let target = job.target();
     let mut goals = target.goals(&system);
 
+    // Brokers are renamed only by the default engine, and only without a checkpoint.
     let reduces = job.symmetry && limits.engine == Engine::Levelwise && files.kept.is_none();
     let uses_sets = job.may_use_sets(limits, files);
     let search = |target, files: &Files| {
         if uses_sets {
+            // A symbolic search begins explicitly, and changes to sets after this many states.
             let explicit_states = if job.method == Method::Symbolic { 1 } else { LARGE };
             return Ok(symbolic::search(&system, target, limits, explicit_states));
         }

@@ -466,6 +466,7 @@ pub(crate) fn search_for(
         Engine::Timely => Ok(across::search(system, target, limits)),
         Engine::Levelwise => {
             let options = limits.options(goals, until);
+            // Use the most specific reduced space that applies, or else the system's own.
             let outcome = match (target, Undecided::of(system), reductions) {
                 // This space does not expand the states after which the property cannot fail.
                 (Target::One(Goal::Violate(Property::OneCopySuffices)), Some(space), _) => {

@@ -68,6 +68,8 @@ const AGAINST_LAZY_FOLLOWERS: [Fault; 4] = [
 pub(crate) struct Reductions {
     /// Set if the search looks for the loss of the scenario's only record. It can then skip the
     /// states from which no loss is reachable; see [`safe`].
+    ///
+    /// The promise is the event after which the record must not be lost: its append, or its commit.
     loss: Option<Promise>,
     /// Whether followers postpone their steps; see [`lazy`].
     is_lazy: bool,
@@ -87,16 +89,22 @@ impl Reductions {
     /// Returns every reduction that is known to be sound for this search, or `None` if even
     /// renaming is not. A *fault* is a known change to a rule, and an old release of Kafka is a
     /// list of faults. The *safeguards* are klog's defences against wrong disks.
+    ///
+    /// The *former rules* are those that klog had before later fixes, and that Kafka still has. A
+    /// state is *safe* if no loss can follow it, and a *lazy* follower postpones its steps.
     fn sound_for(protocol: &Protocol, bounds: &Bounds, target: Target) -> Option<Self> {
-        // With the safeguards, they are known to be sound only for the rules that the broker runs.
+        // With the safeguards, the reductions are known to be sound only for the rules that the
+        // broker runs.
         let rule_set = protocol.rule_set();
         let is_shipped = rule_set == RuleSet::KLOG && protocol.is_correct();
         if rule_set.has_safeguards() && !is_shipped {
             return None;
         }
 
-        // A leader that is elected while it is fenced can be deposed without a further failure. Its
-        // successor is another broker only in an unclean election.
+        // Decide whether safe states can be skipped. That assumes that only a failure deposes a
+        // leader, but one that is elected while it is fenced can be deposed without any. Its
+        // successor is another broker only in an unclean election, so only that combination is
+        // ruled out.
         let elects_fenced =
             bounds.elr == Elr::On && protocol.faults.contains(&Fault::ElectInactiveLastLeader);
         let has_safe_states = !rule_set.within(bounds).has_safeguards()
@@ -105,6 +113,7 @@ impl Reductions {
             && !(elects_fenced && bounds.unclean == Unclean::Allowed);
         let loss = if has_safe_states { promise_of(protocol, bounds, target) } else { None };
 
+        // The other two reductions build on the safe states.
         let forbids_postponing =
             AGAINST_LAZY_FOLLOWERS.iter().any(|fault| protocol.faults.contains(fault));
         let is_lazy = loss.is_some() && !forbids_postponing && !elects_fenced;
@@ -113,6 +122,7 @@ impl Reductions {
             && bounds.unclean == Unclean::Forbidden
             && has_only_faults_since(protocol, KAFKA);
 
+        // If even the renaming of brokers may be unsound, no reduction is used.
         let oldest_release = releases::all()[0].name;
         let may_rename = bounds.brokers <= MAX_BROKERS
             && bounds.has_fixed_replicas()

@@ -37,8 +37,9 @@ use crate::{
     Files, Goal, Limits, ModelPanic, SearchResult, Statistics, Target, exempt, search_for,
 };
 
-/// After a lesser violation, a search looks for a loss in this many times as many states as an
-/// explicit one. It reaches the last failure late, even if the path is short.
+/// A caller can limit the number of states that a search visits once an invariant is violated. If
+/// the symbolic search finds such a violation, and it is not yet a lost record, the limit is this
+/// many times as high. That search reaches the last failure late, even if the path is short.
 const PATIENCE: u64 = 50;
 
 /// How the message of a panic begins if the explicit and the symbolic engine differ.

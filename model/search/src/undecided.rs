@@ -10,6 +10,9 @@
 //! `one-copy-suffices` says that a committed record is not lost while some broker still has a copy
 //! of it. Those are the *surviving* records. A *row* is a state as the engine stores it, and a
 //! *tally* counts the states with a certain history, such as too many failures.
+//!
+//! Each `Space` method but `visit` only forwards to the unreduced space. The engine calls `visit`
+//! on each state, and the `sink` receives that state's successors and the goals that it hits.
 
 use klog_protocol::rules::{RuleInfo, Rules};
 use klog_terms::bounds::Budget;
@@ -162,6 +165,9 @@ mod tests {
             let keyed = |row: Vec<u32>| (system.space().fingerprint(&row), row);
             Bfs::default().explore::<_, ()>(keyed(system.initial().row()), |row, visit| {
                 let state = system.state(&row);
+
+                // A decided state must have the property. `given_up` finds a record that violates
+                // it.
                 let was_decided = is_decided(&state);
                 assert!(
                     !was_decided || given_up(&system.view(&state)).is_none(),
@@ -172,6 +178,7 @@ mod tests {
                     decided += 1;
                 }
 
+                // Every successor of a decided state must be decided too.
                 let mut actions = Vec::new();
                 system.enabled(&state, &mut actions);
                 for action in actions {
@@ -184,6 +191,7 @@ mod tests {
                 }
                 Continue(())
             });
+            // The test would show little if few states were decided.
             assert!(decided > 10_000, "{decided}");
         }
     }

@@ -16,6 +16,10 @@
 //! | `chooser.rs` | chooses its steps |
 //! | `situations.rs`, `landmarks.rs` | remember the rare states that it passes |
 //! | `shorten.rs` | shortens a finding |
+//!
+//! An *invariant* must always hold. A loss *outside the guarantee* follows more failures than the
+//! protocol claims to survive, so it violates none. The unchanged rules of `plain-isr` have the
+//! stale truncation, so walks that test a change *excuse* it: they count it, and go on.
 
 mod batch;
 mod chooser;
@@ -62,6 +66,10 @@ const NEAR_UNCHANGED: u64 = 500;
 /// How many walks go on from a lesser violation, and how many then look for a loss elsewhere.
 const AFTER_A_VIOLATION: u64 = 1_500;
 const FOR_A_LOSS: u64 = 4_000;
+
+/// How many walks [`meets_the_change`] takes, and how many steps each has.
+const WALKS_TO_MEET: usize = 60;
+const STEPS_TO_MEET: usize = 30;
 
 /// Which walks to take.
 #[derive(Clone, Debug)]
@@ -175,9 +183,12 @@ impl Walks {
                     return Walked { panic: Some(panic), bound: Some(Bound::Panic), ..walked };
                 }
             };
+            // One step may hit several goals. Take the worst, and shorten the path to it.
             let goal = self.worst_of(goals, scope);
             let finding = self.simplest(scope, goal, path);
 
+            // A violation that the change is to blame for ends the walks. After any other hit they
+            // go on, without that goal.
             settled.push(goal);
             let (_, path) = &finding.paths[0];
             if self.is_shared(&finding.scope, goal, path) {
@@ -327,13 +338,13 @@ pub fn meets_the_change(protocol: &Protocol, scope: &Scope) -> bool {
         cursor.go_to(&system.initial());
         chooser.held.clear();
         chooser.change_mood();
-        (0..30).any(|_| {
+        (0..STEPS_TO_MEET).any(|_| {
             let deviates = chooser.step(&mut cursor, 0).is_some_and(|taken| taken.deviates);
             deviates || cursor.has_deviating_guard()
         })
     };
     // A rule that panics has been called.
-    catch_unwind(AssertUnwindSafe(|| (0..60).any(|_| deviates()))).unwrap_or(true)
+    catch_unwind(AssertUnwindSafe(|| (0..WALKS_TO_MEET).any(|_| deviates()))).unwrap_or(true)
 }
 
 /// Keeps the path if a rule panics on a variation of it.

@@ -162,6 +162,9 @@ impl Classes {
     }
 
     /// Computes the fingerprint under `N` renamings.
+    ///
+    /// `sums[i]` becomes the hash of the state under renaming `i`. Each component adds its cached
+    /// hashes to the sums: the nodes, the ghost, the queued items, and the tag.
     fn fingerprint_under<const N: usize>(&mut self, space: &Actors<Partition>, row: &[u32]) -> u64 {
         // A row has a number for each node, one for the ghost state, the words that hold the
         // budgets, and a number for each queued item.
@@ -171,6 +174,7 @@ impl Classes {
         let Self { hashes, detail, .. } = self;
         let mut sums = [0; N];
 
+        // Add the nodes, and remember who leads and who is up. The one extra entry is the client's.
         let mut nodes = [NodeFacts::default(); NODES + 1];
         for (actor, table) in self.nodes.iter_mut().enumerate() {
             let entry = cached(table, row[actor], || {
@@ -199,6 +203,8 @@ impl Classes {
             position = if previous_queue == Some(queue) { position + 1 } else { 0 };
             previous_queue = Some(queue);
 
+            // A broker's last applied image counts without its partition epoch, unless that broker
+            // leads.
             let first_hash = match unless_leading {
                 Some(without_epoch)
                     if nodes[usize::from(without_epoch.broker)].leader.is_none() =>

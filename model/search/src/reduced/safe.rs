@@ -98,6 +98,7 @@ pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
     if !promise.is_made(state) && is_gone(state) {
         return true;
     }
+    // A power loss may destroy any copy.
     if budgets.has(Budget::PowerLosses) {
         return false;
     }
@@ -107,6 +108,7 @@ pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
     if keepers == set(brokers(state)) {
         return true;
     }
+    // Otherwise the state can be judged only once the last leader is all but certain.
     if may_depose(budgets) {
         return false;
     }

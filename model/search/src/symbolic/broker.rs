@@ -8,6 +8,11 @@
 //! Values are interned: a `Local` is the number of a node's state, and an `Item` that of a message
 //! or a metadata record. A `Line` names the part that holds a queue. A *witness* is a situation
 //! that the search should reach, and `sight` notes those that a reaction shows.
+//!
+//! The controller's part has copies of which brokers are up. A *stale* message can no longer have
+//! an effect. To save states, a fetch response that only makes the follower fetch again is
+//! delivered within the step that sends it, if it is *alone* on its connection. A disk that *goes
+//! wrong* is rolled back or altered unnoticed.
 
 use klog_protocol::broker::{log_report, report};
 use klog_protocol::node::{Event, LogReport};
@@ -37,7 +42,8 @@ pub enum AtBroker {
     Start,
     /// Finds the actions that need a budget.
     Fail { budgets: Budgets, may_go_wrong: bool },
-    /// See [`AtController::Take`].
+    /// Checks one of an action's conditions on brokers, and hands the action back to the
+    /// controller's part if it holds. `checked` conditions are known to hold already.
     Check { condition: Condition, action: Action, checked: usize },
     /// Reports to the controller that the partition has had records, if it leads in this epoch.
     ReportRecords { epoch: u8 },
@@ -47,12 +53,12 @@ pub enum AtBroker {
     ReportToOperator,
 
     // ---- Reactions ----
-    /// An event from this node.
+    /// Reacts to an event that the given node has sent in this action.
     React(Action, Node, Event),
     /// Delivers a message or a metadata record.
     Deliver(Item),
-    /// `is_alone` says that the follower may get one response at once: the new one, or else the
-    /// `earlier` one.
+    /// Answers a fetch. `is_alone` says that the follower may get one response at once: the new
+    /// one, or else the `earlier` one.
     Serve { fetch: Item, is_alone: bool, earlier: Option<Item> },
     /// A response is on its way to this follower.
     Expect { response: Item, is_alone: bool, is_queued: bool },
@@ -60,7 +66,7 @@ pub enum AtBroker {
     Miss(Item),
     /// The leader reads a response again, directly before its delivery.
     ReadAgain(Item),
-    /// See [`AtQueue::PushUnlessKnown`].
+    /// Queues a metadata record, unless the broker is in that record's leader epoch already.
     WantRecord(Item),
 
     // ---- Reductions ----
@@ -109,6 +115,7 @@ impl Parts<'_> {
                 Some(go_on(op))
             }
 
+            // Only a leader takes a produce, and only a running broker takes a message.
             AtBroker::React(Action::Produce { .. }, ..) if broker.leads().is_none() => None,
             AtBroker::React(action, from, event) => {
                 Some(self.handle_event(n, value, action, from, event))
@@ -142,6 +149,8 @@ impl Parts<'_> {
 
             AtBroker::DropStale => Some((value, self.drop_stale_messages(n, broker))),
             AtBroker::DropStaleWith(other, facts) => {
+                // The second broker has now added its facts, so the queues between the two can
+                // judge their messages. Sorting makes the operation the same from either side.
                 let mut ends = [(other, facts), (n, self.staleness_facts(n, broker))];
                 ends.sort_unstable();
                 let lines = Line::between(other, n).into_iter();
@@ -309,6 +318,8 @@ impl Parts<'_> {
         let before = self.broker(n, old);
         let after = self.broker(n, new);
 
+        // Sort the effects: messages go to their queues, and responses to clients go to the
+        // history. The only other event that a broker sends is its registration.
         let mut ops = Vec::new();
         let mut change = Change::by(action);
         let mut registration = None;
@@ -346,7 +357,9 @@ impl Parts<'_> {
             });
         }
 
-        // The new state may have made queued items useless.
+        // The new state may have made queued items useless: metadata records that an AlterPartition
+        // response has overtaken, messages of an older epoch, and fetches of an earlier
+        // incarnation.
         if let Some(leader) = self.partition.accepted(action, [before, after]) {
             ops.push(Op::Queue(Line::Records(n), AtQueue::DropOvertaken(leader)));
         }

@@ -129,11 +129,13 @@ impl Parts<'_> {
                 }
             }
             AtController::Deliver(item) => return self.deliver_proposal(control, item),
+            // A broker's report about its log arrives, unless the controller would ignore it.
             AtController::Report(n, report) => {
                 let action = self.partition.arrival(&controller.image, control.budgets, n, &report);
                 let Some(action) = action else { return Vec::new() };
                 self.tell_controller(&mut control, n, Event::Report(report), Change::by(action))
             }
+            // The brokers have added their logs. The election needs all that it waits for.
             AtController::ElectByLogs(reports) => {
                 if !self.partition.has_all_logs(controller, &reports) {
                     return Vec::new();
@@ -141,6 +143,7 @@ impl Parts<'_> {
                 let change = Change::by(Action::ElectByLogs);
                 self.tell_controller(&mut control, CONTROLLER, Event::ElectByLogs(reports), change)
             }
+            // An operator elects the broker that has reported this log.
             AtController::ForceElection(report) => {
                 if !may_force(&self.partition.actor, controller, &report) {
                     return Vec::new();
@@ -158,6 +161,7 @@ impl Parts<'_> {
                 control.with_snapshot.set(broker, has_snapshot);
                 Vec::new()
             }
+            // A view keeps only the fields that some properties read.
             AtController::Project(view) => {
                 let seen = self.controller_with(|blank| view.copy_controller(controller, blank));
                 control = Control::alone(seen, Budgets::NONE);
@@ -168,6 +172,8 @@ impl Parts<'_> {
     }
 
     /// The first operation of each step that this part allows.
+    ///
+    /// An attempt ends without a result if a later part finds that one of its guards is false.
     fn attempts(&self, control: Control) -> Vec<Op> {
         let Control { budgets, down, with_snapshot, .. } = control;
         let partition = self.partition;
@@ -188,10 +194,13 @@ impl Parts<'_> {
             if down.has(n) && partition.may_restart(image, n) {
                 ops.push(take(Action::Restart { broker: n }));
             }
+            // The broker's part knows which failures are possible there. That includes a disk that
+            // goes wrong unnoticed.
             if budgets != Budgets::NONE {
                 let may_go_wrong = partition.may_go_wrong(budgets, n, |n| with_snapshot.has(n));
                 ops.push(Op::Broker(n, AtBroker::Fail { budgets, may_go_wrong }));
             }
+            // Ask the broker for those reports that the controller would act on now.
             if partition.arrival(image, budgets, n, &Report::Records { epoch }).is_some() {
                 ops.push(Op::Broker(n, AtBroker::ReportRecords { epoch }));
             }

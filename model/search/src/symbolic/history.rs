@@ -55,9 +55,12 @@ pub enum AtHistory {
     Start,
     /// Updates the ghost state and the client after a step.
     Observe(Change),
+    /// Erases which copies power losses have destroyed, once no further one can happen.
     ForgetLosses,
-    /// Drops the state unless its ghost state is [doomed](Parts::doomed).
+    /// Drops the state unless its ghost state is [doomed](Parts::doomed), so that a record can be
+    /// lost from there without a further failure.
     KeepDoomed,
+    /// Erases all that the view does not read. A view keeps only what some properties need.
     Project(View),
 }
 
@@ -133,6 +136,7 @@ impl<'a> Parts<'a> {
     /// Computes the ghost state after a step, and updates this part's copies of the nodes that took
     /// part.
     fn observe(&mut self, row: &mut History, change: &Change) {
+        // The copies do not say whether a broker runs, so mark those that are down.
         let mut bystanders = row.clone();
         for n in self.brokers().filter(|n| change.down.has(*n)) {
             let mut broker = self.broker(n, row[usize::from(n)]).clone();
@@ -149,6 +153,7 @@ impl<'a> Parts<'a> {
         let ghost = states[BEFORE].ghost().after(&before, &after, change.action, &change.answers);
         self.set_ghost(row, ghost);
 
+        // Bring the copies up to date, and give the client its responses.
         for &(n, [_, new]) in &change.nodes {
             row[usize::from(n)] = self.copy(n, self.local(n, new));
         }
@@ -160,7 +165,9 @@ impl<'a> Parts<'a> {
     /// What the ghost state reads of a broker that takes part in a step.
     pub fn as_observed(&mut self, n: Node, before: &BrokerView, after: &BrokerView) -> [Local; 2] {
         let [old, mut new] = [before, after].map(|broker| as_ghost_sees(self.partition, broker));
-        // It also asks whether anything else has changed.
+        // The ghost state also asks whether the broker has changed at all. It does not read the
+        // partition epoch, so that field carries the answer: it differs from the old one, 0,
+        // exactly if so.
         new.partition_epoch = (before != after).into();
         [old, new].map(|broker| self.number_broker(n, broker))
     }

@@ -76,13 +76,15 @@ pub fn reach(
             watch(&search.progress(started));
         }
 
-        // Find the paths to the violated invariants at once.
+        // Check the phase's states, and find the paths to the violated invariants at once. The
+        // losses that the configuration may allow are left for the end.
         let mut hits = search.finish_phase();
         hits.retain(|goal| matches!(goal, Goal::Violate(_)) && !is_loss(*goal));
         if !hits.is_empty() {
             search.find_paths(system, hits, limits);
         }
 
+        // Stop if a limit is reached, or if the caller has seen enough while states remain.
         let reached = &mut search.reached;
         let ends_early = !search.waiting.is_empty() && is_enough(&reached.goals, reached.states);
         reached.bound = search.explorer.operations.bound.or(ends_early.then_some(Bound::Goal));

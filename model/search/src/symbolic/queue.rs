@@ -72,8 +72,10 @@ impl Line {
 /// The value of the part.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Queue {
+    /// The items of every channel, sorted by channel, and oldest first within each.
     items: Vec<Item>,
-    /// Whether it has a fetch on a broken connection, and no other connection can break.
+    /// Whether it has a fetch on a broken connection, and no other connection can break. Only then
+    /// may the fetches that the leader will reject be dropped.
     is_quiet: bool,
 }
 
@@ -90,8 +92,10 @@ pub enum AtQueue {
     Exit(Node, Brokers),
     /// Begins a reset between these nodes, if a message is on an open connection between them.
     ResetIfBusy(Node, Node),
+    /// Breaks the connection between these nodes.
     Reset(Node, Node),
-    /// Drops the stale messages between these two nodes.
+    /// Drops the stale messages between these two nodes. Each comes with a state that has only the
+    /// fields on which staleness depends.
     DropStale([(Node, Local); 2]),
     /// Erases from the records what a response to this leader has overtaken.
     DropOvertaken(Accepted),
@@ -99,6 +103,7 @@ pub enum AtQueue {
     Quieten,
     /// Drops the fetches that this leader will ignore.
     DropIgnored(Local),
+    /// Applies symmetry reduction's renumbering of epochs.
     Rename(Renaming),
     Clear,
 }
@@ -137,6 +142,8 @@ impl<'a> Parts<'a> {
             AtQueue::Remove(item) => queue.items.retain(|other| *other != item),
             AtQueue::Exit(n, down) => self.exit(&mut queue, n, down),
             AtQueue::ResetIfBusy(one, other) => {
+                // This only tests, on the copy, whether the reset would affect a message. The part
+                // keeps its value until the controller has charged the budget, and sends `Reset`.
                 if !self.break_connections(&mut queue, |message| message.after_reset(one, other)) {
                     return Vec::new();
                 }
@@ -169,6 +176,7 @@ impl<'a> Parts<'a> {
             }
             AtQueue::DropIgnored(_) if !queue.is_quiet => {}
             AtQueue::DropIgnored(leader) => {
+                // A channel is dropped only if the leader will reject every fetch in it.
                 let leader = self.local(line.owner(), leader);
                 let is_ignored = |item: &Item| is_rejected(self.item(*item), |_| leader);
                 let kept = self.channels(&queue).filter(|channel| !channel.iter().all(is_ignored));
@@ -184,7 +192,8 @@ impl<'a> Parts<'a> {
         vec![(self.number_queue(queue), ops)]
     }
 
-    /// Hands a broker each batch of metadata records that it may apply.
+    /// Hands a broker each batch of metadata records that it may apply. A record is a whole image,
+    /// so only the newest of a batch is delivered.
     fn read(&mut self, line: Line, queue: &Queue) -> Vec<Next> {
         let read = |records: u8| {
             let mut remaining = queue.clone();
@@ -243,7 +252,7 @@ impl<'a> Parts<'a> {
         results
     }
 
-    /// Returns the operation that hands a message to its receiver. `rest` is what stays queued.
+    /// Returns the operation that hands a message to its receiver. `remaining` stays queued.
     fn delivery(&self, item: Item, remaining: &Queue) -> Op {
         let message = self.message(item);
         let Envelope { from, to, .. } = message.envelope;

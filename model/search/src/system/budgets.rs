@@ -178,7 +178,8 @@ impl Budgets {
         self
     }
 
-    /// Leaves only the budget of this kind of failure, or none.
+    /// Leaves only the budget of this kind of failure, or none. The first sends are no failures, so
+    /// they stay possible in any case.
     #[inline]
     pub(crate) fn only(self, kind: Option<Failure>) -> Self {
         let mut left = Self::NONE;

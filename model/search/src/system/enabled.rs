@@ -44,6 +44,7 @@ impl Partition {
         budgets: Budgets,
         each: &mut dyn FnMut(Action),
     ) {
+        // The oldest message of each connection can be delivered.
         deliveries(state).for_each(&mut *each);
 
         if state.controller().old.is_some() {
@@ -57,6 +58,7 @@ impl Partition {
             }
         }
 
+        // Each broker has actions of its own. One that is down can only restart or lose power.
         for n in 1..=self.bounds.brokers {
             let broker = state.broker(n);
             if broker.life == ProcessState::Up {
@@ -69,6 +71,7 @@ impl Partition {
             }
         }
 
+        // The controller's actions may also have conditions on the brokers.
         let is_up = |n| state.is_reachable(n);
         self.enabled_controller(state.controller(), budgets, is_up, &mut |action| {
             if self.do_brokers_allow(state, action) {

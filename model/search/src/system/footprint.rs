@@ -62,6 +62,9 @@ fn touching(node: Node) -> u64 {
 
 impl Partition {
     /// Returns `None` for an action that is never memoized. That is always sound, only slower.
+    ///
+    /// Each arm of the `match` gives the nodes that the action reads or writes, and then the
+    /// queues. Both are bit masks.
     #[inline]
     pub(super) fn footprint_of(&self, action: Action) -> Option<Footprint> {
         let node_bit = |n: Node| 1 << n;
@@ -352,9 +355,13 @@ mod tests {
     /// successors, because the encoding depends on the order of interning.
     #[derive(Default)]
     struct Emitted {
+        /// The goals that the visit is to look for, one bit each.
         open: u64,
+        /// How often each guard has rejected a request.
         guards: [u32; 16],
+        /// What was emitted, in order: a label with a fingerprint, a goal or a kind of action.
         events: Vec<(&'static str, u64)>,
+        /// Each successor, with its fingerprint.
         rows: Vec<(u64, Vec<u32>)>,
     }
 
@@ -397,6 +404,8 @@ mod tests {
         }
     }
 
+    /// Searches two copies of a system in lockstep: a `fast` one that memoizes steps, and a `slow`
+    /// one that executes each. Both must emit the same in every state.
     fn compare_in(system: impl Fn() -> System, max_states: usize) {
         let fast = system();
         let slow = system().without_step_memo();
@@ -456,10 +465,13 @@ mod tests {
                 compare(&job.protocol, &scope, if unbounded { 10_000 } else { max_states });
             }
         };
+        // Two threads share the runs.
         std::thread::scope(|scope| {
             scope.spawn(work);
             work();
         });
+
+        // Also compare with full interleaving, under Kafka's rules and with a wrong disk.
         let bounds = scenario::by_name("one-crash").expect("a scenario").bounds;
         let bounds = Bounds { interleaving: Interleaving::Full, leader_epochs: 3, ..bounds };
         compare(&Protocol::kafka(), &bounds.clone().into(), max_states);

@@ -10,6 +10,10 @@
 //! are *tallies*, which only count states. The *safeguards* are klog's defences against a *wrong
 //! disk*, which has been rolled back or altered unnoticed. One of them is that the controller
 //! records the *epoch starts*: the offset at which each leader epoch began.
+//!
+//! A partition without a leader may hold an *election by logs*, in which the controller compares
+//! the logs that the replicas report. A *scope* is a cluster with its budgets of failures, and a
+//! *footprint* says what an action reads and writes, so that the engine can memoize the step.
 
 use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -191,6 +195,7 @@ impl Partition {
         let wrong_disks = scope.wrong_disks.unwrap_or(0);
         let rule_set = protocol.rule_set().within(bounds);
 
+        // Configure the actor, which holds the rules of every node.
         let mut actor = NodeActor::new(protocol.rules(), bounds);
         actor.keeps_history = rule_set.has_safeguards();
         // Kept starts and forced elections mean nothing without epoch starts.
@@ -200,13 +205,17 @@ impl Partition {
         // Only full interleaving lets a report arrive after its sender has died.
         actor.delays_reports =
             rule_set.has_epoch_starts() && bounds.interleaving == Interleaving::Full;
+
+        // Epoch starts are recorded only from metadata version 4 on.
         let has_old_metadata = rule_set.metadata < MetadataVersion::V4;
         if has_old_metadata {
             actor.rules.records_epoch_starts = Arc::new(|| false);
         }
 
-        // Without epoch starts, an election by logs can fail (rule Y7) only if two replicas are
-        // outside the last known ELR. If records can be deleted, one such replica is enough.
+        // Find out whether an election by logs may be unable to choose, so that the partition need
+        // not recover. With the safeguards, that takes a wrong disk or unrecorded epoch starts.
+        // Without them (rule Y7), it takes two replicas outside the last known ELR, or one if
+        // records can be deleted.
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
         let outside_elr = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
         let may_be_undecided = if rule_set.has_safeguards() {
@@ -217,8 +226,10 @@ impl Partition {
         };
 
         let elects_by_logs = actor.elects_by_logs();
+        // Each broker needs an actor of its own only if a rule reads the broker's id.
         let ids = (1..=brokers).filter(|_| actor.rules.reads(Knowledge::Id));
-        // No footprint says that a step of the controller reads logs.
+        // No footprint says that a step of the controller reads logs, so such a rule turns the memo
+        // off.
         let reads_logs = actor.rules.reads(Knowledge::Logs);
         let partition = Self {
             actors_by_id: ids.map(|n| actor.at_broker(n).into_owned()).collect(),
@@ -253,8 +264,8 @@ impl Partition {
                 let is_on_request = matches!(property.checked(), Checked::OnRequest);
                 partition.applies(*property).unwrap_or(!is_on_request)
             }
-            // This makes room among the engine's 64 goals. It needs the ELR off, and a forced
-            // election needs it on.
+            // Forced elections add a property, and the engine has only 64 goals. This witness makes
+            // room: it needs the ELR off, and a forced election needs it on.
             Goal::Witness(Witness::LastMemberStands) => elections.forced == 0,
             Goal::Witness(_) | Goal::Lose(_) => true,
             _ => unreachable!("a new variant needs an arm here"),

@@ -100,6 +100,8 @@ impl Partition {
             }
             Some(checks)
         };
+        // Where unread fields are erased, a leader needs only the records that change what it
+        // reads.
         let is_news = || !self.erases_unread || self.read_by(n, before) != self.read_by(n, image);
         self.bounds.interleaving == Interleaving::Full
             || (image.leader == Some(n) && is_news())

@@ -72,13 +72,16 @@ impl Scope {
     }
 
     /// Returns the searches for any combination of up to `failures` failures, under each of these
-    /// clocks. The budgets of `most` limit the single kinds.
+    /// clocks. `most` has the cluster's settings, and a budget that limits each single kind.
     pub fn any(failures: u8, most: &Bounds, clocks: &[Clock]) -> Vec<Self> {
+        // No kind needs a larger budget than the total allows it.
         let uncapped = Self::each_kind(most, failures);
         let most = most.with_budgets(|kind| most.budget(kind).min(uncapped.budget(kind)));
 
-        // A budget of `sends` makes the producer idempotent, and covers its first sends and its
-        // retries. The searches have a plain producer, a deletion, a retry, and both of those.
+        // A budget of `sends` makes the producer idempotent. It covers one first send for each
+        // record, and what is left of it allows retries. Each clock gets up to four searches: one
+        // with neither retries nor deletions, one with deletions, one with retries, and one with
+        // both.
         let mut producers = vec![Bounds { sends: 0, deletions: 0, ..most.clone() }];
         if most.deletions > 0 {
             producers.push(Bounds { sends: 0, ..most.clone() });
@@ -87,6 +90,8 @@ impl Scope {
         if most.sends > most.records && most.records > 0 && most.acks.contains(&Acks::All) {
             let retries = Bounds { acks: vec![Acks::All], ..most };
             producers.push(Bounds { deletions: 0, ..retries.clone() });
+            // A retry and a deletion are two failures, and the model has them together only if it
+            // has a second producer.
             if failures > 1 && retries.has_two_producers() {
                 producers.push(retries);
             }

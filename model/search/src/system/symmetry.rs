@@ -171,6 +171,7 @@ impl Partition {
         let drops_losses = flags & LOSSES != 0 && !budgets.has(Budget::PowerLosses);
         let by = Renaming {
             base: 0,
+            // The lowest flag that is set is that of the oldest partition epoch in the state.
             oldest: flags.trailing_zeros() as u8,
             registered: (flags >> JUST_REGISTERED) as Node & 0b111,
             forgets_checkpoints: flags & CHECKPOINT != 0 && self.are_checkpoints_dead(budgets),
@@ -185,18 +186,20 @@ impl Partition {
         }
     }
 
-    /// Drops stale fetches and the history of power losses, once they can no longer matter. Then
-    /// renumbers the epochs. This reads the whole state.
+    /// Makes a state canonical: renumbers its epochs, and then drops stale fetches and the history
+    /// of power losses if they can no longer matter. This reads the whole state.
     pub(crate) fn drop_history(&self, step: &mut Step<'_, '_, Self>) {
         let by = self.renaming(step.state);
         if by != Renaming::default() {
             for actor in 0..=usize::from(self.bounds.brokers) {
                 rename_node(step, actor, by);
             }
+            // Rewrite every queued item. The engine caches each result under this key.
             let key = network::RENAMED + u64::from(by.key());
             network::replace_all(step, key, |_| true, |item| by.item(item));
         }
 
+        // Drop the fetches that will be rejected, and the power losses that no longer matter.
         network::take_all(step, Self::is_ignored);
         if let Some(ghost) = without_losses(step.state) {
             step.set_world(ghost);
@@ -384,8 +387,9 @@ mod tests {
     use crate::scenario;
     use crate::system::System;
 
-    /// Identifies a state's symmetry class: the hash of all its components, canonicalized. `lives`
-    /// has the broker epochs that each broker has had.
+    /// Identifies a state's symmetry class: the hash of all its components, canonicalized.
+    /// `broker_epochs[n]` lists the epochs that broker `n` has had, from which an unreduced state
+    /// gets their ages.
     fn class(partition: &Partition, state: &State<'_>, broker_epochs: &[Vec<u8>]) -> u64 {
         let age = |n: Node, epoch: u8| {
             let later = broker_epochs[usize::from(n)].iter().filter(|life| **life > epoch);
@@ -416,6 +420,9 @@ mod tests {
         let mut partition = Partition::new(&Protocol::klog(), bounds).up_to_symmetry();
         partition.up_to_symmetry = up_to_symmetry;
         let system = System::of(Protocol::klog(), partition, 0);
+
+        // Search depth first. A state is kept with the broker epochs so far, and a broker's first
+        // epoch is its id.
         let first_epochs: Vec<_> = (0..=bounds.brokers).map(|n| vec![n]).collect();
         let first = (system.initial().row(), first_epochs);
 
@@ -471,6 +478,7 @@ mod tests {
             "checkpoint",
         ] {
             let bounds = scenario::by_name(name).expect("a scenario").bounds;
+            // The reduced search must reach the same classes, with exactly one state in each.
             let (states, all) = classes(&bounds, false);
             let (found, same) = classes(&bounds, true);
             assert!(same == all, "{name}: {} classes, {} found", all.len(), same.len());

@@ -5,6 +5,10 @@
 //! record is *brief* once it has lost what only a leader reads. An AlterPartition response
 //! *overtakes* the queued records whose partition epoch it has already told the leader of. A
 //! reassignment *relies on* the replicas that must flush their logs before it completes (rule J12).
+//!
+//! `Checks` are the facts in a record with which a broker verifies its own log and its leader's
+//! responses. An *epoch start* is the offset at which a leader epoch began, and an image's
+//! `history` is what the controller remembers of past epochs.
 
 use std::sync::Arc;
 
@@ -81,6 +85,7 @@ impl Partition {
         // Being a candidate matters only after an unclean election (rules T11, W1).
         let was_unclean = whole.had_unclean_election || history.unclean_epoch > 0;
         image.elr = if was_unclean && whole.is_candidate(n) { vec![n] } else { Vec::new() };
+        // The assignment is erased if it only says that the broker keeps its replica.
         image.assignment.take_if(|_| whole.is_settled_replica(n));
 
         // The record becomes brief: it loses what only a leader reads.
@@ -162,13 +167,17 @@ pub(super) fn forget_fetches(broker: &mut BrokerView) {
     let members = maximal_isr(isr, pending.as_ref());
     for follower in followers {
         let n = follower.broker;
+        // `heard` says how recent a follower's fetches are. It is set only with an exact clock.
         let Some(heard) = &mut follower.heard else { return };
 
-        // The witness `waited-for` notices the first fetch after an append that is not committed.
+        // A caught-up follower's previous fetch can only show again that it is caught up, so forget
+        // the leader's LEO at that fetch. The exception is the first fetch after an append that is
+        // not committed, which the witness `waited-for` notices.
         let is_noticed = heard.previous == Some(leo) && broker.hw < leo;
         heard.previous.take_if(|_| heard.caught_up && !is_noticed);
 
-        // Such a follower does not hold back the HW, and its next fetch overwrites its progress.
+        // A follower outside the maximal ISR that has restarted or lags does not hold back the HW,
+        // and its next fetch overwrites its progress.
         let has_restarted = follower.broker_epoch < Some(known[usize::from(n) - 1].epoch);
         let lags = !heard.caught_up && follower.leo < Some(leo);
         if !members.contains(&n) && (has_restarted || lags) {
@@ -265,7 +274,8 @@ mod tests {
         all
     }
 
-    /// Walks through both systems together. Each must have every step of the other.
+    /// Takes one random walk through both systems together. Each must have every step of the other.
+    /// Returns whether the erasing system has dropped a record on the way.
     fn walk(erasing: &System, whole: &System, seed: u64) -> bool {
         let mut erased = erasing.initial();
         let mut state = whole.initial();
@@ -274,16 +284,21 @@ mod tests {
         for _ in 0..80 {
             let ours = steps(erasing, &erased);
             let theirs = steps(whole, &state);
+
+            // Apart from the metadata queues, both systems must reach the same states in one step.
             let here = outside_records(&state);
             let changes = |steps: &[(Action, State<'_>)]| {
                 let all = steps.iter().map(|(_, after)| outside_records(after));
                 all.chain([here]).collect::<std::collections::BTreeSet<_>>()
             };
             assert!(changes(&ours) == changes(&theirs), "{:?} after {path:?}", whole.scope());
+            // Each queued record adds a size of batch, so fewer steps mean fewer records.
             if ours.len() < theirs.len() {
                 has_dropped = true;
             }
 
+            // Pick a step, and find its counterpart. The whole system may need a larger batch of
+            // metadata for the same effect.
             let moving = ours.into_iter().filter(|(_, after)| *after != erased).collect();
             let Some((action, after)) = pick(moving, seed, path.len()) else { break };
             let is_same_step = |(other, other_after): &(Action, State<'_>)| match action {
@@ -305,6 +320,8 @@ mod tests {
         let mut walks = 0;
         let mut dropping = 0;
         for seed in seeds {
+            // Each seed gives a random system with two to five failures. Those that erase get 20
+            // walks.
             let erasing = random_job(seed, 2 + seed as u8 % 4).system(false);
             if erasing.space.system().erases_unread {
                 let whole = erasing.keeping_unread();
@@ -312,6 +329,7 @@ mod tests {
                 walks += 20;
             }
         }
+        // More than a tenth of the walks must drop a record, or the test would show little.
         assert!(dropping * 10 > walks, "{dropping} of {walks} walks drop a record");
     }
 

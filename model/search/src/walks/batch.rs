@@ -59,8 +59,8 @@ pub struct Batch<'a> {
     /// The landmarks before, at and after a step in which the changed rules made a difference. A
     /// loss comes after such a step, so each group gets a third of the walks, however small it is.
     landmarks: [Landmarks<'a>; 3],
-    /// The landmarks at which only the controller's memory of the epochs prevents a loss. It
-    /// fails after so many elections that walks would seldom get there otherwise.
+    /// The landmarks at which only the controller's memory of the epochs prevents a loss. That
+    /// memory fails only after so many elections that walks would seldom get there otherwise.
     at_stake: Landmarks<'a>,
     pub reach: Reach,
 }
@@ -99,6 +99,7 @@ impl<'a> Batch<'a> {
 
     /// Takes up to this many walks, while `goes_on`.
     pub fn run(&mut self, walks: u64, goes_on: &dyn Fn() -> bool) -> Option<Find> {
+        // The current state may hit a goal already.
         if let goals @ 1.. = self.cursor.hits(self.sought) {
             return Some(Find::Hit { goals, path: self.trail.path.clone() });
         }
@@ -153,11 +154,13 @@ impl<'a> Batch<'a> {
         // A few walks start over, and pass through several moods.
         if self.random.one_in(16) {
             self.restart();
+            // A quarter of these walks are long.
             let stretches = self.random.pick(&[2, 2, 2, 8]);
             return (0..stretches).try_for_each(|_| self.roam(self.stretch));
         }
 
-        // Pick a landmark from a group that has any. Mostly keep the channels that it held back.
+        // Pick one of the three groups of landmarks that has any. A third of the walks use the
+        // landmarks `at_stake` instead. Mostly keep the channels that the landmark held back.
         let mut group = self.random.below(3);
         while self.landmarks[group].is_empty() {
             group = self.random.below(3);

@@ -69,8 +69,11 @@ impl Sizes {
         failures: &[10, 12, 16],
     };
 
-    /// Draws clusters. `resize` applies the sizes and settings that the user has given, and the
-    /// clusters take turns among the `choices` for their budget of wrong disks.
+    /// Draws clusters. `resize` applies the sizes and settings that the user has given.
+    ///
+    /// The clusters take turns among the `choices` for their budget of wrong disks, in which `None`
+    /// stands for no such budget. If the first choice is a budget, the caller wants wrong disks in
+    /// every cluster.
     pub fn draw(
         self,
         seed: u64,
@@ -78,6 +81,7 @@ impl Sizes {
         choices: &[Option<u8>],
     ) -> Vec<Scope> {
         let mut random = Random::new(seed, u64::MAX);
+        // The seed decides at which turn the settings begin.
         let first = random.below(1 << 24);
         let mut scopes = Vec::new();
 
@@ -88,8 +92,9 @@ impl Sizes {
             let mut wrong_disks = choices[turn % choices.len()];
 
             let mut bounds = Scope::each_kind(&resize(drawn.clone()), failures);
-            // Without the ELR, klog promises nothing about power losses, and has no safeguards. If
-            // even the first choice has wrong disks, the cluster gets its ELR back instead.
+            // Without the ELR, klog promises nothing about power losses, and has no safeguards. So
+            // such a cluster has neither power losses nor wrong disks. If every cluster is to have
+            // wrong disks, it gets its ELR back instead.
             if drawn.elr == Elr::Off && choices[0].is_some() {
                 bounds.elr = Elr::On;
             } else if drawn.elr == Elr::Off {
@@ -98,11 +103,14 @@ impl Sizes {
             }
             // Apply the user's settings again, since they override these budgets too.
             let bounds = resize(bounds);
+            // Spare brokers have no replica at first, so at least one broker must be no spare.
             if bounds.spares >= bounds.brokers {
                 continue;
             }
 
-            // The searches of `Scope::any` have plain producers, then deletions, then retries.
+            // `Scope::any` returns up to four searches. Number 0 has neither deletions nor retries,
+            // 1 has deletions, 2 has retries, and 3 has both. Each is listed as often as it is to
+            // be likely.
             let variants = Scope::any(failures, &bounds, &[bounds.clock]);
             let variant = random.pick(&[0, 0, 0, 1, 1, 1, 1, 1, 1, 1, 2, 3]);
             scopes.push(variants[variant % variants.len()].clone().with_wrong_disks(wrong_disks));
@@ -110,8 +118,10 @@ impl Sizes {
         scopes
     }
 
-    /// The periods are primes that divide the length of no list, so every combination comes up.
+    /// Returns the cluster of this turn. Each unusual setting recurs with a period of its own. The
+    /// periods are primes that divide the length of no list, so every combination comes up.
     fn cluster(self, turn: usize, records: u8) -> Bounds {
+        // Stepping through the list by 7 makes consecutive turns differ in size.
         let (brokers, min_isr) = self.clusters[turn * 7 % self.clusters.len()];
         let mut cluster =
             Bounds { brokers, min_isr, records, acks: vec![Acks::All], ..Bounds::NOTHING };

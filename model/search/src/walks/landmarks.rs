@@ -99,6 +99,7 @@ impl<'a> Landmarks<'a> {
 
         let mut is_kept = false;
         for hash in situations(state, brokers) {
+            // Look the situation up. A new one has no way to it yet, so any cost is lower.
             let number = *self.numbers.entry(hash).or_insert(self.situations.len());
             if number == self.situations.len() {
                 self.situations.push(Situation {

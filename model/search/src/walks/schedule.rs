@@ -21,6 +21,9 @@ use crate::{Goal, Limits, number};
 /// The number of walks in the first batches. It doubles every ten batches, seven times.
 const SMALLEST: u64 = 128;
 
+/// Only a batch with at least this many walks may leave its cluster.
+const LARGE_BATCH: u64 = 512;
+
 /// How many clusters a batch may leave, each after an eighth of its walks.
 const PROBES: usize = 4;
 
@@ -88,7 +91,7 @@ impl Walks {
     ) -> (Reach, Found<'_>) {
         let quota = self.walks_of(batch);
         let may_change_cluster =
-            quota >= 512 && self.scopes.len() > 1 && !self.protocol.is_correct();
+            quota >= LARGE_BATCH && self.scopes.len() > 1 && !self.protocol.is_correct();
         // The initial state has depth 1.
         let longest = match limits.depth {
             Some(depth) => LONGEST.min(depth as usize - 1),
@@ -101,6 +104,8 @@ impl Walks {
             let system = self.system(&self.protocol, scope);
             let open_goals = self.goals(&system).into_iter().filter(|goal| !settled.contains(goal));
             let sought = open_goals.map(|goal| 1 << number(&system, goal)).sum();
+
+            // Each probe of each batch has its own stream of random numbers.
             let random = Random::new(self.seed, (batch << 8 | probe) as u64);
 
             let mut walks = Batch::new(&system, sought, longest, random);
@@ -126,6 +131,7 @@ impl Walks {
     /// The clusters that a batch tries have the same number of brokers.
     fn probed_by(&self, batch: usize, probe: usize) -> &Scope {
         let brokers = self.scope_of(batch).bounds.brokers;
+        // Each probe looks at a distant part of the list of clusters.
         let mut later = (batch + 101 * probe..).map(|turn| self.scope_of(turn));
         later.find(|scope| scope.bounds.brokers == brokers).expect("the clusters repeat")
     }

@@ -27,6 +27,7 @@ const WALKS: u64 = 400;
 
 /// Leaves out steps, walks near what remains, and searches the paths with the same failures.
 pub fn shorten(system: &System, goal: Goal, path: Vec<Action>) -> Vec<Action> {
+    // Alternate between cutting steps and walking, until the walks find nothing shorter.
     let mut scissors = Scissors::new(system, goal);
     let mut path = scissors.cut(path);
     while let Some(shorter) = walk_near(system, scissors.goal, &path) {
@@ -38,7 +39,8 @@ pub fn shorten(system: &System, goal: Goal, path: Vec<Action>) -> Vec<Action> {
     let depth = Some(path.len() as u32);
     let limits = Limits { states: Some(STATES), depth, ..Limits::default() };
     let found = search(&narrowed, Some(goal), &limits);
-    // The budgets of a producer's sends differ a little if there is no total.
+    // The narrowed system counts a producer's sends a little differently, because it has no limit
+    // on all failures together. So check that its path also works in the original system.
     let shorter = found.path(goal).and_then(|path| scissors.follow(path, Metadata::AsWritten));
     shorter.filter(|shorter| shorter.len() < path.len()).unwrap_or(path)
 }
@@ -108,6 +110,7 @@ impl<'a> Scissors<'a> {
 
     /// Replaces a failure by one that takes effect at once, and needs no recovery.
     fn with_plainer_failure(&mut self, path: &[Action]) -> Option<Vec<Action>> {
+        // The other two actors are the controller and the client.
         let brokers = 1..=self.start.actors() as Node - 2;
         let plain_failures = |n| [Action::FenceRunning { broker: n }, Action::Move { to: n }];
         let failures = (0..path.len()).filter(|index| Failure::of(path[*index]).is_some());

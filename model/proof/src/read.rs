@@ -479,6 +479,9 @@ mod tests {
 
     #[test]
     fn a_circle_of_sorts_is_not_decidable() {
+        // Each theorem is one obligation. The first axiom leads from brokers to logs, as the
+        // function `log` does. The other two cases also lead from logs to brokers, which closes a
+        // circle.
         let is_decidable = |text| with(text).unwrap().obligations()[0].is_decidable();
         assert!(is_decidable("axiom all n: some x: log(n) = x\ntheorem t \"\" true"));
         assert!(!is_decidable("axiom all x: some n: log(n) = x\ntheorem t \"\" true"));

@@ -112,6 +112,8 @@ pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
                 Ok(())
             });
 
+            // A transition that violates an assumption is only counted, and the search does not
+            // follow it. Any other failure ends the check.
             match followed {
                 Ok(()) if is_first_visit => tie.edges += 1,
                 Ok(()) => {}

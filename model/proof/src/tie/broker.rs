@@ -8,6 +8,9 @@
 //! `get!` reads a symbol of the specification's state. There, a log is an id: `log_below` returns
 //! that of a broker's log up to an offset. Each function fails if a guard of one of its steps is
 //! false.
+//!
+//! For example, `take!(self, save_hw, n = broker)` takes the step `save_hw` with its parameter `n`
+//! set to `broker`. A parameter that is not set is 0 or false, and every step clears them all.
 
 use klog_protocol::broker::follower::{divergence_offset, restarts_at};
 use klog_protocol::node::Event;
@@ -29,16 +32,23 @@ const CONTROLLER: Node = 0;
 
 impl Twin<'_> {
     /// Takes the steps that match what broker `n` does in this transition.
+    ///
+    /// It is called for every broker, and most transitions change only one. `old` and `new` are
+    /// that broker's states before and after the transition.
     pub(super) fn follow_broker(&mut self, edge: &Edge<'_, '_>, n: Node) -> Followed {
         let (old, new) = edge.broker(n);
         match Known::of(edge.action) {
+            // An idempotent producer always uses acks=all. Its retry may be acknowledged without
+            // changing the broker, so this arm comes first.
             Known::Send { broker, .. } if broker == n => self.produce(edge, n, true)?,
-            // The transition has left this broker as it was.
+            // The transition has left this broker as it was. States are interned, so equal ones
+            // have the same address.
             _ if std::ptr::eq(old, new) => return Ok(()),
             Known::Produce { acks, .. } => self.produce(edge, n, acks == Acks::All)?,
             Known::ApplyMetadata { records, .. } => {
                 let record = unread(edge.before, n).nth(usize::from(records) - 1);
                 self.apply_metadata(edge, n, image_of(record.expect("it is unread")))?;
+                // The metadata may also have told the broker to begin or stop flushing each append.
                 if new.flushes_appends != old.flushes_appends {
                     take!(self, switch_flushing, n = n)?;
                 }
@@ -61,10 +71,13 @@ impl Twin<'_> {
             }
             Known::Restart { .. } => {
                 let image = &edge.outcome.row.controller().image;
+                // The step asks the rules whether the broker stays in the ELR. They need the ISR's
+                // size, the min ISR, and whether the disk is intact.
                 choose!(self, count = image.isr.len() as i32, minimum = min_isr(image));
                 choose!(self, is_intact = old.life != ProcessState::PowerLost, was_in_elr = true);
                 take!(self, restart, n = n, next_life = new.broker_epoch)?;
             }
+            // These actions have no step of their own at a broker.
             Known::Verdict { .. }
             | Known::LagCheck { .. }
             | Known::DeliverAlterPartition { .. }
@@ -248,12 +261,15 @@ impl Twin<'_> {
         let Role::Leader { epoch, isr, pending, known, .. } = &new.role else { return Ok(()) };
         self.learn_lives(m, known)?;
 
+        // A message to the controller is a new proposal, unless the leader only resends one.
         let writes_to_controller =
             edge.outcome.sent.iter().any(|sent| sent.from == m && sent.to == CONTROLLER);
         if let Some(proposal) = pending
             && writes_to_controller
             && !matches!(edge.action, Action::Resend { .. })
         {
+            // If the proposal adds a member, the step needs the LEO that the leader knew for it
+            // before, and whether the broker has restarted since.
             let joiner = proposal.isr.iter().find(|(member, _)| !isr.contains(member));
             if let Some(&(joiner, life)) = joiner
                 && let Some(before) = follower(old, joiner)

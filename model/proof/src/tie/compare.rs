@@ -17,6 +17,14 @@ use super::twin::{Followed, Stop, Twin, min_isr, or_none};
 
 /// For each `symbol(args) = value;`, returns early with an error unless the specification's symbol
 /// has that value of the model.
+///
+/// `same!(self, hw(n) = broker.hw;)` expands to:
+///
+/// ```text
+/// if get!(self, hw(n)) != i32::from(broker.hw) {
+///     return Err(differs("hw"));
+/// }
+/// ```
 macro_rules! same {
     ($twin:ident, $($symbol:ident($($arg:expr),*) = $value:expr;)*) => {$(
         if get!($twin, $symbol($($arg),*)) != i32::from($value) {
@@ -30,7 +38,10 @@ fn differs(symbol: &str) -> Stop {
 }
 
 impl Twin<'_> {
+    /// Fails unless the specification's current state says the same as this state of the model.
     pub(super) fn compare(&self, state: &State<'_>) -> Followed {
+        // The controller's image must be the specification's newest record. `size` is that of the
+        // ISR.
         let image = &state.controller().image;
         let v = image.partition_epoch;
         same! { self,
@@ -39,10 +50,12 @@ impl Twin<'_> {
             size(v) = image.isr.len() as u8;
             min_isr(v) = min_isr(image);
         }
+        // `last_leader` is the current leader, or else the most recent one.
         if let Some(last) = image.leader.or(image.last_leader) {
             same!(self, last_leader() = last;);
         }
 
+        // Compare what the controller knows about each broker, and then the broker's own state.
         for n in self.nodes() {
             same! { self,
                 replica(v, n) = image.is_replica(n);
@@ -68,6 +81,8 @@ impl Twin<'_> {
             return Err(Stop::Differs("the proof has no disputes and no reused offsets".into()));
         }
 
+        // The specification has no value for "none", so it uses -1 where the model has `None`. The
+        // model's `unclean_epoch` is 0 if there has been no unclean election.
         let last_started = image.epoch_starts.last().map_or(0, |start| start.epoch);
         same! { self,
             unclean_epoch() = or_none(Some(history.unclean_epoch).filter(|epoch| *epoch > 0));
@@ -78,6 +93,7 @@ impl Twin<'_> {
             chosen() = or_none(history.horizon.chosen);
         }
 
+        // The controller awaits a start exactly if there is a leader whose epoch has none yet.
         let lacks_start = image.leader.is_some() && get!(self, has_start(image.leader_epoch)) == 0;
         if history.awaits_start != lacks_start {
             return Err(differs("has_start"));
@@ -86,6 +102,8 @@ impl Twin<'_> {
         for start in &image.epoch_starts {
             same!(self, has_start(start.epoch) = true; start(start.epoch) = start.offset;);
         }
+
+        // An epoch's `limit` is the lowest start of any later epoch.
         for epoch in 0..last_started {
             let later = image.epoch_starts.iter().filter(|start| start.epoch > epoch);
             same!(self, limit(epoch) = or_none(later.map(|start| start.offset).min()););
@@ -145,6 +163,8 @@ impl Twin<'_> {
             }
         }
 
+        // `ack` is the follower's LEO as the leader knows it, and `ack_life` the broker epoch of
+        // the fetch that showed it.
         for follower in followers {
             same! { self,
                 heard(m, follower.broker) = follower.leo.is_some();

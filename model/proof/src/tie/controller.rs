@@ -6,6 +6,11 @@
 //! `get!` reads a symbol of the specification's state. Parameters have the specification's names:
 //! `m` and `n` are brokers, `e` is a leader epoch, and `v` and `w` are partition epochs. A *record*
 //! is one version of the partition's metadata, so each new partition epoch has one.
+//!
+//! For example, `take!(self, change_session, n = broker)` takes the step `change_session` with its
+//! parameter `n` set to `broker`. It fails if one of the step's guards is false. An *epoch start*
+//! is the offset at which a leader epoch began. In an *election by logs*, the controller compares
+//! the logs that the replicas report.
 
 use klog_protocol::controller::reassignment::relied_on;
 use klog_protocol::rules::recovery::last_known_elr;
@@ -25,14 +30,20 @@ impl Twin<'_> {
     }
 
     /// Takes the steps that match what the controller does in this transition, if anything.
+    ///
+    /// `old` and `new` are the controller's images before and after the transition. The first arm
+    /// that matches decides.
     fn follow_decision(&mut self, edge: &Edge<'_, '_>) -> Followed {
         let old = &edge.before.controller().image;
         let new = &edge.outcome.row.controller().image;
         let has_new_record = new.partition_epoch != old.partition_epoch;
         let is_new_epoch = new.leader_epoch != old.leader_epoch;
+
+        // Let the specification's quantifiers range over the new epochs.
         self.extend_bounds_past(new)?;
 
         match edge.action {
+            // A proposal reaches a deposed controller, which judges it by its outdated image.
             Action::AskOldController { .. } => {
                 let known = edge.before.controller().old.as_ref().expect("it is asked");
                 self.choose_proposal(edge, known);
@@ -45,16 +56,20 @@ impl Twin<'_> {
                     // The proposal completes a reassignment that removes replicas.
                     true if is_new_epoch => take!(self, accept_and_remove),
                     true => take!(self, accept),
+                    // A rejection may bump the partition epoch too.
                     false if has_new_record => take!(self, refuse),
                     false => take!(self, refuse_without_record),
                 }
             }
+            // The next three are a broker's reports: where its epoch starts, that the partition has
+            // had records, and that it objects to what it was told.
             Action::BeginEpoch { .. } => self.record_start(new),
             Action::ReportRecords { broker } => {
                 self.report_records(broker, edge.before.broker(broker))?;
                 take!(self, note_records)
             }
             Action::Object { .. } => Err(Stop::Differs("the proof allows no objection".into())),
+            // If the partition's record stays the same, at most the brokers' sessions have changed.
             _ if !has_new_record => self.change_sessions(old, new),
             // The image has a history if the controller records where each epoch starts.
             Action::ElectByLogs if old.history.is_some() => {
@@ -95,6 +110,7 @@ impl Twin<'_> {
                 take!(self, complete_reassignment, n_kept = relied_on(&self.actor, old)[0])
             }
             _ if new.leader_epoch != old.leader_epoch => take!(self, elect),
+            // Any other new record within a leader epoch counts as a shrink.
             ActionKind::Produce
             | ActionKind::DeliverFetch
             | ActionKind::DeliverFetchAnswer

@@ -27,6 +27,7 @@ impl Twin<'_> {
     /// Sends the fetches and responses that the transition sends, and drops the messages that it
     /// consumes or loses.
     pub(super) fn follow_network(&mut self, edge: &Edge<'_, '_>) -> Followed {
+        // The response to a fetch on a broken connection is lost, so the specification sends none.
         let is_broken =
             matches!(edge.action, Action::DeliverFetch { connection: Connection::Broken, .. });
         for sent in &edge.outcome.sent {
@@ -34,6 +35,7 @@ impl Twin<'_> {
                 Message::FetchAnswer { error: 0 | OFFSET_OUT_OF_RANGE, .. } if !is_broken => {
                     self.respond(edge, sent)?;
                 }
+                // The specification has no message for any other error, but a step at the leader.
                 Message::FetchAnswer { error: 1.., .. } if self.keeps_follower(edge, sent) => {
                     take!(self, fail_fetch, m = sent.from, n = sent.to)?;
                 }

@@ -32,7 +32,8 @@ impl Twin<'_> {
         take!(self, record_start, x = self.below(get!(self, report_log()), start))
     }
 
-    /// The model forgets starts within another step of the controller.
+    /// Forgets old starts, if the horizon has moved. In the model, that is a part of another step
+    /// of the controller.
     pub(super) fn forget_starts(&mut self, new: &Image) -> Followed {
         let Some(History { horizon, .. }) = new.history else { return Ok(()) };
         let is_unchanged = get!(self, oldest()) == i32::from(horizon.oldest)
@@ -43,7 +44,8 @@ impl Twin<'_> {
         take!(self, forget_starts, e = horizon.oldest)
     }
 
-    /// Sends a leader's report. A broker that has died has sent its report before.
+    /// Sends a leader's report that the partition has had records. It carries the log's first
+    /// record. A broker that has died has sent its report before.
     pub(super) fn report_records(&mut self, m: Node, broker: &BrokerView) -> Followed {
         if broker.leads().is_none() {
             return Ok(());

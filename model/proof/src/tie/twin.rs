@@ -20,7 +20,9 @@ use crate::evaluate::{Capacity, Machine, World};
 use crate::spec::{Kind, Spec};
 use crate::term::{Sort, SymbolId};
 
-/// The value of a symbol: `get!(self, ack(m, n))`.
+/// Reads a symbol of the specification's current state.
+///
+/// `get!(self, ack(m, n))` expands to `self.get(self.names.symbols.ack, &[m.into(), n.into()])`.
 macro_rules! get {
     ($twin:ident, $symbol:ident($($arg:expr),*)) => {
         $twin.get($twin.names.symbols.$symbol, &[$($arg.into()),*])
@@ -28,6 +30,10 @@ macro_rules! get {
 }
 
 /// Sets parameters (*choices*) for the next step. A parameter that is not set is 0, false or empty.
+///
+/// `choose!(self, m = leader)` expands to `self.here.world[self.names.choices.m] = leader.into()`.
+/// Left of each `=` is the parameter's name in the specification, and right of it a Rust
+/// expression.
 macro_rules! choose {
     ($twin:ident, $($name:ident = $value:expr),*) => {$(
         let value = $value.into();
@@ -35,7 +41,10 @@ macro_rules! choose {
     )*};
 }
 
-/// Sets these parameters, and takes a step: `take!(self, revert, m = m)`.
+/// Sets these parameters, and takes a step. The result is an error if one of its guards is false.
+///
+/// `take!(self, revert, m = leader)` expands to `choose!(self, m = leader)`, followed by
+/// `self.take(self.names.steps.revert)`.
 macro_rules! take {
     ($twin:ident, $step:ident $(, $name:ident = $value:expr)*) => {{
         choose!($twin, $($name = $value),*);
@@ -43,28 +52,53 @@ macro_rules! take {
     }};
 }
 
-/// Declares a struct for each group of names, with one field per name that holds its index. So
-/// every name is looked up once, and a name that is not listed here does not compile.
-macro_rules! names {
-    ($($group:ident: $of:ident by $find:path { $($name:ident)* })*) => {
-        /// The indices of the specification's symbols, step parameters and steps that the
-        /// refinement check uses.
-        pub struct Names { $(pub $group: $of,)* }
+/// Declares a struct with one field for each name, which holds that name's index in the
+/// specification. So every name is looked up once, and a name that is not listed does not compile.
+///
+/// `indices! { struct: Steps, lookup: step, names: [shrink elect] }` expands to:
+///
+/// ```text
+/// pub struct Steps { pub shrink: usize, pub elect: usize }
+///
+/// impl Steps {
+///     fn of(spec: &Spec) -> Self {
+///         Self {
+///             shrink: step(spec, "shrink").expect("shrink"),
+///             elect: step(spec, "elect").expect("elect"),
+///         }
+///     }
+/// }
+/// ```
+macro_rules! indices {
+    (struct: $group:ident, lookup: $lookup:path, names: [$($name:ident)*]) => {
+        pub struct $group { $(pub $name: usize,)* }
 
-        $(pub struct $of { $(pub $name: usize,)* })*
-
-        impl Names {
-            pub fn of(spec: &Spec) -> Self {
-                Self { $($group: $of {
-                    $($name: $find(spec, stringify!($name)).expect(stringify!($name)),)*
-                },)* }
+        impl $group {
+            fn of(spec: &Spec) -> Self {
+                Self { $($name: $lookup(spec, stringify!($name)).expect(stringify!($name)),)* }
             }
         }
     };
 }
 
-names! {
-    symbols: Symbols by Spec::symbol {
+/// The indices of the specification's symbols, step parameters and steps that the refinement check
+/// uses.
+pub struct Names {
+    pub symbols: Symbols,
+    pub choices: Choices,
+    pub steps: Steps,
+}
+
+impl Names {
+    pub fn of(spec: &Spec) -> Self {
+        Self { symbols: Symbols::of(spec), choices: Choices::of(spec), steps: Steps::of(spec) }
+    }
+}
+
+indices! {
+    struct: Symbols,
+    lookup: Spec::symbol,
+    names: [
         no_epoch prefix length last first_leader first_replica first_life first_size first_min
         newest epoch_of replica isr elr last_known_elr size min_isr elected life session up leads
         follows version epoch log latest hw checkpoint lossy epoch_start own_isr pending proposed
@@ -72,15 +106,25 @@ names! {
         r_log last_leader flushing flushed records_starts unclean_epoch has_start
         start last_started limit deletable had_records report_log is_late late_log
         late_hw oldest chosen
-    }
-    choices: Choices by Spec::choice {
+    ]
+}
+
+indices! {
+    struct: Choices,
+    lookup: Spec::choice,
+    names: [
         m n e v w x f r p known has_leader count minimum assigned states eligible target state
         sender_lives sender_leads sender_is_member all_active all_live n_base n_kept x_deleted kept
         upto is_changed lives acks_all succeeds maximal is_unknown recent is_under_way before
         is_same_life to cause shrinks loses_power next_life is_intact was_in_elr fetches responses
         proposals after restarts next_hw asked_to_flush x_cut valid x_shown has_reported
-    }
-    steps: Steps by step {
+    ]
+}
+
+indices! {
+    struct: Steps,
+    lookup: step,
+    names: [
         shrink elect change_session change_min_isr accept accept_and_remove refuse
         refuse_without_record ask_deposed elect_by_logs become_leader become_follower
         keep_following delete_replica settle learn_lives append retry complete_produce send_fetch
@@ -88,7 +132,7 @@ names! {
         advance_hw save_hw crash restart lose_messages delete_records restart_log
         complete_reassignment switch_flushing elect_uncleanly await_start record_start forget_starts
         lead_from_start elect_valid_log report_records note_records
-    }
+    ]
 }
 
 fn step(spec: &Spec, name: &str) -> Option<usize> {
@@ -103,6 +147,7 @@ pub enum Stop {
     Differs(String),
 }
 
+/// The result of following the model with the specification.
 pub type Followed<T = ()> = Result<T, Stop>;
 
 /// A record, with the id of the log that it was appended to.
@@ -127,8 +172,11 @@ pub struct Twin<'a> {
     pub spec: &'a Spec,
     pub names: &'a Names,
     pub system: &'a System,
+    /// The model's rules, from which some parameters of steps are computed.
     pub actor: NodeActor,
+    /// Evaluates the specification's formulas, and interns the tables.
     pub machine: Machine<'a>,
+    /// The specification's current state.
     pub here: Position,
     /// How often each step of the specification was taken.
     pub times_taken: Vec<u64>,
@@ -170,6 +218,8 @@ impl<'a> Twin<'a> {
         ] {
             self.here.world[symbol] = value;
         }
+
+        // Make quantifiers range over the brokers, epochs and logs that exist so far.
         self.set_bound(Sort::Node, self.system.bounds.brokers.into())?;
         self.extend_bounds_past(image)?;
         self.describe_logs()?;

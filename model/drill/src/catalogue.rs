@@ -34,13 +34,18 @@ pub fn stored() -> Vec<Drill> {
 
 /// Adds a drill that was found under `protocol`, unless an earlier one of its kit shows the same
 /// loss. Returns the names of the drills that do.
+///
+/// `drill` has one cause. If an earlier drill shows the same loss, that one gets the cause, and no
+/// drill is added. `predict` says whether a drill loses a record under a protocol.
 pub fn add(
     drills: &mut Vec<Drill>,
     mut drill: Drill,
     protocol: &Protocol,
     kit: Kit,
 ) -> Vec<String> {
-    // The recovery from an outage waits for the sessions, which spoils a loss by a quick restart.
+    // A drill of kills that ends with every broker's return is stored as an outage, in each order
+    // of return. An outage waits for the sessions to expire before it starts the brokers. That
+    // spoils a loss that needs a quick restart, so check that the record is still lost.
     if let Some(outage) = outage(&drill)
         && kit.is_of_kills()
         && predict(&outage, protocol) == Prediction::Lost
@@ -53,7 +58,8 @@ pub fn add(
         return Vec::new();
     }
 
-    // A drill that was just found has one cause.
+    // Look for an earlier drill that loses a record under this protocol too. It must have the same
+    // operations, or else be of this kit, have a part of this cause, and be at least as useful.
     let cause = drill.causes[0].clone();
     let shows_same_loss = |earlier: &&mut Drill| {
         let is_as_good = earlier.operations() == drill.operations()
@@ -64,6 +70,7 @@ pub fn add(
         return vec![add_cause(earlier, &cause)];
     }
 
+    // The drill is new. It is named after its cause, and some kits add a suffix such as `.cut`.
     if let Some(suffix) = kit.suffix(&drill) {
         drill.name = format!("{}.{suffix}", drill.name);
     }

@@ -6,6 +6,10 @@
 //! read, and the stronger one compares as less. A record is in *danger* if a replica that could be
 //! elected lacks it. The search tries one order of messages, so each loss is checked by a
 //! *forecast*, which tries all. A loss that some order avoids is *racy*.
+//!
+//! A *fault* is a known change that breaks one of the model's rules, and a *rule* here is a user's
+//! replacement for one. The *recovery* is the list of operations that brings every broker back
+//! after a drill's last step.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -144,6 +148,7 @@ impl Finder<'_> {
             return;
         }
 
+        // Trim the operations, and turn them into steps. That fails if the loss depends on a race.
         let operations = &self.without_idle_reads(operations, promise);
         let operations = without_last_starts(operations);
         let steps = if self.is_plainly_racy(operations, promise) {
@@ -163,6 +168,7 @@ impl Finder<'_> {
         let name = name_of(&cause.names, promise);
         let causes = vec![cause.names.clone()];
 
+        // Replay the whole drill once more, to learn which record it loses.
         let with_recovery = [operations, &recovery(operations, &[])].concat();
         let ending = replay(Cluster::new(self.system, self.backlog), &with_recovery);
         let record = ending.and_then(|ending| ending.lost_record());
@@ -250,6 +256,8 @@ impl Finder<'_> {
         let script = Script { operations, at_once: &at_once };
         let forecast = |protocol: &Protocol, backlog| Forecast::of(protocol, backlog, script).ok();
 
+        // In every order of messages, the protocol must lose the record, and `plain-isr` must keep
+        // it. That is klog without its defences against wrong disks.
         let faulty = forecast(&self.system.protocol, self.backlog)?;
         if !faulty.always_ends(Ending::Lost(promise)) {
             return None;

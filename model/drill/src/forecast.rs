@@ -126,6 +126,10 @@ fn follow(
 }
 
 /// Returns the states in which the operation after this one can find the cluster.
+///
+/// `moments` are the states before `operation`, and `later` are the operations that follow it.
+/// `is_hurried` says that the next one comes at once on its cue. A run without a cue comes to rest
+/// all the same.
 fn advance(
     cluster: &mut Cluster<'_>,
     moments: &BTreeSet<Moment>,
@@ -133,6 +137,7 @@ fn advance(
     later: &[Operation],
     is_hurried: bool,
 ) -> Result<BTreeSet<Moment>, Restless> {
+    // Carry out the operation in each possible state.
     let mut operated = BTreeSet::new();
     // The fewest records that were acknowledged before this operation.
     let mut acknowledged = usize::MAX;
@@ -143,7 +148,8 @@ fn advance(
         operated.insert(cluster.moment());
     }
 
-    // A step that follows at once comes at any moment from this one on, but before any checkpoint.
+    // Whether the cue for a hurried next step has come: a new acknowledgement, or this operation
+    // itself if it is a pause or a kill.
     let is_cue = |cluster: &Cluster<'_>| {
         let is_news = cluster.acknowledged_records().count() > acknowledged;
         is_hurried && (is_news || operation.silences())
@@ -156,6 +162,7 @@ fn advance(
     let restarts = starts.filter_map(|start| start.broker()).collect();
     let timers = Timers { restarts, ..Timers::after(operation) };
 
+    // First case: the next step comes at any moment after the cue, but before any checkpoint.
     // `passages` returns every state that the brokers can pass through, in any order of messages.
     let mut next = BTreeSet::new();
     if is_hurried {
@@ -166,11 +173,11 @@ fn advance(
         });
     }
 
-    // A checkpoint matters only to a broker that is killed.
+    // Second case: there is no cue, and the next operation finds the brokers at rest. They may
+    // write checkpoints meanwhile, which matters only for a broker that is killed later.
     let kills = later.iter().filter(|next| matches!(next, Operation::Kill(_)));
     let checkpoints = kills.filter_map(|kill| kill.broker()).collect();
     let timers = Timers { checkpoints, ..timers };
-    // Without a cue, the next operation finds the brokers at rest.
     for moment in cluster.passages(operated, timers)? {
         cluster.go_to(&moment);
         if !cluster.may_be_at_rest() {

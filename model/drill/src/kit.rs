@@ -100,7 +100,8 @@ impl Kit {
             && (self.may_elect_silent_broker() || !drill.elects_silent_broker())
     }
 
-    /// Whether the search tries one of this kit's operations after these.
+    /// Whether the search tries the operation `next` after those that are `done`. The first arm
+    /// that matches decides.
     pub(crate) fn tries(self, cluster: &Cluster<'_>, done: &[Operation], next: Operation) -> bool {
         match (self, next) {
             (_, Kill(_) | Wait) => true,
@@ -115,7 +116,8 @@ impl Kit {
             // Only this broker may be down. In an outage, a disk loses its tail instead.
             (Self::Disks, ReplaceDisk(broker)) => remedies(done) == [Start(broker)],
             (Self::Disks | Self::Kills, Start(_)) => true,
-            // Any other step would race with the end of that session.
+            // A killed broker still has its session. Any other step would race with that session's
+            // end.
             _ if cluster.has_killed_session() => false,
             // Only one broker is cut off at a time.
             (Self::Cuts, Cut(_)) => !remedies(done).iter().any(|remedy| matches!(remedy, Heal(_))),

@@ -238,9 +238,14 @@ mod tests {
 
     #[test]
     fn the_recovery_resumes_then_waits_then_starts() {
+        // Nothing is needed if every broker is back.
         assert_eq!(recovery(&[Pause(2), Resume(2), Stop(1), Start(1)], &[]), []);
+        // A killed broker starts only after a wait, unless there has been one since the kill.
         assert_eq!(recovery(&[Kill(1), Pause(3), Move(3)], &[]), [Resume(3), Wait, Start(1)]);
         assert_eq!(recovery(&[Pause(2), Kill(2), Wait, ReplaceDisk(2)], &[]), [Start(2)]);
+
+        // A clean stop needs no wait. Links are healed first, and the given order comes before the
+        // numbers.
         let link = Link::new(3, None);
         assert_eq!(
             recovery(&[Stop(1), Cut(link), Stop(3)], &[3]),

@@ -224,6 +224,9 @@ impl Roles {
         let all_away = left_as(&[Role::Leader, Role::Follower, Role::Other]);
         let followers_away = left_as(&[Role::Follower, Role::Other]);
 
+        // Three roles can mean brokers that are there, or brokers that are away, and `prefer`
+        // decides which come first. Every other role has one fixed order, which is returned at
+        // once.
         let (present, absent) = match role {
             Role::Leader => (vec![self.meant_leader()], reversed(left_as(&[role]))),
             Role::Follower => return [left_as(&[role]), self.followers(), followers_away].concat(),

@@ -167,6 +167,9 @@ pub trait Examiner {
 }
 
 /// Reports each list of operations after which the leader lacks a record, the shortest first.
+///
+/// A path may prepare for up to `steps` steps. The examiner receives each loss, and says which
+/// dangers it has seen enough of. A *moment* is a state to which the cluster can return.
 pub fn search(
     mut cluster: Cluster<'_>,
     steps: u8,
@@ -191,7 +194,8 @@ pub fn search(
         cluster.go_to(&position.moment);
         let danger = cluster.endangered_promise();
         let is_new_danger = danger.is_some_and(|promise| !examiner.is_known(&path, promise));
-        // The danger to a record that was only read may hide one to an acknowledged record.
+        // Drop a path whose danger is known already. If the endangered record was only read, go on,
+        // because that may hide a danger to an acknowledged record.
         if danger == Some(Promise::Acknowledged) && !is_new_danger {
             continue;
         }
@@ -200,6 +204,8 @@ pub fn search(
         choices.retain(|next| cluster.allows(*next) && kit.tries(&cluster, &path, *next));
         let former_leader = cluster.leader();
         for operation in choices {
+            // An operation must belong to one of the two stages, and stay within the limits on
+            // writes and damaged disks.
             let prepares = beyond == 0 && may_prepare(&path, operation, steps);
             let finishes = is_new_danger && beyond < FINISHING_STEPS && may_finish(operation);
             if !prepares && !finishes {
@@ -229,7 +235,9 @@ pub fn search(
                 cluster.operate(Operation::Read);
                 path.push(Operation::Read);
             }
-            // Give the path up if it has neither a step left nor a record in danger.
+
+            // Give the path up if it has neither a step left nor a record in danger. A wait stands
+            // for any further step.
             let may_go_on = (prepares && may_prepare(&path, Operation::Wait, steps))
                 || path.len() < FIRST_WRITE.into()
                 || cluster.endangered_promise().is_some();
@@ -246,6 +254,7 @@ pub fn search(
                 continue;
             }
 
+            // The position is new. Report it if the leader lacks a record, and queue it.
             let promise = cluster.broken_promise();
             if promise.is_some_and(|promise| examiner.on_loss(&path, promise).is_break()) {
                 break 'search;

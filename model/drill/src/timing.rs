@@ -14,7 +14,8 @@ use crate::roles::Role;
 /// Longer than a parked fetch and the backoff after a failed one, with Kafka's defaults.
 pub const PACE_MS: u64 = 1500;
 
-/// The session timeout that outlasts a silence of this many steps.
+/// The session timeout that outlasts a silence of this many steps. It is 2.4 paces and 1.6 more for
+/// each step, and at least 3.2 paces, in whole milliseconds.
 pub fn session(silence: usize, pace: Duration) -> Duration {
     let paces = (3 + 2 * silence as u32).max(4);
     let session = pace * paces * 4 / 5;
@@ -28,6 +29,7 @@ impl Drill {
         // A silence lasts from a failure to its remedy, or to the next wait. A kill counts only if
         // its broker restarts before that wait, and a clean stop gives up the session.
         let silence_from = |index: usize| {
+            // The remedy is the operation that undoes this one. Only a failure has one.
             let remedy = remedies(&operations[index..=index]).pop()?;
             let ends = [remedy, Operation::Wait];
             let steps = operations[index..].iter().position(|later| ends.contains(later))?;
@@ -61,6 +63,7 @@ fn silence_in(steps: &[Step]) -> Option<usize> {
     let killed = steps.iter().position(|step| step.has(Verb::kills));
     let back = steps.iter().rposition(|step| step.has(Verb::is_return));
 
+    // A pause or a cut counts to the end of the steps, and a kill up to the last return.
     let pause = paused.map(|paused| steps.len() - paused);
     let restart = killed.zip(back).map(|(killed, back)| back.saturating_sub(killed));
     pause.max(restart)

@@ -4,6 +4,10 @@
 //! *goal*: a violated property, or a *witness*, which is a situation such as an ISR shrink. An
 //! entry's `row` is that goal's id. A *fault* is a known change that breaks one of the rules, and a
 //! *script* is a path that is written out by hand.
+//!
+//! `klog` is the protocol that the broker runs. `plain-isr` is the same without its *safeguards*,
+//! the defences against a *wrong disk* that was rolled back or altered unnoticed. The *former
+//! rules* are those that klog had before later fixes.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
@@ -183,6 +187,7 @@ fn scripted_entries() -> Vec<Entry> {
             entries.push(entry(script, scenario, wrong_disks, Elections::USUAL));
         }
     }
+    // These need the safeguards, which a budget of wrong disks turns on even if it is 0.
     for (elections, script) in scripts::old_clusters() {
         entries.push(entry(script, "script", Some(0), elections));
     }

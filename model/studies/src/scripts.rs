@@ -9,6 +9,12 @@
 //! `response(from, to)` deliver a message, and `apply(broker, n)` applies `n` metadata records.
 //! `begin` has the controller record the offset at which a new leader's epoch starts. A *wrong
 //! disk* is one that is altered or rolled back while its broker is down.
+//!
+//! The controller queues a metadata record for a broker whenever something changes that concerns
+//! it. `catch_up` applies all that are queued. `Verdict` is a leader's response to a delayed
+//! produce. In `Object`, a broker tells the controller that its leader's log contradicts its own,
+//! and in `ElectByLogs` the controller elects by comparing the replicas' logs. The *former rules*
+//! are those that klog had before later fixes.
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
@@ -68,6 +74,7 @@ pub(crate) fn corners() -> Vec<Script> {
     let records_lost = Witness::RecordsLost.id();
     let loss = Property::DataLoss.id();
     vec![
+        // Each entry has a name, a protocol, the id of the goal that it reaches, bounds and steps.
         ("undecidable-older-committed", Protocol::plain(), records_lost, three(), undecidable(1)),
         ("undecidable-newer-committed", Protocol::plain(), records_lost, three(), undecidable(2)),
         ("reassigned-to-lost-copy", former, loss, moving, reassigned_to_lost_copy()),
@@ -103,7 +110,8 @@ pub(crate) fn min_isr_lowered_without_leader() -> Script {
     ("min-isr-lowered-without-leader", Protocol::plain(), Witness::ElrElection.id(), bounds, steps)
 }
 
-/// Scripts in which a disk goes wrong.
+/// Scripts in which a disk goes wrong. All but the last run under the correct rules, so their goal
+/// is only a witness: that a consumer can read to the end of the log.
 pub(crate) fn wrong_disks() -> Vec<Script> {
     let bounds = Bounds {
         records: 2,
@@ -156,13 +164,21 @@ pub(crate) fn old_clusters() -> Vec<(Elections, Script)> {
 /// Rule EP4: broker 3 leads without a record, and tells broker 2 to truncate it. After two more
 /// elections that start is forgotten, so broker 1 brings the record back and commits it.
 fn forgotten_start() -> Vec<Action> {
+    // Brokers 1 and 2 have the record, and the leadership moves to broker 3, which lacks it.
     let mut steps =
         vec![produce(1, Acks::All), fetch(2, 1), response(1, 2), Action::Move { to: 3 }];
     steps.extend(begins_to_lead(3));
+
+    // Broker 3 writes another record. Its response tells broker 2 to truncate, but is delayed.
     steps.extend([produce(3, Acks::All), catch_up(2), fetch(2, 3)]);
+
+    // After two more elections, the controller records a newer start. Then broker 1 leads again.
     steps.extend([Action::Move { to: 2 }, Action::Move { to: 3 }, catch_up(3), begin(3)]);
     steps.push(Action::Move { to: 1 });
     steps.extend(begins_to_lead(1));
+
+    // Broker 1 shrinks the ISR, commits the record, and loses power. The delayed response then
+    // makes broker 2 truncate the last copy.
     steps.extend([
         Action::LagCheck { broker: 1 },
         Action::DeliverAlterPartition { from: 1, connection: Connection::Open },
@@ -182,10 +198,15 @@ fn forced_twice() -> Vec<Action> {
         let election = [fence, catch_up(to), unfence, Action::ForceElection { to }];
         [election.as_slice(), &begins_to_lead(to)].concat()
     };
+    // Broker 1 writes a record while broker 2 is fenced.
     let mut steps = vec![Action::FenceRunning { broker: 2 }, catch_up(1), produce(1, Acks::Leader)];
+
+    // The empty broker 2 is forced to lead. It writes two records, and deletes the first.
     steps.extend(replace_leader(1, 2));
     steps.extend([produce(2, Acks::Leader); 2]);
     steps.push(Action::DeleteRecords { broker: 2, to: 1 });
+
+    // Broker 1 is forced to lead, and then loses power, but keeps its record.
     steps.extend(replace_leader(2, 1));
     steps.extend([
         Action::PowerLoss { broker: 1, keep: 1 },
@@ -193,6 +214,7 @@ fn forced_twice() -> Vec<Action> {
         Action::Restart { broker: 1 },
         catch_up(1),
         Action::Unfence { broker: 1 },
+        // Broker 2 returns too, and wins the election although the operator chose broker 1's log.
         catch_up(2),
         Action::Unfence { broker: 2 },
         Action::ElectByLogs,
@@ -215,15 +237,21 @@ fn catch_up(broker: u8) -> Action {
 /// Rule EP3: broker 1 truncates a record, and another is committed in its place. Its disk then goes
 /// back to the first, which must not win the election.
 fn old_tail(broker_2_begins: &[Action]) -> Vec<Action> {
+    // Broker 1 appends a record, and broker 2 becomes the leader without it.
     let mut steps = vec![produce(1, Acks::All), Action::Move { to: 2 }, apply(1, 1), apply(2, 1)];
     steps.extend(broker_2_begins);
+
+    // The disk's state is saved. In three rounds of fetches, broker 1 then truncates its record,
+    // copies broker 2's, and acknowledges it.
     steps.extend([Action::Snapshot { broker: 1 }, produce(2, Acks::All)]);
     steps.extend([fetch(1, 2), response(2, 1)].repeat(3));
     steps.extend([
+        // Broker 2 loses the leadership, and broker 1 crashes.
         Action::FenceRunning { broker: 2 },
         Action::Unfence { broker: 2 },
         Action::Crash { broker: 1 },
         Action::Fence { broker: 1 },
+        // Broker 1 returns with the saved disk, and the controller compares the logs.
         Action::RollBack { broker: 1, end: 1 },
         Action::Restart { broker: 1 },
         apply(1, 1),
@@ -279,6 +307,7 @@ fn lost_suffix() -> Vec<Action> {
 fn two_histories() -> Vec<Action> {
     let mut steps = committed_everywhere();
     steps.extend([
+        // Broker 2 leaves the ISR. Broker 1 crashes, and returns with an empty log.
         Action::FenceRunning { broker: 2 },
         Action::Crash { broker: 1 },
         Action::AlterDisk { broker: 1, start: 0, end: 0 },
@@ -287,6 +316,7 @@ fn two_histories() -> Vec<Action> {
         apply(1, 1),
         Action::Unfence { broker: 1 },
         Action::Unfence { broker: 2 },
+        // Broker 1 leads again, and broker 2 follows it.
         apply(1, 2),
         begin(1),
         apply(1, 1),
@@ -301,11 +331,13 @@ fn two_histories() -> Vec<Action> {
 fn raised_start() -> Vec<Action> {
     let mut steps = returns_with(1, 1);
     steps.extend([
+        // Broker 2 leads, and lets broker 1 rejoin the ISR.
         apply(2, 3),
         begin(2),
         apply(2, 1),
         fetch(1, 2),
         Action::DeliverAlterPartition { from: 2, connection: Connection::Open },
+        // The leadership moves back to broker 1.
         Action::Move { to: 1 },
         apply(1, 4),
         begin(1),
@@ -389,21 +421,26 @@ fn elect_past_emptied_log() -> Vec<Action> {
 /// Rule D8: both brokers lose a record that broker 1's checkpoint covers. Broker 1 appends another
 /// at that offset, and crashes. After its restart the checkpoint makes that record look committed.
 fn stale_checkpoint() -> Vec<Action> {
+    // Broker 1 commits a record and writes its checkpoint. Then both brokers lose the record.
     let mut steps = vec![produce(1, Acks::All), fetch(2, 1), response(1, 2), fetch(2, 1)];
     steps.push(Action::Checkpoint { broker: 1 });
     steps.extend([1, 2].map(|broker| Action::PowerLoss { broker, keep: 0 }));
+
+    // Both restart, and register again.
     for broker in [2, 1] {
         steps.extend([Action::Fence { broker }, Action::Restart { broker }]);
     }
     steps.extend([apply(1, 1), apply(2, 2)]);
     steps.extend([1, 2].map(|broker| Action::Unfence { broker }));
     steps.extend([
+        // Broker 1 is elected, and broker 2 rejoins the ISR.
         Action::ElectByLogs,
         apply(1, 1),
         apply(2, 1),
         fetch(2, 1),
         Action::DeliverAlterPartition { from: 1, connection: Connection::Open },
         Action::DeliverAlterPartitionAnswer { to: 1 },
+        // Broker 1 appends a record that is never committed, and restarts with its old checkpoint.
         produce(1, Acks::All),
         Action::Crash { broker: 1 },
         Action::Fence { broker: 1 },

@@ -5,6 +5,10 @@
 //! one of the rules. The *safeguards* are klog's defences against a *wrong disk*, which has been
 //! rolled back or altered unnoticed. The *ladder* is the list of Kafka's releases that changed the
 //! protocol.
+//!
+//! `klog` is the protocol that the broker runs, and `plain-isr` is the same without the safeguards.
+//! The *former rules* are the faults that every release of Kafka has, and that klog once had. A
+//! *cluster* such as `(3, 1, 2)` gives the numbers of brokers, records and failures.
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::{Detection, Fault};
@@ -106,10 +110,12 @@ pub const DEEP_FAILURES: [(Node, u8, u8); 2] = [(2, 2, 3), (3, 2, 2)];
 /// Lists the searches of `check --suite ci`: the [`suite`], the [`ANY_FAILURES`] under `klog`, any
 /// two failures of the standard topic, a wrong disk, and the violation that `plain-isr` has.
 pub fn standard() -> Vec<Job> {
-    // Erased values change no step, and can only take states from the target of a progress
-    // property. So a property that holds with them holds without them.
+    // The correct rules are searched with symmetry reduction, even for progress. That reduction
+    // erases values, which changes no step, and can only make the target of a progress property
+    // harder to reach. So a property that holds with the reduction also holds without it.
     let named = suite().into_iter().map(|run| run.job().symmetry(run.protocol.is_correct()));
 
+    // A cluster needs no search of its own if one of the same size has more failures.
     let clusters = ANY_FAILURES.into_iter().filter(|cluster| !is_covered(*cluster));
     let wrong_disk = of_klog(&by_name("wrong-disk").expect("it exists"), Checks::Safety);
     let others = [wrong_disk.job().symmetry(true), stale_truncation()];
@@ -132,10 +138,12 @@ pub fn any_failures((brokers, records, failures): (Node, u8, u8)) -> Vec<Job> {
     Scope::usual(brokers, records, failures).into_iter().map(job).collect()
 }
 
+/// The search in which `plain-isr` lets a late fetch response truncate the last copy of a record.
 fn stale_truncation() -> Job {
     let scenario = by_name(scenario::STALE_TRUNCATION).expect("it exists");
     let goal = Goal::Violate(Property::NoStaleTruncation);
-    let expected = expecting(vec![(goal, 14)], Some(goal), Vec::new());
+    let shortest_path = 14;
+    let expected = expecting(vec![(goal, shortest_path)], Some(goal), Vec::new());
     let job = Job::new(scenario.name, Protocol::plain(), scenario.bounds);
     let (id, _) = goal.row();
     job.only(Some(id)).symmetry(true).expected(Some(expected))
@@ -187,6 +195,8 @@ fn ladder() -> Vec<SuiteRun> {
         levels: None,
     };
     vec![
+        // Each row has a release, a scenario, the property that is violated there, and the length
+        // of the shortest counterexample.
         version("kafka-0.10", "one-crash", CommittedSurvives, 9),
         version("kafka-0.10", "both-lose-power", LogsMatch, 9),
         version("kafka-0.11", "fast-failover", LogsMatch, 16),

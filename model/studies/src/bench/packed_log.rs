@@ -97,6 +97,7 @@ pub enum Action {
 #[derive(Clone, Copy, Debug)]
 pub struct PackedLog;
 
+/// Reports every step: the elections, and then what each leader can do.
 fn successors(state: State, each: &mut impl FnMut(Action, State)) {
     let replica = |id| Replica::of(state, id);
     let newest = (0..REPLICAS).map(|id| replica(id).epoch()).max().unwrap_or(0);

@@ -174,6 +174,8 @@ pub(crate) fn evaluate_by(
     Verdict::new(mutant.rule, &mutant.name, outcome(mutant, scenarios, limits, may_kill))
 }
 
+/// Tries the scenarios in order. Each is probed first, and checked only if the mutant makes a
+/// difference there.
 fn outcome(
     mutant: &Mutant,
     scenarios: &[&'static str],
@@ -183,6 +185,7 @@ fn outcome(
     let mut differs = None;
     let mut bounded = Vec::new();
     for name in scenarios {
+        // The large scenario is only for the mutants that no other one tells from their rule.
         if *name == LARGE && differs.is_some() {
             continue;
         }

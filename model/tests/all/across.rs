@@ -39,6 +39,7 @@ fn reserve_port() -> (SocketAddr, [TcpStream; 2]) {
     (address, [client, listener.accept().expect("the client has connected").0])
 }
 
+/// Runs one search in two connected processes, and returns the result of each.
 fn search_distributed(
     protocol: &Protocol,
     bounds: &Bounds,
@@ -49,6 +50,8 @@ fn search_distributed(
     let hosts = Hosts::read(&format!("{one}\n{other}\n")).expect("good addresses");
 
     let search_in = |process| {
+        // These are the timeouts for connecting and for a silent peer. The processes accept each
+        // other only if they describe their search by the same `question`.
         let wait = Duration::from_secs(20);
         let patience = Duration::from_secs(10);
         let question = "the same";
@@ -70,6 +73,7 @@ fn a_distributed_search_matches_a_local_one() {
         (Protocol::by_name(version).expect("a protocol version"), bounds)
     };
     let loss = Goal::of("committed-survives");
+    // Each case has a scenario, a version of the protocol, and the goal.
     let cases = [
         (setup("fast-failover", "kafka-0.11"), None),
         (setup("fast-failover", "klog"), None),

@@ -62,6 +62,8 @@ fn every_listed_survivor_exists_and_is_listed_once() {
 
 #[test]
 fn a_survivor_without_a_reason_and_a_reason_without_a_survivor_are_unexpected() {
+    // Only the kind of an outcome matters here, so its scenario and number of steps are arbitrary.
+    // The mutant `listed` is in `SURVIVORS`, and `rule/result/not` is not.
     let verdict = |name: &str, outcome| Verdict::new("rule", name, outcome);
     let survives = || Outcome::Survives { differs: ("lag", 3), cut: Vec::new() };
     let killed = || Outcome::Noticed("lag", Kill::Panicked("no".into(), 1));
@@ -72,6 +74,8 @@ fn a_survivor_without_a_reason_and_a_reason_without_a_survivor_are_unexpected() 
     assert!(verdict(listed, killed()).is_unexpected());
     let good = [verdict(listed, survives()), verdict("rule/result/not", killed())];
     assert!(!good.iter().any(Verdict::is_unexpected));
+
+    // A mutant that no scenario exercises is acceptable, whether it is listed or not.
     let never = [verdict(listed, Outcome::NeverAsked), verdict("rule", Outcome::NeverAsked)];
     assert!(!never.iter().any(Verdict::is_unexpected));
     assert!(!page::human(&good).contains("UNEXPECTED"));
@@ -82,6 +86,7 @@ fn a_survivor_without_a_reason_and_a_reason_without_a_survivor_are_unexpected() 
 #[test]
 #[ignore = "slow"]
 fn the_quick_scenarios_kill_hundreds_of_mutants_and_no_listed_survivor() {
+    // Every mutant is on the page of results, and none that is listed as a survivor is killed.
     let verdicts: Vec<_> =
         Mutant::all().iter().map(|mutant| evaluate(mutant, QUICK, &limits())).collect();
     let page = page::markdown(&verdicts);
@@ -98,6 +103,7 @@ fn the_quick_scenarios_kill_hundreds_of_mutants_and_no_listed_survivor() {
         assert!(!verdict.is_unexpected(), "listed as a survivor: {verdict:?}");
     }
 
+    // Each way to kill a mutant contributes: safety, progress, and a state that is not reached.
     assert!(kills.len() >= 335, "only {} kills", kills.len());
     let count = |by: fn(&Kill) -> bool| kills.iter().filter(|(_, kill)| by(kill)).count();
     assert!(count(|kill| matches!(kill, Kill::Broken(Goal::Violate(_), _))) >= 120);
@@ -111,6 +117,7 @@ fn the_quick_scenarios_kill_hundreds_of_mutants_and_no_listed_survivor() {
 #[test]
 fn known_mutants_violate_the_property_that_guards_their_rule() {
     let mutants = Mutant::all();
+    // Each row has a mutant, a scenario, and a property that the mutant violates in that scenario.
     for (name, scenario, property) in [
         ("waits/acks/none", "timeout", "candidates-complete"),
         ("decides/waiting.offset/one-more", "timeout", "can-settle"),

@@ -5,6 +5,9 @@
 //! result that the test suite expects, if it has one. In its report, `told` is a counterexample as
 //! one sentence per step. `record` turns a path into a trace, whose header says whether the real
 //! code is expected to conform or to diverge.
+//!
+//! `Protocol::plain()`, named `plain-isr`, is the correct ISR protocol alone. `Protocol::klog()`
+//! adds the project's extra checks, which it calls safeguards.
 
 use std::sync::Arc;
 
@@ -29,6 +32,7 @@ fn join_anywhere(protocol: Protocol) -> Protocol {
     })
 }
 
+/// A search of the scenario `isr-race` for the loss of a committed record, and for nothing else.
 fn job(protocol: Protocol) -> Job {
     let bounds = scenario::by_name("isr-race").expect("a scenario").bounds;
     let expected = suite::expectation("isr-race", &protocol, &bounds);
@@ -38,17 +42,20 @@ fn job(protocol: Protocol) -> Job {
 
 #[test]
 fn custom_rules_are_searched_and_recorded_under_their_own_name() {
+    // With a rule of its own, a protocol is another one, for which the suite expects no result.
     let own = job(join_anywhere(Protocol::plain()));
     assert!(!own.protocol.is_correct() && own.expected.is_none());
     assert!(job(Protocol::plain()).expected.is_some(), "the same bounds under klog have one");
     assert_ne!(own.identity(), job(Protocol::plain()).identity());
 
+    // The search finds the same counterexample as with the equivalent built-in fault.
     let report = run(&own, &Limits::default(), &Files::default()).expect("it starts");
     assert_eq!(text::protocol(&report), "plain-isr+own:join-anywhere");
     let fault = job(Protocol::klog_with(&[Fault::JoinByLagTimeOnly]));
     let by_fault = run(&fault, &Limits::default(), &Files::default()).expect("it starts");
     assert_eq!(report.properties[0].told, by_fault.properties[0].told);
 
+    // The trace names the rule, and predicts that the real code behaves differently.
     let path = report.properties[0].path.as_ref().expect("a path");
     let system = System::new(own.protocol, own.bounds);
     let purpose =
@@ -71,12 +78,19 @@ fn custom_rules_are_applied_and_listed_after_the_faults() {
     let report = run(&job, &limits, &Files::default()).expect("it starts");
     assert_eq!(text::protocol(&report), "kafka-4.x+own:join-anywhere");
 
-    let min_isr = Protocol::klog_with(&[Fault::HwUnderMinIsr]);
-    assert!(min_isr.rules().hw_may_move(0, 0, 1, BrokerFacts::default()));
-    let repaired = min_isr.with_own("repaired", |rules| {
+    // A custom rule replaces a fault's. This fault lets the high watermark move below the min ISR.
+    let hw_moves_below_min_isr = |protocol: &Protocol| {
+        let isr_size = 0;
+        let maximal_isr_size = 0;
+        let min_isr = 1;
+        protocol.rules().hw_may_move(isr_size, maximal_isr_size, min_isr, BrokerFacts::default())
+    };
+    let faulty = Protocol::klog_with(&[Fault::HwUnderMinIsr]);
+    assert!(hw_moves_below_min_isr(&faulty));
+    let repaired = faulty.with_own("repaired", |rules| {
         rules.hw_may_move = Rules::correct().hw_may_move;
     });
-    assert!(!repaired.rules().hw_may_move(0, 0, 1, BrokerFacts::default()));
+    assert!(!hw_moves_below_min_isr(&repaired));
 }
 
 #[test]

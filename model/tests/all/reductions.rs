@@ -20,6 +20,7 @@ fn bounds(brokers: u8) -> Bounds {
     Bounds { brokers, min_isr: 2, records: 1, acks: vec![Acks::All], ..Bounds::NOTHING }
 }
 
+/// A reduced search of safety. `only` names a single goal to check, and `None` checks all.
 fn job(version: &str, bounds: Bounds, only: Option<&'static str>) -> Job {
     let protocol = Protocol::by_name(version).expect("a version");
     Job::new(String::new(), protocol, bounds).only(only).asked(Checks::Safety).symmetry(true)
@@ -27,6 +28,7 @@ fn job(version: &str, bounds: Bounds, only: Option<&'static str>) -> Job {
 
 #[test]
 fn a_reduced_search_reports_shortest_paths_of_the_protocol() {
+    // Each job comes with a limit on depth, which applies to all three searches of it.
     for (job, depth) in [
         (job("kafka-0.10", Bounds { fences: 1, crashes: 1, ..bounds(4) }, None), 8),
         (job("klog", Bounds { acks: vec![Acks::Leader], fences: 2, ..bounds(5) }, None), 6),
@@ -36,22 +38,27 @@ fn a_reduced_search_reports_shortest_paths_of_the_protocol() {
         ),
     ] {
         let limits = |threads| Limits { threads, depth: Some(depth), ..Limits::default() };
-        let search =
+        let report_of =
             |job, threads| run(job, &limits(threads), &Files::default()).expect("no files");
         let unreduced = job.clone().symmetry(false);
-        let plain = search(&unreduced, 1);
-        let on_one_thread = search(&job, 1);
-        let on_two_threads = search(&job, 2);
-        assert!(
-            on_one_thread.unique == on_two_threads.unique
-                && on_one_thread.unique < plain.unique / 2
-        );
+        let plain = report_of(&unreduced, 1);
+        let on_one_thread = report_of(&job, 1);
+        let on_two_threads = report_of(&job, 2);
 
+        // The reduction more than halves the states, with any number of threads.
+        assert_eq!(on_one_thread.unique, on_two_threads.unique);
+        assert!(on_one_thread.unique < plain.unique / 2);
+
+        // Each path is as short as without the reduction, does not depend on the threads, and can
+        // be taken in the unreduced model.
         let system = System::new(job.protocol.clone(), job.bounds.clone());
         for (index, row) in on_one_thread.properties.iter().enumerate() {
             assert_eq!(row.steps, plain.properties[index].steps, "{}", row.id);
             assert_eq!(row.path, on_two_threads.properties[index].path);
-            assert!(row.path.iter().all(|path| split_enabled(&system, path).0 == *path));
+            if let Some(path) = &row.path {
+                let (taken, _) = split_enabled(&system, path);
+                assert_eq!(taken, *path);
+            }
         }
     }
 }
@@ -90,5 +97,6 @@ fn symmetry_reduction_keeps_every_shortest_length() {
             faulty += 1;
         }
     }
+    // The suite must have enough faulty protocols for counterexamples to be compared.
     assert!(faulty >= 30, "{faulty}");
 }

@@ -82,17 +82,22 @@ fn lengths(found: &SearchResult) -> Vec<(&'static str, usize)> {
     found.paths.iter().map(|(goal, path)| (goal.row().0, path.len())).collect()
 }
 
+/// The bounds of a scenario, but with only one record.
+fn with_one_record(name: &str) -> Bounds {
+    Bounds { records: 1, ..scenario::by_name(name).expect("a scenario").bounds }
+}
+
+/// Bounds that are small enough for a search that stores whole states.
 fn small() -> Vec<Bounds> {
     let bounds = |name: &str| scenario::by_name(name).expect("a scenario").bounds;
-    let one = |bounds: Bounds| Bounds { records: 1, ..bounds };
     vec![
         bounds("fast-failover"),
         bounds("lag"),
-        one(bounds("one-crash")),
+        with_one_record("one-crash"),
         // The leader crashes with a response in flight, and restarts.
-        Bounds { crashes: 2, moves: 0, ..one(bounds("one-crash")) },
-        one(bounds("power-loss")),
-        Bounds { moves: 1, ..one(bounds("zombie")) },
+        Bounds { crashes: 2, moves: 0, ..with_one_record("one-crash") },
+        with_one_record("power-loss"),
+        Bounds { moves: 1, ..with_one_record("zombie") },
     ]
 }
 
@@ -102,16 +107,26 @@ struct Summary {
     unique: u64,
     generated: u64,
     depth: u64,
-    /// The number of states after too many failures.
+    /// The number of states that have had more failures than the protocol's guarantee covers.
     outside_claim: u64,
     /// The length of the shortest path to each property and witness.
     lengths: Vec<(&'static str, usize)>,
 }
 
-/// Runs a search that stores whole states.
+/// A set of goals is a bit mask of 64 bits.
+const MAX_GOALS: usize = 64;
+
+/// Runs a breadth-first search that compares whole states instead of fingerprints.
+///
+/// `exact::search` does the traversal, with three closures from here. `visit` notes which goals a
+/// state and its steps hit, `successors` generates the next states, and `key` identifies a state.
 fn naive(system: &System) -> Summary {
-    let mut lengths: Vec<Option<usize>> = vec![None; 64];
+    // The length of a shortest path to each of `goals()`. The search is breadth first, so the first
+    // hit has it. Goals about progress need the state graph, and are left out.
+    let mut lengths: Vec<Option<usize>> = vec![None; MAX_GOALS];
     let goals = || Goal::all().filter(|goal| !matches!(goal, Goal::Lose(_)));
+
+    // `partition` is the model as the engine sees it, which can say what a single step hits.
     let space = system.space();
     let partition = space.system();
     let mut outside_claim = 0;
@@ -208,11 +223,12 @@ fn every_engine_counts_what_a_naive_search_counts() {
 /// A cached reaction would be wrong if it depended on more than the actor's state and input.
 #[test]
 fn memoized_reactions_match_fresh_ones() {
-    let bounds = small().swap_remove(2);
+    let bounds = with_one_record("one-crash");
     let protocol = Protocol::by_name("kafka-0.10").expect("a protocol version");
     let system = System::new(protocol.clone(), bounds.clone());
 
     let mut edges = 0;
+    // Take each step twice: in `system`, whose cache fills up, and in a new system without any.
     let successors = |row: &Vec<u32>, each: &mut dyn FnMut(Vec<u32>)| {
         let row = system.state(row);
         let mut actions = Vec::new();
@@ -227,6 +243,7 @@ fn memoized_reactions_match_fresh_ones() {
         }
     };
 
+    // Stop at depth 12, by which thousands of steps have been compared.
     let key = |row: &Vec<u32>| text(&system.state(row));
     exact::search(system.initial().row(), key, successors, |_, depth| depth < 12);
     assert!(edges > 5_000, "only {edges} edges");
@@ -257,6 +274,9 @@ fn a_guard_is_counted_where_its_witness_is_seen() {
             let limits = Limits { engine: Engine::Timely, threads: 2, ..Limits::default() };
             assert_eq!(explore(&protocol, &bounds, &limits).figures.refused, found.figures.refused);
 
+            // A guard is a check that rejects a request, and is named after Kafka's error code: 19
+            // and 20 are NOT_ENOUGH_REPLICAS before and after the append, and 74 is
+            // FENCED_LEADER_EPOCH.
             for (guard, witness) in [
                 ("produce-19", "error-19"),
                 ("produce-20", "error-20"),
@@ -274,6 +294,7 @@ fn a_guard_is_counted_where_its_witness_is_seen() {
             }
         }
     }
+    // Both cases must have occurred: a guard that rejects something, and one that never does.
     assert!(rejected > 0 && never > 0, "{rejected} {never}");
 }
 
@@ -376,8 +397,13 @@ fn a_counterexample_replays_to_a_state_that_violates_and_no_earlier_one_does() {
 
 #[test]
 fn a_livelock_is_reported_as_a_lasso() {
-    let faults = [Fault::SkipReconcileSameLeader, Fault::T5UsesLeaderEnd, Fault::KeepTrailingEntry];
-    for (fault, steps) in faults.into_iter().zip([6, 8, 7]) {
+    // Each fault comes with the number of steps in its lasso: the stem, and once around the cycle.
+    let faults = [
+        (Fault::SkipReconcileSameLeader, 6),
+        (Fault::T5UsesLeaderEnd, 8),
+        (Fault::KeepTrailingEntry, 7),
+    ];
+    for (fault, steps) in faults {
         let bounds = scenario::by_name("fast-failover").expect("a scenario").bounds;
         let system = Arc::new(System::new(Protocol::klog_with(&[fault]), bounds));
         let goal = Goal::Lose(Progress::NoFairLivelock);
@@ -401,6 +427,7 @@ fn a_livelock_is_reported_as_a_lasso() {
 #[test]
 fn what_depends_on_states_beyond_the_bounds_is_open() {
     let fast = scenario::by_name("fast-failover").expect("a scenario").bounds;
+    // The search explores only leader epochs below `leader_epochs`, where 0 means no limit.
     // Returns whether the property is left open, and whether it is violated.
     let open = |fault: Option<Fault>, leader_epochs: u8| {
         let protocol = Protocol::klog_with(fault.as_slice());
@@ -446,6 +473,9 @@ fn fairness_keeps_one_follower_from_starving_another() {
 }
 
 /// Bug B08: a response never carries records from the log of a later incarnation.
+///
+/// b1 reads a record for b2's fetch, and loses it in a power loss while the response is in flight.
+/// The response still delivers that record after b1's restart.
 #[test]
 fn a_response_from_before_a_restart_is_not_read_again() {
     let bounds = Bounds { records: 1, acks: vec![Acks::All], power_losses: 1, ..Bounds::NOTHING };

@@ -16,7 +16,7 @@ use levelwise_timely::{
 };
 
 use crate::stairs::Stairs;
-use crate::workers::{engine_summary, summary};
+use crate::workers::{INVARIANT, engine_summary, summary};
 
 /// Returns an address for each process, and idle connections that reserve the ports.
 ///
@@ -35,6 +35,8 @@ fn hosts(processes: usize) -> (Hosts, Vec<TcpStream>) {
     (Hosts::read(&lines.join("\n")).expect("good addresses"), reservations)
 }
 
+/// The usual settings of a process. `wait` is the timeout for connecting, and `patience` that for a
+/// silent peer.
 fn config(hosts: &Hosts, process: usize) -> ClusterConfig<'_> {
     let wait = Duration::from_secs(20);
     let patience = Duration::from_secs(10);
@@ -54,6 +56,7 @@ fn in_each_process<T: Send>(processes: usize, act: impl Fn(usize, Cluster) -> T 
     })
 }
 
+/// Returns an action for [`in_each_process`] that searches, and replays each path that it finds.
 fn search_and_verify(options: &SearchOptions) -> impl Fn(usize, Cluster) -> Outcome + Sync {
     let options = options.clone();
     move |_, cluster| {
@@ -67,7 +70,7 @@ fn search_and_verify(options: &SearchOptions) -> impl Fn(usize, Cluster) -> Outc
 #[test]
 fn two_and_three_processes_find_what_the_engine_finds() {
     let first_goal_only =
-        SearchOptions { goals: 1, until: Until::AllHit, ..SearchOptions::default() };
+        SearchOptions { goals: INVARIANT, until: Until::AllHit, ..SearchOptions::default() };
     let limits = Limits { depth: Some(4), ..Limits::default() };
     let shallow = SearchOptions { limits, ..SearchOptions::default() };
     for options in [SearchOptions::default(), first_goal_only, shallow] {
@@ -87,6 +90,7 @@ fn two_and_three_processes_find_what_the_engine_finds() {
 #[test]
 fn a_process_that_leaves_ends_the_search_of_all() {
     for processes in [2, 3] {
+        // Process 1 leaves by dropping its connections before it searches. The others search.
         let act = |n: usize, cluster: Cluster| match n {
             1 => {
                 drop(cluster);
@@ -106,6 +110,7 @@ fn a_process_that_leaves_ends_the_search_of_all() {
 #[test]
 fn an_unreachable_process_is_named() {
     let (hosts, _reservations) = hosts(2);
+    // Each process is started alone. Process 0 waits to be called, and process 1 calls in vain.
     for (process, other) in [(0, 1), (1, 0)] {
         let wait = Duration::from_millis(100);
         let result = Cluster::connect(&ClusterConfig { wait, ..config(&hosts, process) });
@@ -159,6 +164,8 @@ fn a_connection_with_another_protocol_is_dropped() {
         let foreign = attempts.take_while(|_| !first.is_finished()).find_map(Result::ok);
         let foreign = foreign.expect("process 0 listens");
         (&foreign).write_all(b"GET / HTTP/1.1\r\n\r\n").expect("an open connection");
+
+        // Process 0 drops that connection, and still accepts the real process 1.
         let second = Cluster::connect(&config(&hosts, 1)).map(run);
         [first.join().expect("no panic"), second]
     });

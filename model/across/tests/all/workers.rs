@@ -12,6 +12,10 @@ use levelwise_timely::{Cluster, Outcome, SearchOptions, search};
 
 use crate::stairs::Stairs;
 
+/// The goal masks of the invariant "never two twos", and of the property that is only counted.
+pub const INVARIANT: u64 = 1 << 0;
+const COUNTED_ONLY: u64 = 1 << 3;
+
 /// What must be equal in both searches. `steps` is the length of the path to each goal.
 #[derive(Debug, PartialEq)]
 pub struct Summary {
@@ -47,6 +51,8 @@ pub fn engine_summary(space: &PackedSpace<Stairs>, options: &SearchOptions) -> S
     }
 }
 
+/// Searches with one, two and three workers. Asserts that each outcome equals that of `levelwise`,
+/// and returns the outcomes.
 fn for_each_worker_count(options: &SearchOptions) -> Vec<Outcome> {
     let expected = engine_summary(&Stairs::small().space(), options);
     let search_with_workers = |workers| {
@@ -63,6 +69,9 @@ fn for_each_worker_count(options: &SearchOptions) -> Vec<Outcome> {
 fn an_exhausted_search_matches_the_engine() {
     let all = for_each_worker_count(&SearchOptions::default());
     assert!(all.iter().all(Outcome::exhausted));
+
+    // One initial state has a counter at 2, so two steps violate the invariant. Every number of
+    // workers finds the same path.
     let hit = |outcome: &Outcome| outcome.hit("never two twos").cloned();
     let first = hit(&all[0]).expect("it is violated");
     assert_eq!((first.steps, first.ordinals.as_ref().map(Vec::len)), (2, Some(3)));
@@ -72,15 +81,18 @@ fn an_exhausted_search_matches_the_engine() {
 
 #[test]
 fn a_search_ends_with_the_level_of_its_goal() {
-    let options = SearchOptions { goals: 1, until: Until::AllHit, ..SearchOptions::default() };
+    let options =
+        SearchOptions { goals: INVARIANT, until: Until::AllHit, ..SearchOptions::default() };
     let all = for_each_worker_count(&options);
     assert!(all.iter().all(|outcome| outcome.bound() == Some(Bound::Goal)));
     // With no goal to find, the search ends immediately.
-    for_each_worker_count(&SearchOptions { goals: 8, ..options });
+    for_each_worker_count(&SearchOptions { goals: COUNTED_ONLY, ..options });
 }
 
 #[test]
 fn a_depth_limit_gives_a_bounded_verdict() {
+    // The counters add up to at most 13, so there are at most 14 levels. States at the limit are
+    // not expanded, so even a limit of 14 leaves the search incomplete.
     for depth in 1..=14 {
         let limits = Limits { depth: Some(depth), ..Limits::default() };
         let all = for_each_worker_count(&SearchOptions { limits, ..SearchOptions::default() });
@@ -90,6 +102,7 @@ fn a_depth_limit_gives_a_bounded_verdict() {
 
 #[test]
 fn a_bound_on_states_ends_between_levels() {
+    // The search finishes its level, so it overshoots the limit, but by the same for any workers.
     let limits = Limits { states: Some(50), ..Limits::default() };
     let options = SearchOptions { limits, ..SearchOptions::default() };
     let space = Arc::new(Stairs::small().space());
@@ -130,6 +143,7 @@ fn a_model_panic_is_reported_with_its_path() {
         assert_eq!((outcome.bound(), outcome.trouble.clone()), (Some(Bound::Panic), None));
         let panic = outcome.panic.expect("a panic");
         assert!(panic.message.contains("it is a trap"), "{}", panic.message);
+        // The path has the initial state and three increments.
         assert_eq!(panic.ordinals.map(|ordinals| ordinals.len()), Some(4));
     }
 }

@@ -3,7 +3,7 @@
 //! Most tests run a small stateright model through both checkers: `theirs` is stateright's result,
 //! and `ours` is that of levelwise. levelwise searches a *space*, which wraps the model and either
 //! interns its states (`InternedSpace`), packs them into words (`PackedSpace`), or splits them by
-//! actor (`Actors`).
+//! actor (`Actors`). The number that follows the model in their constructors is the hash seed.
 
 use std::borrow::Cow;
 
@@ -93,6 +93,7 @@ fn small() -> Property<Sum> {
     Property::always("small", |_, &(x, y)| x + y < 4)
 }
 
+/// The model of `2x + 10y = 14`, whose shortest solution is x = 2 and y = 1.
 fn sum(properties: Vec<Property<Sum>>) -> Sum {
     Sum { a: 2, b: 10, c: 14, properties }
 }
@@ -287,7 +288,9 @@ fn a_search_alone_does_not_check_eventually() {
 /// One of two actors that send a growing number back and forth until it reaches 4.
 #[derive(Clone)]
 struct Pinger {
+    /// The peer of the actor that begins. The actor that only echoes has `None`.
     to: Option<Id>,
+    /// Whether the actor sends its number again on a timeout.
     resends: bool,
 }
 
@@ -329,8 +332,9 @@ impl Actor for Pinger {
 type Pingers = ActorModel<Pinger, usize, ()>;
 
 fn pingers(network: Network<u8>, lossy: LossyNetwork, resends: bool) -> Pingers {
-    let most = if matches!(network, Network::UnorderedDuplicating(..)) { 10 } else { 5 };
-    ActorModel::new(most, ())
+    // A duplicating network keeps each message after its delivery, so it needs more room.
+    let max_in_flight = if matches!(network, Network::UnorderedDuplicating(..)) { 10 } else { 5 };
+    ActorModel::new(max_in_flight, ())
         .actor(Pinger { to: Some(Id::from(1)), resends })
         .actor(Pinger { to: None, resends: false })
         .init_network(network)
@@ -340,7 +344,7 @@ fn pingers(network: Network<u8>, lossy: LossyNetwork, resends: bool) -> Pingers 
         })
         .property(Expectation::Sometimes, "done", |_, state| *state.actor_states[0] == 4)
         .property(Expectation::Sometimes, "never", |_, state| *state.actor_states[0] == 5)
-        .within_boundary(|most, state| state.network.len() <= *most)
+        .within_boundary(|max_in_flight, state| state.network.len() <= *max_in_flight)
 }
 
 #[test]
@@ -363,12 +367,15 @@ fn actor_models_are_checked_as_stateright_does() {
 
             let space = Actors::new(Stateright::new(model), 0);
             for threads in [1, 2, 4] {
+                // Both checkers count the same states.
                 let ours = check(&space, &Options { threads, ..Options::default() });
                 let figures = (ours.state_count(), ours.unique_state_count(), ours.max_depth());
                 let of_theirs =
                     (theirs.state_count(), theirs.unique_state_count(), theirs.max_depth());
                 assert_eq!(figures, of_theirs);
 
+                // The witness of "done" is as short as stateright's, and the other properties have
+                // no discovery.
                 let found = ours.discovery("done").expect("it can be done");
                 let of_theirs = only_done.discovery("done").expect("it can be done");
                 assert_eq!(found.clone().into_actions().len(), of_theirs.into_actions().len());

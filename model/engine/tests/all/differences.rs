@@ -79,6 +79,8 @@ impl Model for Put {
 
 #[test]
 fn colliding_sets_hide_a_violation() {
+    // The item can be in neither box, in the first or in the second. stateright takes the last two
+    // states for one, and so misses the violation.
     let truth = search(&Put, None);
     assert_eq!(truth.counts, Counts { unique: 3, generated: 3, depth: 2 });
     assert_eq!(truth.firsts.get(STAYS_EMPTY), Some(&2));
@@ -119,6 +121,8 @@ fn lamps() -> ActorModel<Lamp> {
 
 #[test]
 fn colliding_timers_hide_a_violation() {
+    // A lamp burns while its timer is set. stateright takes the two states in which one lamp burns
+    // for one, and so misses the violation.
     let truth = search(&lamps(), None);
     assert_eq!(truth.counts, Counts { unique: 4, generated: 5, depth: 3 });
     assert_eq!(truth.firsts.get(NOT_ALONE), Some(&2));
@@ -151,6 +155,7 @@ fn a_path_is_not_a_shortest_one() {
 fn a_violation_at_the_bound_is_missed() {
     let truth = search(&Grid { counters: 2, top: 3, sum: 5 }, Some(4));
     assert_eq!(truth.firsts.get(AT_END), Some(&4));
+    // The violation is at depth 4. stateright finds it with a bound of 5, but not with one of 4.
     assert_eq!(path_to_end(5), Some(4));
     assert_eq!(path_to_end(4), None);
 }
@@ -165,9 +170,14 @@ impl Hash for Number {
     }
 }
 
+/// A value for `Count::panics_at` that the counter does not reach.
+const NEVER: u32 = 99;
+
 /// Counts up to 10 by one or two, and panics when expanding `panics_at`.
 struct Count<T> {
+    /// Converts the counter to a state.
     number: fn(u32) -> T,
+    /// Converts a state back to the counter.
     value: fn(&T) -> u32,
     panics_at: u32,
 }
@@ -204,19 +214,19 @@ fn plain(panics_at: u32) -> Count<u32> {
 
 #[test]
 fn stateright_keeps_the_last_discovery_and_levelwise_the_first() {
-    let theirs = plain(99).checker().spawn_bfs().join().discovery("below 4").expect("it is not");
+    let theirs = plain(NEVER).checker().spawn_bfs().join().discovery("below 4").expect("it is not");
     assert_eq!(*theirs.last_state(), 10);
-    let space = InternedSpace::new(plain(99), 0);
+    let space = InternedSpace::new(plain(NEVER), 0);
     let ours = check(&space, &Options::default()).discovery("below 4").expect("it is not");
     assert_eq!((*ours.last_state(), ours.into_actions()), (4, vec![2, 2]));
 }
 
 #[test]
 fn only_stateright_calls_a_depth_bounded_search_done() {
-    let cut = plain(99).checker().target_max_depth(2).spawn_bfs().join();
+    let cut = plain(NEVER).checker().target_max_depth(2).spawn_bfs().join();
     cut.assert_no_discovery("below 9");
     cut.assert_properties();
-    let space = InternedSpace::new(plain(99), 0);
+    let space = InternedSpace::new(plain(NEVER), 0);
     let limits = Limits { depth: Some(2), ..Limits::default() };
     let cut = check(&space, &Options { limits, ..Options::default() });
     assert!(panics(|| cut.assert_no_discovery("below 9")));
@@ -238,7 +248,8 @@ fn stateright_propagates_a_panic_and_levelwise_reports_it() {
 
 #[test]
 fn only_stateright_merges_states_with_equal_hashes() {
-    let model = || Count { number: Number, value: |number| number.0, panics_at: 99 };
+    // The 11 values from 0 to 10 have only two hashes.
+    let model = || Count { number: Number, value: |number| number.0, panics_at: NEVER };
     let theirs = model().checker().spawn_bfs().join();
     assert_eq!(theirs.unique_state_count(), 2);
     theirs.assert_properties();

@@ -56,7 +56,12 @@ fn in_memory<S: Space>(space: &S, options: &Options) -> Summary<S::Action> {
     summary(space, &levelwise::search(space, &options))
 }
 
-/// Returns the n-th set of thresholds. All are so low that a small space spills many times.
+/// Returns the n-th set of thresholds, wrapping around. They make a small space spill many times.
+///
+/// A search spills when it has more than `table` fingerprints in memory, more than `kept` states
+/// and predecessor links, or more than `uncertain` states that await a lookup on disk. It checks
+/// that after every `step` states, and merges `runs` files of fingerprints at a time. A threshold
+/// of 100,000 is out of a small space's reach, so that the others cause the spills.
 fn tight(n: usize) -> SpillThresholds {
     let all = [
         SpillThresholds { table: 500, kept: 100, uncertain: 200, step: 64, runs: 2, quota: None },
@@ -82,6 +87,7 @@ fn tight(n: usize) -> SpillThresholds {
     all[n % all.len()]
 }
 
+/// The number of different sets that [`tight`] returns.
 const THRESHOLD_SETS: usize = 5;
 
 fn spilling(folder: &Path, tight: SpillThresholds, options: &Options) -> Options {
@@ -99,12 +105,30 @@ fn every_level(folder: &Path) -> Checkpoint {
     Checkpoint { levels: Some(1), ..checkpoint(folder) }
 }
 
+// The indices of a `RandomGraph`'s kinds of action, of its only guard, and of its goals.
+const GOES: usize = 0;
+const STAYS: usize = 1;
+const LEAVES: usize = 2;
+const EVEN_GUARD: usize = 0;
+/// A goal that only counts states.
+const THIRDS: usize = 0;
+/// An invariant of steps.
+const BAD_STEP: usize = 1;
+/// Five invariants of states.
+const BAD_STATES: std::ops::Range<usize> = 2..7;
+
+/// The bit mask of [`BAD_STATES`], for `Options::goals`.
+const STATE_INVARIANTS: u64 = 0b111_1100;
+
 /// A pseudo-random graph with ordinary steps, no-ops and actions that leave the bounds.
 #[derive(Clone, Debug, Default)]
 struct RandomGraph {
     seed: u64,
+    /// The states are the numbers below this one. Not all need be reachable.
     states: u64,
+    /// How many initial states are drawn.
     starts: u64,
+    /// The number of actions of each state.
     degree: u64,
     /// Visiting this state panics.
     panics_at: Option<u64>,
@@ -190,9 +214,9 @@ impl Space for RandomGraph {
 
         // Hit the counted goal "thirds", and rarely one of the five invariants "not n".
         if state % 3 == 0 {
-            sink.hit(0);
+            sink.hit(THIRDS);
         }
-        for goal in 2..7 {
+        for goal in BAD_STATES {
             if state % 1009 == self.random(7, goal as u64) % 1009 {
                 sink.hit(goal);
             }
@@ -203,21 +227,22 @@ impl Space for RandomGraph {
 
         // The divisors are arbitrary, and only make each sort of action occur now and then.
         for n in 0..self.degree {
+            // The panic comes in the middle of the visit, after two actions.
             assert!(n != 2 || self.panics_at != Some(state), "state {state} is too much");
             if (state + n) % 11 == 0 {
-                sink.stays(1, || (state, n));
+                sink.stays(STAYS, || (state, n));
             } else if (state + n) % 13 == 0 {
-                sink.leaves(2, || (state, n));
+                sink.leaves(LEAVES, || (state, n));
             } else {
                 let changed = u64::from(self.changed_at == Some(state));
                 let (fingerprint, row) = self.row(self.neighbour(state, n) ^ changed);
-                sink.step(0, fingerprint, &row, || (state, n));
+                sink.step(GOES, fingerprint, &row, || (state, n));
                 if fingerprint % 499 == 7 {
-                    sink.hit_step(1);
+                    sink.hit_step(BAD_STEP);
                 }
             }
             if (state ^ n) % 2 == 0 {
-                sink.refused(0);
+                sink.refused(EVEN_GUARD);
             }
         }
     }
@@ -231,10 +256,18 @@ impl Space for RandomGraph {
     }
 }
 
+// The indices of a `Grid`'s kinds of action, and of its goals.
+const UP: usize = 0;
+const TURN: usize = 1;
+const FAR_CORNER: usize = 0;
+const TWO_AND_THREE: usize = 1;
+
 /// Counters that go up to a limit: a wide space of many levels.
 #[derive(Clone, Debug)]
 struct Grid {
+    /// The number of counters.
     axes: usize,
+    /// The limit of each counter.
     top: u32,
     seed: u64,
 }
@@ -266,10 +299,10 @@ impl Space for Grid {
 
     fn visit(&self, next: &mut Vec<u32>, row: &[u32], sink: &mut impl Sink<usize>) {
         if row.iter().all(|n| *n == self.top) {
-            sink.hit(0);
+            sink.hit(FAR_CORNER);
         }
         if row[..2] == [2, 3] {
-            sink.hit(1);
+            sink.hit(TWO_AND_THREE);
         }
         if !sink.expands() {
             return;
@@ -278,16 +311,16 @@ impl Space for Grid {
             next.clear();
             next.extend_from_slice(row);
             if next[axis] == self.top {
-                sink.leaves(0, || axis);
+                sink.leaves(UP, || axis);
             } else {
                 next[axis] += 1;
-                sink.step(0, of_words(next, self.seed), next, || axis);
+                sink.step(UP, of_words(next, self.seed), next, || axis);
             }
         }
 
         // The action "turn" rotates the counters.
         next.clear();
         next.extend(row[1..].iter().chain(&row[..1]));
-        sink.step(1, of_words(next, self.seed), next, || self.axes);
+        sink.step(TURN, of_words(next, self.seed), next, || self.axes);
     }
 }

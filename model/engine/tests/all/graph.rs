@@ -24,6 +24,21 @@ use oracle::{
 
 const SPACES: u64 = 400;
 
+/// How often a check gave each answer. `open` is the inconclusive one.
+#[derive(Clone, Copy, Debug, Default)]
+struct AnswerCounts {
+    holds: usize,
+    violated: usize,
+    open: usize,
+}
+
+impl AnswerCounts {
+    fn rarest(self) -> usize {
+        self.holds.min(self.violated).min(self.open)
+    }
+}
+
+/// Random spaces that have alternately at most 8 and at most 40 states.
 pub fn spaces() -> impl Iterator<Item = ExplicitSpace> {
     (0..SPACES).map(|seed| ExplicitSpace::random(seed, if seed % 2 == 0 { 8 } else { 40 }))
 }
@@ -196,7 +211,7 @@ fn scoped(graph: Graph) -> [(Scope, Graph); 4] {
 
 #[test]
 fn deadlocks_are_the_states_without_actions() {
-    let mut seen = [0, 0];
+    let mut seen = AnswerCounts::default();
     for space in spaces() {
         let states = states(&space);
         for (scope, graph) in scoped(explore(&space).1) {
@@ -213,18 +228,23 @@ fn deadlocks_are_the_states_without_actions() {
                 }
                 Answer::Open(open) => panic!("{open:?}"),
             }
-            seen[usize::from(all.is_empty())] += 1;
+            if all.is_empty() {
+                seen.holds += 1;
+            } else {
+                seen.violated += 1;
+            }
         }
     }
-    assert!(seen.iter().all(|count| *count > 50), "{seen:?}");
+    assert!(seen.holds > 50 && seen.violated > 50, "{seen:?}");
 }
 
 #[test]
 fn can_reach_is_what_the_closure_says() {
-    let mut seen = [0; 3];
+    let mut seen = AnswerCounts::default();
     for space in spaces() {
         let states = states(&space);
         for (scope, graph) in scoped(explore(&space).1) {
+            // `by` lists the kinds of action that a path to RED may take, and `None` allows all.
             for by in [None, Some(vec![]), Some(vec![0]), Some(vec![1, 2])] {
                 let allowed = |kind| by.as_ref().is_none_or(|by| by.contains(&kind));
                 let reaches = closure(&space, |action| allowed(action.kind));
@@ -247,24 +267,24 @@ fn can_reach_is_what_the_closure_says() {
                 match graph.can_reach(RED, kinds.as_ref()) {
                     Answer::Holds => {
                         assert!(unable.is_empty());
-                        seen[0] += 1;
+                        seen.holds += 1;
                     }
                     Answer::Violated(found) => {
                         let expected = (stuck[0] as u32, stuck.len() as u64);
                         assert_eq!((found.first, found.count), expected);
-                        seen[1] += 1;
+                        seen.violated += 1;
                     }
                     Answer::Open(open) => {
                         assert!(stuck.is_empty() && !unable.is_empty() && !scope.closed);
                         let leaving = states.iter().filter(|n| leaves(**n)).count() as u64;
                         assert_eq!(open, Unexplored { unexpanded: 0, leaving });
-                        seen[2] += 1;
+                        seen.open += 1;
                     }
                 }
             }
         }
     }
-    assert!(seen.iter().all(|count| *count > 50), "{seen:?}");
+    assert!(seen.rarest() > 50, "{seen:?}");
 }
 
 /// Asserts that a lasso replays on the space, and that its cycle is a fair violation.
@@ -367,16 +387,22 @@ const FORMULAS: [Formula; 4] = [
 
 #[test]
 fn liveness_checks_agree_with_brute_force() {
-    let mut seen = [[0; 3]; 4];
+    // The kinds of action that are weakly fair, and whether only actions that change the state
+    // count for fairness, as in TLA+.
+    let fairness_cases: [(&[usize], bool); 4] =
+        [(&[], false), (&[0], false), (&[0, 1, 2], false), (&[0, 1], true)];
+
+    let mut seen = [AnswerCounts::default(); FORMULAS.len()];
+    // The oracle tries every set of states as a cycle, so only the small spaces are used.
     for space in spaces().step_by(2) {
         let states = states(&space);
         for (scope, graph) in scoped(explore(&space).1) {
             for (formula_index, formula) in FORMULAS.into_iter().enumerate() {
                 let Formula { name, check, begins, avoids_red } = formula;
-                for (fair, changing) in
-                    [(vec![], false), (vec![0], false), (vec![0, 1, 2], false), (vec![0, 1], true)]
-                {
-                    let fair: Vec<usize> = fair.into_iter().filter(|k| *k < space.kinds).collect();
+                for (fair, changing) in fairness_cases {
+                    // State the same question for the oracle and for the engine.
+                    let fair: Vec<usize> =
+                        fair.iter().copied().filter(|kind| *kind < space.kinds).collect();
                     let query = Query {
                         scope,
                         fair: &fair,
@@ -389,6 +415,8 @@ fn liveness_checks_agree_with_brute_force() {
                     let fairness =
                         if changing { Fairness::changing(kinds) } else { Fairness::of(kinds) };
 
+                    // The oracle gives the length of the shortest stem of any violation, and the
+                    // states that the violating part of a run could reach.
                     let nearest = query.nearest_violation(&space);
                     let distances = query.distances(&space);
                     // Once a run has satisfied "eventually", it may leave the bounds without making
@@ -400,29 +428,31 @@ fn liveness_checks_agree_with_brute_force() {
                     };
                     let leaving = states.iter().filter(concerned).filter(leaves).count() as u64;
 
+                    // A lasso must have that stem. Without a violation, the answer is open exactly
+                    // if a run can leave the bounds.
                     match check(&graph, &fairness) {
                         Answer::Violated(lasso) => {
                             assert_eq!(Some(lasso.stem), nearest, "{name}: {space:?}");
                             assert_is_violation(&space, &graph, &query, &lasso);
-                            seen[formula_index][0] += 1;
+                            seen[formula_index].violated += 1;
                         }
                         Answer::Holds => {
                             assert_eq!(nearest, None, "{name}: {space:?}");
                             assert!(scope.closed || leaving == 0);
-                            seen[formula_index][1] += 1;
+                            seen[formula_index].holds += 1;
                         }
                         Answer::Open(open) => {
                             assert_eq!(nearest, None, "{name}: {space:?}");
                             assert_eq!(open, Unexplored { unexpanded: 0, leaving });
                             assert!(!scope.closed && leaving > 0);
-                            seen[formula_index][2] += 1;
+                            seen[formula_index].open += 1;
                         }
                     }
                 }
             }
         }
     }
-    assert!(seen.iter().flatten().all(|count| *count > 20), "{seen:?}");
+    assert!(seen.iter().all(|counts| counts.rarest() > 20), "{seen:?}");
 }
 
 #[test]
@@ -440,7 +470,7 @@ fn stateright_s_eventually_is_without_fairness_bounds_and_idle_actions() {
 #[test]
 fn violations_in_a_partial_graph_are_real() {
     let mut violated = 0;
-    let mut open = 0;
+    let mut not_violated = 0;
     for space in spaces() {
         for (has_closed_bounds, limits) in [
             (false, Limits { depth: Some(2), ..Limits::default() }),
@@ -487,10 +517,11 @@ fn violations_in_a_partial_graph_are_real() {
                 if reported {
                     violated += 1;
                 } else {
-                    open += 1;
+                    not_violated += 1;
                 }
             }
 
+            // The states of a partial graph can be regenerated too, in order.
             let mut rows = 0;
             part.for_each_state(&space, |n, _| {
                 assert_eq!(n, rows);
@@ -500,7 +531,7 @@ fn violations_in_a_partial_graph_are_real() {
             assert_eq!(rows as usize, part.len());
         }
     }
-    assert!(violated > 500 && open > 500, "{violated} {open}");
+    assert!(violated > 500 && not_violated > 500, "{violated} {not_violated}");
 }
 
 #[test]

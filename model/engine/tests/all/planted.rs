@@ -63,16 +63,21 @@ impl Codec for Bits {
 }
 
 /// Asserts that the search finds the string `bad`, unless a limit on depth stops it short.
+/// `longest` is the length of the model's longest strings.
 fn assert_found<S: Space<Action = bool>>(space: &S, bad: (u32, u32), longest: u32) {
     let (bad_length, bad_bits) = bad;
     for threads in [1, 2, 4] {
         let outcome = search(space, &Options { threads, ..Options::default() });
+        // The search goes on after the violation, and counts the strings of every length.
         assert_eq!(outcome.unique, (2 << longest) - 1);
         let hit = outcome.hit("not that one").expect("it was planted");
         assert_eq!(hit.steps() as u32, bad_length);
         let path = outcome.path(space, hit).expect("a path").into_actions();
         let bits = path.into_iter().fold(0, |bits, bit| bits << 1 | u32::from(bit));
         assert_eq!(bits, bad_bits);
+
+        // The empty string has depth 1, so `bad` has depth `bad_length + 1`. A limit of 0 is no
+        // valid depth, and is not judged.
         for (limit, is_seen) in [(bad_length, false), (bad_length + 1, true)] {
             let limits = Limits { depth: Some(limit), ..Limits::default() };
             let options = Options { threads, limits, ..Options::default() };
@@ -85,6 +90,7 @@ fn assert_found<S: Space<Action = bool>>(space: &S, bad: (u32, u32), longest: u3
 #[test]
 fn a_fault_is_found_at_the_depth_it_was_planted_in() {
     let longest = 13;
+    // Each string is given by its length and its bits, from the first state to the very last.
     for bad in [(0, 0), (1, 1), (2, 1), (5, 19), (9, 500), (12, 0), (13, 8191)] {
         let model = Bits { longest, bad, panics: false };
         assert_found(&PackedSpace::new(model), bad, longest);
@@ -115,6 +121,7 @@ fn a_panic_is_reported_with_its_path_and_no_property_holds() {
         let found = breadth_first(&space);
 
         // Choose a reachable state, and how many of its actions come before the panic.
+        // `number` is the state's place in breadth-first order, and the factor is arbitrary.
         let number = (seed as usize * 7) % found.len();
         let (state, depth) = found[number];
         let after = seed as usize % (space.states[state].actions.len() + 1);
@@ -123,6 +130,8 @@ fn a_panic_is_reported_with_its_path_and_no_property_holds() {
         for threads in [1, 2, 4] {
             let options = Options { threads, ..Options::default() };
             let (outcome, graph) = explore_graph(&space, &options);
+
+            // The panic is reported with a shortest path to its state.
             assert_eq!(outcome.bound(), Some(Bound::Panic));
             let panic = outcome.panic.clone().expect("a panic");
             assert!(panic.message.contains("planted"), "{}", panic.message);
@@ -130,9 +139,13 @@ fn a_panic_is_reported_with_its_path_and_no_property_holds() {
             let path = outcome.path(&space, at).expect("a path");
             assert_eq!((path.steps.len(), path.last()[0] as usize), (depth, state));
 
+            // The graph has the true edges of exactly the states before that one.
             assert_eq!((graph.is_complete(), graph.expanded()), (false, number));
             let expanded = 0..number as u32;
             assert!(expanded.clone().all(|n| graph.edges(n).eq(whole.edges(n))));
+
+            // No check of the partial graph holds, and each violation in it is one of the whole
+            // graph too.
             for (part, of_whole) in [
                 (
                     graph.eventually(RED, &Fairness::none()),
@@ -159,6 +172,7 @@ fn a_panic_is_reported_with_its_path_and_no_property_holds() {
             }
         }
     }
+    // Enough partial graphs must have a violation for the comparison to mean something.
     assert!(violations > 50, "{violations}");
 }
 

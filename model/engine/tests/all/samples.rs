@@ -111,6 +111,7 @@ fn each_large_sample(subject: &mut impl Subject) {
 }
 
 fn of_beacons(subject: &mut impl Subject) {
+    // Columns: stations, network, whether it is lossy, counts, path lengths.
     // The counts hold with and without `tagged`, which affects only stateright's hashes.
     let rows = [
         (2, Wire::Duplicating, false, [568, 2393, 12], [0, 4, 7]),
@@ -132,6 +133,7 @@ fn of_beacons(subject: &mut impl Subject) {
 }
 
 fn of_tickets(subject: &mut impl Subject) {
+    // Columns: crashes, whether a machine stores its next number, counts, path lengths.
     let rows = [
         // Each machine has issued 0, 1 or 2 tickets, and any subset of those has arrived.
         (0, true, [(1 + 2 + 4) * (1 + 2 + 4), 113, 9], [0, 9, 1]),
@@ -149,6 +151,7 @@ fn of_tickets(subject: &mut impl Subject) {
 }
 
 fn of_parcels(subject: &mut impl Subject) {
+    // Columns: doors, parcels per door, network, whether it is lossy, counts, path lengths.
     let rows = [
         (2, 3, Wire::Duplicating, false, [5433, 24355, 16], [3, 5, 8]),
         (1, 3, Wire::Duplicating, true, [1752, 5357, 13], [3, 5, 5]),
@@ -170,6 +173,7 @@ fn of_parcels(subject: &mut impl Subject) {
 }
 
 fn of_relay(subject: &mut impl Subject) {
+    // Columns: runners, teams, legs, crashes, whether the network is lossy, counts, path lengths.
     let rows = [
         (3, 2, 3, 0, false, [1121, 2743, 13], [0, 3, 7]),
         (3, 2, 3, 0, true, [11056, 37501, 13], [0, 3, 7]),
@@ -185,6 +189,7 @@ fn of_relay(subject: &mut impl Subject) {
 }
 
 fn of_dice(subject: &mut impl Subject) {
+    // Columns: crashed players, counts, path lengths.
     let rows = [(0, [1220, 4357, 9], [0, 5, 5]), (1, [14112, 79069, 15], [0, 5, 5])];
     for (asleep, counts, firsts) in rows {
         for tagged in [true, false] {
@@ -211,11 +216,15 @@ fn of_tides(subject: &mut impl Subject) {
 }
 
 fn of_election(subject: &mut impl Subject) {
+    // `three(terms, beats)` is a cluster of three servers, of which one may be down. They hold
+    // elections for that many terms, and a leader sends that many further rounds of heartbeats.
     let three = election::Setup::three;
     let two = election::Setup { servers: 2, ..three(2, 0) };
     let calm = election::Setup { crashes: 0, ..three(2, 0) };
     let duplicating = election::Setup { wire: Wire::Duplicating, ..three(1, 0) };
     let ordered = election::Setup { wire: Wire::Ordered, ..three(1, 1) };
+
+    // These are searched to the end.
     let whole = [
         (two, [1047, 2357, 16], [0, 0, 6]),
         (calm, [34470, 100_531, 17], [0, 7, 8]),
@@ -228,6 +237,8 @@ fn of_election(subject: &mut impl Subject) {
         let known = Expectations::new("election", &setup, counts, firsts);
         subject.actors(&known, election::model(&setup));
     }
+
+    // These are searched only to the depth in their counts.
     let lossy = election::Setup { lossy: true, ..three(1, 0) };
     // Repeated votes accumulate without bound.
     let forgetful = election::Setup { forgetful: true, ..three(1, 0) };
@@ -245,6 +256,7 @@ fn of_election(subject: &mut impl Subject) {
 }
 
 fn of_plain(subject: &mut impl Subject) {
+    // Columns: counters, their maximum, the maximum of their sum, counts, path lengths.
     // The third grid's boundary excludes the states whose sum exceeds 13.
     let grids = [
         (4, 0, u32::MAX, [1, 1, 1], [0, 1, 1]),
@@ -255,15 +267,22 @@ fn of_plain(subject: &mut impl Subject) {
         let model = grid::Grid { counters, top, sum };
         subject.plain(&Expectations::new("grid", &model, counts, firsts), model);
     }
+
+    // With `useless`, each of the six actions is a step even if it changes nothing.
     for (useless, counts) in [(false, [16, 59, 8]), (true, [16, 1 + 16 * 6, 8])] {
         let model = jugs::Jugs { sizes: [3, 5], wanted: 4, useless };
         subject.plain(&Expectations::new("jugs", &model, counts, [0, 3, 7]), model);
     }
+
+    // Columns: width, height, counts, path lengths.
     let slides = [(3, 2, [360, 841, 22], [0, 4, 15]), (3, 3, [181_440, 483_841, 32], [0, 5, 31])];
     for (width, height, counts, firsts) in slides {
         let model = slide::Slide { width, height };
         subject.plain(&Expectations::new("slide", &model, counts, firsts), model);
     }
+
+    // Columns: whether a process yields the turn, whether it checks the other's flag, counts, path
+    // lengths.
     let mutexes = [
         (true, true, [20, 36, 6], [0, 0, 6]),
         (true, false, [32, 66, 9], [7, 0, 6]),
@@ -310,7 +329,9 @@ impl Subject for Naive {
 
 /// Runs stateright's search on the samples, and counts the states lost to hash collisions.
 struct StaterightBfs {
+    /// Whether this release of stateright no longer has the collisions.
     fixed: bool,
+    /// How many states it has missed in all samples so far.
     missed: usize,
 }
 
@@ -382,6 +403,7 @@ fn all_agree_on_more_than_a_million_states() {
 struct Engine {
     /// A sample is checked only if its number of states is in this range.
     sizes: Range<usize>,
+    /// How many samples have been checked.
     models: usize,
 }
 
@@ -399,6 +421,8 @@ fn summary(outcome: &Outcome) -> Summary {
 }
 
 impl Engine {
+    /// Searches a sample three times: with one thread, with three, and with another hash seed.
+    /// `space` builds the sample's space for a seed.
     fn check<S: Space>(
         &mut self,
         known: &Expectations,
@@ -424,6 +448,8 @@ impl Engine {
             }
             outcome
         });
+
+        // Threads change neither the coverage nor the position of any hit.
         let [one, three, _] = &mut outcomes;
         assert_eq!((&one.counts, &one.goals), (&three.counts, &three.goals), "{}", known.name);
     }

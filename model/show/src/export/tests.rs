@@ -26,7 +26,7 @@ fn for_each_trace(format: &str, check: impl Fn(&str, &Trace, &str)) {
 
 /// Returns a trace whose header contains text that the export formats must escape.
 fn hostile() -> Trace {
-    let (_, mut trace) = committed().swap_remove(0);
+    let (_, mut trace) = committed().into_iter().next().expect("a stored trace");
     trace.header.protocol = "own:\"#;&lt;--\\ [[x]] </b> **\n%%{end}\r é".into();
     trace.header.property = "end\nend; @enduml".into();
     trace.header.verdict = "violated".into();
@@ -98,6 +98,8 @@ fn unquoted(line: &str) -> Option<String> {
     (pieces.len() % 2 == 1).then(|| pieces.into_iter().step_by(2).collect())
 }
 
+/// Asserts that each step is a node, which an edge reaches from an earlier one. A node's line is
+/// like `s3 [label=".."];`, and an edge's like `s2 -> s3 [label=".."];`. `s0` is the start.
 fn assert_dot(name: &str, trace: &Trace, text: &str) {
     let body = text.strip_prefix("digraph trace {\n").and_then(|t| t.strip_suffix("}\n"));
     // The number of nodes declared so far, and the target of each edge.
@@ -129,8 +131,12 @@ fn dot_has_a_forward_edge_to_each_step() {
     assert_dot("hostile", &trace, &exported(&trace, "dot"));
 }
 
-/// Whether two values have the same TLA+ type. Null matches nothing, and records must have the same
-/// fields. Variants with different tags always match.
+/// Whether two values in Apalache's Informal Trace Format (ITF) have the same TLA+ type.
+///
+/// ITF writes a sequence as an array, a tuple as `{"#tup": [..]}`, a function as `{"#map": [[key,
+/// value], ..]}`, and a variant as `{"tag": .., "value": ..}`. A set (`#set`) and an integer
+/// (`#bigint`) are objects with one field, and are compared like records. Null matches nothing, and
+/// records must have the same fields. Variants with different tags always match.
 fn same_type(one: &Value, other: &Value) -> bool {
     let by_position = |one: &Value, other: &Value| {
         let (Some(one), Some(other)) = (one.as_array(), other.as_array()) else { return false };
@@ -167,6 +173,7 @@ fn itf_states_are_complete_and_of_one_type() {
         state.as_object_mut().expect("a state").remove("#meta");
         state
     };
+    // Every state of every trace must have the type of one arbitrary state.
     let reference = strip(&parse(&exported(&hostile(), "itf"))["states"][0]);
     for_each_trace("itf", |name, trace, text| {
         let itf = parse(text);
@@ -178,11 +185,15 @@ fn itf_states_are_complete_and_of_one_type() {
             assert!(state.as_object().expect("a state").keys().eq(vars.clone()), "{name}");
             assert!(same_type(&reference, &state), "{name}: {}", state["step"]);
         }
+
+        // Each broker that a step changes has its new log in the state after that step.
         for (step, state) in trace.steps.iter().zip(&states[1..]) {
             for (id, view) in &step.brokers {
-                let shown = &state["brokers"]["#map"][usize::from(*id) - 1];
-                assert_eq!(shown[0]["#bigint"], id.to_string(), "{name}");
-                let length = shown[1]["log"].as_array().map(Vec::len);
+                // The entries are in the order of the brokers' ids, which begin at 1.
+                let entry = &state["brokers"]["#map"][usize::from(*id) - 1];
+                let (shown_id, shown_broker) = (&entry[0], &entry[1]);
+                assert_eq!(shown_id["#bigint"], id.to_string(), "{name}");
+                let length = shown_broker["log"].as_array().map(Vec::len);
                 assert_eq!(length, Some(view.log.len()), "{name}, step {}", step.step);
             }
         }

@@ -14,6 +14,8 @@ fn sentences(name: &str) -> Vec<String> {
     narration.steps.iter().map(|step| step.sentence.stressed()).collect()
 }
 
+/// The main story is the loss of KIP-101: without leader epochs, a follower truncates to its high
+/// watermark. The first six steps lead up to the commit, and are not compared.
 #[test]
 fn the_main_story_says_why_the_record_is_lost() {
     let story = sentences("diverge/without-epochs.jsonl");
@@ -31,6 +33,7 @@ fn the_main_story_says_why_the_record_is_lost() {
         ]
     );
 
+    // With leader epochs, the same schedule ends well. Index 11 is the step that truncated above.
     let story = sentences("conform/without-epochs-corrected.jsonl");
     assert_eq!(story[11], "b3 follows b2, and keeps v1 although its high watermark is 0");
     assert_eq!(story[12..], ["b2 is fenced, and b3 is elected", "b3 leads"]);
@@ -57,6 +60,7 @@ fn every_sentence_is_true_and_has_what_matters() {
                 scene.view.broker(actor).records().any(|(_, record)| record.value == *value)
             };
 
+            // The acting broker had what it truncates, and has what it receives.
             for value in &records_after(&text, " truncates ") {
                 assert!(has(before, value), "{context}");
                 assert_ne!(before.view.log(actor), scene.view.log(actor), "{context}");
@@ -65,6 +69,8 @@ fn every_sentence_is_true_and_has_what_matters() {
                 assert!(has(scene, value), "{context}");
             }
 
+            // An acknowledgement and a loss are mentioned exactly when they happen. Error 0 is
+            // success.
             let is_acknowledged = step.answers.iter().any(|response| response.error == 0);
             assert_eq!(text.contains("acknowledges"), is_acknowledged, "{context}");
 
@@ -72,6 +78,7 @@ fn every_sentence_is_true_and_has_what_matters() {
             assert_eq!(sentence.stressed().contains("LOST"), is_lost, "{context}");
             losses += usize::from(is_lost);
 
+            // A new leader is named.
             let [old, new] = [before, scene].map(|scene| scene.view.controller.image.leader);
             if let Some(leader) = new.filter(|_| old != new) {
                 let is_subject = text.starts_with(&format!("b{leader} "));
@@ -79,9 +86,11 @@ fn every_sentence_is_true_and_has_what_matters() {
                 assert!(is_named || is_subject && text.contains("and is elected"), "{context}");
             }
 
+            // The sentence is well formed and short, and has no bare error code.
             assert!(text.split(' ').count() > 1 && !text.contains("  "), "{context}");
             assert!(text.len() <= 150 && !text.contains("error "), "{context}");
         }
     }
+    // The stored traces must have enough losses for the check of "LOST" to mean something.
     assert!(losses > 10, "{losses}");
 }

@@ -32,6 +32,7 @@ pub fn lookup<T: Serialize>(from: &T, steps: &[Step], unset: &Value) -> Value {
 #[derive(Clone, Copy)]
 struct Lookup<'p> {
     steps: &'p [Step],
+    /// The result if the path leads to a field that serde skips.
     unset: &'p Value,
 }
 
@@ -41,7 +42,8 @@ impl<'p> Lookup<'p> {
         if self.steps.is_empty() { value } else { Value::None }
     }
 
-    fn all(self, len: Option<usize>) -> Elements<'p> {
+    /// Begins a list. Room for its elements is needed only if the path ends at the list itself.
+    fn elements(self, len: Option<usize>) -> Elements<'p> {
         let all = Vec::with_capacity(if self.steps.is_empty() { len.unwrap_or(0) } else { 0 });
         Elements { lookup: self, count: 0, found: Value::None, all }
     }
@@ -50,8 +52,10 @@ impl<'p> Lookup<'p> {
 /// Visits the elements of a list.
 struct Elements<'p> {
     lookup: Lookup<'p>,
+    /// How many elements have been visited, which is the index of the next one.
     count: usize,
     found: Value,
+    /// Every element so far, if the path ends at this list. Otherwise the result is in `found`.
     all: Vec<Value>,
 }
 
@@ -59,9 +63,18 @@ struct Elements<'p> {
 struct Fields<'p> {
     lookup: Lookup<'p>,
     found: Value,
+    /// Every field so far, if the path ends at this struct. Otherwise the result is in `found`.
     all: Vec<(&'static str, Value)>,
 }
 
+/// Defines one method of [`Serializer`] for each `method: type` entry. For example,
+/// `serialize_u8: u8` expands to:
+///
+/// ```text
+/// fn serialize_u8(self, number: u8) -> Result<Value, Error> {
+///     Ok(self.scalar(Value::Number(i64::from(number))))
+/// }
+/// ```
 macro_rules! numbers {
     ($($name:ident: $type:ty),*) => {
         $(fn $name(self, number: $type) -> Result<Value, Error> {
@@ -116,11 +129,11 @@ impl<'p> Serializer for Lookup<'p> {
     }
 
     fn serialize_seq(self, len: Option<usize>) -> Result<Elements<'p>, Error> {
-        Ok(self.all(len))
+        Ok(self.elements(len))
     }
 
     fn serialize_tuple(self, len: usize) -> Result<Elements<'p>, Error> {
-        Ok(self.all(Some(len)))
+        Ok(self.elements(Some(len)))
     }
 
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Fields<'p>, Error> {
@@ -140,7 +153,7 @@ impl<'p> Serializer for Lookup<'p> {
         fields.end()
     }
 
-    // Of the following methods, serializing a state calls only the last.
+    // A state has no value of the following types, up to and including maps.
 
     fn serialize_f32(self, _: f32) -> Result<Value, Error> {
         Err(Error)
@@ -196,6 +209,7 @@ impl<'p> Serializer for Lookup<'p> {
         Err(Error)
     }
 
+    /// As in JSON, the path's next step must name the variant, and the rest applies to its fields.
     fn serialize_struct_variant(
         self,
         _: &'static str,

@@ -14,7 +14,18 @@ use super::path::{Root, field_names, root_names};
 use super::{FIELDS, HELP, Predicate, Value, Watch};
 use crate::tests::{committed, read, states};
 
-/// Every state of a trace in which a follower truncates a committed record and then leads.
+/// Every state of a trace in which a follower truncates a committed record and then leads. It has
+/// two brokers, and b1 leads at first. The state at index n follows step n:
+///
+/// 1. A producer writes the value 1 to b1.
+/// 2. b2's fetch reaches b1.
+/// 3. b2 receives the record.
+/// 4. b2's next fetch reaches b1, which commits the record.
+/// 5. b2 crashes.
+/// 6. b2 restarts.
+/// 7. b2 learns that it follows b1, and truncates the record.
+/// 8. The controller makes b2 the leader.
+/// 9. b2 learns that it leads, so the record is lost.
 fn kip101() -> Vec<ClusterView> {
     states(&read("diverge/kip101-scenario-1.jsonl"))
 }
@@ -187,12 +198,18 @@ fn an_error_points_at_its_position() {
 
 #[test]
 fn deep_nesting_does_not_overflow_the_stack() {
+    // A predicate has at most 500 tokens. An endless nesting hits that limit. One of 498 or 499
+    // tokens is parsed to its full depth, and fails for another reason. `some broker: ` has three
+    // tokens, and the other prefixes have one.
     for text in ["(", "{", "not ", "some broker: "] {
         let deep = Predicate::parse(&text.repeat(100_000)).expect_err("it does not end");
         assert_eq!(deep.message, "there are more than 500 tokens");
         let deepest = text.repeat(if text.ends_with(": ") { 166 } else { 499 });
         assert_ne!(Predicate::parse(&deepest).expect_err("it does not end").message, deep.message);
     }
+
+    // With 248 pairs of brackets, each of these has 499 tokens. The first has a type error, and the
+    // second holds after the last step.
     let sets = format!("1 in {}1{}", "{".repeat(248), "}".repeat(248));
     assert!(Predicate::parse(&sets).is_err());
     let deep = format!("{}b1.leads{}", "(".repeat(248), ")".repeat(248));

@@ -5,6 +5,9 @@
 //! full after so many bytes. `in_memory` gives the results of a search without any files, as a
 //! `summary`. A *hit* is the position of a violation or witness, and a *level* is the states at one
 //! depth.
+//!
+//! A checkpoint is a folder with three files. `fingerprints` and `links` grow with every state, by
+//! 14 bytes together. `manifest` is written last, and says which levels are complete.
 
 use std::path::{Path, PathBuf};
 
@@ -12,6 +15,7 @@ use levelwise::{Bound, Checkpoint, Options, Outcome, Space, Spill, SpillThreshol
 
 use super::{RandomGraph, THREADS, checkpoint, every_level, in_memory, spilling, summary, tight};
 
+/// A graph with an arbitrary seed, up to 3,000 states, and four actions per state.
 fn space() -> RandomGraph {
     RandomGraph::new(51, 3000, 4)
 }
@@ -32,15 +36,18 @@ where
     let whole = in_memory(space, &Options::default());
     assert!(outcome.unique <= whole.unique);
 
+    // All levels but the last, which may be partial, have their true size.
     let levels: Vec<usize> = outcome.levels().collect();
     assert_eq!(levels.iter().sum::<usize>() as u64, outcome.unique);
     let complete = levels.len().saturating_sub(1);
     assert_eq!(levels[..complete], whole.levels[..complete]);
 
     assert!(outcome.counts.generated <= whole.counts.generated);
+    // The verdict admits that states are left to expand.
     let Verdict::Bounded { left, .. } = outcome.verdict else { panic!("a verdict") };
     assert!(left > 0 || outcome.unique == 0);
 
+    // A hit is the one that the exhaustive search finds, and its path can be rebuilt.
     for ((goal, hit), (_, first)) in outcome.goals.iter().zip(&whole.goals) {
         assert!(hit.is_none() || hit == first, "{goal:?}");
         if let Some(hit) = hit {
@@ -52,6 +59,8 @@ where
 #[test]
 fn a_disk_that_is_full_at_any_time() {
     let folder = tempfile::tempdir().expect("a folder");
+    // Measure how many bytes the search spills, and then let the disk fill up at 40 points on the
+    // way.
     let unlimited =
         levelwise::search(&space(), &spilling(folder.path(), tight(0), &Options::default()));
     let step = (unlimited.spilled / 40) as usize;
@@ -78,6 +87,8 @@ fn a_disk_that_is_full_at_any_time() {
 fn a_checkpoint_on_a_full_disk_ends_the_search_and_an_older_one_stays() {
     let folder = tempfile::tempdir().expect("a folder");
     let expected = in_memory(&space(), &Options::default());
+    // The quotas range from nothing to more than the whole checkpoint, which takes over 40,000
+    // bytes.
     for (n, quota) in (0..60_000).step_by(2500).enumerate() {
         let checkpoint_folder = folder.path().join(n.to_string());
         let checkpoint = Checkpoint { quota: Some(quota), ..every_level(&checkpoint_folder) };
@@ -90,6 +101,8 @@ fn a_checkpoint_on_a_full_disk_ends_the_search_and_an_older_one_stays() {
         assert_helpful(&outcome);
         assert_consistent(&space(), &outcome);
 
+        // With room on the disk, the search resumes from the last checkpoint that was completed.
+        // Only the smallest quotas leave none.
         let checkpoint =
             options.checkpoint.map(|checkpoint| Checkpoint { quota: None, ..checkpoint });
         let options = Options { checkpoint, ..Options::default() };
@@ -110,9 +123,13 @@ fn a_search_that_fails_to_spill_keeps_its_checkpoint() {
     let expected = in_memory(&space(), &Options::default());
     let checkpoint = Some(checkpoint(&checkpoint_folder));
     let options = Options { checkpoint, ..Options::default() };
+
+    // The disk for spilling fills up partway through the search. The checkpoint has no quota.
     let thresholds = SpillThresholds { quota: Some(60_000), ..tight(0) };
     let outcome = levelwise::search(&space(), &spilling(folder.path(), thresholds, &options));
     assert_helpful(&outcome);
+
+    // With room to spill, the search resumes and has the usual results.
     let outcome = levelwise::resume(&space(), &spilling(folder.path(), tight(0), &options));
     assert_eq!(summary(&space(), &outcome.expect("an intact checkpoint")), expected);
 }
@@ -145,9 +162,12 @@ fn unusable_folders_are_reported() {
 #[cfg(target_os = "linux")]
 fn a_full_device_ends_the_search() {
     let folder = tempfile::tempdir().expect("a folder");
+    // Every write to the checkpoint's file `links` fails for lack of space.
     let full = folder.path().join("links");
     std::os::unix::fs::symlink(Path::new("/dev/full"), &full).expect("a link");
     let options = |checkpoint| Options { checkpoint: Some(checkpoint), ..Options::default() };
+
+    // A checkpoint that is written only at the end fails after the search is complete.
     let outcome = levelwise::search(&space(), &options(checkpoint(folder.path())));
     assert!(outcome.exhausted(), "what is only written at the end can't change a verdict");
     assert!(outcome.disk.is_some());
@@ -156,6 +176,7 @@ fn a_full_device_ends_the_search() {
     let outcome = levelwise::search(&space(), &options(every_level(folder.path())));
     assert!(assert_helpful(&outcome).contains("fingerprints: can't begin a checkpoint"));
 
+    // Once it is removed, a checkpoint after each level stops the search, and leaves no manifest.
     std::fs::remove_file(folder.path().join("fingerprints")).expect("it is there");
     let outcome = levelwise::search(&space(), &options(every_level(folder.path())));
     let text = assert_helpful(&outcome);
@@ -181,6 +202,7 @@ fn only_created_folders_are_removed() {
     let hit = outcome.goals.iter().find_map(|(_, hit)| *hit).expect("a hit");
     outcome.clone().path(&space(), hit).expect("a path");
 
+    // A folder that existed before stays, and is left empty.
     std::fs::create_dir_all(&deep).expect("a folder");
     search(&deep);
     assert!(deep.exists());

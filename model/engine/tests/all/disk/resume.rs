@@ -6,6 +6,8 @@
 //! results of an uninterrupted search, as a `summary`. `spilling` with `tight` thresholds makes a
 //! small search move its data to disk many times. `checkpoint` writes only at the end, and
 //! `every_level` after each level.
+//!
+//! `RandomGraph::new` takes a seed, a number of states, and the number of actions per state.
 
 use std::fs;
 use std::path::Path;
@@ -17,8 +19,8 @@ use levelwise::{
 };
 
 use super::{
-    Grid, RandomGraph, THREADS, THRESHOLD_SETS, checkpoint, every_level, in_memory, spilling,
-    summary, tight,
+    Grid, RandomGraph, STATE_INVARIANTS, THREADS, THRESHOLD_SETS, checkpoint, every_level,
+    in_memory, spilling, summary, tight,
 };
 
 fn at_depth(depth: u32) -> Limits {
@@ -42,11 +44,15 @@ where
     let expected = in_memory(space, options);
     let folder = tempfile::tempdir().expect("a folder");
     for depth in 1..=expected.depth as u32 {
+        // Stop a search at this depth. The depth also selects its threads, how often it writes its
+        // checkpoint, and whether it spills, so that many combinations occur.
         let original = folder.path().join(depth.to_string());
+        let writes_every_level = depth % 3 == 0;
+        let spills = depth % 2 == 0;
         let first = Options {
-            threads: THREADS[depth as usize % 3],
+            threads: THREADS[depth as usize % THREADS.len()],
             limits: at_depth(depth),
-            checkpoint: Some(if depth % 3 == 0 {
+            checkpoint: Some(if writes_every_level {
                 every_level(&original)
             } else {
                 checkpoint(&original)
@@ -54,8 +60,7 @@ where
             ..options.clone()
         };
         let thresholds = tight(depth as usize);
-        let first =
-            if depth % 2 == 0 { spilling(folder.path(), thresholds, &first) } else { first };
+        let first = if spills { spilling(folder.path(), thresholds, &first) } else { first };
         let outcome = levelwise::search(space, &first);
         assert_eq!((outcome.bound(), outcome.disk.clone()), (Some(Bound::Depth), None));
 
@@ -66,8 +71,11 @@ where
             let options =
                 Options { threads, checkpoint: Some(checkpoint(&copied)), ..options.clone() };
             let thresholds = tight(n + depth as usize);
-            let options =
-                if n < 3 { options } else { spilling(folder.path(), thresholds, &options) };
+            let options = if n < THREADS.len() {
+                options
+            } else {
+                spilling(folder.path(), thresholds, &options)
+            };
 
             // Every second search is stopped once more, two levels further on.
             let mut resumed_depth = depth;
@@ -108,6 +116,7 @@ fn a_checkpoint_of_a_deep_grid() {
     let space = Grid { axes: 2, top: 150, seed: 4 };
     let expected = in_memory(&space, &Options::default());
     let folder = tempfile::tempdir().expect("a folder");
+    // The grid has 301 levels. Stop at the first, in the middle, near the end and at the last.
     for depth in [1, 150, 299, 301] {
         let kept = folder.path().join(depth.to_string());
         let checkpoint = Some(checkpoint(&kept));
@@ -123,6 +132,7 @@ fn a_checkpoint_of_a_deep_grid() {
 fn an_interrupted_search_resumes_from_its_last_level() {
     let whole = RandomGraph { starts: 40_000, ..RandomGraph::new(12, 90_000, 4) };
     let expected = in_memory(&whole, &Options::default());
+    // The visit of the state `at` interrupts the search. Every second search spills.
     for (n, at) in [3, 300, 33_000, 70_000].into_iter().enumerate() {
         let folder = tempfile::tempdir().expect("a folder");
         let flag = Arc::new(AtomicBool::new(false));
@@ -137,6 +147,8 @@ fn an_interrupted_search_resumes_from_its_last_level() {
 
         let outcome = levelwise::search(&space, &options);
         assert_eq!(outcome.bound(), Some(Bound::Interruption));
+
+        // While the flag is set, loading the checkpoint is interrupted too.
         let interrupted = levelwise::resume(&whole, &options).map(drop);
         assert!(matches!(interrupted, Err(ResumeError::Interrupted { .. })), "{interrupted:?}");
 
@@ -174,8 +186,10 @@ fn limits_and_goals_stop_a_resumed_search_at_the_same_state() {
     let space = RandomGraph::new(22, 3000, 4);
     let folder = tempfile::tempdir().expect("a folder");
     let states = |states| Limits { states: Some(states), ..Limits::default() };
-    let far = Options { until: Until::AllHit, goals: 0b111_1100, ..Options::default() };
+    let far = Options { until: Until::AllHit, goals: STATE_INVARIANTS, ..Options::default() };
     let shallow = Options { limits: at_depth(4), ..Options::default() };
+    // Each search is first stopped at depth 4, so every limit on states is above what it has by
+    // then.
     let known = levelwise::search(&space, &shallow).unique;
     let cases =
         [known + 1, 1500, 2999].map(|n| Options { limits: states(n), ..Options::default() });
@@ -309,6 +323,7 @@ fn any_corruption_of_the_manifest_is_detected() {
     let path = folder.path().join("manifest");
     let intact = fs::read(&path).expect("it is there");
     for offset in 0..intact.len() {
+        // Flip the lowest bit of this byte, or the bit that changes a letter's case.
         for flip in [1, 0x20] {
             let mut bytes = intact.clone();
             bytes[offset] ^= flip;
@@ -322,6 +337,8 @@ fn any_corruption_of_the_manifest_is_detected() {
             assert!(named, "byte {offset}: {error:?}");
             assert_helpful(&error);
         }
+
+        // Cut the manifest off at this byte.
         fs::write(&path, &intact[..offset]).expect("disk space");
         assert!(matches!(error(&options), ResumeError::Damaged { .. }), "{offset} bytes");
     }
@@ -337,9 +354,12 @@ fn corruption_of_the_data_files_is_detected() {
     let folder = tempfile::tempdir().expect("a folder");
     let options = checkpointed(folder.path());
     let expected = in_memory(&space(), &Options::default());
+    // `fingerprints` and `links` hold the data. The manifest has a test of its own.
     for name in &FILES[1..] {
         let path = folder.path().join(name);
         let intact = fs::read(&path).expect("it is there");
+
+        // A flipped bit is detected, with and without spilling. Every 37th byte serves as a sample.
         for offset in (0..intact.len()).step_by(37) {
             for flip in [1, 0x80] {
                 let mut bytes = intact.clone();
@@ -355,6 +375,7 @@ fn corruption_of_the_data_files_is_detected() {
             }
         }
 
+        // So is a file that is too short.
         for len in [0, 1, intact.len() / 2, intact.len() - 1] {
             fs::write(&path, &intact[..len]).expect("disk space");
             let error = error(&options);
@@ -364,6 +385,7 @@ fn corruption_of_the_data_files_is_detected() {
             );
         }
 
+        // So is a missing file.
         fs::remove_file(&path).expect("it was there");
         let error = error(&options);
         match &error {
@@ -383,6 +405,7 @@ fn corruption_of_the_data_files_is_detected() {
 fn a_checkpoint_of_another_search_is_rejected() {
     let folder = tempfile::tempdir().expect("a folder");
     let options = checkpointed(folder.path());
+    // Returns what the rejection names as different.
     let differs = |space: &RandomGraph, options: &Options| {
         let error = levelwise::resume(space, options).map(drop).expect_err("another search");
         assert_helpful(&error);
@@ -392,6 +415,7 @@ fn a_checkpoint_of_another_search_is_rejected() {
         }
     };
 
+    // The settings differ. The manifest calls the mask of selected goals `wanted`.
     let named = Checkpoint { identity: "another".to_owned(), ..checkpoint(folder.path()) };
     let named = Options { checkpoint: Some(named), ..options.clone() };
     assert_eq!(differs(&space(), &named), "identity");
@@ -402,15 +426,18 @@ fn a_checkpoint_of_another_search_is_rejected() {
     let changed = RandomGraph { states: 801, ..space() };
     assert!(differs(&changed, &options).starts_with("state "));
 
+    // An initial state has other successors, so a state of the next level gets another fingerprint.
     let changed = RandomGraph { changed_at: Some(first_state()), ..space() };
     let error = levelwise::resume(&changed, &options).map(drop).expect_err("another state");
     let ResumeError::Foreign { what, expected, got, .. } = error else { panic!("{error:?}") };
     assert!(what.ends_with(" of level 1"), "{what}");
     assert!(expected != got && [expected, got].iter().all(|hex| hex.len() == 16), "fingerprints");
 
+    // The second initial state is missing.
     let changed = RandomGraph { starts: 1, ..space() };
     assert_eq!(differs(&changed, &options), "state 1 of level 0");
 
+    // The model panics where it did not before.
     let panics = RandomGraph { panics_at: Some(first_state()), ..space() };
     let error = levelwise::resume(&panics, &options).map(drop).expect_err("a panic");
     assert!(error.to_string().contains("a panic: state"), "{error}");
@@ -439,6 +466,7 @@ fn wrong_formats_limits_and_folders_have_distinct_errors() {
     assert_helpful(&newer);
     fs::write(&path, &intact).expect("disk space");
 
+    // The checkpoint has six levels, and is already beyond these limits.
     let limited = |limits| Options { limits, ..options.clone() };
     let shallow = error(&limited(Limits { depth: Some(5), ..Limits::default() }));
     assert!(matches!(shallow, ResumeError::Beyond { what: "levels", limit: 5, got: 6, .. }));
@@ -446,6 +474,7 @@ fn wrong_formats_limits_and_folders_have_distinct_errors() {
     assert!(matches!(few, ResumeError::Beyond { what: "states", limit: 3, .. }));
     assert_helpful(&few);
 
+    // The options name a folder without a checkpoint, no folder, or no thread.
     let nowhere = Some(checkpoint(&folder.path().join("nowhere")));
     let nowhere = error(&Options { checkpoint: nowhere, ..options.clone() });
     assert!(matches!(nowhere, ResumeError::Missing { .. }));
@@ -466,6 +495,7 @@ fn wrong_formats_limits_and_folders_have_distinct_errors() {
 fn two_searches_do_not_write_to_one_folder() {
     let folder = tempfile::tempdir().expect("a folder");
     let options = checkpointed(folder.path());
+    // A running search holds a lock on this file. Take that lock, as another search would.
     let other = fs::File::open(folder.path().join("fingerprints")).expect("it is there");
     other.lock().expect("nobody else has it");
     let error = error(&options);

@@ -4,6 +4,9 @@
 //! thresholds that make a small search spill many times. `in_memory` gives the expected results as
 //! a `summary`: verdict, counts, levels and paths. `Options::goals` is a bit mask of the properties
 //! to check.
+//!
+//! `RandomGraph::new` takes a seed, a number of states, and the number of actions per state. A
+//! `Grid` has `axes` counters that each go from 0 to `top`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -11,9 +14,14 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use levelwise::{Bound, Limits, Options, Space, Spill, SpillThresholds, Until};
 
 use super::{
-    Grid, RandomGraph, THREADS, THRESHOLD_SETS, checkpoint, in_memory, spilling, summary, tight,
+    BAD_STEP, Grid, RandomGraph, STATE_INVARIANTS, THIRDS, THREADS, THRESHOLD_SETS, checkpoint,
+    in_memory, spilling, summary, tight,
 };
 
+const MIB: u64 = 1 << 20;
+
+/// Asserts that a search has the same results with every number of threads and every set of
+/// thresholds, and that it leaves no file behind.
 fn same_when_spilled<S: Space>(space: &S, options: &Options)
 where
     S::Action: std::fmt::Debug + PartialEq,
@@ -71,11 +79,14 @@ fn limits_stop_at_the_same_state() {
 #[test]
 fn ends_at_goals_are_the_same() {
     let space = RandomGraph::new(8, 4000, 4);
-    for goals in [1 << 1, 1 << 2 | 1, 1 << 2 | 1 << 3, 0b111_1100] {
+    // Goals 2 and 3 are two of the invariants of states. `THIRDS` is only counted.
+    for goals in [1 << BAD_STEP, 1 << 2 | 1 << THIRDS, 1 << 2 | 1 << 3, STATE_INVARIANTS] {
         same_when_spilled(&space, &Options { goals, until: Until::AllHit, ..Options::default() });
     }
 }
 
+/// A search expands a level in *rounds* of at most 32,768 states, and checks its limits between
+/// them. The levels here are larger, so a goal or a limit can stop the search within a level.
 #[test]
 fn levels_of_several_rounds_are_the_same() {
     let space = RandomGraph { starts: 42_000, ..RandomGraph::new(13, 150_000, 3) };
@@ -83,6 +94,8 @@ fn levels_of_several_rounds_are_the_same() {
     let thresholds =
         SpillThresholds { table: 30_000, kept: 5000, uncertain: 9000, step: 3000, ..tight(0) };
     let states = |states| Limits { states: Some(states), ..Limits::default() };
+
+    // Search to the end, until the first four invariants are violated, and up to three limits.
     let all_hit = Options { goals: 0b1111 << 1, until: Until::AllHit, ..Options::default() };
     let mut cases = vec![Options::default(), all_hit];
     cases.extend(
@@ -119,6 +132,7 @@ fn panics_of_the_model_are_the_same() {
 fn an_interrupted_search_reports_only_confirmed_states() {
     let folder = tempfile::tempdir().expect("a folder");
     let whole = in_memory(&RandomGraph::new(12, 3000, 4), &Options::default());
+    // The visit of the state `at` sets the flag that interrupts the search.
     for at in [3, 300, 1500, 2900] {
         let flag = Arc::new(AtomicBool::new(false));
         let interrupts = Some((at, Arc::clone(&flag)));
@@ -142,7 +156,7 @@ fn memory_stays_within_its_limit() {
     let space = Grid { axes: 3, top: 130, seed: 3 };
     let unlimited = levelwise::search(&space, &Options::default());
     let folder = tempfile::tempdir().expect("a folder");
-    for (threads, memory) in [(1, 16 << 20), (4, 20 << 20)] {
+    for (threads, memory) in [(1, 16 * MIB), (4, 20 * MIB)] {
         let limits = Limits { memory: Some(memory), ..Limits::default() };
         let spill = Some(Spill::to(folder.path()));
         let options = Options { threads, limits, spill, ..Options::default() };
@@ -150,6 +164,7 @@ fn memory_stays_within_its_limit() {
         let outcome = levelwise::search(&space, &options);
         assert_eq!(summary(&space, &outcome), summary(&space, &unlimited));
         assert!(outcome.bytes <= memory, "{} of {memory}", outcome.bytes);
+        // At least as much is on disk as half of the fingerprints take, at 8 bytes each.
         assert!(outcome.spilled > 8 * outcome.unique / 2, "{}", outcome.spilled);
         assert!(unlimited.bytes > memory, "{} would have fit", unlimited.bytes);
     }
@@ -160,7 +175,7 @@ fn memory_stays_within_its_limit_when_resuming() {
     let space = Grid { axes: 3, top: 120, seed: 3 };
     let unlimited = levelwise::search(&space, &Options::default());
     let folder = tempfile::tempdir().expect("a folder");
-    let memory = 16 << 20;
+    let memory = 16 * MIB;
     let limits = Limits { memory: Some(memory), depth: Some(230), ..Limits::default() };
     let first = Options {
         limits,
@@ -208,12 +223,12 @@ fn memory_that_cannot_be_spilled_bounds_the_search() {
             self.0.visit(worker, row, sink);
         }
         fn bytes(&self) -> u64 {
-            17 << 20
+            17 * MIB
         }
     }
 
     let folder = tempfile::tempdir().expect("a folder");
-    let limits = Limits { memory: Some(16 << 20), ..Limits::default() };
+    let limits = Limits { memory: Some(16 * MIB), ..Limits::default() };
     let spill = Some(Spill::to(folder.path()));
     let options = Options { limits, spill, ..Options::default() };
     let outcome = levelwise::search(&Fat(Grid { axes: 3, top: 20, seed: 3 }), &options);

@@ -85,6 +85,8 @@ fn numbering_is_breadth_first_for_any_number_of_threads() {
     }
 }
 
+/// The graph has the edges of exactly the states before the one that panics, although other threads
+/// may have expanded later ones. A thread takes a *block* of consecutive states at a time.
 #[test]
 fn states_after_a_panic_stay_out_of_the_graph() {
     silence_planted_panics();
@@ -95,6 +97,7 @@ fn states_after_a_panic_stay_out_of_the_graph() {
     let level = whole_graph.levels().max_by_key(ExactSizeIterator::len).expect("levels");
     for number in [level.start, level.start + level.len() as u32 / 2, level.end - 1] {
         let mut space = whole.clone();
+        // The state panics after its first action.
         space.panics = Some((order[number as usize], 1));
         for threads in [1, 2, 4] {
             let options = Options { threads, ..Options::default() };
@@ -129,7 +132,8 @@ fn has_cycle(space: &ExplicitSpace, order: &[usize]) -> bool {
 
 #[test]
 fn cycles_are_found_where_peeling_leaves_some() {
-    let mut seen = [0, 0];
+    let mut with_cycle = 0;
+    let mut without_cycle = 0;
     for len in [200, 1_000, 3_000, 10_000, 30_000] {
         for part in 0..4 {
             let mut space = random(len);
@@ -143,19 +147,27 @@ fn cycles_are_found_where_peeling_leaves_some() {
             let answer = graph.always_eventually(RED, &Fairness::none());
             assert_eq!(answer.violation().is_some(), cycle);
             assert_eq!(answer.holds(), !cycle);
-            seen[usize::from(cycle)] += 1;
+            if cycle {
+                with_cycle += 1;
+            } else {
+                without_cycle += 1;
+            }
         }
     }
-    assert!(seen.iter().all(|count| *count > 2), "{seen:?}");
+    assert!(with_cycle > 2 && without_cycle > 2, "{with_cycle} with, {without_cycle} without");
 }
 
+/// The kinds of action in a [`chain`]. Their names are "kind 0" and "kind 1".
+const BACK: usize = 0;
+const FORWARD: usize = 1;
+
 /// A chain in which every state has an edge back to the start, and all but the last an edge
-/// forward.
+/// forward. Only the last state satisfies `RED`.
 fn chain(len: usize) -> ExplicitSpace {
     let action = |kind, to| Action { kind, to: Target::State(to), is_bad: false, refused: false };
     let state = |n| {
-        let on = (n + 1 < len).then(|| action(1, n + 1));
-        let actions = std::iter::once(action(0, 0)).chain(on).collect();
+        let on = (n + 1 < len).then(|| action(FORWARD, n + 1));
+        let actions = std::iter::once(action(BACK, 0)).chain(on).collect();
         State { hits: u64::from(n + 1 == len) << RED, actions }
     };
     ExplicitSpace {
@@ -173,6 +185,7 @@ fn a_graph_as_deep_as_it_has_states_needs_no_deep_stack() {
     let graph = explore(&chain(len), 1);
     assert_eq!(graph.path_to(len as u32 - 1).steps.len(), len - 1);
     assert_eq!(graph.can_reach(RED, None), Answer::Holds);
+
     // Without fairness, the counterexample loops in the first state. With fairness to the forward
     // edges, its cycle must include one of them.
     let answer = graph.eventually(RED, &Fairness::none());
@@ -180,10 +193,11 @@ fn a_graph_as_deep_as_it_has_states_needs_no_deep_stack() {
     let kinds = graph.kinds_named(&["kind 1"]);
     let answer = graph.eventually(RED, &Fairness::of(kinds));
     assert_eq!(answer.violation().expect("a violation").walk.steps.len(), 2);
+
     // Without the back edges, every run ends in the last state.
     let mut space = chain(len);
     for state in &mut space.states {
-        state.actions.retain(|action| action.kind == 1);
+        state.actions.retain(|action| action.kind == FORWARD);
     }
     let graph = explore(&space, 1);
     assert_eq!(graph.eventually_always(RED, &Fairness::none()), Answer::Holds);
@@ -219,6 +233,9 @@ fn relabeling_changes_only_the_kinds() {
         let names = (0..7).map(|n| format!("own {n}")).collect();
         let relabeled = RelabeledActions::new(&space, names, new_kind);
         let (outcome, graph) = explore_graph(&relabeled, &Options::default());
+
+        // Each edge equals that of the original space but for its kind, and is counted under the
+        // new kind.
         let plain = explore(&space, 1);
         let mut counts = vec![0; 7];
         let rows = plain.for_each_state(&space, |state, row| {

@@ -26,7 +26,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The connected workers of all processes, ready for one search.
 pub struct Cluster {
+    /// One builder of timely's channels for each worker of this process. A search takes them.
     pub(crate) builders: Vec<AllocatorBuilder>,
+    /// The number of workers in each process.
     pub(crate) per_process: usize,
     pub(crate) processes: usize,
     pub(crate) monitor: Arc<Monitor>,
@@ -118,6 +120,7 @@ impl Cluster {
             return Ok(Self::local(config.workers));
         }
 
+        // Open a socket to every other process, and start to send heartbeats on them.
         let per_process = config.workers.max(1);
         let sockets = Connector::listen(config, per_process)?.connect_all()?;
         let io_error = |error: io::Error| ConnectError::Io(error.to_string());
@@ -126,6 +129,9 @@ impl Cluster {
         let shared = Arc::clone(&monitor);
         std::thread::spawn(move || shared.connections.as_ref().map(Connections::send_heartbeats));
 
+        // Let timely build its channels: in memory between the workers of this process, and over
+        // the monitored sockets to all others. `refill` and `spill` are its default buffer
+        // policies.
         let Hooks { refill, spill, .. } = Hooks::default();
         let in_process = allocator::ProcessBuilder::new_typed_vector(per_process, refill, spill);
         let streams = PeerStream::all(&monitor).map_err(io_error)?;
@@ -215,7 +221,7 @@ impl<'a> Connector<'a> {
     fn dial(&self, process: usize) -> Result<TcpStream, ConnectError> {
         let address = self.config.hosts.address(process);
         loop {
-            let error = match self.connect(address) {
+            let error = match self.open_socket(address) {
                 Ok(socket) => match self.exchange_handshakes(&socket, self.time_left()) {
                     Ok(handshake) => {
                         self.check_peer(process, &handshake)?;
@@ -237,7 +243,8 @@ impl<'a> Connector<'a> {
         }
     }
 
-    fn connect(&self, address: &str) -> io::Result<TcpStream> {
+    /// Makes one attempt at each address that the host name resolves to.
+    fn open_socket(&self, address: &str) -> io::Result<TcpStream> {
         let mut last = io::Error::other("its host name does not resolve");
         for resolved in address.to_socket_addrs()? {
             let attempt =

@@ -208,16 +208,19 @@ where
         let state = std::cell::OnceCell::new();
         let state = || -> &State<'_, S> { state.get_or_init(|| self.state(row)) };
 
+        // Each actor's slot is its index. The slots of the world and of the messages follow.
+        let world_slot = actors;
+        let message_slot = actors + 1;
         for (actor, &id) in row[..actors].iter().enumerate() {
             write_id(actor, id, sent, out, || json(state().local(actor)));
         }
-        write_id(actors, row[actors], sent, out, || json(state().world()));
+        write_id(world_slot, row[actors], sent, out, || json(state().world()));
         let (plain, messages) = row[actors + 1..].split_at(words);
         for word in plain {
             out.extend_from_slice(&word.to_le_bytes());
         }
         for &id in messages {
-            write_id(actors + 1, id, sent, out, || json(state().message_of(id)));
+            write_id(message_slot, id, sent, out, || json(state().message_of(id)));
         }
     }
 
@@ -231,16 +234,18 @@ where
         let words = self.system().words();
         let bytes = &mut bytes;
 
+        let world_slot = actors;
+        let message_slot = actors + 1;
         row.clear();
         for actor in 0..actors {
             row.push(read_id(actor, bytes, ids, |local| self.intern_local(actor, local))?);
         }
-        row.push(read_id(actors, bytes, ids, |world| self.intern_world(world))?);
+        row.push(read_id(world_slot, bytes, ids, |world| self.intern_world(world))?);
         for _ in 0..words {
             row.push(read_word(bytes)?);
         }
         while !bytes.is_empty() {
-            row.push(read_id(actors + 1, bytes, ids, |message| self.intern_message(message))?);
+            row.push(read_id(message_slot, bytes, ids, |message| self.intern_message(message))?);
         }
         Ok(())
     }

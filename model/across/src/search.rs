@@ -67,6 +67,7 @@ pub fn search<S: Portable>(
     mut cluster: Cluster,
     options: &SearchOptions,
 ) -> Outcome {
+    // Each worker gets the space behind a trait object, with a per-thread state of its own.
     let shared = Arc::clone(space);
     let totals = Totals::new(&**space, options);
     let erased = Box::new(move |workers| erase(&shared, workers));
@@ -138,6 +139,10 @@ fn run_worker(worker: &mut Worker, shard: Shard, monitor: &Monitor) -> WorkerRes
 }
 
 /// Builds the dataflow. Messages sent at one level reach their receivers at the next level.
+///
+/// The operator calls the shard's `receive` with whatever has arrived. Once timely's `frontier`
+/// shows that nothing more can arrive for this level, it calls `begin`, and then `work` until the
+/// level is finished. timely's frontier is a bound on future timestamps, and not a set of states.
 fn build_dataflow(worker: &mut Worker, shard: &Rc<RefCell<Shard>>) {
     let shard = Rc::clone(shard);
     worker.dataflow::<u64, _, _>(|scope| {
@@ -248,7 +253,9 @@ impl Outcome {
         per_process: usize,
     ) -> Self {
         let WorkerResult { totals, backtraces, ended } = result;
-        let lost = if ended { None } else { monitor.first_failure() };
+
+        // A search that has not `ended` was aborted by the failure of a connection or a worker.
+        let abort_cause = if ended { None } else { monitor.first_failure() };
         let verdict = match totals.verdict {
             Some(verdict) if ended => verdict,
             _ => Verdict::Bounded { by: Bound::Worker, left: totals.last_level_size },
@@ -277,7 +284,9 @@ impl Outcome {
             }
             _ => None,
         };
-        let stopped = match totals.stop {
+
+        // A worker can also report a failure, and then all workers stop in an orderly way.
+        let reported_failure = match totals.stop {
             Some((worker, StopReason::Unpack)) => {
                 Some(Failure::Garbled { process: worker / per_process })
             }
@@ -301,7 +310,7 @@ impl Outcome {
             goals: space.goals().into_iter().zip(hits).collect(),
             counts,
             panic,
-            trouble: lost.or(stopped),
+            trouble: abort_cause.or(reported_failure),
             seed: space.seed(),
             bytes: totals.bytes,
             memo: totals.memo,

@@ -65,7 +65,7 @@ enum Stage {
     /// The search is stopping early, and one more round counts the unexpanded states.
     CountRemaining(Bound),
     /// Reconstructing the paths to the hits.
-    Trace,
+    Backtrace,
     Ended,
 }
 
@@ -168,8 +168,11 @@ pub struct Shard {
     out: Outbox,
     /// How many messages this worker has sent, which is the next sequence number.
     sent: u64,
+    /// A buffer for the row that is being unpacked.
     scratch: Vec<u32>,
+    /// This worker's report for the current level, so far.
     report: LevelReport,
+    /// This worker's counters for the current level. They go into the report at its end.
     counts: Counts,
     pub totals: Totals,
     pub backtraces: Vec<Backtrace>,
@@ -235,7 +238,7 @@ impl Shard {
             Stage::Search if self.level == 0 => self.start(),
             Stage::Search => self.begin_level(reports, batches),
             Stage::CountRemaining(by) => self.count_remaining(by, reports),
-            Stage::Trace | Stage::Ended => self.end_if_traced(),
+            Stage::Backtrace | Stage::Ended => self.end_if_traced(),
         }
     }
 
@@ -270,17 +273,20 @@ impl Shard {
         let previous_level = self.level as u32 - 1;
         let unique_before = self.totals.unique;
         self.totals.add(previous_level, reports);
-        let end = self.totals.end(previous_level, &self.options);
-        if end.is_none() && self.totals.unique == unique_before {
+        let bound = self.totals.bound_after(previous_level, &self.options);
+        // No worker found a new state in the previous level, so nothing is left to explore.
+        if bound.is_none() && self.totals.unique == unique_before {
             self.totals.verdict = Some(Verdict::Exhausted);
             return self.begin_backtraces();
         }
 
+        // Even if a bound ends the search, the received states are inserted, so that they can be
+        // counted as left to expand.
         if self.insert(batches).is_err() {
             self.report.stop = Some(StopReason::Unpack);
         }
         self.report.new = self.frontier.left();
-        if let Some(by) = end {
+        if let Some(by) = bound {
             self.stage = Stage::CountRemaining(by);
         }
     }
@@ -340,7 +346,7 @@ impl Shard {
     }
 
     fn begin_backtraces(&mut self) {
-        self.stage = Stage::Trace;
+        self.stage = Stage::Backtrace;
         for (goal, hit) in self.totals.hits.iter().enumerate() {
             let Some(hit) = hit else { continue };
             let ordinals = Vec::from_iter(hit.location.ordinal);
@@ -370,6 +376,9 @@ impl Shard {
     }
 
     /// Does one slice of work, passing outgoing messages to `send`.
+    ///
+    /// During the search, a slice visits up to [`STATES_PER_SLICE`] states. In the later stages,
+    /// one call does all that a level needs.
     pub fn work(&mut self, send: &mut impl FnMut(Envelope)) -> Next {
         let has_more_to_visit =
             self.stage == Stage::Search && self.report.stop.is_none() && self.visit();
@@ -381,7 +390,7 @@ impl Shard {
 
         match self.stage {
             Stage::Ended => Next::Done,
-            Stage::Trace => {
+            Stage::Backtrace => {
                 // Each level extends every path by one step, which only that state's owner knows.
                 for (n, backtrace) in self.backtraces.iter().enumerate() {
                     let Some(state) = backtrace.state else { continue };
@@ -402,6 +411,8 @@ impl Shard {
                 Next::Level
             }
             Stage::Search => {
+                // Full batches leave at once. The rest, and the report, leave when the level is
+                // finished.
                 for (to, batch) in self.out.take_full() {
                     send_to(to, Message::States(batch));
                 }

@@ -40,7 +40,7 @@ pub struct Totals {
     pub stop: Option<(usize, StopReason)>,
     /// The goals to find, one bit each.
     targets: u64,
-    /// See [`Space::limit_after`].
+    /// For each goal, the limit on states that applies once it is hit.
     limits_after: Vec<Option<u64>>,
     /// The goals to count, one bit each.
     pub tallies: u64,
@@ -129,7 +129,7 @@ impl Totals {
     }
 
     /// The bound that ends the search after this level, if any.
-    pub fn end(&self, level: u32, options: &SearchOptions) -> Option<Bound> {
+    pub fn bound_after(&self, level: u32, options: &SearchOptions) -> Option<Bound> {
         let stop = self.stop.as_ref().map(|(_, stop)| match stop {
             StopReason::Unpack | StopReason::Unrepeatable => Bound::Worker,
             StopReason::Panic(..) => Bound::Panic,
@@ -145,7 +145,9 @@ impl Totals {
         // empty, and the search has explored every state.
         let is_last_level = self.left > 0 && limits.depth.is_some_and(|limit| level + 1 >= limit);
 
-        // If there are several reasons to end, the first of these is reported.
+        // If there are several reasons to end, the most important is reported. From the top, they
+        // are a failure or a panic, all goals being hit, an interruption, the limit on states, any
+        // other reason for which a worker stopped, and the limit on depth.
         match stop {
             Some(Bound::Worker | Bound::Panic) => stop,
             _ if self.all_hit(options) => Some(Bound::Goal),
@@ -157,7 +159,8 @@ impl Totals {
         }
     }
 
-    /// Whether a goal is hit whose [limit](Space::limit_after) is reached.
+    /// Whether the search has gone on long enough after a hit. A space may give each goal a
+    /// [limit](Space::limit_after) on states that applies once that goal is hit.
     pub fn has_enough_after_a_hit(&self) -> bool {
         let mut limits = self.hits.iter().zip(&self.limits_after);
         limits.any(|(hit, limit)| hit.is_some() && limit.is_some_and(|limit| self.unique >= limit))

@@ -60,6 +60,7 @@ pub struct Monitor {
 #[derive(Debug, Default)]
 struct MonitorState {
     failure: Option<Failure>,
+    /// How many workers of this process have not exited yet.
     workers: usize,
 }
 
@@ -142,6 +143,9 @@ const DONE: u8 = 2;
 /// The sender aborts; the payload is its reason.
 const ABORT: u8 = 3;
 
+/// A frame begins with its kind and the length of its payload.
+const HEADER_BYTES: usize = 1 + size_of::<u32>();
+
 const MAX_REASON_BYTES: usize = 4096;
 
 /// The connections of a process.
@@ -171,12 +175,13 @@ struct Peer {
 #[derive(Debug)]
 struct Writer {
     socket: TcpStream,
+    /// Whether the last frame, `DONE` or `ABORT`, was sent. No heartbeat may follow it.
     done: bool,
 }
 
 impl Writer {
     fn send(&mut self, kind: u8, bytes: &[u8]) -> io::Result<()> {
-        let mut frame = Vec::with_capacity(5 + bytes.len());
+        let mut frame = Vec::with_capacity(HEADER_BYTES + bytes.len());
         frame.push(kind);
         frame.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
         frame.extend_from_slice(bytes);
@@ -336,7 +341,7 @@ impl PeerStream {
     /// Reads dataflow bytes, handling control frames in between; 0 at the end of the stream.
     fn read_data(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.unread_in_frame == 0 {
-            let mut header = [0; 5];
+            let mut header = [0; HEADER_BYTES];
             self.reader.read_exact(&mut header)?;
             let [kind, len @ ..] = header;
             let len = u32::from_le_bytes(len) as usize;

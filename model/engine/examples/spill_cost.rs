@@ -99,9 +99,12 @@ fn main() {
         outcome.bytes
     };
 
+    // The search in memory is the baseline for time and memory.
     let base = Options { threads, ..Options::default() };
     let peak_in_memory = measure("in memory", &|| levelwise::search(&space, &base));
 
+    // Allow spilling, first with more memory than is needed, and then with a fraction of it. A
+    // search that spills needs at least 16 MiB.
     let spilling = |memory| Options {
         limits: Limits { memory: Some(memory), ..Limits::default() },
         spill: Some(Spill::to(&folder)),
@@ -116,6 +119,7 @@ fn main() {
         measure(&what, &|| levelwise::search(&space, &spilling(memory)));
     }
 
+    // Write a checkpoint every second. Stop halfway and resume, and then search in one go.
     let checkpoint = Checkpoint {
         time: Some(Duration::from_secs(1)),
         ..Checkpoint::to(folder.join("kept"), "the example")

@@ -130,14 +130,18 @@ impl Frontier {
         self.confirmed = self.blocks.len();
     }
 
-    /// Applies the result of a check for duplicates: keeps the n-th unchecked state if `keep(n)` is
-    /// true, and drops it otherwise.
+    /// Applies the result of a check for duplicates: keeps the n-th unconfirmed state if `keep(n)`
+    /// is true, and drops it otherwise.
+    ///
+    /// The unconfirmed blocks are taken off the end, filtered, and put back one by one. The totals
+    /// `len`, `heap_bytes` and `written` lose each block and regain what remains of it. A block on
+    /// disk is not rewritten, and only notes which of its states are dropped.
     pub fn confirm_where(&mut self, mut keep: impl FnMut(usize) -> bool) {
         let unconfirmed = self.blocks.split_off(self.confirmed);
         let written_before = self.written;
         self.written = written_before.min(self.confirmed);
 
-        // The number of unchecked states in the blocks before `stored`.
+        // The number of unconfirmed states in the blocks before `stored`.
         let mut states_before = 0;
         for (block_index, mut stored) in (self.confirmed..).zip(unconfirmed) {
             let len = stored.len();
@@ -252,12 +256,14 @@ impl Queue {
 
     /// Spills blocks, except those that hold the next `keep` states or were spilled before.
     pub fn spill(&mut self, keep: usize, dir: &SpillDir) -> Result<(), DiskError> {
+        // Count the blocks at the front that must stay in memory.
         let mut kept = 0;
         let mut states = 0;
         while kept < self.blocks.len() && states < self.next_in_block + keep {
             states += self.blocks[kept].len();
             kept += 1;
         }
+        // Only the last `never_spilled` blocks are eligible.
         let kept = kept.max(self.blocks.len().saturating_sub(self.never_spilled));
 
         for stored in self.blocks.range_mut(kept..) {

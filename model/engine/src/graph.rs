@@ -95,11 +95,12 @@ pub struct Graph {
     starts: Vec<u16>,
     /// For each expanded state, the index in `kinds_of` and `targets` at which its actions end.
     ends: Vec<u64>,
-    /// How many states had been discovered after each state was expanded.
+    /// For each expanded state, how many states had been discovered after its expansion. State n
+    /// therefore discovered the states from `known[n - 1]` up to, but excluding, `known[n]`.
     known: Vec<u32>,
-    /// The kind of each action.
+    /// The kind of each action. A no-op also has the bit [`STAYS`].
     kinds_of: Vec<u16>,
-    /// Where each action leads.
+    /// The number of the state to which each action leads, or [`OUTSIDE`].
     targets: Vec<u32>,
     /// The states that hit each goal.
     marks: Vec<BitSet>,
@@ -368,6 +369,8 @@ impl Graph {
         space: &S,
         mut each: impl FnMut(u32, &[u32]),
     ) -> Result<(), ReplayError> {
+        // The first level has the distinct initial states. The space has `diverged` from the graph
+        // if it emits fewer of the wanted states than the graph has.
         let mut worker = space.worker();
         let mut level = Rows::default();
         let starts: Vec<usize> = self.starts.iter().map(|n| usize::from(*n)).collect();

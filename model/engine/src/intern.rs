@@ -36,6 +36,7 @@ pub struct Interner<T> {
     /// The hash and the number of each value, in shards that are locked separately.
     numbers: Vec<Mutex<HashTable<(u64, u32)>>>,
     entries: boxcar::Vec<Entry<T>>,
+    /// Whether two unequal values have had the same hash.
     ambiguous: AtomicBool,
 }
 

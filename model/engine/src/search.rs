@@ -191,6 +191,9 @@ impl<'a> Search<'a> {
 
     /// Searches from the last complete level, whose states are in `frontier`. `stopped_by` is the
     /// bound that has already stopped the search, if any.
+    ///
+    /// The store keeps each state's link to its predecessor, level by level. The level that is
+    /// being discovered is *open*, and `close_level` completes it.
     fn run_from(
         &mut self,
         mut frontier: Frontier,
@@ -202,6 +205,7 @@ impl<'a> Search<'a> {
                 return Verdict::Bounded { by, left: frontier.len() };
             }
             if frontier.len() == 0 {
+                // The last level that was closed has no state, and must not count for the depth.
                 self.store.levels.drop_last();
                 return Verdict::Exhausted;
             }
@@ -266,6 +270,7 @@ impl<'a> Search<'a> {
         }
         self.update_peak_memory(queue.bytes() + next.bytes());
 
+        // A level at the limit on depth counts as wholly unexpanded.
         let panicked_state = self.panic.as_ref().and_then(|panic| panic.at);
         let unexpanded = match (stopped_by, panicked_state) {
             (None, _) if expands => 0,
@@ -303,11 +308,13 @@ impl<'a> Search<'a> {
             }
         }
 
+        // Near the limit on states, the number of distinct states must be exact.
         self.store.confirm_near(limits, next, self.workers.pool())?;
         Ok(())
     }
 
-    /// Visits some states, and spills to make room before inserting their successors.
+    /// Visits a batch of up to `max_states` states, in a search that may spill. The successors are
+    /// buffered first, so that room can be made for them before they are inserted.
     fn step_and_spill(
         &mut self,
         queue: &mut Queue,
@@ -315,6 +322,7 @@ impl<'a> Search<'a> {
         max_states: usize,
         config: VisitConfig,
     ) -> Result<(), Stop> {
+        // Load the batch, which may be on disk, and generate its successors.
         let batch_size = match &self.store.spiller {
             Some(spiller) => spiller.step().min(max_states),
             None => max_states,
@@ -324,6 +332,7 @@ impl<'a> Search<'a> {
         let count = slices.iter().map(|slice| slice.range.len()).sum();
         self.workers.generate(&slices, config);
 
+        // Spill until they fit, even if all are new. The batch itself must stay in memory.
         let pending = self.workers.emitted(self.space.bytes());
         self.update_peak_memory(queue.bytes() + next.bytes());
         let mut frontiers = Frontiers { queue, used: count, next };
@@ -334,6 +343,7 @@ impl<'a> Search<'a> {
         let collected = self.collect(inserted, next);
         self.update_peak_memory(queue.bytes() + next.bytes());
 
+        // The size of the next batch follows the memory that this one took.
         if let Some(spiller) = &mut self.store.spiller {
             let buffers_are_too_large = spiller.adapt(pending.buffers + loaded_bytes);
             if buffers_are_too_large {

@@ -82,6 +82,7 @@ pub struct Spiller {
     limit: Option<u64>,
     /// The low thresholds that a test has set.
     tight: Option<SpillThresholds>,
+    /// The most states to visit between two checks of memory, and the current number.
     max_step: usize,
     step: usize,
 }
@@ -98,6 +99,7 @@ pub struct Forecast {
     /// The number of frontier states and predecessor links in memory. It is counted only if a test
     /// sets `SpillThresholds`.
     pub kept: usize,
+    /// The number of candidates, which await the check for duplicates on disk.
     pub unconfirmed: usize,
     /// Memory of the buffers that hold generated successors.
     pub buffers: u64,
@@ -418,13 +420,14 @@ impl Run {
         buffer: &mut Vec<u64>,
         found: &mut impl FnMut(u32),
     ) -> Result<(), DiskError> {
-        let (Some(&(least, _)), Some(&(most, _))) = (wanted.first(), wanted.last()) else {
+        let (Some(&(lowest, _)), Some(&(highest, _))) = (wanted.first(), wanted.last()) else {
             return Ok(());
         };
 
-        // Find the range of blocks that may contain a wanted fingerprint.
-        let end_block = self.index.partition_point(|entry| entry.first <= most);
-        let mut block = self.index.partition_point(|entry| entry.first <= least).saturating_sub(1);
+        // Find the range of blocks that may contain a wanted fingerprint. A fingerprint can only be
+        // in the last block that does not begin above it.
+        let end_block = self.index.partition_point(|entry| entry.first <= highest);
+        let mut block = self.index.partition_point(|entry| entry.first <= lowest).saturating_sub(1);
         // With at least one wanted fingerprint per block, it pays to read several blocks at once.
         let is_dense = wanted.len() >= end_block - block;
 
@@ -442,10 +445,10 @@ impl Run {
             merge_join(in_buffer, buffer, found);
 
             // Skip to the block that may contain the next wanted fingerprint.
-            let Some(&(least, _)) = later.first() else { break };
+            let Some(&(next_wanted, _)) = later.first() else { break };
             block += count;
             let ahead = &self.index[block..end_block];
-            block += ahead.partition_point(|entry| entry.first <= least).saturating_sub(1);
+            block += ahead.partition_point(|entry| entry.first <= next_wanted).saturating_sub(1);
             wanted = later;
         }
         Ok(())

@@ -281,6 +281,8 @@ where
         }
     }
 
+    /// Runs the stateright actor's handler for a message or event, and returns the actor's new
+    /// local state. The messages that it sends are pushed to `effects`.
     fn react(
         &self,
         actor: usize,
@@ -321,6 +323,7 @@ where
             }
         }
 
+        // A handler that changes the state has made the `Cow` owned.
         if let Cow::Owned(state) = state {
             next.state = Arc::new(state);
         }
@@ -464,8 +467,8 @@ where
         if local.crashed {
             each(Choice::Recover(n), ALWAYS);
         } else {
-            let most = u32::try_from(self.model.max_crashes).unwrap_or(u32::MAX);
-            each(Choice::Crash(n), most);
+            let max_crashes = u32::try_from(self.model.max_crashes).unwrap_or(u32::MAX);
+            each(Choice::Crash(n), max_crashes);
         }
         for (key, choices) in (0..).zip(local.random.values()) {
             for random in 0..choices.len() as u16 {

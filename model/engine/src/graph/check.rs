@@ -214,6 +214,7 @@ impl Graph {
         let reverse = ReverseGraph::new(self, allowed);
         let marked = self.marked(goal);
 
+        // Search backwards from the goal. `reaching` counts the states in `seen`.
         let mut seen = BitSet::default();
         let states = 0..self.len() as u32;
         let at_goal = states.clone().filter(|state| marked.contains(*state as usize));
@@ -338,6 +339,7 @@ impl Graph {
             .find(is_violating_terminal)
             .map(|state| region.rank(state));
 
+        // Find the nearest state of any SCC that has a fair, violating cycle.
         let mut cycle_rank = None;
         let components = Components::new(self, &region, |components, states| {
             if acceptance.accepts(components, states) {
@@ -346,6 +348,7 @@ impl Graph {
             }
         });
 
+        // The stem leads to the nearer of the two. A terminal state needs no cycle, and wins a tie.
         let nearest = min_present(terminal_rank, cycle_rank);
         let Some(rank) = nearest else { return self.not_violated(query, &region) };
         let entry = region.states[rank as usize];
@@ -471,7 +474,7 @@ struct Region<'a> {
     graph: &'a Graph,
     /// The region's states, ordered by the length of their shortest path.
     states: Vec<u32>,
-    /// The index of each state in `states`.
+    /// The *rank* of each state, which is its index in `states`, or `NONE` outside the region.
     ranks: Vec<u32>,
     /// The predecessor of each state, or `NONE` if a violating suffix starts at that state.
     parents: Vec<u32>,

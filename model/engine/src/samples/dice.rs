@@ -119,12 +119,12 @@ pub fn model(setup: &Setup) -> ActorModel<Player, Setup> {
         .init_network(Wire::Duplicating.network())
         .max_crashes(setup.asleep)
         .property(Expectation::Always, "no sum beyond the die", |model, state| {
-            let most = model.cfg.throws * model.cfg.sides;
-            state.actor_states.iter().all(|hand| hand.sum <= most)
+            let highest_sum = model.cfg.throws * model.cfg.sides;
+            state.actor_states.iter().all(|hand| hand.sum <= highest_sum)
         })
         .property(Expectation::Always, "not everybody gets the most", |model, state| {
-            let most = model.cfg.throws * model.cfg.sides;
-            state.actor_states.iter().any(|hand| hand.sum < most)
+            let highest_sum = model.cfg.throws * model.cfg.sides;
+            state.actor_states.iter().any(|hand| hand.sum < highest_sum)
         })
         .property(Expectation::Sometimes, "everybody is told", |_, state| {
             state.actor_states.iter().all(|hand| hand.told)

@@ -192,7 +192,8 @@ impl Search<'_> {
         made
     }
 
-    /// Regenerates the rows of the last level.
+    /// Regenerates the rows of the last level. Starting from the initial states, it expands the
+    /// wanted states of each level to get those of the next.
     fn rebuild(
         &mut self,
         saved: &CheckpointReader,
@@ -205,6 +206,7 @@ impl Search<'_> {
             // index that each of them has in the whole level.
             let mut queue = std::mem::take(&mut frontier).into_queue();
             let mut parents = ancestors.indices(level - 1);
+            // `upcoming` is the first wanted state of this level that no job has taken yet.
             let mut next_wanted = wanted_reader(saved, ancestors, level)?;
             let mut upcoming = next_wanted()?;
             while queue.left() > 0 {
@@ -229,6 +231,7 @@ impl Search<'_> {
                     jobs.push(PickJob { slice, indices, wanted });
                 }
 
+                // A state that differs from the checkpoint means that the model has changed.
                 let visited = slices.iter().map(|slice| slice.range.len()).sum();
                 for block in self.pick_all(jobs) {
                     frontier.push(block.map_err(|mismatch| foreign(saved, level, &mismatch))?);

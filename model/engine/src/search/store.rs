@@ -166,8 +166,8 @@ impl Store {
         next: &mut Frontier,
         pool: Option<&ThreadPool>,
     ) -> Result<(), DiskError> {
-        let most = self.unique + self.candidates.len() as u64;
-        if limits.is_near(most) { self.confirm(next, pool) } else { Ok(()) }
+        let unique_at_most = self.unique + self.candidates.len() as u64;
+        if limits.is_near(unique_at_most) { self.confirm(next, pool) } else { Ok(()) }
     }
 
     /// Writes the visited set to disk as a sorted run, and clears it.
@@ -191,8 +191,10 @@ impl Store {
         Ok(())
     }
 
-    /// Spills until the pending states fit, or nothing is left to spill. The cheapest remedies come
-    /// first.
+    /// Spills until the `pending` states, which are about to be inserted, fit in memory, or nothing
+    /// is left to spill. The cheapest remedies come first.
+    ///
+    /// A small visited set is never spilled, because it is not worth a run of its own.
     pub fn make_room(
         &mut self,
         pending: &PendingStates,
@@ -226,6 +228,7 @@ impl Store {
             return Ok(());
         }
 
+        // As the last resort, spill the visited set although it is within its share.
         self.spill_visited(frontiers.next, pool)?;
         if !self.fits(pending, frontiers) {
             // A cleared visited set keeps its capacity, so only a new one frees memory.
@@ -260,6 +263,7 @@ impl Store {
             states: self.visited.len() + pending.states,
             visited,
             grows: visited > self.visited.bytes(),
+            // Only the thresholds of tests limit this number.
             kept: if self.spiller.as_ref().is_some_and(Spiller::has_thresholds) {
                 frontiers.next.states_in_memory() + self.levels.links_in_memory()
             } else {

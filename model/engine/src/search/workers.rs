@@ -142,6 +142,11 @@ impl<'a> WorkerPool<'a> {
 
     /// Runs the phases of a round on all threads. If `config` is `None`, the chunks must already
     /// hold their successors.
+    ///
+    /// The shards are split into at most one *group* per thread. Each thread takes tasks from the
+    /// schedule until none is left. A chunk is generated once, inserted once into each group, and
+    /// compacted once. Inserting only reads the chunk, so several groups can do it at the same
+    /// time.
     fn in_parallel(
         &mut self,
         visited: &VisitedSet,
@@ -161,6 +166,7 @@ impl<'a> WorkerPool<'a> {
         on_each_thread(self.pool.as_ref().expect("several threads"), &|thread| {
             let mut worker = workers[thread].lock().expect("not poisoned");
             let lock_chunk = |chunk: usize| chunks[chunk].write().expect("not poisoned");
+            // These buffers belong to the thread. It lends `spare` to each chunk that it generates.
             let mut scratch = Vec::new();
             let mut spare = SpareBuffers::default();
             schedule.work(thread, |task| match task {

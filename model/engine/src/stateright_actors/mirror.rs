@@ -228,13 +228,18 @@ where
         }
     }
 
-    /// Merges the old and new messages, both sorted by key, and rewrites the queues that differ.
+    /// Updates stateright's network from the messages of the previous state to those of `view`.
+    ///
+    /// Both lists are sorted by key, and are walked side by side. At the first difference, the
+    /// whole queue with that key is rewritten, and both indices move past it. Equal queues stay
+    /// untouched.
     fn set_network<S>(&mut self, view: &RowView<'_, S>)
     where
         S: System<Local = Local<A>, World = H, Message = NetworkEntry<A::Msg>>,
     {
         let old = &self.in_flight[..];
         let new = view.in_flight();
+        // Skip the common prefix.
         let mut old_index = old.iter().zip(new).take_while(|(old, new)| old == new).count();
         let mut new_index = old_index;
 

@@ -14,6 +14,7 @@ pub type Key = Wrapping<u64>;
 pub struct Cache<V> {
     /// The newer entry of a set comes first. Key 0 marks an empty entry.
     sets: Vec<Set<V>>,
+    /// The number of inserts so far. The table doubles when this exceeds the number of sets.
     inserted: usize,
     max: usize,
 }
@@ -62,7 +63,8 @@ impl<V: Copy + Default> Cache<V> {
 
         let index = self.index(key);
         let set = &mut self.sets[index];
-        // The newer entry moves to second place, unless it has this key and is replaced.
+        // The new entry takes the first place, and one old entry is kept in second place. That is
+        // the old first one, unless it has this key and is replaced.
         let kept = usize::from(set.keys[0] == key);
         *set = Set { keys: [key, set.keys[kept]], values: [value, set.values[kept]] };
     }

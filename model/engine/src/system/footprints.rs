@@ -5,6 +5,11 @@
 //! execution. The search caches a step's changes under a hash of its [`Footprint`], and reuses them
 //! in every state that agrees on that part. A [`Summary`] lets a step depend on less than a whole
 //! actor.
+//!
+//! For example, take the delivery of the oldest message of queue `q` to actor 2, which reads
+//! nothing else. Its footprint has `actors: 1 << 2` and `consumes: Some((q, 1))`. The step is then
+//! executed once for each pair of that actor's state and that message, whatever the rest of the
+//! state is.
 
 use super::System;
 

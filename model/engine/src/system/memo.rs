@@ -50,6 +50,10 @@ const MAX_ACTORS: usize = 8;
 const MAX_MESSAGES: usize = 23;
 
 /// Indices of [`Current::parts`].
+///
+/// `OTHERS` is the sum of all actors' `Summary::narrow`, and `WORDS` the hash of the words. From
+/// `ACTORS` on, there is the hash of each actor's whole state, and from `EXPOSED` on that of its
+/// `Summary::exposed`.
 const OTHERS: usize = 0;
 const WORDS: usize = 1;
 const ACTORS: usize = 2;
@@ -514,6 +518,7 @@ impl<S: System> StepMemo<S> {
         // The other two states each load what their previous stage has prefetched.
         self.coming[1].choices = self.shapes.get(self.coming[1].shape).copied();
         if let Some(shape) = self.coming[1].choices {
+            // Prefetch the start of the state's list of choices.
             for n in [0, 2, 4, 6] {
                 self.enabled.get(shape.first as usize + n).inspect(|enabled| prefetch(*enabled));
             }
@@ -664,7 +669,9 @@ impl<S: System> StepMemo<S> {
         current.sum = (world_and_actors + words).0.wrapping_add(queues.sum);
     }
 
-    /// Appends the state's choices to `enabled`.
+    /// Asks the system for the state's choices, appends them to `enabled`, and caches the state's
+    /// [`Shape`]. Each choice gets the bit masks from which its cache key is computed in any state
+    /// of that shape.
     #[inline(never)]
     fn list_choices(&mut self, visit: &Visit<'_, S>) -> Shape {
         // If `enabled` is full, empty it, and forget the shapes that point into it.
@@ -708,6 +715,9 @@ impl<S: System> StepMemo<S> {
                 | u64::from(footprint.others) << OTHERS
                 | u64::from(footprint.words) << WORDS;
 
+            // A step may remove any message of the footprint's `queues`, and those that it
+            // `consumes`. For the former, the key includes their positions. A message that is only
+            // `read` counts without its position.
             let mut removable = messages_in(footprint.queues);
             // A message is the tail of its queue unless the next one is behind it.
             let mut read = messages_in(footprint.tails) & !u64::from(behind >> 1);
@@ -758,6 +768,11 @@ impl<S: System> StepMemo<S> {
     ///
     /// The successor is not built. Its sum is that of the visited state, corrected for the changed
     /// actors and words, the world, the removed messages and the sent messages, in that order.
+    ///
+    /// Message n of the visited state is in the queue `queues[n]`, and has the hash
+    /// `parts[MESSAGES + n]`. Its term in the sum is `parts[PLACED + n]`, which `message_term`
+    /// derives from that hash and the number of messages ahead of it. Bit n of `behind` is set if
+    /// the message is not the first of its queue.
     #[inline]
     fn reuse(&mut self, visit: &Visit<'_, S>, removable: u32, key: Key) -> Option<Target> {
         let delta = self.steps.get(key)?;
@@ -774,6 +789,7 @@ impl<S: System> StepMemo<S> {
             return Some(Target::Outside);
         }
 
+        // If the step changes the world, the next world comes from a cache of its own.
         self.next.world = visit.row[visit.system.actors()];
         if delta.world != 0 {
             let &(world, adds) = self.worlds.get(self.current.wide + Wrapping(delta.world))?;
@@ -823,6 +839,8 @@ impl<S: System> StepMemo<S> {
         for (&number, before) in self.next.delta.sends().iter().zip(&mut self.next.sent_before) {
             let &Known { fingerprint, keys: QueueKey { key: queue, .. }, .. } =
                 self.components.message(visit, number);
+            // Count the messages ahead of this one: those just sent to its queue, and the old ones
+            // that are kept. A sentinel at the end of `queues` stops both loops.
             let mut ahead = if last_queue == queue { last_queue_len } else { 0 };
             while queues[next_old] < queue {
                 next_old += 1;
@@ -949,6 +967,7 @@ impl<S: System> StepMemo<S> {
         let mut delta = Delta::default();
         let mut exposed = Key::default();
 
+        // Record each changed actor. `exposed` collects what these changes mean for the world.
         for n in (0..visit.system.actors()).filter(|n| visit.row[*n] != after.local_number(*n)) {
             if !is_declared(ACTORS + n) {
                 return None;
@@ -991,6 +1010,7 @@ impl<S: System> StepMemo<S> {
         }
         new.try_for_each(|message| delta.push(message.number()))?;
 
+        // Only a step that has called `Step::widen` may change the world.
         let Some(cause) = step.widened else {
             return (before.world_number() == after.world_number()).then_some(delta);
         };

@@ -25,6 +25,13 @@ pub enum Stimulus<'a, S: System> {
     Event(&'a S::Event),
 }
 
+/// In a memoization key, the lowest bits of a stimulus give its type, and the others its number.
+const TYPE_BITS: u32 = 2;
+const MESSAGE: u64 = 0;
+const EVENT: u64 = 1;
+/// An event that is numbered by the system, within one local state of its actor.
+const OWN_EVENT: u64 = 2;
+
 /// A side effect of a reaction. Effects are applied in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<M, E> {
@@ -237,7 +244,8 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
 
     /// Returns an actor's reaction to a message, without changing the state.
     pub fn peek_reaction(&mut self, actor: usize, message: MessageRef<'_, S::Message>) -> Reaction {
-        self.memoized(actor, u64::from(message.number()) << 2, |step, effects| {
+        let typed_id = u64::from(message.number()) << TYPE_BITS | MESSAGE;
+        self.memoized(actor, typed_id, |step, effects| {
             let stimulus = Stimulus::Message(message.message());
             step.system.react(actor, step.state.local(actor), stimulus, effects)
         })
@@ -250,7 +258,8 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
             Some(number) => *number,
             None => *self.memos.events.entry(event.clone()).or_insert(next),
         };
-        let reaction = self.memoized(actor, u64::from(number) << 2 | 1, |step, effects| {
+        let typed_id = u64::from(number) << TYPE_BITS | EVENT;
+        let reaction = self.memoized(actor, typed_id, |step, effects| {
             let stimulus = Stimulus::Event(event);
             step.system.react(actor, step.state.local(actor), stimulus, effects)
         });
@@ -265,7 +274,8 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         own: u32,
         event: impl FnOnce(&S::Local) -> S::Event,
     ) -> Reaction {
-        let reaction = self.memoized(actor, u64::from(own) << 2 | 2, |step, effects| {
+        let typed_id = u64::from(own) << TYPE_BITS | OWN_EVENT;
+        let reaction = self.memoized(actor, typed_id, |step, effects| {
             let event = event(step.state.local(actor));
             let stimulus = Stimulus::Event(&event);
             step.system.react(actor, step.state.local(actor), stimulus, effects)
@@ -281,8 +291,8 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         reaction
     }
 
-    /// Looks up a reaction, or computes it. The two lowest bits of `stimulus` tell a message (0),
-    /// an event (1) and an own event (2) apart, and the rest is its number.
+    /// Looks up a reaction, or computes it. `stimulus` is the number of a message or an event, with
+    /// its type in the lowest [`TYPE_BITS`].
     fn memoized(
         &mut self,
         actor: usize,

@@ -322,6 +322,9 @@ impl CurrentState {
 
     /// Collects the choices that the messages in flight enable. `sum` is the sum of the hashes of
     /// the state's other components.
+    ///
+    /// The same pass adds each message's hash to the sum, and works out for each choice how much
+    /// removing its message takes off the sum. That includes the messages behind it, which move up.
     #[inline]
     fn load_messages(
         &mut self,
@@ -361,10 +364,12 @@ impl CurrentState {
             sum = sum.wrapping_add(info.fingerprint);
             queues |= queue_bit(info.key);
 
-            // Returns the choice for this `Destination::map`, unless its receiver cannot hear.
-            let candidate_for = |map: u32| {
-                let actor = match locals.get(map as usize) {
-                    Some(local) if local.hears => Some(map as usize),
+            // Returns the choice with this receiver, unless the receiver cannot hear. An index past
+            // the last actor stands for a choice without a receiver, such as a loss. The choice's
+            // effect is looked up by the receiver's state and the message.
+            let candidate_for = |receiver: u32| {
+                let actor = match locals.get(receiver as usize) {
+                    Some(local) if local.hears => Some(receiver as usize),
                     Some(_) => return None,
                     None => None,
                 };
@@ -373,6 +378,8 @@ impl CurrentState {
                 let actor = actor.map_or(NO_ACTOR, |actor| actor as u16);
                 Some(Candidate { delta, actor, message_index, removed_sum: info.fingerprint })
             };
+
+            // A message with exactly one choice has its receiver at hand. Any other has a list.
             if info.receiver == NOT_SINGLE {
                 candidates.extend(
                     components.destinations(number).iter().filter_map(|to| candidate_for(to.map)),

@@ -15,6 +15,10 @@ use crate::system::{CanonicalForm, RowView, State, Step, System, each_bit};
 
 impl<S: System> StepMemo<S> {
     /// Replaces a successor with its canonical state.
+    ///
+    /// First the messages that the system considers irrelevant are dropped. Then the cheapest of
+    /// three cases applies: the state is canonical already, a cached renaming covers all of its
+    /// components, or the system canonicalizes the decoded state.
     #[inline(never)]
     pub(super) fn canonicalize(
         &mut self,
@@ -66,6 +70,7 @@ impl<S: System> StepMemo<S> {
         let mut after = before.clone();
         system.canonicalize(&mut Step::new(system, memos, &before, &mut after));
         after.write(&mut self.row);
+        // Remember what became of each component, so that the cache can do this renaming next time.
         if let CanonicalForm::Renamed(renaming) = form {
             self.components.learn_renaming(visit, renaming, [&self.spare, &self.row]);
         }

@@ -23,6 +23,14 @@ const LINE_HEIGHT: usize = 17;
 /// The font size of a frame's sentence.
 const FONT_SIZE: usize = 13;
 
+/// The font size of the trace's title, as in `FRAME_STYLE`.
+const TITLE_FONT_SIZE: usize = 12;
+/// The space between a text and each side of its frame.
+const PADDING: usize = 4;
+/// The baselines of a frame's heading, and of the first line of its sentence.
+const HEADING_Y: usize = MARGIN + 18;
+const SENTENCE_Y: usize = MARGIN + 39;
+
 const FRAME_STYLE: &str = "\
     .frames>rect{fill:var(--klog-page);stroke:var(--klog-edge)}\
     .frames>text{font:13px system-ui,sans-serif;fill:var(--klog-ink)}\
@@ -32,8 +40,10 @@ const FRAME_STYLE: &str = "\
     .frames>.by{font-size:12px;fill:var(--klog-soft)}";
 
 struct Frame {
+    /// What is decisive about the step, such as "lost". It is also the heading's CSS class.
     label: &'static str,
     step: usize,
+    /// The step's sentence, wrapped to the frame's width.
     lines: Vec<String>,
     picture: Picture,
 }
@@ -46,7 +56,8 @@ pub fn frames(trace: &Trace) -> String {
         .into_iter()
         .map(|(step, label)| {
             let picture = Picture::of(&scenes[step], FRAME_WIDTH, Options::default());
-            let lines = wrap(&sentence(trace, &scenes, step), picture.width - 8, FONT_SIZE);
+            let lines =
+                wrap(&sentence(trace, &scenes, step), picture.width - 2 * PADDING, FONT_SIZE);
             Frame { label, step, lines, picture }
         })
         .collect();
@@ -61,13 +72,19 @@ pub fn frames(trace: &Trace) -> String {
             writeln!(body, "<text class=\"{class}\" x=\"{x}\" y=\"{y}\">{}</text>", escape(words));
     };
 
+    // Lay the frames out from left to right. `description` has their words for screen readers.
     let mut pictures = String::new();
     let mut description = String::new();
     let mut x = MARGIN;
     for Frame { label, step, lines, picture } in &frames {
-        add_text(&format!("head {label}"), x + 4, MARGIN + 18, &format!("Step {step}: {label}"));
+        add_text(
+            &format!("head {label}"),
+            x + PADDING,
+            HEADING_Y,
+            &format!("Step {step}: {label}"),
+        );
         for (number, line) in lines.iter().enumerate() {
-            add_text("say", x + 4, MARGIN + 39 + number * LINE_HEIGHT, line);
+            add_text("say", x + PADDING, SENTENCE_Y + number * LINE_HEIGHT, line);
         }
         let shifted = format!("<g class=\"lanes\" transform=\"translate({x} {top})\">");
         let _ = writeln!(pictures, "{shifted}{}</g>", picture.body);
@@ -79,9 +96,9 @@ pub fn frames(trace: &Trace) -> String {
     let tallest = frames.iter().map(|frame| frame.picture.height).max().unwrap_or(0);
     let mut y = top + tallest + 4;
     let title = title(trace);
-    for line in wrap(&title, x - 2 * MARGIN - 8, 12) {
+    for line in wrap(&title, x - 2 * MARGIN - 2 * PADDING, TITLE_FONT_SIZE) {
         y += LINE_HEIGHT;
-        add_text("by", MARGIN + 4, y, &line);
+        add_text("by", MARGIN + PADDING, y, &line);
     }
 
     let width = x;

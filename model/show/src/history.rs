@@ -82,6 +82,7 @@ impl History {
     /// Returns the history after the step that leads from `before` to `after`.
     #[must_use]
     pub fn after(&self, before: &ClusterView, step: &Step, after: &ClusterView) -> Self {
+        // Follow the nodes: which one acts, which are down, and what the controller decides.
         let mut next = self.clone();
         next.last = Some((step.step, node_of(step.action)));
         next.unapplied.advance(step);
@@ -89,6 +90,7 @@ impl History {
         next.down.extend(after.nodes().filter(|node| before.is_up(*node) && !after.is_up(*node)));
         next.follow_controller(before, step, after);
 
+        // Follow the writes. The producer stops waiting for those that no broker holds any more.
         next.appended.advance(before, step, after);
         let written = next.track_new_record(step, after);
         next.producer.advance(step, written);
@@ -238,7 +240,11 @@ impl History {
     /// Returns labelled key steps, most important first. They cover any divergence and the life of
     /// one record: the most severe loss or, if nothing is lost, the last record written. A step may
     /// be listed twice.
+    ///
+    /// The order is: diverged, lost, committed or acknowledged, removed from a log, and written.
     pub fn milestones(&self) -> Vec<(usize, &'static str)> {
+        // The loss of a committed record is the worst, and sorts first because `false` is the
+        // minimum.
         let worst_loss = self.losses().min_by_key(|(_, record)| record.committed.is_none());
         let (loss, record) = match (worst_loss, self.records.last()) {
             (Some((loss, record)), _) => (Some(loss), record),

@@ -106,6 +106,7 @@ pub fn without_copy(cluster: &ClusterView) -> Option<String> {
 fn no_violation(cluster: &ClusterView, incident: Option<Incident>) -> String {
     match incident {
         Some(incident) => format!("✗ {incident}"),
+        // The run has had more failures than the protocol is meant to survive.
         None if cluster.ghost.outside_claim() => {
             "outside the guarantee: these failures may lose a committed record".to_owned()
         }
@@ -181,6 +182,9 @@ fn isr_sets(view: &BrokerView) -> Vec<(&'static str, Vec<Member>)> {
 fn notes(cluster: &ClusterView, node: Node) -> Vec<String> {
     let view = cluster.broker(node);
     let mut notes = Vec::new();
+
+    // A leader shows how its high watermark follows from the LEOs that it has recorded, each of
+    // those that is out of date, and its proposal.
     if let Role::Leader { pending, followers, .. } = &view.role {
         notes.push(hw_formula(view, node, followers));
         for follower in followers {
@@ -211,6 +215,7 @@ fn notes(cluster: &ClusterView, node: Node) -> Vec<String> {
         notes.push("requests its truncation offset before it fetches".into());
     }
 
+    // Every broker shows its leader epoch cache, as `epoch⇒start offset`, and its waiting writes.
     let epochs = view.epochs.iter().map(|start| format!("e{}⇒{}", start.epoch, start.offset));
     notes.push(format!("epochs {}, HW on disk {}", list(epochs), view.hw_checkpoint));
     if !view.waiting.is_empty() {
@@ -316,9 +321,14 @@ mod tests {
         texts.filter_map(|node| node.text().map(str::to_owned)).collect()
     }
 
+    /// Both forms must show each broker's role, records, LEO and high watermark, in order. `any`
+    /// advances the iterators `drawn` and `lines`, so each part is looked for after the previous
+    /// one.
     #[test]
     fn svg_and_text_show_every_record_hw_and_leo() {
-        let (mut count, mut largest) = (0, 0);
+        let mut count = 0;
+        // The size in bytes of the largest SVG of a small state.
+        let mut largest = 0;
         each_scene(|file, scene| {
             let cluster = &scene.view;
             let (svg, plain) = (svg::draw(scene), scene.text());
@@ -335,6 +345,8 @@ mod tests {
                 }
                 let head = format!("b{node}: {role}, {runs}");
                 assert!(lines.any(|line| line == head), "{file}: no lane `{head}` in\n{plain}");
+
+                // A record is a cell with two labels in the SVG, and one line in the text.
                 for (offset, record) in view.log.iter().enumerate() {
                     let Record { epoch, value } = *record;
                     let (cell, line) = if offset < view.log_start.into() {
@@ -354,6 +366,8 @@ mod tests {
                         "{file}: {line} in\n{plain}"
                     );
                 }
+
+                // The LEO follows, and the high watermark unless the broker is down.
                 let leo = format!("LEO {}", view.log.len());
                 assert!(drawn.any(|text| *text == leo), "{file}: {leo} in {labels:?}");
                 let mut ends = leo;
@@ -364,6 +378,8 @@ mod tests {
                 }
                 assert!(lines.any(|line| line.ends_with(&ends)), "{file}: {ends} in\n{plain}");
             }
+
+            // The SVG has a label for each message in flight.
             for message in scene.underway() {
                 assert!(labels.contains(&message.label), "{file}: {} in {labels:?}", message.label);
             }

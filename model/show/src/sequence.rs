@@ -142,7 +142,8 @@ impl Canvas {
         self.arrow("news", from, Point { x: self.x_of(node_of(step.action)), y: middle(row) });
     }
 
-    /// Draws the message that a step delivers and those that it loses, and updates `flights`.
+    /// Draws the message that a step delivers and those that it loses. `flights` has the messages
+    /// that were sent and are not drawn yet, and is updated.
     fn messages<'a>(
         &mut self,
         row: usize,
@@ -153,6 +154,7 @@ impl Canvas {
         let NarratedStep { step, scene, .. } = narrated;
         let now = middle(row);
 
+        // A delivered message is an arrow from the row in which it was sent.
         let arrived = delivered(before, step.action);
         if let Some(index) = flights.iter().position(|flight| Some(flight.envelope) == arrived) {
             let Flight { envelope, since } = flights.remove(index);
@@ -160,6 +162,7 @@ impl Canvas {
             self.arrow("flight", from, Point { x: self.x_of(envelope.to), y: now });
         }
 
+        // Find the messages that are `gone` after this step, without having been delivered.
         flights.extend(step.sent.iter().map(|envelope| Flight { envelope, since: now }));
         let mut remaining: Vec<&Envelope> = scene.in_flight.iter().map(|(_, sent)| sent).collect();
         let mut gone = Vec::new();
@@ -174,7 +177,8 @@ impl Canvas {
             }
         }
 
-        // In any other step, the model drops only messages that their receiver would ignore.
+        // Show only those that a broken connection or a receiver that is down has cost. The model
+        // drops the others merely because their receiver would ignore them.
         let breaks_connections = matches!(
             step.action,
             Action::Crash { .. }
@@ -188,6 +192,8 @@ impl Canvas {
         });
         for (number, Flight { envelope, since }) in lost.enumerate() {
             let from = Point { x: self.x_of(envelope.from), y: since };
+            // A lost message ends in a cross, halfway to its receiver and a quarter row below the
+            // step.
             let end = Point { x: f64::midpoint(from.x, self.x_of(envelope.to)), y: now + 0.25 };
             self.line("dropped", from, end, "");
             self.cross(row, Point { y: 75.0, ..end }, 3);
@@ -372,6 +378,7 @@ pub fn sequence(trace: &Trace) -> String {
         let _ = writeln!(body, "<text {attributes} x=\"{x}\" y=\"{y}\">{}</text>", escape(words));
     };
 
+    // At the top are the title, and below it the name of each lane. All sizes are in pixels.
     let mut top = 8;
     for line in wrap(&title(trace), width - 40, 14) {
         top += LINE_HEIGHT;
@@ -387,6 +394,8 @@ pub fn sequence(trace: &Trace) -> String {
         );
     }
 
+    // Each step has its number and its sentence on the left, centred vertically, and its row of the
+    // diagram on the right. A long sentence makes the row taller.
     let mut drawings = String::new();
     for (narrated, row) in narration.steps.iter().zip(rows) {
         let lines = wrap(&narrated.sentence.to_string(), TEXT_WIDTH - 56, 13);

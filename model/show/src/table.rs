@@ -42,11 +42,14 @@ pub fn table(narration: &Narration, width: usize) -> String {
 }
 
 impl Layout {
+    /// Formats the table in this layout. Returns `None` if that leaves too little room for the
+    /// sentences, unless there is no narrower layout.
     fn table(self, narration: &Narration, width: usize) -> Option<String> {
         let states = self.states(narration);
         let (header, states) = states.split_first().expect("there is a header");
         let state_width = states.iter().chain([header]).map(String::len).max().unwrap_or(0);
 
+        // The sentences get the width that the numbers, the states and a gap of two columns leave.
         let sentence_room = width.saturating_sub(NUMBER_WIDTH + 2 + state_width);
         if sentence_room < MIN_SENTENCE_WIDTH && self != Self::Changes {
             return None;
@@ -59,6 +62,7 @@ impl Layout {
         };
         let sentences: Vec<Vec<String>> = narration.steps.iter().map(wrap).collect();
 
+        // A step's number and state stand on the first line of its sentence.
         let sentence_width = sentences.iter().flatten().map(String::len).max().unwrap_or(0);
         let line = |number: &str, words: &str, state: &str| {
             format!("{number:>4}  {words:sentence_width$}  {state}").trim_end().to_owned() + "\n"

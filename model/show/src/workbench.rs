@@ -202,8 +202,8 @@ impl Player<'_> {
     /// The key steps that fit on the timeline.
     fn labels(&self) -> Vec<TimelineLabel> {
         let mut labels: Vec<TimelineLabel> = Vec::new();
-        let most = if self.is_endless { 0 } else { 3 };
-        for (step, word) in self.history.milestones().into_iter().take(most) {
+        let max_labels = if self.is_endless { 0 } else { 3 };
+        for (step, word) in self.history.milestones().into_iter().take(max_labels) {
             let label = TimelineLabel { percent: 100 * step / self.steps.max(1), word };
             if labels.iter().all(|other| are_apart(*other, label)) {
                 labels.push(label);

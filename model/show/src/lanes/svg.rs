@@ -9,6 +9,10 @@
 //! Each offset is a column, and a record is a *cell* in it. A *wire* is the arrow of a message, and
 //! a *chip* is a small badge such as "ISR". Coordinates are in pixels from the top left, and a
 //! short string as the first argument of a drawing method lists CSS classes of [`STYLE`].
+//!
+//! Three methods do most of the drawing: `text(classes, x, baseline, words)`, `rect(classes, (x,
+//! y), (width, height), corner_radius)`, and `open(classes, key)`, which begins a group that lasts
+//! until `close`. The small numbers in their calls are offsets and paddings in pixels.
 
 use std::cmp::Reverse;
 use std::fmt::Write as _;
@@ -79,6 +83,9 @@ const WIRE_SPACING: usize = 11;
 
 /// The height of the producer's row, with one line of message labels above it.
 const PRODUCER_HEIGHT: usize = 52;
+
+/// The height of the committed records and the offsets' numbers, below the last broker's row.
+const COMMITTED_HEIGHT: usize = 54;
 
 /// The offsets that fit into the usual width.
 const WINDOW: usize = 5;
@@ -254,8 +261,10 @@ impl Canvas<'_> {
     fn cluster(&mut self) -> Heights {
         let view = &self.scene.view;
         let mut y = self.controller();
-        let usual_height =
-            y + view.brokers.len() * (ROW_HEIGHT + MESSAGE_LINE + 14) + 54 + PRODUCER_HEIGHT;
+        let usual_height = y
+            + view.brokers.len() * (ROW_HEIGHT + MESSAGE_LINE + 14)
+            + COMMITTED_HEIGHT
+            + PRODUCER_HEIGHT;
 
         // Place the longest arrows first, on the right, so that they do not cross the labels above.
         let mut underway = self.scene.underway();
@@ -269,9 +278,10 @@ impl Canvas<'_> {
             y += ROW_HEIGHT;
         }
 
+        // The producer's row is at the very bottom, below its messages and the committed records.
         let exchanged = self.producer_messages();
         let below_messages = self.place(exchanged.iter(), y + 46, &mut messages) + 26;
-        let height = below_messages.max(y + 54 + PRODUCER_HEIGHT);
+        let height = below_messages.max(y + COMMITTED_HEIGHT + PRODUCER_HEIGHT);
         self.rows.push(Row { top: height - 26, bottom: height - 2 });
 
         // Later elements cover earlier ones, so the arrows come first and their labels last.
@@ -295,7 +305,7 @@ impl Canvas<'_> {
             y += 8 + ROW_HEIGHT;
         }
         self.logs(y);
-        Heights { actual: y + 54, usual: y + 54 }
+        Heights { actual: y + COMMITTED_HEIGHT, usual: y + COMMITTED_HEIGHT }
     }
 
     /// Draws the brokers' rows, which end at `bottom`, and the committed records below them.
@@ -510,6 +520,7 @@ impl Canvas<'_> {
         let view = cluster.broker(node);
         let y = self.rows[usize::from(node)].top;
 
+        // Highlight the role and the badges, if the step has changed them.
         let standing = |cluster: &ClusterView| (role(cluster.broker(node)), cluster.is_up(node));
         self.highlight_if_changed(standing, (33, y + 3), (FIRST_COLUMN_X - 35, 22));
         self.highlight_if_changed(
@@ -518,6 +529,7 @@ impl Canvas<'_> {
             (76, 17),
         );
 
+        // The first line has the name and the role. The current leader's role is on a dark label.
         self.text("name", 11, y + 19, &format!("b{node}"));
         if cluster.leads_now(node) {
             self.open("leader", &format!("leads{node}"));
@@ -530,6 +542,7 @@ impl Canvas<'_> {
             self.text("fact strong", 38, y + 18, status(cluster, node));
         }
 
+        // The second line has the badges, and the third what a leader believes or has proposed.
         let mut x = 11;
         for chip in chips(cluster, node) {
             let width = text_width(chip, 9) + 8;
@@ -549,6 +562,7 @@ impl Canvas<'_> {
         let leo = view.log.len();
         let hw = hw(view);
 
+        // Highlights come first, because they lie behind what the step has changed.
         for offset in self.offsets.clone() {
             let record_at = |cluster: &ClusterView| cluster.log(node).get(offset).copied();
             self.highlight_if_changed(
@@ -565,11 +579,13 @@ impl Canvas<'_> {
             );
         }
 
+        // Draw the records, with a placeholder for each one below the log start.
         let records = crate::text::shown(view);
         for (offset, record) in records.iter().enumerate().skip(self.offsets.start) {
             self.record(node, offset, *record, y + 7);
         }
 
+        // A *mark* shows a record that is lost or missing here. Marks are drawn last, on top.
         let mut marks = marks(self.scene, node);
         marks.retain(|mark| self.offsets.contains(&mark.offset));
         // An empty cell shows where the next record goes, unless a mark takes its place.

@@ -133,6 +133,7 @@ impl Reaction<'_> {
         Some(text.to_owned())
     }
 
+    /// Says which records the broker truncates, and why if it cuts back to its high watermark.
     fn truncation(&self) -> Option<String> {
         let truncated = truncated(self.change, self.broker);
         if truncated.is_empty() {
@@ -150,7 +151,8 @@ impl Reaction<'_> {
         Some(format!("truncates {}{why}", values(&truncated)))
     }
 
-    /// This is the step in which a follower without leader epochs would truncate.
+    /// A follower enters a new epoch, and keeps a committed record above its high watermark. That
+    /// is worth saying, because a follower without leader epochs would truncate in this step.
     fn no_truncation(&self) -> Option<String> {
         let Role::Follower { leader: Some(_), epoch, .. } = self.new.role else { return None };
         let above_hw = self.old.records().filter(|(offset, _)| *offset >= self.old.hw.into());
@@ -178,6 +180,9 @@ impl Reaction<'_> {
         })
     }
 
+    /// Says which records enter the broker's log. An ordinary write needs no words, because the
+    /// sentence begins with it. `Send` is the write of an idempotent producer, whose values count
+    /// up from 1, so it can be a duplicate or leave a gap.
     fn append(&self) -> Option<String> {
         let added = self.change.added(self.broker);
         let first = *added.first()?;
@@ -193,10 +198,12 @@ impl Reaction<'_> {
                 let is_rejected = self.change.step.answers.iter().any(|reply| reply.error != 0);
                 is_rejected.then(|| "appends it".to_owned())
             }
+            // Records that appear in any other step were truncated, but were still on the disk.
             _ => Some(format!("has the truncated {} on its disk again", values(&added))),
         }
     }
 
+    /// Says what is notable about the high watermark of a follower, or of a broker that restarts.
     fn follower_hw(&self) -> Option<String> {
         let hw = self.new.hw;
         if matches!(self.change.step.action, Action::Restart { .. }) {
@@ -265,6 +272,8 @@ impl Reaction<'_> {
             .then(|| "keeps its followers' old offsets".to_owned())
     }
 
+    /// A leader forgets its proposal within one epoch, although its ISR has not become the proposed
+    /// one. That is worse if the controller has already added a broker on the strength of it.
     fn dropped_proposal(&self) -> Option<String> {
         let Role::Leader { isr, .. } = &self.new.role else { return None };
         let proposed = members(pending(self.old)?);
@@ -281,6 +290,7 @@ impl Reaction<'_> {
         })
     }
 
+    /// A leader makes a new proposal.
     fn proposal(&self) -> Option<String> {
         let Role::Leader { isr, .. } = &self.new.role else { return None };
         let proposed = members(pending(self.new)?);
@@ -298,6 +308,8 @@ impl Reaction<'_> {
         })
     }
 
+    /// Says how a leader's high watermark moves. It *commits* the records that it is the first to
+    /// pass.
     fn leader_hw(&self) -> Option<String> {
         self.new.leads()?;
         if self.new.hw < self.old.hw {
@@ -319,7 +331,9 @@ impl Reaction<'_> {
         Some(format!("commits {}{}", self.name(&committed), self.commit_caveat(last)))
     }
 
-    /// Says what is wrong or risky about a commit, if anything.
+    /// Says what is wrong or risky about a commit, as the end of a clause. Only the first of these
+    /// applies: the leader is mistaken about a follower's log, the ISR is too small, a broker that
+    /// could be elected lacks the record, or the leader has the only copy.
     fn commit_caveat(&self, record: &RecordHistory) -> String {
         let after = self.change.after;
         let image = &after.controller.image;
@@ -347,6 +361,7 @@ impl Reaction<'_> {
         if is_only_copy && after.brokers() > 1 { " alone".to_owned() } else { String::new() }
     }
 
+    /// Lists the broker's responses to producers, grouped by error code. Code 0 is success.
     fn responses(&self) -> Vec<String> {
         let responses = &self.change.step.answers;
         let values_with_error = |error: i16| -> Vec<u8> {

@@ -14,7 +14,8 @@ use super::Change;
 use super::event::Event;
 use crate::text::{brokers, values};
 
-/// Lists the decisions that the event has not mentioned.
+/// Lists the decisions that the event has not mentioned: the replicas that a reassignment drops,
+/// the changes of standing, and the election.
 pub fn decisions(change: &Change<'_>, event: &Event) -> Vec<String> {
     let old = &change.before.controller.image;
     let new = &change.after.controller.image;
@@ -27,7 +28,8 @@ pub fn decisions(change: &Change<'_>, event: &Event) -> Vec<String> {
         clauses.push(format!("{} {verb} dropped", brokers(&dropped)));
     }
 
-    // Beside a new leader, it matters little what becomes of the others.
+    // Collect the changes of standing that are still news. If there is a new leader, all are left
+    // out, because they matter little beside the election.
     let has_new_leader = new.leader.is_some() && new.leader != old.leader;
     let is_mentioned = |broker: &Node| {
         let has_moved = old.isr.contains(broker) != new.isr.contains(broker);
@@ -43,6 +45,8 @@ pub fn decisions(change: &Change<'_>, event: &Event) -> Vec<String> {
         let (_, predicate) = standings.remove(index);
         clauses.insert(0, predicate);
     }
+
+    // If the ELR ends up empty and the ISR has not shrunk, one clause stands for several brokers.
     let is_elr_cleared =
         standings.len() > 1 && new.elr.is_empty() && new.isr.len() >= old.isr.len();
     if is_elr_cleared {

@@ -102,10 +102,13 @@ impl Term {
         match self {
             Self::Value(value) => value.clone(),
             Self::Fact(index) => fact(*index),
-            Self::If(terms) => match terms[0].value(fact) {
-                Value::Bool(true) => terms[1].value(fact),
-                _ => terms[2].value(fact),
-            },
+            Self::If(terms) => {
+                let [condition, then, otherwise] = &**terms;
+                match condition.value(fact) {
+                    Value::Bool(true) => then.value(fact),
+                    _ => otherwise.value(fact),
+                }
+            }
             Self::Compare(operator, terms) => {
                 Value::Bool(operator.holds(&terms[0].value(fact), &terms[1].value(fact)))
             }
@@ -253,6 +256,8 @@ impl Reader<'_> {
         Ok(Typed { at, term, ty: Type::Number })
     }
 
+    /// Parses the tightest kind of term: a number, a name, a call, a conditional, or a term in
+    /// brackets.
     fn atom(&mut self) -> Parsed {
         let (at, token) = self.tokens.peek();
         self.tokens.take(token);
@@ -280,6 +285,7 @@ impl Reader<'_> {
         self.tokens.path_error(PathError { at, message, suggestions: suggestions(word, &names) })
     }
 
+    /// Parses what follows `(`: a term, or a pair of numbers.
     fn parenthesis(&mut self) -> Result<(Term, Type), ParseError> {
         let first = self.or()?;
         let inner = if self.tokens.take(Token::Symbol(",")) {
@@ -321,6 +327,7 @@ impl Reader<'_> {
         Ok((Term::If([condition, yes, no].into()), ty))
     }
 
+    /// Parses the arguments of `min` or `max`. More than two are combined from the left.
     fn call(&mut self, function: Arithmetic) -> Result<Term, ParseError> {
         self.tokens.expect(Token::Symbol("("), "expected `(`")?;
         let mut left = self.or()?;

@@ -259,6 +259,7 @@ impl<'t> Parser<'t> {
     fn comparison(&mut self) -> Result<Expr, ParseError> {
         let (left_at, left) = self.raw_operand()?;
         let (at, token) = self.peek();
+        // Without an operator, the operand must be a boolean, as in `b1.leads`.
         let Some(operator) = token.operator() else {
             return match self.resolve(left_at, &left, &[])? {
                 (operand, Type::Bool) => Ok(Expr::True(operand.into())),
@@ -362,6 +363,9 @@ impl<'t> Parser<'t> {
             RawOperand::Path(segments) => segments,
         };
 
+        // A single word can be an enum variant, a keyword literal or a broker, in that order. If it
+        // is none of those and no field either, but a variant is expected, the error lists the
+        // variants. Everything else is resolved as a path.
         if let [Segment { name: Name::Word(word), .. }] = segments[..] {
             if let Some(word) = spelled(word, words.iter().map(String::as_str)) {
                 return value(Value::Word(word.to_owned().into()), Type::Word(words.to_vec()));

@@ -128,7 +128,7 @@ impl Path {
         Err(first.error(format!("unknown name `{word}`"), suggestions(word, &names)))
     }
 
-    /// Resolves the segments that follow a root.
+    /// Resolves the segments that follow a root, such as `log[0].value` after `b1`.
     fn below(root: Root, segments: &[Segment<'_>]) -> Result<Self, PathError> {
         // A broker's shorthand fields are not in the schema.
         if let Some((first, rest)) = segments.split_first()
@@ -142,6 +142,8 @@ impl Path {
             };
         }
 
+        // Walk down the schema, one segment at a time. The first field may be short for a longer
+        // path, as `isr` is for `image.isr`, so the root resolves that one.
         let mut resolver =
             Resolver { schema: Some(root.schema()), steps: Vec::new(), unset: Value::None };
         for segment in segments {
@@ -301,10 +303,12 @@ impl Resolver {
     fn field(&mut self, word: &str) -> Result<(), (String, Vec<String>)> {
         let Some(schema) = &self.schema else { return Err(unknown(word, &[])) };
         let word = &respelled(word, &schema.fields())[..];
+        // A record is serialized as a pair, so its fields `epoch` and `value` are indices.
         if let Some(index) = schema.pair_field(word) {
             return self.index(index);
         }
 
+        // For an ordinary field, note the default that applies if serde leaves the field out.
         if let Some(next) = schema.field(word) {
             self.unset = match next.ty() {
                 _ if next.is_optional() => Value::None,
@@ -318,6 +322,7 @@ impl Resolver {
             return Ok(());
         }
 
+        // The only other name is the `len` of a list.
         let mut names = schema.fields();
         if matches!(schema.ty(), Type::List(_)) {
             if word == "len" {

@@ -53,10 +53,13 @@ impl Gives {
     }
 }
 
+/// A line may give this error code, for which `rules` exports no constant.
+pub(super) const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+
 /// Kafka's error codes by name.
 pub const ERRORS: &[(&str, i16)] = &[
     ("offset_out_of_range", rules::OFFSET_OUT_OF_RANGE),
-    ("unknown_topic_or_partition", 3),
+    ("unknown_topic_or_partition", UNKNOWN_TOPIC_OR_PARTITION),
     ("not_leader_or_follower", rules::NOT_LEADER_OR_FOLLOWER),
     ("request_timed_out", rules::REQUEST_TIMED_OUT),
     ("not_enough_replicas", rules::NOT_ENOUGH_REPLICAS),
@@ -72,6 +75,8 @@ pub const ERRORS: &[(&str, i16)] = &[
     ("all", -1),
 ];
 
+// The words for the variants of `Session`, `FetchCheck`, `Standing` and `LastResponse`. All but
+// `CHECKS` are indexed by the variant's discriminant.
 const STATES: [&str; 3] = ["active", "fenced", "shutting-down"];
 const CHECKS: [&str; 4] = ["good", "diverging", "out-of-range", "refused"];
 const STANDINGS: [&str; 3] = ["last-leader", "last-known-elr", "outside"];
@@ -172,7 +177,7 @@ pub const FACTS: &[Definition] = &[
     ("was", Optional, "the leader before the change"),
 ];
 
-/// What a rule must declare to read this further fact.
+/// What a rule must declare to the model in order to read this further fact, if anything.
 pub(super) fn knowledge(further_fact: &str) -> Option<Knowledge> {
     match further_fact {
         "id" => Some(Knowledge::Id),
@@ -200,10 +205,14 @@ pub(super) trait Fact {
     }
 }
 
-/// Makes each listed field of a record a fact of the same name.
+/// Implements [`Fact`] for a struct, so that each listed field is a fact of the same name.
+///
+/// For example, `records!(ControllerFacts, fields: [has_leader, isr])` expands to an implementation
+/// in which `names` returns `["has_leader", "isr"]`, `find(_, "isr")` returns
+/// `Some(self.isr.value())`, and `value` is the list of both values.
 macro_rules! records {
-    ($($record:ty: $($field:ident)*;)*) => {
-        $(impl Fact for $record {
+    ($record:ty, fields: [$($field:ident),* $(,)?]) => {
+        impl Fact for $record {
             fn value(&self) -> Value {
                 Value::List(vec![$(self.$field.value()),*])
             }
@@ -218,47 +227,82 @@ macro_rules! records {
                     _ => None,
                 }
             }
-        })*
+        }
     };
 }
 
-records! {
-    BrokerFacts: is_leader has_leader log_start log_end hw checkpoint isr min_isr replicas
-        id quorum_leo isr_quorum_leo majority_leo;
-    ControllerFacts: has_leader isr elr min_isr replicas leo max_leo max_isr_leo voters votes;
+records!(BrokerFacts, fields: [
+    is_leader, has_leader, log_start, log_end, hw, checkpoint, isr, min_isr, replicas, id,
+    quorum_leo, isr_quorum_leo, majority_leo,
+]);
+
+records!(ControllerFacts, fields: [
+    has_leader, isr, elr, min_isr, replicas, leo, max_leo, max_isr_leo, voters, votes,
+]);
+
+impl Fact for bool {
+    fn value(&self) -> Value {
+        Value::Bool(*self)
+    }
 }
 
-/// Makes each listed type a fact, with the given conversion.
-macro_rules! facts {
-    ($($ty:ty: |$argument:ident| $value:expr;)*) => {
-        $(impl Fact for $ty {
-            fn value(&self) -> Value {
-                let $argument = *self;
-                $value
-            }
-        })*
-    };
+impl Fact for u8 {
+    fn value(&self) -> Value {
+        Value::Number((*self).into())
+    }
 }
 
-facts! {
-    bool: |truth| Value::Bool(truth);
-    u8: |number| Value::Number(number.into());
-    i16: |number| Value::Number(number.into());
-    usize: |number| Value::Number(number as i64);
-    Session: |session| Value::Word(STATES[session as usize].into());
-    Standing: |standing| Value::Word(STANDINGS[standing as usize].into());
-    LastResponse: |response| Value::Word(RESPONSES[response as usize].into());
-    Acks: |acks| Value::Number(match acks {
-        Acks::None => 0,
-        Acks::Leader => 1,
-        Acks::All => -1,
-    });
-    FetchCheck: |check| Value::Word(CHECKS[match check {
-        FetchCheck::Good => 0,
-        FetchCheck::Diverging(_) => 1,
-        FetchCheck::OutOfRange => 2,
-        FetchCheck::Refused(_) => 3,
-    }].into());
+impl Fact for i16 {
+    fn value(&self) -> Value {
+        Value::Number((*self).into())
+    }
+}
+
+impl Fact for usize {
+    fn value(&self) -> Value {
+        Value::Number(*self as i64)
+    }
+}
+
+impl Fact for Session {
+    fn value(&self) -> Value {
+        Value::Word(STATES[*self as usize].into())
+    }
+}
+
+impl Fact for Standing {
+    fn value(&self) -> Value {
+        Value::Word(STANDINGS[*self as usize].into())
+    }
+}
+
+impl Fact for LastResponse {
+    fn value(&self) -> Value {
+        Value::Word(RESPONSES[*self as usize].into())
+    }
+}
+
+impl Fact for Acks {
+    fn value(&self) -> Value {
+        Value::Number(match self {
+            Self::None => 0,
+            Self::Leader => 1,
+            Self::All => -1,
+        })
+    }
+}
+
+impl Fact for FetchCheck {
+    fn value(&self) -> Value {
+        let [good, diverging, out_of_range, refused] = CHECKS;
+        let word = match self {
+            Self::Good => good,
+            Self::Diverging(_) => diverging,
+            Self::OutOfRange => out_of_range,
+            Self::Refused(_) => refused,
+        };
+        Value::Word(word.into())
+    }
 }
 
 impl<T: Fact> Fact for Option<T> {

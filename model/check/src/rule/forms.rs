@@ -1,25 +1,22 @@
-//! The one-line form (*line*) of each rule: the variables that it can read (*facts*), its correct
-//! expression, and an example of a different one.
+//! The one-line form of each rule of the model.
 //!
-//! To make a rule writable in one line, add an entry below. The tests compare the entry with the
-//! rule's function.
+//! A *rule* is one decision function, and a *line* is a rule written as an expression, such as
+//! `joins: leo >= hw and eligible`. The variables that a line can read are its *facts*. A rule's
+//! *own* facts come from the arguments of the correct Rust function. Its *further* facts are other
+//! values that are at hand where it is decided. A line can read those too, but the proof cannot.
 //!
-//! ```text
-//! name(arguments; further facts) -> Result, kind of value "what the value means, if not the rule's
-//! result",
-//!     "names of the facts" => the result, from the line's value for those facts;
-//!     "correct expression" "another one";
-//! ```
-//!
-//! The further facts are those after the semicolon in the table of rules. A line can read them too,
-//! but the proof cannot.
+//! To make a rule writable in one line, add a `form!` to `FORMS`, or a `switch!` to `SWITCHES`. The
+//! tests compare the entry with the rule's function.
 
 use std::sync::Arc;
 
 use klog_protocol::rules::{
-    Admission, BrokerFacts, Candidate, ControllerFacts, DivergenceAction, FetchCheck, HwFacts,
-    IsrChange, Join, Knowledge, LastResponse, LeaderLog, NOT_ENOUGH_REPLICAS, OFFSET_OUT_OF_RANGE,
-    ProposalFacts, ProposalStatus, Rules, Standing, isr, leader,
+    Admission, BrokerFacts, Candidate, ControllerFacts, DivergenceAction, FENCED_LEADER_EPOCH,
+    FetchCheck, HwFacts, INELIGIBLE_REPLICA, INVALID_REQUEST, INVALID_UPDATE_VERSION, IsrChange,
+    Join, Knowledge, LastResponse, LeaderLog, NOT_CONTROLLER, NOT_ENOUGH_REPLICAS,
+    NOT_ENOUGH_REPLICAS_AFTER_APPEND, NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE, ProposalFacts,
+    ProposalStatus, REQUEST_TIMED_OUT, Rules, STALE_BROKER_EPOCH, Standing, UNKNOWN_LEADER_EPOCH,
+    isr, leader,
 };
 use klog_show::predicate::Value;
 use klog_terms::action::Node;
@@ -28,7 +25,7 @@ use klog_terms::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Se
 use klog_terms::{Acks, EpochStart, Record};
 
 use super::facts::Gives::{self, Error, Number, Optional, Pair, Truth, Word};
-use super::facts::{Definition, FACTS, Fact, knowledge};
+use super::facts::{Definition, FACTS, Fact, UNKNOWN_TOPIC_OR_PARTITION, knowledge};
 use super::{Decision, Line};
 use crate::names;
 
@@ -42,17 +39,19 @@ const OF_LEADERS: [&str; 3] = ["isr", "min_isr", "replicas"];
 pub struct Form {
     /// The rule's name in [`Rules::table`].
     pub name: &'static str,
-    /// The names of the variables that the expression can read, separated by spaces.
-    pub(super) fact_names: &'static str,
+    /// The names of the variables that the correct rule reads, which are its own facts.
+    pub(super) fact_names: &'static [&'static str],
     /// Returns the names of the further facts.
     further: fn() -> Vec<&'static str>,
+    /// The type of the expression's value.
     pub gives: Gives,
     /// What the expression's value means. Empty if that value is simply the rule's result.
     pub meaning: &'static str,
+    /// The expression that behaves like the correct Rust function.
     pub correct: &'static str,
     /// An expression that behaves differently from the correct one.
     pub example: &'static str,
-    /// Makes the rule evaluate a line.
+    /// Replaces the rule in a set of rules with a function that evaluates this line.
     pub(super) install: fn(&mut Rules, &Arc<Line>),
     /// Whether this rule returns the same result in both rule sets, for the test's current
     /// combination of arguments.
@@ -73,7 +72,7 @@ impl Form {
 
     /// The facts that the correct rule is given, and so is the proof.
     pub fn facts(&self) -> impl Iterator<Item = &'static Definition> {
-        self.fact_names.split_whitespace().map(definition)
+        self.fact_names.iter().copied().map(definition)
     }
 
     /// The other facts that are at hand where the rule is decided.
@@ -82,6 +81,8 @@ impl Form {
 
         let is_of_follower =
             Rules::info(self.name).is_some_and(|rule| rule.function.starts_with("follower"));
+        // Only an election knows the replicas' logs, and a follower does not know the progress of
+        // the others.
         let is_known = move |name: &&str| match knowledge(name) {
             Some(Knowledge::Logs) => self.name == "may_lead",
             Some(Knowledge::Progress) => !is_of_follower,
@@ -96,12 +97,16 @@ fn definition(name: &str) -> &'static Definition {
     FACTS.iter().find(|(defined, ..)| *defined == name).expect("it is in FACTS")
 }
 
-/// Makes the forms of rules that read no facts, from their names and correct values.
-macro_rules! switches {
-    ($($name:ident: $correct:literal,)*) => {
-        &[$(Form {
+/// Makes the form of a *switch*, which is a rule that reads no facts and is either on or off.
+///
+/// `switch!(may_be_empty, correct: false)` expands to a [`Form`] with the name `"may_be_empty"`,
+/// the correct line `"false"` and the example `"true"`. Its `install` evaluates the line once, and
+/// makes `rules.may_be_empty` return that value.
+macro_rules! switch {
+    ($name:ident, correct: $correct:literal) => {
+        Form {
             name: stringify!($name),
-            fact_names: "",
+            fact_names: &[],
             further: Vec::new,
             gives: Truth,
             meaning: "",
@@ -113,405 +118,1022 @@ macro_rules! switches {
             },
             #[cfg(test)]
             agrees: |rules, other, _| (rules.$name)() == (other.$name)(),
-        }),*]
+        }
     };
 }
 
-static SWITCHES: &[Form] = switches! {
-    responds_with_new_hw: true,
-    sends_what_was_read: true,
-    resets_on_re_election: true,
-    reads_whole_image: true,
-    applies_lower_min_isr: true,
-    applies_higher_min_isr: true,
-    restarts_fetcher: true,
-    truncates_before_fetch: false,
-    truncation_is_durable: true,
-    fetches_when_fenced: true,
-    recomputes_hw_on_accept: true,
-    recomputes_hw_on_reject: true,
-    recomputes_hw_on_brokers: true,
-    recomputes_hw_on_tick: true,
-    may_be_empty: false,
-    clears_last_leader: false,
-    min_isr_change_bumps_epoch: true,
-    keeps_adding_replicas: true,
-    removal_bumps_epoch: true,
-    drops_after_flush: true,
-    keeps_elr_without_leader: true,
-    announces_unclean_election: true,
-    lowers_checkpoint: true,
-    crash_is_clean: true,
-    elects_by_logs: true,
-    doubts_emptied_logs: true,
-    replicas_object: true,
-    records_epoch_starts: true,
-    notices_rollback: true,
-    knows_horizon: true,
-};
+static SWITCHES: &[Form] = &[
+    switch!(responds_with_new_hw, correct: true),
+    switch!(sends_what_was_read, correct: true),
+    switch!(resets_on_re_election, correct: true),
+    switch!(reads_whole_image, correct: true),
+    switch!(applies_lower_min_isr, correct: true),
+    switch!(applies_higher_min_isr, correct: true),
+    switch!(restarts_fetcher, correct: true),
+    switch!(truncates_before_fetch, correct: false),
+    switch!(truncation_is_durable, correct: true),
+    switch!(fetches_when_fenced, correct: true),
+    switch!(recomputes_hw_on_accept, correct: true),
+    switch!(recomputes_hw_on_reject, correct: true),
+    switch!(recomputes_hw_on_brokers, correct: true),
+    switch!(recomputes_hw_on_tick, correct: true),
+    switch!(may_be_empty, correct: false),
+    switch!(clears_last_leader, correct: false),
+    switch!(min_isr_change_bumps_epoch, correct: true),
+    switch!(keeps_adding_replicas, correct: true),
+    switch!(removal_bumps_epoch, correct: true),
+    switch!(drops_after_flush, correct: true),
+    switch!(keeps_elr_without_leader, correct: true),
+    switch!(announces_unclean_election, correct: true),
+    switch!(lowers_checkpoint, correct: true),
+    switch!(crash_is_clean, correct: true),
+    switch!(elects_by_logs, correct: true),
+    switch!(doubts_emptied_logs, correct: true),
+    switch!(replicas_object, correct: true),
+    switch!(records_epoch_starts, correct: true),
+    switch!(notices_rollback, correct: true),
+    switch!(knows_horizon, correct: true),
+];
 
-/// Makes a [`Form`] of each entry. The module's documentation shows the syntax.
-macro_rules! forms {
-    (|$line:ident| $($name:ident($($arg:ident: $of:ty),* $(; $($more:ident: $more_of:ty),+)?)
-        -> $result:ty,
-        $gives:ident $(($values:expr))? $($meaning:literal)?,
-        $facts:literal => $body:expr; $correct:literal $example:literal;)*) => {
-        &[$(Form {
+/// The values of one rule's own facts, by name. `form!` defines such a struct for each rule.
+trait NamedFacts {
+    /// Passes the values to `evaluate` in the order of [`Form::facts`], in which a parsed line
+    /// indexes them.
+    fn in_order<T>(self, evaluate: impl FnOnce(&[&dyn Fact]) -> T) -> T;
+}
+
+/// Evaluates a line for the given facts. Each method converts the value to one Rust type, and
+/// panics if a number or a word is not one that the rule can give.
+struct Evaluator<'a>(Decision<'a>);
+
+impl Evaluator<'_> {
+    /// Returns the value without converting it.
+    fn value(&self, facts: impl NamedFacts) -> Value {
+        facts.in_order(|facts| self.0.value(facts))
+    }
+
+    fn truth(&self, facts: impl NamedFacts) -> bool {
+        facts.in_order(|facts| self.0.truth(facts))
+    }
+
+    fn number(&self, facts: impl NamedFacts) -> u8 {
+        facts.in_order(|facts| self.0.number(facts))
+    }
+
+    fn optional(&self, facts: impl NamedFacts) -> Option<u8> {
+        facts.in_order(|facts| self.0.optional(facts))
+    }
+
+    fn pair(&self, facts: impl NamedFacts) -> Option<EpochStart> {
+        facts.in_order(|facts| self.0.pair(facts))
+    }
+
+    /// Returns one of the codes in the form's `gives`, or `None` for success.
+    fn error(&self, facts: impl NamedFacts) -> Option<i16> {
+        facts.in_order(|facts| self.0.error(facts))
+    }
+
+    /// Returns the index of the line's value among the words in the form's `gives`.
+    fn choice(&self, facts: impl NamedFacts) -> usize {
+        facts.in_order(|facts| self.0.choice(facts))
+    }
+}
+
+/// Makes the [`Form`] of one rule from these parts:
+///
+/// * `rule` is the signature of the correct Rust function.
+/// * `further` has the other arguments that the model passes to the rule. They provide the further
+///   facts, such as the fields of `BrokerFacts`.
+/// * `facts` names the rule's own facts. `FACTS` describes each of them.
+/// * `gives`, `meaning`, `correct` and `example` become the fields of those names. Only `meaning`
+///   may be left out.
+/// * `result` computes the rule's result from its arguments. `line` is an [`Evaluator`], and
+///   `Facts` is a struct with one field for each name in `facts`.
+///
+/// For example, this entry:
+///
+/// ```text
+/// form! {
+///     rule: may_register(old: Session) -> bool,
+///     further: [],
+///     facts: [state],
+///     gives: Truth,
+///     correct: "state = fenced",
+///     example: "true",
+///     result: |line| line.truth(Facts { state: old }),
+/// }
+/// ```
+///
+/// expands to:
+///
+/// ```text
+/// struct Facts<T> { state: T }
+/// impl<T: Fact> NamedFacts for Facts<T> { /* passes `&[&self.state]` */ }
+///
+/// Form {
+///     name: "may_register",
+///     fact_names: &["state"],
+///     install: |rules, parsed| {
+///         let parsed = Arc::clone(parsed);
+///         rules.may_register = Arc::new(move |old: Session| -> bool {
+///             let line = Evaluator(Decision { line: &parsed, further: &[] });
+///             line.truth(Facts { state: old })
+///         });
+///     },
+///     agrees: |rules, other, odometer| {
+///         let old: Session = odometer.pick();
+///         rules.may_register(old) == other.may_register(old)
+///     },
+///     // The other fields are as given.
+/// }
+/// ```
+macro_rules! form {
+    (
+        rule: $name:ident($($argument:ident: $argument_type:ty),* $(,)?) -> $result_type:ty,
+        further: [$($further:ident: $further_type:ty),*],
+        facts: [$($fact:ident),* $(,)?],
+        gives: $gives:expr,
+        $(meaning: $meaning:literal,)?
+        correct: $correct:literal,
+        example: $example:literal,
+        result: |$line:ident| $result:expr,
+    ) => {{
+        // Each field has a type parameter of its own name, so that it can hold any `Fact`.
+        #[allow(non_camel_case_types)]
+        struct Facts<$($fact),*> {
+            $($fact: $fact),*
+        }
+
+        #[allow(non_camel_case_types)]
+        impl<$($fact: Fact),*> NamedFacts for Facts<$($fact),*> {
+            fn in_order<T>(self, evaluate: impl FnOnce(&[&dyn Fact]) -> T) -> T {
+                evaluate(&[$(&self.$fact),*])
+            }
+        }
+
+        Form {
             name: stringify!($name),
-            fact_names: $facts,
+            fact_names: &[$(stringify!($fact)),*],
             further: || {
-                let names: &[Vec<&str>] = &[$($(<$more_of>::names(stringify!($more))),+)?];
+                let names: &[Vec<&str>] = &[$(<$further_type>::names(stringify!($further))),*];
                 names.concat()
             },
-            gives: $gives $(($values))?,
+            gives: $gives,
             meaning: concat!($($meaning)?),
             correct: $correct,
             example: $example,
-            install: |rules, line| {
-                let line = Arc::clone(line);
-                rules.$name = Arc::new(move |$($arg: $of,)* $($($more: $more_of),+)?| -> $result {
-                    let further = &[$($((stringify!($more), &$more as &dyn Fact)),+)?];
-                    let $line = Decision { line: &line, further };
-                    $body
-                });
+            install: |rules, parsed| {
+                let parsed = Arc::clone(parsed);
+                rules.$name = Arc::new(
+                    move |$($argument: $argument_type,)* $($further: $further_type),*|
+                        -> $result_type
+                    {
+                        let further = &[$((stringify!($further), &$further as &dyn Fact)),*];
+                        let $line = Evaluator(Decision { line: &parsed, further });
+                        $result
+                    },
+                );
             },
             #[cfg(test)]
             agrees: |rules, other, _odometer| {
-                $(let $arg: $of = _odometer.pick();)*
-                $($(let $more = <$more_of>::default();)+)?
-                rules.$name($(Clone::clone(&$arg),)* $($($more),+)?)
-                    == other.$name($($arg,)* $($($more),+)?)
+                $(let $argument: $argument_type = _odometer.pick();)*
+                $(let $further = <$further_type>::default();)*
+                rules.$name($(Clone::clone(&$argument),)* $($further),*)
+                    == other.$name($($argument,)* $($further),*)
             },
-        }),*]
-    };
+        }
+    }};
 }
 
+const NO_ERROR: i16 = 0;
+
+/// The results of `admits`, in the order of its words.
 const ADMISSIONS: [Admission; 3] = [
     Admission::Append,
     Admission::Refuse(NOT_ENOUGH_REPLICAS),
     Admission::AppendAndRefuse(NOT_ENOUGH_REPLICAS),
 ];
 
+/// The results of `status_after_error`, in the order of its words.
 const STATUSES: [ProposalStatus; 3] =
     [ProposalStatus::Void, ProposalStatus::Unknown, ProposalStatus::Again];
 
-static FORMS: &[Form] = forms! { |line|
+/// The forms of all rules but the [`SWITCHES`]. The documentation of `form!` explains the parts.
+static FORMS: &[Form] = &[
     // The rules for serving producers and consumers.
-    admits(isr: usize, min_isr: u8; at: BrokerFacts) -> Admission,
-        Word(&["append", "refuse", "append-and-refuse"]),
-        "isr min_isr" => ADMISSIONS[line.choice(&[&isr, &min_isr])];
-        "if isr < min_isr then refuse else append" "append";
-    waits(acks: Acks; at: BrokerFacts) -> bool, Truth,
-        "acks" => line.truth(&[&acks]);
-        "acks = all" "false";
-    can_complete(produce: DelayedProduce, leads: Option<u8>, hw: u8; at: BrokerFacts) -> bool,
-        Truth,
-        "offset record_epoch leads hw" =>
-            line.truth(&[&produce.offset, &produce.epoch, &leads, &hw]);
-        "leads = record_epoch and offset < hw" "offset <= hw";
-    completion_error(maximal: usize, min_isr: u8; at: BrokerFacts) -> i16, Error(&[6, 7, 19, 20]),
-        "maximal min_isr" => line.error(&[&maximal, &min_isr]).unwrap_or(0);
-        "if maximal >= min_isr then none else not_enough_replicas_after_append" "none";
-    fails_with_leader_epoch(produce: DelayedProduce; at: BrokerFacts) -> bool, Truth,
-        "offset record_epoch" => line.truth(&[&produce.offset, &produce.epoch]);
-        "true" "false";
-    readable(hw: u8, leo: u8; is_leader: bool) -> u8, Number,
-        "hw leo" => line.number(&[&hw, &leo]);
-        "hw" "leo";
-    reported_end_offset(hw: u8, start: u8; at: BrokerFacts) -> Option<u8>, Optional,
-        "hw epoch_start" => line.optional(&[&hw, &start]);
-        "if hw >= epoch_start then hw else none" "hw";
-    loaded_offset(hw: u8, leo: u8; at: BrokerFacts) -> Option<u8>, Optional,
-        "hw leo" => line.optional(&[&hw, &leo]);
-        "if hw = leo then leo else none" "hw";
-    is_retry(sequence: u8, next: u8; at: BrokerFacts) -> bool, Truth,
-        "sequence next" => line.truth(&[&sequence, &next]);
-        "sequence < next and next <= sequence + 5" "sequence + 1 = next";
-    retry_waits() -> bool, Truth,
-        "" => line.truth(&[]);
-        "true" "false";
-    in_sequence(sequence: u8, next: u8; at: BrokerFacts) -> bool, Truth,
-        "sequence next" => line.truth(&[&sequence, &next]);
-        "sequence = next" "sequence >= next";
-
+    form! {
+        rule: admits(isr: usize, min_isr: u8) -> Admission,
+        further: [at: BrokerFacts],
+        facts: [isr, min_isr],
+        gives: Word(&["append", "refuse", "append-and-refuse"]),
+        correct: "if isr < min_isr then refuse else append",
+        example: "append",
+        result: |line| ADMISSIONS[line.choice(Facts { isr, min_isr })],
+    },
+    form! {
+        rule: waits(acks: Acks) -> bool,
+        further: [at: BrokerFacts],
+        facts: [acks],
+        gives: Truth,
+        correct: "acks = all",
+        example: "false",
+        result: |line| line.truth(Facts { acks }),
+    },
+    form! {
+        rule: can_complete(produce: DelayedProduce, leads: Option<u8>, hw: u8) -> bool,
+        further: [at: BrokerFacts],
+        facts: [offset, record_epoch, leads, hw],
+        gives: Truth,
+        correct: "leads = record_epoch and offset < hw",
+        example: "offset <= hw",
+        result: |line| {
+            line.truth(Facts { offset: produce.offset, record_epoch: produce.epoch, leads, hw })
+        },
+    },
+    form! {
+        rule: completion_error(maximal: usize, min_isr: u8) -> i16,
+        further: [at: BrokerFacts],
+        facts: [maximal, min_isr],
+        gives: Error(&[
+            NOT_LEADER_OR_FOLLOWER,
+            REQUEST_TIMED_OUT,
+            NOT_ENOUGH_REPLICAS,
+            NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+        ]),
+        correct: "if maximal >= min_isr then none else not_enough_replicas_after_append",
+        example: "none",
+        result: |line| line.error(Facts { maximal, min_isr }).unwrap_or(NO_ERROR),
+    },
+    form! {
+        rule: fails_with_leader_epoch(produce: DelayedProduce) -> bool,
+        further: [at: BrokerFacts],
+        facts: [offset, record_epoch],
+        gives: Truth,
+        correct: "true",
+        example: "false",
+        result: |line| line.truth(Facts { offset: produce.offset, record_epoch: produce.epoch }),
+    },
+    form! {
+        rule: readable(hw: u8, leo: u8) -> u8,
+        further: [is_leader: bool],
+        facts: [hw, leo],
+        gives: Number,
+        correct: "hw",
+        example: "leo",
+        result: |line| line.number(Facts { hw, leo }),
+    },
+    form! {
+        rule: reported_end_offset(hw: u8, start: u8) -> Option<u8>,
+        further: [at: BrokerFacts],
+        facts: [hw, epoch_start],
+        gives: Optional,
+        correct: "if hw >= epoch_start then hw else none",
+        example: "hw",
+        result: |line| line.optional(Facts { hw, epoch_start: start }),
+    },
+    form! {
+        rule: loaded_offset(hw: u8, leo: u8) -> Option<u8>,
+        further: [at: BrokerFacts],
+        facts: [hw, leo],
+        gives: Optional,
+        correct: "if hw = leo then leo else none",
+        example: "hw",
+        result: |line| line.optional(Facts { hw, leo }),
+    },
+    form! {
+        rule: is_retry(sequence: u8, next: u8) -> bool,
+        further: [at: BrokerFacts],
+        facts: [sequence, next],
+        gives: Truth,
+        correct: "sequence < next and next <= sequence + 5",
+        example: "sequence + 1 = next",
+        result: |line| line.truth(Facts { sequence, next }),
+    },
+    form! {
+        rule: retry_waits() -> bool,
+        further: [],
+        facts: [],
+        gives: Truth,
+        correct: "true",
+        example: "false",
+        result: |line| line.truth(Facts {}),
+    },
+    form! {
+        rule: in_sequence(sequence: u8, next: u8) -> bool,
+        further: [at: BrokerFacts],
+        facts: [sequence, next],
+        gives: Truth,
+        correct: "sequence = next",
+        example: "sequence >= next",
+        result: |line| line.truth(Facts { sequence, next }),
+    },
     // The rules by which a leader handles a fetch.
-    fence(asked: u8, mine: Option<u8>) -> Option<i16>, Error(&[1, 3, 6, 74, 75]),
-        "asked epoch" => line.error(&[&asked, &mine]);
-        "if asked = epoch then none else if asked < epoch then fenced_leader_epoch else \
-         unknown_leader_epoch" "none";
-    diverging(log: LeaderLog<'_>, offset: u8, last: u8; at: BrokerFacts)
-        -> Result<Option<EpochStart>, i16>,
-        Truth "whether the logs diverge; if so without an end_epoch, the fetch is out of range",
-        "offset last_epoch end_epoch end_offset leader_leo" => {
+    form! {
+        rule: fence(asked: u8, mine: Option<u8>) -> Option<i16>,
+        further: [],
+        facts: [asked, epoch],
+        gives: Error(&[
+            OFFSET_OUT_OF_RANGE,
+            UNKNOWN_TOPIC_OR_PARTITION,
+            NOT_LEADER_OR_FOLLOWER,
+            FENCED_LEADER_EPOCH,
+            UNKNOWN_LEADER_EPOCH,
+        ]),
+        correct: "if asked = epoch then none else if asked < epoch then fenced_leader_epoch else \
+            unknown_leader_epoch",
+        example: "none",
+        result: |line| line.error(Facts { asked, epoch: mine }),
+    },
+    form! {
+        rule: diverging(
+            log: LeaderLog<'_>,
+            offset: u8,
+            last: u8,
+        ) -> Result<Option<EpochStart>, i16>,
+        further: [at: BrokerFacts],
+        facts: [offset, last_epoch, end_epoch, end_offset, leader_leo],
+        gives: Truth,
+        meaning: "whether the logs diverge; if so without an end_epoch, the fetch is out of range",
+        correct: "end_epoch = none or end_epoch < last_epoch or end_offset < offset",
+        example: "leader_leo < offset",
+        result: |line| {
             let end = (log.epoch_end)(log.cache, log.leo, last);
             let (end_epoch, end_offset) = end.map(|end| (end.epoch, end.offset)).unzip();
-            if !line.truth(&[&offset, &last, &end_epoch, &end_offset, &log.leo]) {
+            let leader_leo = log.leo;
+            let facts = Facts { offset, last_epoch: last, end_epoch, end_offset, leader_leo };
+
+            if !line.truth(facts) {
                 Ok(None)
             } else if end.is_some() {
                 Ok(end)
             } else {
                 Err(OFFSET_OUT_OF_RANGE)
             }
-        };
-        "end_epoch = none or end_epoch < last_epoch or end_offset < offset" "leader_leo < offset";
-    epoch_end(cache: &[EpochStart], leo: u8, asked: u8) -> Option<EpochStart>, Pair,
-        "asked leo latest floor next_start" => {
+        },
+    },
+    form! {
+        rule: epoch_end(cache: &[EpochStart], leo: u8, asked: u8) -> Option<EpochStart>,
+        further: [],
+        facts: [asked, leo, latest, floor, next_start],
+        gives: Pair,
+        correct: "if asked = latest then (asked, leo) else if asked < latest then (if floor = \
+            none then asked else floor, next_start) else none",
+        example: "if asked = latest then (asked, leo) else if asked < latest then (asked, \
+            next_start) else none",
+        result: |line| {
             let epochs = cache.iter().map(|entry| entry.epoch);
             let floor = epochs.clone().take_while(|epoch| *epoch <= asked).last();
             let next = cache.iter().find(|entry| entry.epoch > asked).map(|entry| entry.offset);
-            line.pair(&[&asked, &leo, &epochs.max(), &floor, &next])
-        };
-        "if asked = latest then (asked, leo) else if asked < latest then \
-         (if floor = none then asked else floor, next_start) else none"
-        "if asked = latest then (asked, leo) else if asked < latest then (asked, next_start) \
-         else none";
-    is_stale_broker_epoch(fetched: u8, known: u8; at: BrokerFacts) -> bool, Truth,
-        "broker_epoch registered" => line.truth(&[&fetched, &known]);
-        "broker_epoch < registered" "false";
-    checks_broker_epoch(state: Session; at: BrokerFacts) -> bool, Truth,
-        "state" => line.truth(&[&state]);
-        "true" "state != fenced";
-    counts_as_progress(checked: FetchCheck; at: BrokerFacts) -> bool, Truth,
-        "checked" => line.truth(&[&checked]);
-        "checked = good" "checked in {good, diverging}";
-    after_failed_fetch(known: Option<u8>; at: BrokerFacts) -> Option<u8>, Optional,
-        "before" => line.optional(&[&known]);
-        "before" "none";
-    shows_caught_up(offset: u8, leo: u8, previous: Option<u8>; at: BrokerFacts) -> bool, Truth,
-        "offset leader_leo previous" => line.truth(&[&offset, &leo, &previous]);
-        "offset >= leader_leo or offset >= previous" "offset >= leader_leo";
-    may_delete(to: u8, hw: u8; at: BrokerFacts) -> bool, Truth,
-        "to hw" => line.truth(&[&to, &hw]);
-        "to <= hw" "true";
-
+            line.pair(Facts { asked, leo, latest: epochs.max(), floor, next_start: next })
+        },
+    },
+    form! {
+        rule: is_stale_broker_epoch(fetched: u8, known: u8) -> bool,
+        further: [at: BrokerFacts],
+        facts: [broker_epoch, registered],
+        gives: Truth,
+        correct: "broker_epoch < registered",
+        example: "false",
+        result: |line| line.truth(Facts { broker_epoch: fetched, registered: known }),
+    },
+    form! {
+        rule: checks_broker_epoch(state: Session) -> bool,
+        further: [at: BrokerFacts],
+        facts: [state],
+        gives: Truth,
+        correct: "true",
+        example: "state != fenced",
+        result: |line| line.truth(Facts { state }),
+    },
+    form! {
+        rule: counts_as_progress(checked: FetchCheck) -> bool,
+        further: [at: BrokerFacts],
+        facts: [checked],
+        gives: Truth,
+        correct: "checked = good",
+        example: "checked in {good, diverging}",
+        result: |line| line.truth(Facts { checked }),
+    },
+    form! {
+        rule: after_failed_fetch(known: Option<u8>) -> Option<u8>,
+        further: [at: BrokerFacts],
+        facts: [before],
+        gives: Optional,
+        correct: "before",
+        example: "none",
+        result: |line| line.optional(Facts { before: known }),
+    },
+    form! {
+        rule: shows_caught_up(offset: u8, leo: u8, previous: Option<u8>) -> bool,
+        further: [at: BrokerFacts],
+        facts: [offset, leader_leo, previous],
+        gives: Truth,
+        correct: "offset >= leader_leo or offset >= previous",
+        example: "offset >= leader_leo",
+        result: |line| line.truth(Facts { offset, leader_leo: leo, previous }),
+    },
+    form! {
+        rule: may_delete(to: u8, hw: u8) -> bool,
+        further: [at: BrokerFacts],
+        facts: [to, hw],
+        gives: Truth,
+        correct: "to <= hw",
+        example: "true",
+        result: |line| line.truth(Facts { to, hw }),
+    },
     // The rules for starting a leader epoch.
-    begin_epoch(cache: Vec<EpochStart>, epoch: u8, leo: u8; at: BrokerFacts) -> Vec<EpochStart>,
-        Truth "whether the new epoch is cached before its first record",
-        "epoch leo" => {
-            let is_cached = line.truth(&[&epoch, &leo]);
+    form! {
+        rule: begin_epoch(cache: Vec<EpochStart>, epoch: u8, leo: u8) -> Vec<EpochStart>,
+        further: [at: BrokerFacts],
+        facts: [epoch, leo],
+        gives: Truth,
+        meaning: "whether the new epoch is cached before its first record",
+        correct: "true",
+        example: "false",
+        result: |line| {
+            let is_cached = line.truth(Facts { epoch, leo });
             if is_cached { leader::begin_epoch(cache, epoch, leo) } else { cache }
-        };
-        "true" "false";
-    progress_at_start(follower: FollowerState, in_isr: bool; skipped_epochs: u8, at: BrokerFacts)
-        -> FollowerState,
-        Truth "whether the progress is kept",
-        "before in_isr" => {
-            let is_kept = line.truth(&[&follower.leo, &in_isr]);
+        },
+    },
+    form! {
+        rule: progress_at_start(follower: FollowerState, in_isr: bool) -> FollowerState,
+        further: [skipped_epochs: u8, at: BrokerFacts],
+        facts: [before, in_isr],
+        gives: Truth,
+        meaning: "whether the progress is kept",
+        correct: "false",
+        example: "in_isr",
+        result: |line| {
+            let is_kept = line.truth(Facts { before: follower.leo, in_isr });
             if is_kept { follower } else { leader::progress_at_start(follower, in_isr) }
-        };
-        "false" "in_isr";
-    hw_at_start(hw: u8, leo: u8; at: BrokerFacts) -> u8, Number,
-        "hw leo" => line.number(&[&hw, &leo]);
-        "hw" "leo";
-    overwrites_isr(image: u8, mine: u8; at: BrokerFacts) -> bool, Truth,
-        "image mine" => line.truth(&[&image, &mine]);
-        "image > mine" "image >= mine";
-
+        },
+    },
+    form! {
+        rule: hw_at_start(hw: u8, leo: u8) -> u8,
+        further: [at: BrokerFacts],
+        facts: [hw, leo],
+        gives: Number,
+        correct: "hw",
+        example: "leo",
+        result: |line| line.number(Facts { hw, leo }),
+    },
+    form! {
+        rule: overwrites_isr(image: u8, mine: u8) -> bool,
+        further: [at: BrokerFacts],
+        facts: [image, mine],
+        gives: Truth,
+        correct: "image > mine",
+        example: "image >= mine",
+        result: |line| line.truth(Facts { image, mine }),
+    },
     // The rules of a follower.
-    hw_at_restart(checkpoint: u8, leo: u8; at: BrokerFacts) -> u8, Number,
-        "checkpoint leo" => line.number(&[&checkpoint, &leo]);
-        "min(checkpoint, leo)" "checkpoint";
-    truncation_on_following(leo: u8, hw: u8; at: BrokerFacts) -> u8, Number,
-        "leo hw" => line.number(&[&leo, &hw]);
-        "leo" "min(leo, hw)";
-    truncation_without_leader(leo: u8, hw: u8; at: BrokerFacts) -> u8, Number,
-        "leo hw" => line.number(&[&leo, &hw]);
-        "leo" "min(leo, hw)";
-    last_epoch(cache: &[EpochStart], after: LastResponse; at: BrokerFacts) -> Option<u8>, Optional,
-        "latest after" => line.optional(&[&cache.last().map(|entry| entry.epoch), &after]);
-        "latest" "if after = empty then none else latest";
-    response_is_current(of: EpochStart, mine: EpochStart) -> bool, Truth,
-        "asked offset epoch leo" => line.truth(&[&of.epoch, &of.offset, &mine.epoch, &mine.offset]);
-        "asked = epoch and offset = leo" "offset = leo";
-    diverging_is_current(of: EpochStart, mine: EpochStart) -> bool, Truth,
-        "asked offset epoch leo" => line.truth(&[&of.epoch, &of.offset, &mine.epoch, &mine.offset]);
-        "asked = epoch and offset = leo" "offset = leo";
-    on_diverging(hw: u8, answered: u8, leo: u8; at: BrokerFacts) -> DivergenceAction,
-        Optional "the high watermark to set before truncating; none truncates at once",
-        "hw answered leo" => line.optional(&[&hw, &answered, &leo])
-            .map_or(DivergenceAction::CutAtOnce, DivergenceAction::CutLater);
-        "none" "max(hw, min(answered, leo))";
-    truncation_on_diverging(cache: &[EpochStart], leo: u8, end: EpochStart; at: BrokerFacts) -> u8,
-        Number,
-        "leo end_epoch end_offset own_epoch own_end" => {
+    form! {
+        rule: hw_at_restart(checkpoint: u8, leo: u8) -> u8,
+        further: [at: BrokerFacts],
+        facts: [checkpoint, leo],
+        gives: Number,
+        correct: "min(checkpoint, leo)",
+        example: "checkpoint",
+        result: |line| line.number(Facts { checkpoint, leo }),
+    },
+    form! {
+        rule: truncation_on_following(leo: u8, hw: u8) -> u8,
+        further: [at: BrokerFacts],
+        facts: [leo, hw],
+        gives: Number,
+        correct: "leo",
+        example: "min(leo, hw)",
+        result: |line| line.number(Facts { leo, hw }),
+    },
+    form! {
+        rule: truncation_without_leader(leo: u8, hw: u8) -> u8,
+        further: [at: BrokerFacts],
+        facts: [leo, hw],
+        gives: Number,
+        correct: "leo",
+        example: "min(leo, hw)",
+        result: |line| line.number(Facts { leo, hw }),
+    },
+    form! {
+        rule: last_epoch(cache: &[EpochStart], after: LastResponse) -> Option<u8>,
+        further: [at: BrokerFacts],
+        facts: [latest, after],
+        gives: Optional,
+        correct: "latest",
+        example: "if after = empty then none else latest",
+        result: |line| {
+            line.optional(Facts { latest: cache.last().map(|entry| entry.epoch), after })
+        },
+    },
+    form! {
+        rule: response_is_current(request: EpochStart, mine: EpochStart) -> bool,
+        further: [],
+        facts: [asked, offset, epoch, leo],
+        gives: Truth,
+        correct: "asked = epoch and offset = leo",
+        example: "offset = leo",
+        result: |line| {
+            line.truth(Facts {
+                asked: request.epoch,
+                offset: request.offset,
+                epoch: mine.epoch,
+                leo: mine.offset,
+            })
+        },
+    },
+    form! {
+        rule: diverging_is_current(request: EpochStart, mine: EpochStart) -> bool,
+        further: [],
+        facts: [asked, offset, epoch, leo],
+        gives: Truth,
+        correct: "asked = epoch and offset = leo",
+        example: "offset = leo",
+        result: |line| {
+            line.truth(Facts {
+                asked: request.epoch,
+                offset: request.offset,
+                epoch: mine.epoch,
+                leo: mine.offset,
+            })
+        },
+    },
+    form! {
+        rule: on_diverging(hw: u8, answered: u8, leo: u8) -> DivergenceAction,
+        further: [at: BrokerFacts],
+        facts: [hw, answered, leo],
+        gives: Optional,
+        meaning: "the high watermark to set before truncating; none truncates at once",
+        correct: "none",
+        example: "max(hw, min(answered, leo))",
+        result: |line| {
+            line.optional(Facts { hw, answered, leo })
+                .map_or(DivergenceAction::CutAtOnce, DivergenceAction::CutLater)
+        },
+    },
+    form! {
+        rule: truncation_on_diverging(cache: &[EpochStart], leo: u8, end: EpochStart) -> u8,
+        further: [at: BrokerFacts],
+        facts: [leo, end_epoch, end_offset, own_epoch, own_end],
+        gives: Number,
+        correct: "min(leo, if own_epoch = none then end_offset else if own_epoch = end_epoch \
+            then min(own_end, end_offset) else own_end)",
+        example: "min(leo, end_offset)",
+        result: |line| {
             let own = leader::epoch_end(cache, leo, end.epoch);
             let (epoch, offset) = own.map(|own| (own.epoch, own.offset)).unzip();
-            line.number(&[&leo, &end.epoch, &end.offset, &epoch, &offset])
-        };
-        "min(leo, if own_epoch = none then end_offset else if own_epoch = end_epoch then \
-         min(own_end, end_offset) else own_end)" "min(leo, end_offset)";
-    flushed(upto: u8, uncut: u8; at: BrokerFacts) -> u8, Number,
-        "upto uncut" => line.number(&[&upto, &uncut]);
-        "uncut" "upto";
-    truncate_cache(cache: Vec<EpochStart>, to: u8, leo: u8; at: BrokerFacts) -> Vec<EpochStart>,
-        Truth "whether a cache entry is kept",
-        "epoch_start to leo" => retain(cache, &|entry| line.truth(&[&entry.offset, &to, &leo]));
-        "epoch_start < to" "epoch_start < to or to >= leo";
-    records_to_append(records: &[Record], epoch: u8; at: BrokerFacts) -> usize,
-        Truth "whether a record is appended, if all before it are",
-        "record_epoch epoch" =>
-            records.iter().take_while(|record| line.truth(&[&record.epoch, &epoch])).count();
-        "record_epoch <= epoch" "true";
-    follower_hw(hw: u8, answered: u8, leo: u8; at: BrokerFacts) -> u8, Number,
-        "hw answered leo" => line.number(&[&hw, &answered, &leo]);
-        "max(hw, min(answered, leo))" "min(answered, leo)";
-    full_truncation_offset(leo: u8, start: u8; at: BrokerFacts) -> Option<u8>, Optional,
-        "leo leader_start" => line.optional(&[&leo, &start]);
-        "if leo < leader_start then leader_start else none" "none";
-
+            line.number(Facts {
+                leo,
+                end_epoch: end.epoch,
+                end_offset: end.offset,
+                own_epoch: epoch,
+                own_end: offset,
+            })
+        },
+    },
+    form! {
+        rule: flushed(upto: u8, uncut: u8) -> u8,
+        further: [at: BrokerFacts],
+        facts: [upto, uncut],
+        gives: Number,
+        correct: "uncut",
+        example: "upto",
+        result: |line| line.number(Facts { upto, uncut }),
+    },
+    form! {
+        rule: truncate_cache(cache: Vec<EpochStart>, to: u8, leo: u8) -> Vec<EpochStart>,
+        further: [at: BrokerFacts],
+        facts: [epoch_start, to, leo],
+        gives: Truth,
+        meaning: "whether a cache entry is kept",
+        correct: "epoch_start < to",
+        example: "epoch_start < to or to >= leo",
+        result: |line| {
+            retain(cache, &|entry| line.truth(Facts { epoch_start: entry.offset, to, leo }))
+        },
+    },
+    form! {
+        rule: records_to_append(records: &[Record], epoch: u8) -> usize,
+        further: [at: BrokerFacts],
+        facts: [record_epoch, epoch],
+        gives: Truth,
+        meaning: "whether a record is appended, if all before it are",
+        correct: "record_epoch <= epoch",
+        example: "true",
+        result: |line| {
+            records
+                .iter()
+                .take_while(|record| line.truth(Facts { record_epoch: record.epoch, epoch }))
+                .count()
+        },
+    },
+    form! {
+        rule: follower_hw(hw: u8, answered: u8, leo: u8) -> u8,
+        further: [at: BrokerFacts],
+        facts: [hw, answered, leo],
+        gives: Number,
+        correct: "max(hw, min(answered, leo))",
+        example: "min(answered, leo)",
+        result: |line| line.number(Facts { hw, answered, leo }),
+    },
+    form! {
+        rule: full_truncation_offset(leo: u8, start: u8) -> Option<u8>,
+        further: [at: BrokerFacts],
+        facts: [leo, leader_start],
+        gives: Optional,
+        correct: "if leo < leader_start then leader_start else none",
+        example: "none",
+        result: |line| line.optional(Facts { leo, leader_start: start }),
+    },
     // The rules for the ISR and the high watermark.
-    caught_up(leo: Option<u8>, leader: u8, heard: Option<FetchRecency>; at: BrokerFacts) -> bool,
-        Truth,
-        "leo leader_leo recent" =>
-            line.truth(&[&leo, &leader, &heard.is_some_and(|fetch| fetch.caught_up)]);
-        "leo = leader_leo or recent" "leo + 1 >= leader_leo";
-    recent_after_setback(was: bool; at: BrokerFacts) -> bool, Truth,
-        "recent" => line.truth(&[&was]);
-        "false" "recent";
-    leo_for_expansion(before: Option<u8>, now: Option<u8>, same: bool; at: BrokerFacts)
-        -> Option<u8>, Optional,
-        "before offset is_same_life" => line.optional(&[&before, &now, &same]);
-        "offset" "if is_same_life then offset else before";
-    joins(join: Join; at: BrokerFacts) -> bool, Truth,
-        "leo hw epoch_start caught_up eligible state broker_epoch registered" => {
+    form! {
+        rule: caught_up(leo: Option<u8>, leader: u8, heard: Option<FetchRecency>) -> bool,
+        further: [at: BrokerFacts],
+        facts: [leo, leader_leo, recent],
+        gives: Truth,
+        correct: "leo = leader_leo or recent",
+        example: "leo + 1 >= leader_leo",
+        result: |line| {
+            line.truth(Facts {
+                leo,
+                leader_leo: leader,
+                recent: heard.is_some_and(|fetch| fetch.caught_up),
+            })
+        },
+    },
+    form! {
+        rule: recent_after_setback(was: bool) -> bool,
+        further: [at: BrokerFacts],
+        facts: [recent],
+        gives: Truth,
+        correct: "false",
+        example: "recent",
+        result: |line| line.truth(Facts { recent: was }),
+    },
+    form! {
+        rule: leo_for_expansion(before: Option<u8>, now: Option<u8>, same: bool) -> Option<u8>,
+        further: [at: BrokerFacts],
+        facts: [before, offset, is_same_life],
+        gives: Optional,
+        correct: "offset",
+        example: "if is_same_life then offset else before",
+        result: |line| line.optional(Facts { before, offset: now, is_same_life: same }),
+    },
+    form! {
+        rule: joins(join: Join) -> bool,
+        further: [at: BrokerFacts],
+        facts: [leo, hw, epoch_start, caught_up, eligible, state, broker_epoch, registered],
+        gives: Truth,
+        correct: "leo >= hw and leo >= epoch_start and eligible",
+        example: "leo >= hw and eligible",
+        result: |line| {
             let Join { follower, known, hw, epoch_start } = join;
             let caught_up = follower.heard.is_some_and(|fetch| fetch.caught_up);
             let eligible = follower.is_eligible(known);
-            line.truth(&[
-                &follower.leo, &hw, &epoch_start, &caught_up, &eligible, &known.state,
-                &follower.broker_epoch, &known.epoch,
-            ])
-        };
-        "leo >= hw and leo >= epoch_start and eligible" "leo >= hw and eligible";
-    drops_uncomparable_log(; at: BrokerFacts) -> bool, Truth,
-        "" => line.truth(&[]);
-        "true" "false";
-    reached_log_start(follower: u8, leader: u8; at: BrokerFacts) -> bool, Truth,
-        "follower_start leader_start" => line.truth(&[&follower, &leader]);
-        "follower_start >= leader_start" "true";
-    may_propose(is_open: bool, is_under_way: bool; target: usize, at: BrokerFacts) -> bool, Truth,
-        "is_open is_under_way" => line.truth(&[&is_open, &is_under_way]);
-        "not is_open and not is_under_way" "not is_under_way";
-    releases_request(; error: Option<i16>, is_open: bool, at: BrokerFacts) -> bool, Truth,
-        "" => line.truth(&[]);
-        "true" "error = 0";
-    retried_members(made: Vec<Member>, now: Vec<Member>; at: BrokerFacts) -> Vec<Member>,
-        Word(&["made", "now"]),
-        "" => if line.choice(&[]) == 0 { made } else { now };
-        "made" "now";
-    response_matches_proposal(answered: (u8, u8), own: (u8, u8); at: BrokerFacts) -> bool, Truth,
-        "asked made epoch mine" => {
+            line.truth(Facts {
+                leo: follower.leo,
+                hw,
+                epoch_start,
+                caught_up,
+                eligible,
+                state: known.state,
+                broker_epoch: follower.broker_epoch,
+                registered: known.epoch,
+            })
+        },
+    },
+    form! {
+        rule: drops_uncomparable_log() -> bool,
+        further: [at: BrokerFacts],
+        facts: [],
+        gives: Truth,
+        correct: "true",
+        example: "false",
+        result: |line| line.truth(Facts {}),
+    },
+    form! {
+        rule: reached_log_start(follower: u8, leader: u8) -> bool,
+        further: [at: BrokerFacts],
+        facts: [follower_start, leader_start],
+        gives: Truth,
+        correct: "follower_start >= leader_start",
+        example: "true",
+        result: |line| line.truth(Facts { follower_start: follower, leader_start: leader }),
+    },
+    form! {
+        rule: may_propose(is_open: bool, is_under_way: bool) -> bool,
+        further: [target: usize, at: BrokerFacts],
+        facts: [is_open, is_under_way],
+        gives: Truth,
+        correct: "not is_open and not is_under_way",
+        example: "not is_under_way",
+        result: |line| line.truth(Facts { is_open, is_under_way }),
+    },
+    form! {
+        rule: releases_request() -> bool,
+        further: [error: Option<i16>, is_open: bool, at: BrokerFacts],
+        facts: [],
+        gives: Truth,
+        correct: "true",
+        example: "error = 0",
+        result: |line| line.truth(Facts {}),
+    },
+    form! {
+        rule: retried_members(made: Vec<Member>, now: Vec<Member>) -> Vec<Member>,
+        further: [at: BrokerFacts],
+        facts: [],
+        gives: Word(&["made", "now"]),
+        correct: "made",
+        example: "now",
+        result: |line| {
+            let chooses_made = line.choice(Facts {}) == 0;
+            if chooses_made { made } else { now }
+        },
+    },
+    form! {
+        rule: response_matches_proposal(answered: (u8, u8), own: (u8, u8)) -> bool,
+        further: [at: BrokerFacts],
+        facts: [asked, made, epoch, mine],
+        gives: Truth,
+        correct: "asked = epoch and made = mine",
+        example: "asked = epoch",
+        result: |line| {
             let (asked, made) = answered;
             let (epoch, mine) = own;
-            line.truth(&[&asked, &made, &epoch, &mine])
-        };
-        "asked = epoch and made = mine" "asked = epoch";
-    status_after_error(error: i16; at: BrokerFacts) -> ProposalStatus,
-        Word(&["void", "unknown", "again"])
-        "roll the proposal back, wait for metadata, or retry it",
-        "error" => STATUSES[line.choice(&[&error])];
-        "if error in {55, ineligible_replica} then void else if error in {3, 42, 74, 95, 100, 108} \
-         then unknown else again" "void";
-    status_after_lost_response() -> ProposalStatus,
-        Word(&["void", "again"]) "roll the proposal back, or retry it",
-        "" => [ProposalStatus::Void, ProposalStatus::Again][line.choice(&[])];
-        "again" "void";
-    maximal_isr(members: &[Node], pending: Option<&Proposal>; at: BrokerFacts) -> Vec<Node>,
-        Truth "whether a member of the ISR or of the proposal is in the maximal ISR",
-        "in_isr proposed is_open shrinks" => retain(isr::maximal_isr(members, pending), &|id| {
-            let proposed =
-                pending.is_some_and(|proposal| proposal.isr.iter().any(|(member, _)| member == id));
-            let shrinks = pending.is_some_and(|proposal| proposal.isr.len() < members.len());
-            line.truth(&[&members.contains(id), &proposed, &pending.is_some(), &shrinks])
-        });
-        "in_isr or proposed" "in_isr";
-    hw_may_move(isr: usize, maximal: usize, min_isr: u8; at: BrokerFacts) -> bool, Truth,
-        "isr maximal min_isr" => line.truth(&[&isr, &maximal, &min_isr]);
-        "isr >= min_isr" "maximal >= min_isr";
-    counts_for_hw(facts: HwFacts<'_>; at: BrokerFacts) -> bool, Truth,
-        "in_maximal caught_up eligible state leo" => {
+            line.truth(Facts { asked, made, epoch, mine })
+        },
+    },
+    form! {
+        rule: status_after_error(error: i16) -> ProposalStatus,
+        further: [at: BrokerFacts],
+        facts: [error],
+        gives: Word(&["void", "unknown", "again"]),
+        meaning: "roll the proposal back, wait for metadata, or retry it",
+        // The codes are OPERATION_NOT_ATTEMPTED (55), UNKNOWN_TOPIC_OR_PARTITION (3),
+        // INVALID_REQUEST (42), FENCED_LEADER_EPOCH (74), INVALID_UPDATE_VERSION (95),
+        // UNKNOWN_TOPIC_ID (100) and NEW_LEADER_ELECTED (108).
+        correct: "if error in {55, ineligible_replica} then void else if error in {3, 42, 74, \
+            95, 100, 108} then unknown else again",
+        example: "void",
+        result: |line| STATUSES[line.choice(Facts { error })],
+    },
+    form! {
+        rule: status_after_lost_response() -> ProposalStatus,
+        further: [],
+        facts: [],
+        gives: Word(&["void", "again"]),
+        meaning: "roll the proposal back, or retry it",
+        correct: "again",
+        example: "void",
+        result: |line| [ProposalStatus::Void, ProposalStatus::Again][line.choice(Facts {})],
+    },
+    form! {
+        rule: maximal_isr(members: &[Node], pending: Option<&Proposal>) -> Vec<Node>,
+        further: [at: BrokerFacts],
+        facts: [in_isr, proposed, is_open, shrinks],
+        gives: Truth,
+        meaning: "whether a member of the ISR or of the proposal is in the maximal ISR",
+        correct: "in_isr or proposed",
+        example: "in_isr",
+        result: |line| {
+            retain(isr::maximal_isr(members, pending), &|id| {
+                let proposed = pending
+                    .is_some_and(|proposal| proposal.isr.iter().any(|(member, _)| member == id));
+                let shrinks = pending.is_some_and(|proposal| proposal.isr.len() < members.len());
+                line.truth(Facts {
+                    in_isr: members.contains(id),
+                    proposed,
+                    is_open: pending.is_some(),
+                    shrinks,
+                })
+            })
+        },
+    },
+    form! {
+        rule: hw_may_move(isr: usize, maximal: usize, min_isr: u8) -> bool,
+        further: [at: BrokerFacts],
+        facts: [isr, maximal, min_isr],
+        gives: Truth,
+        correct: "isr >= min_isr",
+        example: "maximal >= min_isr",
+        result: |line| line.truth(Facts { isr, maximal, min_isr }),
+    },
+    form! {
+        rule: counts_for_hw(facts: HwFacts<'_>) -> bool,
+        further: [at: BrokerFacts],
+        facts: [in_maximal, caught_up, eligible, state, leo],
+        gives: Truth,
+        correct: "in_maximal or caught_up and eligible",
+        example: "in_maximal or caught_up",
+        result: |line| {
             let HwFacts { follower, maximal, known, caught_up } = facts;
             let in_maximal = maximal.contains(&follower.broker);
             let eligible = known.is_some_and(|known| follower.is_eligible(known));
             let state = known.map(|known| known.state);
-            line.truth(&[&in_maximal, &caught_up, &eligible, &state, &follower.leo])
-        };
-        "in_maximal or caught_up and eligible" "in_maximal or caught_up";
-    advanced_hw(hw: u8, candidate: u8; at: BrokerFacts) -> u8, Number,
-        "hw candidate" => line.number(&[&hw, &candidate]);
-        "max(hw, candidate)" "candidate";
-
+            line.truth(Facts { in_maximal, caught_up, eligible, state, leo: follower.leo })
+        },
+    },
+    form! {
+        rule: advanced_hw(hw: u8, candidate: u8) -> u8,
+        further: [at: BrokerFacts],
+        facts: [hw, candidate],
+        gives: Number,
+        correct: "max(hw, candidate)",
+        example: "candidate",
+        result: |line| line.number(Facts { hw, candidate }),
+    },
     // The rules of the controller.
-    may_register(old: Session) -> bool, Truth,
-        "state" => line.truth(&[&old]);
-        "state = fenced" "true";
-    is_clean(marker: Option<u8>, registered: u8; at: ControllerFacts) -> bool, Truth,
-        "marker registered" => line.truth(&[&marker, &registered]);
-        "marker = registered" "true";
-    version_is_current(made: u8, mine: u8; at: ControllerFacts) -> bool, Truth,
-        "made mine" => line.truth(&[&made, &mine]);
-        "made >= mine" "made + 1 >= mine";
-    member_is_active(state: Session; at: ControllerFacts) -> bool, Truth,
-        "state" => line.truth(&[&state]);
-        "state = active" "state in {active, shutting-down}";
-    member_epoch_is_current(stated: Option<u8>, registered: u8; at: ControllerFacts) -> bool, Truth,
-        "broker_epoch registered" => line.truth(&[&stated, &registered]);
-        "broker_epoch in {none, registered}" "true";
-    validate_proposal(proposal: ProposalFacts; target: usize, at: ControllerFacts) -> i16,
-        Error(&[41, 42, 74, 77, 95, 107]),
-        "sender_lives epochs_are_known epoch_is_current sender_leads version_is_current \
-         sender_is_member members_are_active members_live" => line.error(&[
-            &proposal.sender_lives, &proposal.epochs_are_known, &proposal.epoch_is_current,
-            &proposal.sender_leads, &proposal.version_is_current, &proposal.sender_is_member,
-            &proposal.members_are_active, &proposal.members_live,
-        ]).unwrap_or(0);
-        "if not sender_lives then 77 else if not epochs_are_known then 41 else if not \
-         epoch_is_current then 74 else if not sender_leads then 42 else if not version_is_current \
-         then 95 else if not sender_is_member then 42 else if members_are_active and members_live \
-         then none else 107" "if version_is_current then none else invalid_update_version";
-    responds_before_commit(error: i16; at: ControllerFacts) -> bool, Truth,
-        "error" => line.truth(&[&error]);
-        "false" "error = 0";
-    rejection_bumps_epoch(error: i16; at: ControllerFacts) -> bool, Truth,
-        "error" => line.truth(&[&error]);
-        "error = ineligible_replica" "false";
-    eligible_after(change: IsrChange<'_>; at: ControllerFacts) -> Option<Vec<Node>>,
-        Truth "whether a member of the old ISR or ELR is in the new ELR; none for no ELR at all",
-        "in_isr in_elr in_target unclean target min_isr" => {
-            let value = |id: &Node| line.value(&[
-                &change.isr.contains(id), &change.elr.contains(id), &change.target.contains(id),
-                &change.unclean.contains(id), &change.target.len(), &change.min_isr,
-            ]);
+    form! {
+        rule: may_register(old: Session) -> bool,
+        further: [],
+        facts: [state],
+        gives: Truth,
+        correct: "state = fenced",
+        example: "true",
+        result: |line| line.truth(Facts { state: old }),
+    },
+    form! {
+        rule: is_clean(marker: Option<u8>, registered: u8) -> bool,
+        further: [at: ControllerFacts],
+        facts: [marker, registered],
+        gives: Truth,
+        correct: "marker = registered",
+        example: "true",
+        result: |line| line.truth(Facts { marker, registered }),
+    },
+    form! {
+        rule: version_is_current(made: u8, mine: u8) -> bool,
+        further: [at: ControllerFacts],
+        facts: [made, mine],
+        gives: Truth,
+        correct: "made >= mine",
+        example: "made + 1 >= mine",
+        result: |line| line.truth(Facts { made, mine }),
+    },
+    form! {
+        rule: member_is_active(state: Session) -> bool,
+        further: [at: ControllerFacts],
+        facts: [state],
+        gives: Truth,
+        correct: "state = active",
+        example: "state in {active, shutting-down}",
+        result: |line| line.truth(Facts { state }),
+    },
+    form! {
+        rule: member_epoch_is_current(stated: Option<u8>, registered: u8) -> bool,
+        further: [at: ControllerFacts],
+        facts: [broker_epoch, registered],
+        gives: Truth,
+        correct: "broker_epoch in {none, registered}",
+        example: "true",
+        result: |line| line.truth(Facts { broker_epoch: stated, registered }),
+    },
+    form! {
+        rule: validate_proposal(proposal: ProposalFacts) -> i16,
+        further: [target: usize, at: ControllerFacts],
+        facts: [
+            sender_lives,
+            epochs_are_known,
+            epoch_is_current,
+            sender_leads,
+            version_is_current,
+            sender_is_member,
+            members_are_active,
+            members_live,
+        ],
+        gives: Error(&[
+            NOT_CONTROLLER,
+            INVALID_REQUEST,
+            FENCED_LEADER_EPOCH,
+            STALE_BROKER_EPOCH,
+            INVALID_UPDATE_VERSION,
+            INELIGIBLE_REPLICA,
+        ]),
+        // The codes are STALE_BROKER_EPOCH (77), NOT_CONTROLLER (41), FENCED_LEADER_EPOCH (74),
+        // INVALID_REQUEST (42), INVALID_UPDATE_VERSION (95) and INELIGIBLE_REPLICA (107).
+        correct: "if not sender_lives then 77 else if not epochs_are_known then 41 else if not \
+            epoch_is_current then 74 else if not sender_leads then 42 else if not \
+            version_is_current then 95 else if not sender_is_member then 42 else if \
+            members_are_active and members_live then none else 107",
+        example: "if version_is_current then none else invalid_update_version",
+        result: |line| {
+            line.error(Facts {
+                sender_lives: proposal.sender_lives,
+                epochs_are_known: proposal.epochs_are_known,
+                epoch_is_current: proposal.epoch_is_current,
+                sender_leads: proposal.sender_leads,
+                version_is_current: proposal.version_is_current,
+                sender_is_member: proposal.sender_is_member,
+                members_are_active: proposal.members_are_active,
+                members_live: proposal.members_live,
+            })
+            .unwrap_or(NO_ERROR)
+        },
+    },
+    form! {
+        rule: responds_before_commit(error: i16) -> bool,
+        further: [at: ControllerFacts],
+        facts: [error],
+        gives: Truth,
+        correct: "false",
+        example: "error = 0",
+        result: |line| line.truth(Facts { error }),
+    },
+    form! {
+        rule: rejection_bumps_epoch(error: i16) -> bool,
+        further: [at: ControllerFacts],
+        facts: [error],
+        gives: Truth,
+        correct: "error = ineligible_replica",
+        example: "false",
+        result: |line| line.truth(Facts { error }),
+    },
+    form! {
+        rule: eligible_after(change: IsrChange<'_>) -> Option<Vec<Node>>,
+        further: [at: ControllerFacts],
+        facts: [in_isr, in_elr, in_target, unclean, target, min_isr],
+        gives: Truth,
+        meaning: "whether a member of the old ISR or ELR is in the new ELR; none for no ELR at all",
+        correct: "target < min_isr and not in_target and not unclean",
+        example: "target < min_isr and not in_target",
+        result: |line| {
+            let value = |id: &Node| {
+                line.value(Facts {
+                    in_isr: change.isr.contains(id),
+                    in_elr: change.elr.contains(id),
+                    in_target: change.target.contains(id),
+                    unclean: change.unclean.contains(id),
+                    target: change.target.len(),
+                    min_isr: change.min_isr,
+                })
+            };
             let old = isr::maximal_isr(&[change.isr, change.elr].concat(), None);
             let has_elr = old.iter().all(|id| value(id) != Value::None);
             has_elr.then(|| retain(old, &|id| value(id) == Value::Bool(true)))
-        };
-        "target < min_isr and not in_target and not unclean" "target < min_isr and not in_target";
-    may_lead(replica: Candidate; at: ControllerFacts) -> bool, Truth,
-        "in_isr in_elr isr_is_empty is_active" => line.truth(&[
-            &replica.in_isr, &replica.in_elr, &replica.isr_is_empty, &replica.is_active,
-        ]);
-        "is_active and (in_isr or isr_is_empty and in_elr)" "is_active";
-    may_elect_last_leader(state: Session; at: ControllerFacts) -> bool, Truth,
-        "state" => line.truth(&[&state]);
-        "state = active" "false";
-    bumps_leader_epoch(was: Option<Node>, last: Option<Node>, now: Option<Node>;
-        at: ControllerFacts)
-        -> bool, Truth,
-        "was last now" => line.truth(&[&was, &last, &now]);
-        "was != now" "was != now and now != last";
-    reassignment_completes(has_target: bool, has_added: bool, shrinks: bool; at: ControllerFacts)
-        -> bool, Truth,
-        "has_target has_added shrinks" => line.truth(&[&has_target, &has_added, &shrinks]);
-        "has_target" "has_added";
-    elr_after_min_isr(elr: Vec<Node>; at: ControllerFacts) -> Vec<Node>,
-        Truth "whether the ELR is kept",
-        "" => if line.truth(&[]) { elr } else { Vec::new() };
-        "false" "true";
-    awaits_log(standing: Standing; at: ControllerFacts) -> bool, Truth,
-        "standing" => line.truth(&[&standing]);
-        "true" "standing != outside";
-};
+        },
+    },
+    form! {
+        rule: may_lead(replica: Candidate) -> bool,
+        further: [at: ControllerFacts],
+        facts: [in_isr, in_elr, isr_is_empty, is_active],
+        gives: Truth,
+        correct: "is_active and (in_isr or isr_is_empty and in_elr)",
+        example: "is_active",
+        result: |line| {
+            line.truth(Facts {
+                in_isr: replica.in_isr,
+                in_elr: replica.in_elr,
+                isr_is_empty: replica.isr_is_empty,
+                is_active: replica.is_active,
+            })
+        },
+    },
+    form! {
+        rule: may_elect_last_leader(state: Session) -> bool,
+        further: [at: ControllerFacts],
+        facts: [state],
+        gives: Truth,
+        correct: "state = active",
+        example: "false",
+        result: |line| line.truth(Facts { state }),
+    },
+    form! {
+        rule: bumps_leader_epoch(was: Option<Node>, last: Option<Node>, now: Option<Node>) -> bool,
+        further: [at: ControllerFacts],
+        facts: [was, last, now],
+        gives: Truth,
+        correct: "was != now",
+        example: "was != now and now != last",
+        result: |line| line.truth(Facts { was, last, now }),
+    },
+    form! {
+        rule: reassignment_completes(has_target: bool, has_added: bool, shrinks: bool) -> bool,
+        further: [at: ControllerFacts],
+        facts: [has_target, has_added, shrinks],
+        gives: Truth,
+        correct: "has_target",
+        example: "has_added",
+        result: |line| line.truth(Facts { has_target, has_added, shrinks }),
+    },
+    form! {
+        rule: elr_after_min_isr(elr: Vec<Node>) -> Vec<Node>,
+        further: [at: ControllerFacts],
+        facts: [],
+        gives: Truth,
+        meaning: "whether the ELR is kept",
+        correct: "false",
+        example: "true",
+        result: |line| if line.truth(Facts {}) { elr } else { Vec::new() },
+    },
+    form! {
+        rule: awaits_log(standing: Standing) -> bool,
+        further: [at: ControllerFacts],
+        facts: [standing],
+        gives: Truth,
+        correct: "true",
+        example: "standing != outside",
+        result: |line| line.truth(Facts { standing }),
+    },
+];
 
 fn retain<T>(mut items: Vec<T>, stays: &dyn Fn(&T) -> bool) -> Vec<T> {
     items.retain(stays);

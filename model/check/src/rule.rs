@@ -36,7 +36,8 @@ pub(crate) const NEEDS_RUST: &str = "new state needs Rust (docs/extending.md#new
 
 const MAX_BYTES: usize = 1_000;
 
-/// A custom version of this rule also sets [`IMPLIED`]; see `model/protocol/src/implied.rs`.
+/// A custom version of this rule also sets the rule [`IMPLIED`]; see
+/// `model/protocol/src/implied.rs`.
 const IMPLYING: &str = "reached_log_start";
 pub(crate) const IMPLIED: &str = "drops_uncomparable_log";
 
@@ -160,7 +161,8 @@ impl Line {
     /// Returns `protocol` with this line in place of the rule of the same name.
     pub fn add_to(self, mut protocol: Protocol) -> Result<Protocol, String> {
         let name = self.rule();
-        // A line that belongs to the named protocol gives way. One of the user's does not.
+        // If the base protocol came with a line for this rule, the new line replaces it. If the
+        // user has given one, that is an error below.
         let inherited = protocol.inherited.clone();
         names::remove_line(&mut protocol, name, &inherited);
 
@@ -219,13 +221,17 @@ impl Line {
             "fence" => stale_pairs.all(|(asked, epoch)| {
                 let value = |epoch: u8| line.value(&[&asked, &epoch]);
                 let accepts = |epoch| matches!(value(epoch), Value::None | Value::Number(0));
-                accepts(epoch) || !accepts(epoch + 1)
+                let is_accepted_only_later = !accepts(epoch) && accepts(epoch + 1);
+                !is_accepted_only_later
             }),
             "response_is_current" | "diverging_is_current" => stale_pairs.all(|(asked, epoch)| {
                 (0..=MAX).all(|offset| {
                     let accepts = |epoch: u8, leo: u8| line.truth(&[&asked, &offset, &epoch, &leo]);
                     let at_any_leo = || (0..=MAX).any(|leo| accepts(epoch, leo));
-                    accepts(epoch, offset) || !(accepts(epoch + 1, offset) || at_any_leo())
+                    // Later the follower may be in the next epoch, or have another log end.
+                    let is_accepted_only_later =
+                        !accepts(epoch, offset) && (accepts(epoch + 1, offset) || at_any_leo());
+                    !is_accepted_only_later
                 })
             }),
             _ => true,
@@ -233,7 +239,8 @@ impl Line {
     }
 }
 
-/// A line at one place where its rule is decided. Each method takes the rule's own facts.
+/// A line at one place where its rule is decided. Each method takes the values of the rule's own
+/// facts, in the order of [`Form::facts`].
 struct Decision<'a> {
     line: &'a Line,
     /// The rule's further arguments, with their names.
@@ -241,6 +248,7 @@ struct Decision<'a> {
 }
 
 impl Decision<'_> {
+    /// Returns the value of the fact with this index: an own one, or else a further one.
     fn fact(&self, facts: &[&dyn Fact], index: usize) -> Value {
         if let Some(fact) = facts.get(index) {
             return fact.value();
@@ -320,6 +328,7 @@ impl Decision<'_> {
     }
 }
 
+/// Returns the value if it is a number from 0 to 255.
 fn small(value: &Value) -> Option<u8> {
     if let Value::Number(number) = value { u8::try_from(*number).ok() } else { None }
 }
@@ -345,6 +354,7 @@ pub fn is_correct_line(line: &str) -> bool {
     Form::of(name).is_some_and(|form| form.correct == expression)
 }
 
+/// Says where an expression is wrong, and what to write instead.
 fn describe(form: &Form, error: &ParseError) -> String {
     let place = match &error.text[error.at..] {
         "" => "the end".to_owned(),

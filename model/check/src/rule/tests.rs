@@ -5,7 +5,7 @@
 
 use klog_protocol::rules::{
     BrokerFacts, Candidate, FetchCheck, HwFacts, IsrChange, Join, LastResponse, LeaderLog,
-    ProposalFacts, Rules, Standing, leader,
+    NOT_LEADER_OR_FOLLOWER, ProposalFacts, Rules, Standing, leader,
 };
 use klog_terms::view::{
     BrokerState, DelayedProduce, FetchRecency, FollowerState, Outcome, Proposal, Session,
@@ -19,6 +19,7 @@ use super::*;
 pub struct Odometer {
     /// For each choice, the current option and the number of options.
     digits: Vec<(usize, usize)>,
+    /// The index in `digits` of the next choice to make for the current combination.
     next: usize,
 }
 
@@ -40,6 +41,8 @@ impl Odometer {
     /// Moves on to the next combination. Returns false if there is none.
     fn advance(&mut self) -> bool {
         self.next = 0;
+        // Drop the last choices that have run through their options. `below` starts them again at
+        // 0.
         while self.digits.pop_if(|(choice, count)| *choice + 1 == *count).is_some() {}
 
         let Some((choice, _)) = self.digits.last_mut() else { return false };
@@ -53,53 +56,201 @@ pub trait Small {
     fn pick(from: &mut Odometer) -> Self;
 }
 
-macro_rules! small {
-    (|$from:ident| $($ty:ty = $value:expr;)*) => {
-        $(impl Small for $ty {
-            fn pick($from: &mut Odometer) -> Self {
-                $value
-            }
-        })*
-    };
+impl Small for bool {
+    fn pick(from: &mut Odometer) -> Self {
+        from.below(2) == 1
+    }
 }
 
-small! { |o|
-    bool = o.below(2) == 1;
-    u8 = o.below(3) as u8;
-    usize = o.below(4);
-    i16 = o.below(128) as i16;
-    (u8, u8) = (o.pick(), o.pick());
-    Acks = [Acks::None, Acks::Leader, Acks::All][o.below(3)];
-    Session = [Self::Active, Self::Fenced, Self::ShuttingDown][o.below(3)];
-    LastResponse = [Self::None, Self::Changed, Self::Empty][o.below(3)];
-    FetchCheck =
-        [Self::Good, Self::Diverging(o.pick()), Self::OutOfRange, Self::Refused(6)][o.below(4)];
-    EpochStart = Self { epoch: o.pick(), offset: o.pick() };
-    Vec<u8> = (1..=3).filter(|_| o.pick()).collect();
-    Vec<(u8, Option<u8>)> = o.pick::<Vec<u8>>().into_iter().map(|id| (id, None)).collect();
-    Vec<EpochStart> =
-        (0..3).filter_map(|epoch| Some((epoch, o.pick::<Option<u8>>()?).into())).collect();
-    Vec<Record> = (0..o.below(4)).map(|_| Record { epoch: o.pick(), value: 1 }).collect();
-    DelayedProduce = Self { offset: o.pick(), value: 1, epoch: o.pick() };
-    BrokerState = Self { epoch: o.pick(), state: o.pick() };
-    FetchRecency = Self { caught_up: o.pick(), previous: None };
-    FollowerState = Self { broker: 2, leo: o.pick(), broker_epoch: o.pick(), heard: o.pick() };
-    &Proposal = Box::leak(Box::new(Proposal { isr: o.pick(), outcome: Outcome::Open }));
-    LeaderLog<'_> = Self::new(o.pick(), o.pick(), &leader::epoch_end);
-    Standing = [Self::LastLeader, Self::LastKnownElr, Self::Outside][o.below(3)];
-    Join = Self { follower: o.pick(), known: o.pick(), hw: o.pick(), epoch_start: o.pick() };
-    HwFacts<'_> =
-        Self { follower: o.pick(), maximal: o.pick(), known: o.pick(), caught_up: o.pick() };
-    Candidate =
-        Self { in_isr: o.pick(), in_elr: o.pick(), isr_is_empty: o.pick(), is_active: o.pick() };
-    IsrChange<'_> = Self {
-        isr: o.pick(), elr: o.pick(), target: o.pick(), unclean: o.pick(), min_isr: o.pick(),
-    };
-    ProposalFacts = Self {
-        sender_lives: o.pick(), epochs_are_known: o.pick(), epoch_is_current: o.pick(),
-        sender_leads: o.pick(), version_is_current: o.pick(), sender_is_member: o.pick(),
-        members_are_active: o.pick(), members_live: o.pick(),
-    };
+impl Small for u8 {
+    fn pick(from: &mut Odometer) -> Self {
+        from.below(3) as u8
+    }
+}
+
+impl Small for usize {
+    fn pick(from: &mut Odometer) -> Self {
+        from.below(4)
+    }
+}
+
+/// Every error code that a rule knows is in this range.
+impl Small for i16 {
+    fn pick(from: &mut Odometer) -> Self {
+        from.below(128) as i16
+    }
+}
+
+impl Small for (u8, u8) {
+    fn pick(from: &mut Odometer) -> Self {
+        (from.pick(), from.pick())
+    }
+}
+
+impl Small for Acks {
+    fn pick(from: &mut Odometer) -> Self {
+        [Acks::None, Acks::Leader, Acks::All][from.below(3)]
+    }
+}
+
+impl Small for Session {
+    fn pick(from: &mut Odometer) -> Self {
+        [Self::Active, Self::Fenced, Self::ShuttingDown][from.below(3)]
+    }
+}
+
+impl Small for LastResponse {
+    fn pick(from: &mut Odometer) -> Self {
+        [Self::None, Self::Changed, Self::Empty][from.below(3)]
+    }
+}
+
+impl Small for FetchCheck {
+    fn pick(from: &mut Odometer) -> Self {
+        let checks = [
+            Self::Good,
+            Self::Diverging(from.pick()),
+            Self::OutOfRange,
+            Self::Refused(NOT_LEADER_OR_FOLLOWER),
+        ];
+        checks[from.below(checks.len())]
+    }
+}
+
+impl Small for EpochStart {
+    fn pick(from: &mut Odometer) -> Self {
+        Self { epoch: from.pick(), offset: from.pick() }
+    }
+}
+
+/// Each subset of the brokers 1 to 3.
+impl Small for Vec<u8> {
+    fn pick(from: &mut Odometer) -> Self {
+        (1..=3).filter(|_| from.pick()).collect()
+    }
+}
+
+/// The members of a proposal, without broker epochs.
+impl Small for Vec<(u8, Option<u8>)> {
+    fn pick(from: &mut Odometer) -> Self {
+        from.pick::<Vec<u8>>().into_iter().map(|id| (id, None)).collect()
+    }
+}
+
+/// An epoch cache in which each of the epochs 0 to 2 is absent, or starts at any small offset.
+impl Small for Vec<EpochStart> {
+    fn pick(from: &mut Odometer) -> Self {
+        (0..3).filter_map(|epoch| Some((epoch, from.pick::<Option<u8>>()?).into())).collect()
+    }
+}
+
+/// Up to three records, each of any small epoch.
+impl Small for Vec<Record> {
+    fn pick(from: &mut Odometer) -> Self {
+        (0..from.below(4)).map(|_| Record { epoch: from.pick(), value: 1 }).collect()
+    }
+}
+
+impl Small for DelayedProduce {
+    fn pick(from: &mut Odometer) -> Self {
+        Self { offset: from.pick(), value: 1, epoch: from.pick() }
+    }
+}
+
+impl Small for BrokerState {
+    fn pick(from: &mut Odometer) -> Self {
+        Self { epoch: from.pick(), state: from.pick() }
+    }
+}
+
+impl Small for FetchRecency {
+    fn pick(from: &mut Odometer) -> Self {
+        Self { caught_up: from.pick(), previous: None }
+    }
+}
+
+impl Small for FollowerState {
+    fn pick(from: &mut Odometer) -> Self {
+        Self { broker: 2, leo: from.pick(), broker_epoch: from.pick(), heard: from.pick() }
+    }
+}
+
+impl Small for &Proposal {
+    fn pick(from: &mut Odometer) -> Self {
+        Box::leak(Box::new(Proposal { isr: from.pick(), outcome: Outcome::Open }))
+    }
+}
+
+impl Small for LeaderLog<'_> {
+    fn pick(from: &mut Odometer) -> Self {
+        Self::new(from.pick(), from.pick(), &leader::epoch_end)
+    }
+}
+
+impl Small for Standing {
+    fn pick(from: &mut Odometer) -> Self {
+        [Self::LastLeader, Self::LastKnownElr, Self::Outside][from.below(3)]
+    }
+}
+
+impl Small for Join {
+    fn pick(from: &mut Odometer) -> Self {
+        Self {
+            follower: from.pick(),
+            known: from.pick(),
+            hw: from.pick(),
+            epoch_start: from.pick(),
+        }
+    }
+}
+
+impl Small for HwFacts<'_> {
+    fn pick(from: &mut Odometer) -> Self {
+        Self {
+            follower: from.pick(),
+            maximal: from.pick(),
+            known: from.pick(),
+            caught_up: from.pick(),
+        }
+    }
+}
+
+impl Small for Candidate {
+    fn pick(from: &mut Odometer) -> Self {
+        Self {
+            in_isr: from.pick(),
+            in_elr: from.pick(),
+            isr_is_empty: from.pick(),
+            is_active: from.pick(),
+        }
+    }
+}
+
+impl Small for IsrChange<'_> {
+    fn pick(from: &mut Odometer) -> Self {
+        Self {
+            isr: from.pick(),
+            elr: from.pick(),
+            target: from.pick(),
+            unclean: from.pick(),
+            min_isr: from.pick(),
+        }
+    }
+}
+
+impl Small for ProposalFacts {
+    fn pick(from: &mut Odometer) -> Self {
+        Self {
+            sender_lives: from.pick(),
+            epochs_are_known: from.pick(),
+            epoch_is_current: from.pick(),
+            sender_leads: from.pick(),
+            version_is_current: from.pick(),
+            sender_is_member: from.pick(),
+            members_are_active: from.pick(),
+            members_live: from.pick(),
+        }
+    }
 }
 
 impl<T: Small> Small for Option<T> {
@@ -121,6 +272,7 @@ fn protocol_with(line: &str) -> Result<Protocol, String> {
     Line::parse(line)?.add_to(Protocol::plain())
 }
 
+/// Whether the expression is accepted for this rule, and decides like the correct Rust function.
 fn is_correct(form: &Form, expression: &str) -> bool {
     let line = format!("{}: {expression}", form.name);
     protocol_with(&line).expect(expression);
@@ -149,6 +301,8 @@ fn each_correct_expression_is_its_function_and_no_example_is() {
         assert!(is_correct(form, form.correct), "{}", form.name);
         assert!(!is_correct(form, form.example), "{}", form.name);
     }
+
+    // No fact is described without a rule that can read it.
     for (name, ..) in facts::FACTS {
         let mut used = Form::all().flat_map(|form| form.facts().chain(form.further_facts()));
         assert!(used.any(|(fact, ..)| fact == name), "{name}");
@@ -160,6 +314,7 @@ fn each_correct_expression_is_its_function_and_no_example_is() {
 fn a_description_uses_only_names_that_its_rule_accepts() {
     for (name, description) in Rules::table().iter().map(|rule| (rule.name, rule.doc)) {
         let Some(form) = Form::of(name) else { continue };
+        // Every second piece is between backticks.
         for word in description.split('`').skip(1).step_by(2) {
             let is_known = form.facts().chain(form.further_facts()).any(|(fact, ..)| *fact == word)
                 || [form.correct, form.example].contains(&word)
@@ -173,8 +328,12 @@ fn a_description_uses_only_names_that_its_rule_accepts() {
 fn any_number_of_lines_for_one_rule_live_side_by_side() {
     let plus = |n: u8| protocol_with(&format!("flushed: upto + {n}")).expect("a line").rules();
     let all: Vec<_> = (0..100).map(plus).collect();
+
+    // Each set of rules still adds its own number, although all were built before any is asked.
     let at = BrokerFacts::default();
-    assert!((1..).zip(&all).all(|(expected, rules)| rules.flushed(1, 0, at) == expected));
+    let upto = 1;
+    let uncut = 0;
+    assert!((upto..).zip(&all).all(|(expected, rules)| rules.flushed(upto, uncut, at) == expected));
 }
 
 #[test]
@@ -183,6 +342,8 @@ fn a_line_reads_the_facts_of_the_node_that_decides() {
     let mut at = BrokerFacts::default();
     at.min_isr = Some(2);
     assert_eq!([1, 2].map(|target| rules.may_propose(false, false, target, at)), [false, true]);
+
+    // `leo` and `hw` are own facts of `joins`, whereas `isr` and `min_isr` come from the broker.
     let further = |line| Line::parse(line).expect(line).further_facts().count();
     assert_eq!(["joins: leo >= hw", "joins: isr < min_isr"].map(further), [0, 2]);
 }
@@ -195,6 +356,8 @@ fn an_alias_means_its_rule() {
         let name = rule.name;
         let form = Form::of(alias).expect(alias);
         assert_eq!((caveat(alias), names::decides(alias)), (caveat(name), names::decides(name)));
+
+        // Both spellings replace the same rule, and each is stored as it was typed.
         let stored = [alias, name].map(|spelling| format!("own:({spelling}: {})", form.example));
         for text in &stored {
             let protocol = names::protocol(&format!("klog+{text}")).expect(text);
@@ -202,8 +365,11 @@ fn an_alias_means_its_rule() {
             assert_eq!(protocol.replaced_rules(), expected);
             assert_eq!(protocol.fault_names(), [text.as_str()]);
         }
+
+        // Together they give that rule twice.
         let both = names::protocol(&format!("klog+{}", stored.join("+")));
         assert!(both.is_err_and(|error| error.contains("given twice")), "{name}");
+
         assert!(is_correct_line(&format!("{alias}: {}", form.correct)), "{name}");
         assert!(!is_correct_line(&format!("{alias}: {}", form.example)), "{name}");
     }
@@ -211,6 +377,8 @@ fn an_alias_means_its_rule() {
 
 #[test]
 fn operators_bind_as_usual() {
+    let hw = 2;
+    let leo = 5;
     for (expression, value) in [
         ("LEO-hw-1", 2),
         ("leo - (hw - -1) + 1_0", 12),
@@ -220,7 +388,7 @@ fn operators_bind_as_usual() {
     ] {
         let protocol = protocol_with(&format!("HW at start : {expression}")).expect(expression);
         assert_eq!(
-            protocol.rules().hw_at_start(2, 5, BrokerFacts::default()),
+            protocol.rules().hw_at_start(hw, leo, BrokerFacts::default()),
             value,
             "{expression}"
         );
@@ -230,6 +398,7 @@ fn operators_bind_as_usual() {
 #[test]
 fn a_line_turns_symmetry_off_like_any_other_rule() {
     let asymmetric = |line| protocol_with(line).expect(line).asymmetric_rule();
+    // `settles` and `tries_hw_on_tick` are aliases of the rules that are reported.
     assert_eq!(asymmetric("settles: image > 1"), Some("overwrites_isr"));
     assert_eq!(asymmetric("tries_hw_on_tick: false"), Some("recomputes_hw_on_tick"));
     assert_eq!(asymmetric("joins: eligible"), None);

@@ -205,6 +205,7 @@ pub fn analyse(question: &Question, watch: &Watch<'_>) -> Analysis {
     let unlimited = Trial::new(&question.protocol, settings, &Failures::plenty());
     let mut orderly = Orderly::new(&unlimited);
 
+    // If only the answer is wanted and the topic is plainly not safe, a few rows are enough.
     let few_rows = match depth {
         Depth::Answer => question.rows_of_unsafe_topic(&mut orderly, watch),
         Depth::Table => None,
@@ -234,6 +235,7 @@ pub fn analyse(question: &Question, watch: &Watch<'_>) -> Analysis {
         return analysis;
     }
 
+    // The adviser searches many candidate settings, each with a twentieth of the limit.
     let limits =
         Limits { states: Some(question.max_states().div_ceil(20)), ..question.limits.clone() };
     let losses = analysis.ordinary_losses();
@@ -360,21 +362,32 @@ impl Question {
             return 0;
         }
 
+        // Every limit is a fraction of the whole one, so that `--max-states` scales them all.
         let max = self.max_states();
         let has_many_replicas = self.settings.replicas > 3;
         let subset_states = subsets.iter().map(|row| row.lost.states).max().unwrap_or(0);
-        let scale = if has_many_replicas { 5 } else { 1 };
-        match set.size() {
-            // A loss is already known, so the search could only find a shorter path.
-            ..=2 if in_order.loss.is_some() => max / 100,
-            2 if subset_states > max / 400 || (set.has_zone() && has_many_replicas) => max / 20,
-            ..=2 => max / 4,
-            // The subsets had few states only because a reduction skipped their last failure.
-            // Expect this search to be much larger.
-            _ if skips_last_failure(self.settings, set) => max / 400,
-            _ if subset_states <= max / 2000 * scale && in_order.loss.is_none() => max / 50 * scale,
-            _ => 0,
+
+        if set.size() <= 2 {
+            // If a loss is already known, the search can only find a shorter path.
+            if in_order.loss.is_some() {
+                return max / 100;
+            }
+            let has_large_subset = subset_states > max / 400;
+            let is_large_pair =
+                set.size() == 2 && (has_large_subset || (set.has_zone() && has_many_replicas));
+            return if is_large_pair { max / 20 } else { max / 4 };
         }
+
+        // With this reduction the subsets had few states only because it skipped their last
+        // failure. Expect this search to be much larger.
+        if skips_last_failure(self.settings, set) {
+            return max / 400;
+        }
+
+        // Search three or more failures only if every subset was tiny, and no loss is known.
+        let scale = if has_many_replicas { 5 } else { 1 };
+        let are_subsets_tiny = subset_states <= max / 2000 * scale;
+        if are_subsets_tiny && in_order.loss.is_none() { max / 50 * scale } else { 0 }
     }
 
     /// Looks for a loss with two failures that a search from the initial state would be slow to
@@ -420,6 +433,10 @@ impl Question {
     ///
     /// First looks for any loss. If there is one, finds out whether consumers could have read the
     /// record, whether klog's rules lose it too, and which faults or gaps the loss needs.
+    ///
+    /// Each search gives a [`Finding`], whose `or` supplies a path if the search found none.
+    /// `Path::of` replays steps in another trial, and returns a path if they lose the record there
+    /// too. `Protocol::plain()` has klog's rules.
     fn row(
         &self,
         set: &Failures,
@@ -438,7 +455,8 @@ impl Question {
         let trial = Trial::new(&self.protocol, self.settings, set);
         let klog_trial = Trial::new(&Protocol::plain(), self.settings, set);
         let klog_orderly_path = LazyCell::new(|| orderly_loss(&klog_trial));
-        // If a subset loses a readable record without a race, only a loss under klog is news.
+        // If a subset already loses a record that consumers could read (`vanishes`), and needs no
+        // race for that, this set gets a row only if it loses a record under klog too.
         if losing_subsets().any(|row| !row.needs_race() && row.vanishes.path.is_some())
             && klog_orderly_path.is_none()
         {
@@ -507,6 +525,7 @@ impl Question {
             Finding::default().or(under_klog)
         });
 
+        // Prefer another path if no producer saw this record succeed, or if the loss needs a race.
         if !path.is_relied_on() || (needs_fault && needs_race(&path, &trial)) {
             row.prefer_plain_loss(&trial, orderly_path);
         }
@@ -514,6 +533,7 @@ impl Question {
             row.causes = row.lost.path.as_ref().unwrap_or(&path).causes(&trial.system);
         }
 
+        // The loss needs a gap. Search again with the gaps closed, for a loss that needs none.
         if row.needs_race() {
             // With a zone among many replicas, this search needs more than a share of the limit.
             let is_large = effort == Effort::Share && set.has_zone() && self.settings.replicas > 3;

@@ -1,7 +1,7 @@
 //! Tests `check config` with several topics, the size of its output, and `--fail-on`.
 //!
-//! The *gate* is the check that `--fail-on` asks for. It exits with 14 if it fails, and with 3 if
-//! it is undecided.
+//! The *gate* is the check that `--fail-on` asks for. It exits with `LOSS` if it fails, and with
+//! `INCOMPLETE` if it is undecided.
 
 #[path = "config/answers.rs"]
 mod answers;
@@ -11,16 +11,17 @@ mod arguments;
 use std::fmt::Write as _;
 use std::process::Command;
 
+use klog_check::cli::exit::{INCOMPLETE, LOSS, OK};
 use klog_check::screen::{LINES, WIDTH};
 use serde_json::{Value, json};
 
 /// Like [`config_with`], with small limits.
-fn config(text: &str, flags: &str) -> (i32, String) {
+fn config(text: &str, flags: &str) -> (u8, String) {
     config_with(text, &format!("--failures 1 --max-states 2000 {flags}"))
 }
 
 /// Runs `check config` on a file with this text. Returns the exit code and the standard output.
-fn config_with(text: &str, flags: &str) -> (i32, String) {
+fn config_with(text: &str, flags: &str) -> (u8, String) {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("file"), text).unwrap();
     let line = format!("config file {flags}");
@@ -28,18 +29,34 @@ fn config_with(text: &str, flags: &str) -> (i32, String) {
     let output = check.current_dir(&folder).args(line.split_whitespace()).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(errors.lines().all(|line| line.starts_with("check: so far")), "{errors}");
-    (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
+    let code = u8::try_from(output.status.code().unwrap()).unwrap();
+    (code, String::from_utf8(output.stdout).unwrap())
 }
 
+/// Returns only the exit code of [`config`].
+fn exit_code(text: &str, flags: &str) -> u8 {
+    let (code, _) = config(text, flags);
+    code
+}
+
+/// Returns only the standard output of [`config`].
+fn stdout(text: &str, flags: &str) -> String {
+    let (_, out) = config(text, flags);
+    out
+}
+
+/// Joins the lines, so that a sentence can be found wherever it was wrapped.
 fn unwrapped(out: &str) -> String {
     out.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+/// Asserts that the output fits on one screen.
 fn assert_fits(out: &str) {
     assert!(out.lines().count() <= LINES, "{out}");
     assert!(out.lines().all(|line| line.chars().count() <= WIDTH), "{out}");
 }
 
+/// Topics `a` and `b` survive one failure but not two. Topic `c` has a single replica.
 const TOPICS: &str = "Topic: a ReplicationFactor: 2 Configs: min.insync.replicas=2\n\
                       Topic: b ReplicationFactor: 2 Configs: min.insync.replicas=2\n\
                       Topic: c Partition: 7 Leader: 1 Replicas: 1 Isr: 1\n";
@@ -50,7 +67,7 @@ fn topics_with_equal_settings_share_a_row_and_the_worst_is_first() {
     let document: Value = serde_json::from_str(&out).unwrap();
     let groups = document["groups"].as_array().unwrap();
     let topics: Vec<_> = groups.iter().map(|group| &group["topics"]).collect();
-    assert_eq!((code, json!(topics)), (0, json!([{"c": [7]}, {"a": [], "b": []}])));
+    assert_eq!((code, json!(topics)), (OK, json!([{"c": [7]}, {"a": [], "b": []}])));
     assert_eq!(document["analysis"], groups[0]["analysis"]);
     assert_eq!(
         document["answer"],
@@ -60,36 +77,46 @@ fn topics_with_equal_settings_share_a_row_and_the_worst_is_first() {
 
 #[test]
 fn the_gate_fails_on_a_loss_and_on_what_it_cannot_judge() {
-    assert_eq!(config(TOPICS, "--fail-on loss").0, 14);
+    assert_eq!(exit_code(TOPICS, "--fail-on loss"), LOSS);
     let (code, out) = config(TOPICS, "--fail-on loss --topic a");
-    assert!(code == 0 && out.contains("\n--fail-on loss passes"), "{out}");
+    assert!(code == OK && out.contains("\n--fail-on loss passes"), "{out}");
+
+    // The same topic cannot pass while a partition has no leader.
     let offline = format!("{TOPICS}Topic: a Partition: 3 Leader: -1 Replicas: 1,2 Isr: 1");
     let (code, out) = config(&offline, "--fail-on loss --topic a");
-    assert!(code == 3 && out.starts_with("OUTAGE: a (partition 3) has NO LEADER"), "{out}");
+    assert!(
+        code == INCOMPLETE && out.starts_with("OUTAGE: a (partition 3) has NO LEADER"),
+        "{out}"
+    );
 }
 
 #[test]
 fn a_failing_gate_names_its_topics() {
-    let out = unwrapped(&config(TOPICS, "--fail-on advice").1);
+    let out = unwrapped(&stdout(TOPICS, "--fail-on advice"));
     assert!(out.contains("c (partition 7) needs a change; it also fails for a, b."), "{out}");
-    let out = unwrapped(&config(TOPICS, "--fail-on loss").1);
+    let out = unwrapped(&stdout(TOPICS, "--fail-on loss"));
     assert!(out.contains("fails: c (partition 7)") && !out.contains("also fails"), "{out}");
 }
 
 #[test]
 fn a_warning_stands_beside_the_verdict_and_fails_a_strict_gate() {
+    // The resource's `metadata` is left open, so that an annotation can be added to it.
     let topic = "kind: KafkaTopic\nspec: {replicas: 3, config: {min.insync.replicas: 2}}\n\
                  metadata: {name: a";
-    assert_eq!(config(&format!("{topic}}}"), "--fail-on loss --strict").0, 0);
+    assert_eq!(exit_code(&format!("{topic}}}"), "--fail-on loss --strict"), OK);
+
+    // Strimzi does not apply an unmanaged topic, which gets a warning. The gate still passes.
     let unmanaged = format!("{topic}, annotations: {{strimzi.io/managed: 'false'}}}}");
     let (code, out) = config(&unmanaged, "--fail-on loss");
     assert!(
-        code == 0
+        code == OK
             && unwrapped(&out).contains("could change that (--strict). WARNING: file: line 3"),
         "{out}"
     );
-    assert_eq!(config(&unmanaged, "--fail-on loss --strict").0, 3);
-    assert_eq!(config(&unmanaged, "--fail-on loss --strict --acks 1").0, 14);
+
+    // With `--strict` the warning leaves it undecided, unless there is a loss.
+    assert_eq!(exit_code(&unmanaged, "--fail-on loss --strict"), INCOMPLETE);
+    assert_eq!(exit_code(&unmanaged, "--fail-on loss --strict --acks 1"), LOSS);
 }
 
 #[test]
@@ -97,12 +124,17 @@ fn an_omitted_file_that_terraform_would_load_gets_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let module = "variable \"n\" {}\nresource \"kafka_topic\" \"a\" { replication_factor = var.n }";
     std::fs::write(folder.path().join("main.tf"), module).unwrap();
+
+    // Terraform would load all of these but `staging.tfvars` and `package.json`.
     for name in ["terraform.tfvars", "given.auto.tfvars", "a.auto.tfvars.json", "staging.tfvars"] {
         std::fs::write(folder.path().join(name), "n = 1").unwrap();
     }
     for name in ["b.tf.json", "c_override.tf", "network.tf", "package.json"] {
         std::fs::write(folder.path().join(name), "").unwrap();
     }
+
+    // Name only two of the files. An omitted `network.tf` gets no warning, because it is an
+    // ordinary file of the module.
     let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
     check.current_dir(&folder).args("config main.tf ./given.auto.tfvars --format json".split(' '));
     let document: Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
@@ -118,17 +150,22 @@ fn an_omitted_file_that_terraform_would_load_gets_a_warning() {
 
 #[test]
 fn the_answer_fits_a_screen_unless_more_is_asked_for() {
-    let out = config(TOPICS, "--topic c").1;
+    let out = stdout(TOPICS, "--topic c");
     assert_fits(&out);
-    assert!(!out.contains(" steps:") && config(TOPICS, "--topic c --paths").1.contains(" steps:"));
+    assert!(!out.contains(" steps:") && stdout(TOPICS, "--topic c --paths").contains(" steps:"));
+
+    // Each of these topics has a name of 200 digits, and a row of its own with too many replicas to
+    // search.
+    let replica_counts = 6..70;
     let mut many = String::new();
-    for replicas in 6..70 {
+    for replicas in replica_counts.clone() {
         writeln!(many, "Topic: {replicas:0>200} ReplicationFactor: {replicas}").unwrap();
     }
-    assert_fits(&config(&many, "").1);
-    assert_eq!(config(&many, "--all").1.matches("not searched").count(), 64);
+    assert_fits(&stdout(&many, ""));
+    assert_eq!(stdout(&many, "--all").matches("not searched").count(), replica_counts.count());
 }
 
+/// A topic that needs no change.
 const GOOD: &str = "Topic: good ReplicationFactor: 3 Configs: min.insync.replicas=2\n";
 
 #[test]
@@ -136,14 +173,21 @@ fn no_gate_passes_a_planted_loss_or_what_it_has_not_checked() {
     let partition = |state| format!("{GOOD}Topic: good Partition: 0 Replicas: 1,2,3 {state}");
     let two_brokers = "kind: Kafka\nspec: {kafka: {replicas: 2, \
                        config: {default.replication.factor: 3, min.insync.replicas: 2}}}";
+
+    // `codes` has the exit codes of `--fail-on loss` and of `--fail-on advice`, and `reason` is
+    // what the first says. The limit of five states cuts even the search of a good topic short.
     for (text, codes, reason) in [
-        ("replicas=1".to_owned(), [14, 14], "can lose a record"),
-        ("acks=all".to_owned(), [3, 14], "no file or flag describes a topic"),
-        (partition("Leader: 1 Isr: 1 Elr: 2"), [3, 14], "acknowledges no record"),
-        (partition("Leader: none Isr:"), [3, 3], "could not be checked"),
-        (format!("{GOOD}Topic: wide ReplicationFactor: 9"), [3, 3], "could not be checked"),
-        (two_brokers.to_owned(), [3, 3], "could not be checked"),
-        (GOOD.to_owned(), [3, 3], "cut short; raise --max-states"),
+        ("replicas=1".to_owned(), [LOSS, LOSS], "can lose a record"),
+        ("acks=all".to_owned(), [INCOMPLETE, LOSS], "no file or flag describes a topic"),
+        (partition("Leader: 1 Isr: 1 Elr: 2"), [INCOMPLETE, LOSS], "acknowledges no record"),
+        (partition("Leader: none Isr:"), [INCOMPLETE, INCOMPLETE], "could not be checked"),
+        (
+            format!("{GOOD}Topic: wide ReplicationFactor: 9"),
+            [INCOMPLETE, INCOMPLETE],
+            "could not be checked",
+        ),
+        (two_brokers.to_owned(), [INCOMPLETE, INCOMPLETE], "could not be checked"),
+        (GOOD.to_owned(), [INCOMPLETE, INCOMPLETE], "cut short; raise --max-states"),
     ] {
         let run =
             |gate| config_with(&text, &format!("--failures 1 --max-states 5 --fail-on {gate}"));
@@ -163,12 +207,14 @@ fn a_pass_names_the_failures_that_were_tried() {
     let sentence = "--fail-on loss passes: no record is lost with up to 1 failure (lag, cut-off, \
                     leader change, min ISR change, shutdown, power loss and lost disk).";
     assert_eq!(document["gate"], json!({"outcome": "passes", "sentence": sentence}));
-    assert_eq!(code, 0);
+    assert_eq!(code, OK);
 }
 
-/// Checks the gate against the advice, and against the advice in a run without the gate.
+/// Asserts that a change is advised exactly if the topic is not good, with and without `--fail-on
+/// advice`, and that only the gate turns that advice into a failure.
 fn assert_gate_follows_advice(text: &str, flags: &str, is_good: bool) {
-    for (gate, expected) in [("--fail-on advice", if is_good { 0 } else { 14 }), ("", 0)] {
+    for (gate, expected) in [("--fail-on advice", if is_good { OK } else { LOSS }), ("", OK)] {
+        // A pass needs searches that finish, whereas a need for a change shows at once.
         let limit = if is_good { 400_000 } else { 2000 };
         let flags = format!("{flags} {gate} --failures 1 --max-states {limit} --format json");
         let (code, out) = config_with(text, &flags);
@@ -220,7 +266,8 @@ fn two_crashes_lose_an_acknowledged_record_only_in_an_old_message_format() {
     for (format, cell) in [("0.10.2", "LOST"), ("0.11.0", "kept")] {
         let text =
             format!("inter.broker.protocol.version=2.8\n{GOOD}message.format.version={format}");
-        let out = unwrapped(&config_with(&text, "--failures 2 --all").1);
+        let (_, out) = config_with(&text, "--failures 2 --all");
+        let out = unwrapped(&out);
         assert!(out.contains(&format!("2 crashes {cell}")), "{out}");
         assert_eq!(out.contains("Raise message.format.version"), cell == "LOST", "{out}");
     }
@@ -228,24 +275,32 @@ fn two_crashes_lose_an_acknowledged_record_only_in_an_old_message_format() {
 
 #[test]
 fn the_overview_claims_nothing_that_is_false_for_one_of_its_topics() {
+    // The advice raises the default min ISR for the offsets topic, which costs `bills` too.
     let text = "offsets.topic.replication.factor=1\nTopic: bills ReplicationFactor: 3";
     let cost = "2 failures block writes to bills";
-    let out = unwrapped(&config(text, "").1);
+    let out = unwrapped(&stdout(text, ""));
     assert!(out.contains(cost) && !out.contains("costs no availability"), "{out}");
+
+    // It does not if `bills` has a min ISR of its own.
     let own = format!("{text} Configs: min.insync.replicas=1");
-    assert!(!unwrapped(&config(&own, "").1).contains(cost));
-    let out = unwrapped(&config(&format!("{GOOD}Topic: wide ReplicationFactor: 9"), "").1);
+    assert!(!unwrapped(&stdout(&own, "")).contains(cost));
+
+    // A topic that has too many replicas to search is not counted among those without a loss.
+    let out = unwrapped(&stdout(&format!("{GOOD}Topic: wide ReplicationFactor: 9"), ""));
     assert!(out.contains("were found to lose a record in 1 topic,"), "{out}");
 }
 
 #[test]
 fn an_assumption_that_decides_stands_beside_the_verdict() {
+    // Returns the paragraph with the verdict of the gate and the deciding assumptions.
     let beside = |text: &str, flags| {
-        let out = config(text, flags).1;
+        let out = stdout(text, flags);
         let is_beside =
             |part: &&str| part.starts_with("--fail-on") || part.starts_with("The answer");
         unwrapped(out.split("\n\n").find(is_beside).unwrap())
     };
+
+    // A pass names each value that was assumed to be safe, and the missing column `Elr:`.
     let old = format!("{GOOD}Topic: good Partition: 0 Leader: 1 Replicas: 1,2,3 Isr: 1,2,3");
     let out = beside(&old, "--fail-on loss");
     for part in ["passes", "the release 4.4", "the ELR on", "acks=all", "line 2 has none"] {
@@ -253,9 +308,13 @@ fn an_assumption_that_decides_stands_beside_the_verdict() {
     }
     let all_given = "--fail-on loss --protocol 4.1 --elr 1 --acks all --unclean false";
     assert!(!beside(&old, all_given).contains("ASSUMED"));
+
+    // A failure names only the assumed values that the advice would change.
     let second = "Topic: a ReplicationFactor: 3 Configs: min.insync.replicas=1\n\
                   Topic: b ReplicationFactor: 3";
     assert!(beside(second, "--fail-on advice").ends_with("ASSUMED: min.insync.replicas=1."));
     assert!(!beside("replicas=1", "--fail-on advice").contains("ASSUMED"));
+
+    // Before 3.9, unclean elections count only if the cluster uses ZooKeeper.
     assert!(beside(GOOD, "--unclean true --protocol 3.8").contains("ASSUMED: ZooKeeper"));
 }

@@ -11,9 +11,11 @@ use super::overview::{Judged, least_safe};
 use super::settings::{Key, Settings};
 use crate::screen::listed;
 
-/// Returns `None` if no assumption decides.
+/// Returns the sentence that names the deciding assumptions, or `None` if there are none.
 pub fn deciding(groups: &[Judged], gate_passes: bool) -> Option<String> {
     let worst = least_safe(groups);
+    // Good news depends on the values that were assumed to be safe. Advice depends on the values
+    // that it would change. `need()` is `None` if the group was not searched.
     let is_good_news = gate_passes || worst.need()? != Need::Change;
     let mut parts = if is_good_news { behind_good_news(groups) } else { behind_advice(worst) };
     if groups.iter().any(|judged| judged.group.assumes_zookeeper) {
@@ -24,6 +26,7 @@ pub fn deciding(groups: &[Judged], gate_passes: bool) -> Option<String> {
     }
 
     let sentence = format!("The answer depends on what is ASSUMED: {}.", listed(&parts));
+    // A description of a partition without the column `Elr:` suggests an older release.
     let place_without_elr =
         groups.iter().find_map(|judged| judged.group.without_elr_column.as_ref());
     match place_without_elr {
@@ -48,6 +51,7 @@ fn behind_good_news(groups: &[Judged]) -> Vec<String> {
             Key::Replicas | Key::Acks => true,
             Key::Unclean => !now.unclean,
             Key::Elr => now.elr,
+            // The assumed values of these are already the least safe ones.
             Key::MinIsr | Key::Flush => false,
         };
         if is_safe {
@@ -63,7 +67,8 @@ fn behind_advice(judged @ Judged { group, analysis, .. }: &Judged) -> Vec<String
         return Vec::new();
     };
     if advice.upgrades {
-        // Unlike ZooKeeper, an old version may be a leftover that Kafka 4 ignores.
+        // The advice is to upgrade. If the release was only inferred from an old version setting,
+        // that setting may be a leftover which Kafka 4 ignores. ZooKeeper cannot be one.
         let may_be_4 = group.assumed.contains(&Key::Elr) && advice.changes.len() == 1;
         return if may_be_4 { Vec::from_iter(assumed_release(judged)) } else { Vec::new() };
     }

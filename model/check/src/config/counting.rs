@@ -37,7 +37,9 @@ fn loses(failures: &[Failure], effects: Effects, settings: Settings, is_kafka: b
 
     // Try the first failure on each replica, both before and after the produce.
     (0..usize::from(settings.replicas)).any(|replica| {
-        let zone = (0..5).filter(|other| settings.racks[*other] == settings.racks[replica]);
+        let zone = (0..settings.racks.len())
+            .filter(|other| settings.racks[*other] == settings.racks[replica]);
+        // A bit mask of the replicas that the failure hits.
         let hit = match kind {
             Failure::Lag | Failure::LeaderChange | Failure::MinIsrChange => 0,
             Failure::ZoneCutOff | Failure::ZonePowerLoss => zone.map(|other| 1 << other).sum(),
@@ -62,6 +64,7 @@ fn loses(failures: &[Failure], effects: Effects, settings: Settings, is_kafka: b
 
 /// Whether the record is lost once all failures have had their effects.
 fn is_lost(effects: Effects, settings: Settings, is_kafka: bool) -> bool {
+    // The replicas whose copies do not save the record, if they are the only ones that have it.
     let holders = if is_kafka { effects.crashed } else { effects.emptied };
     let are_enough = holders.count_ones() >= settings.min_isr.into();
 
@@ -105,13 +108,16 @@ fn agrees(placements: &[&str], largest: usize) {
     let mut tried = 0;
     let mut losing = 0;
     for settings in all_settings(placements) {
+        // One model with budgets to spare serves the orderly runs of every set.
         let protocols = [KAFKA, "plain-isr"].map(|name| Protocol::by_name(name).unwrap());
         let trials = protocols
             .each_ref()
             .map(|protocol| Trial::new(protocol, settings, &Failures::plenty()));
         let mut runs = trials.each_ref().map(Orderly::new);
 
-        let sets = (1..=5).flat_map(|size| Failures::all(size, settings));
+        // Larger sets count too if they only destroy copies, up to one failure for each replica.
+        let sets = (1..=usize::from(super::settings::MAX_REPLICAS))
+            .flat_map(|size| Failures::all(size, settings));
         for set in sets.filter(|set| set.size() <= largest || set.only_destroys(settings)) {
             for (protocol, orderly) in protocols.iter().zip(&mut runs) {
                 let name = &protocol.name;
@@ -127,6 +133,7 @@ fn agrees(placements: &[&str], largest: usize) {
                 let found = loss.is_some_and(|steps| predicted || !is_x3(&steps));
 
                 assert_eq!(found, predicted, "{set} under {name} with {settings}");
+                // `check prove` must not cover a set that loses the record.
                 assert!(!(predicted && proof::covers(&trial)), "{set} with {settings}");
                 tried += 1;
                 if found {
@@ -136,17 +143,20 @@ fn agrees(placements: &[&str], largest: usize) {
         }
     }
 
+    // The comparison has seen both outcomes.
     assert!(0 < losing && losing < tried);
     println!("{tried} sets agree, and {losing} of them lose");
 }
 
 #[test]
 fn counting_the_copies_gives_the_losses_without_a_race() {
-    agrees(&["a", "a,b", "a,b,b"], 2);
+    let largest_set = 2;
+    agrees(&["a", "a,b", "a,b,b"], largest_set);
 }
 
 #[test]
 #[ignore = "slow"]
 fn counting_the_copies_agrees_for_three_failures_and_five_replicas() {
-    agrees(&["a", "a,a", "a,b,b", "a,a,b,b", "a,b,c,a,b"], 3);
+    let largest_set = 3;
+    agrees(&["a", "a,a", "a,b,b", "a,a,b,b", "a,b,c,a,b"], largest_set);
 }

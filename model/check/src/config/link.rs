@@ -54,6 +54,7 @@ pub fn scenario(name: &str) -> Option<(Settings, Failures)> {
         return None;
     }
 
+    // A slug is not parsed. Find the set that has it among all that an analysis may try.
     let largest = DEFAULT_FAILURES.max(settings.replicas).into();
     let mut sets = (1..=largest).flat_map(|size| Failures::all(size, settings));
     Some((settings, sets.find(|set| set.slug() == slug)?))
@@ -65,14 +66,21 @@ mod tests {
 
     #[test]
     fn a_name_carries_zones_and_replicas_out_of_sync_only_if_there_are_any() {
+        // Zones are numbered from 1, and 0 means none. `1 << n` stands for replica `n`.
         for (name, racks, out_of_sync) in [
             ("config.3.2.all.false.1.none.2-crashes", [0; 5], 0),
-            ("config.4.2.all.false.1.none.racks-a-a-b-b.out-2-4.crash", [1, 1, 2, 2, 0], 0b10100),
+            (
+                "config.4.2.all.false.1.none.racks-a-a-b-b.out-2-4.crash",
+                [1, 1, 2, 2, 0],
+                (1 << 2) | (1 << 4),
+            ),
         ] {
             let (settings, failures) = scenario(name).unwrap();
             assert_eq!((settings.racks, settings.out_of_sync), (racks, out_of_sync));
             assert_eq!(scenario_name(settings, &failures), name);
         }
+
+        // These have too few zones, the leader out of sync, no such replica, and an unknown part.
         for wrong in ["racks-a-b", "out-1", "out-4", "other"] {
             assert_eq!(scenario(&format!("config.3.2.all.false.1.none.{wrong}.crash")), None);
         }

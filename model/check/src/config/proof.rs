@@ -1,4 +1,5 @@
-//! The sets of failures that the theorems of `check prove` cover.
+//! The sets of failures that the theorems of `check prove` cover. Those theorems say, for clusters
+//! of any size, when a committed record survives.
 //!
 //! A `Trial` is the model for one protocol, one topic's settings and one set of failures. Its
 //! `bounds` say how often each kind of failure may happen. A covered trial needs no search.
@@ -9,18 +10,22 @@ use super::trial::Trial;
 
 /// Whether a theorem rules out a loss in this trial.
 ///
-/// The proof is about klog's rules with the ELR on. A trial meets the assumptions about elections
-/// by logs, because it deletes no records, and because either theorem says that a copy survives.
+/// The proof is about klog's rules with the ELR on. It also makes assumptions about an *election by
+/// logs*, in which the controller compares the replicas' logs once ISR and ELR are empty. A trial
+/// meets those, because it deletes no records, and because either theorem says that a copy
+/// survives.
 pub(super) fn covers(trial: &Trial) -> bool {
     let Trial { system, settings, .. } = trial;
-    let is_claimed = system.protocol.is_correct() && settings.acks == Acks::All && settings.elr;
-    is_claimed && (are_failures_tolerated(trial) || is_one_unharmed(trial))
+    let has_proved_rules =
+        system.protocol.is_correct() && settings.acks == Acks::All && settings.elr;
+    has_proved_rules && (are_failures_tolerated(trial) || is_one_unharmed(trial))
 }
 
 /// The condition of the theorem `failures-tolerated`: elections are clean, and fewer than min ISR
 /// brokers lose data.
 fn are_failures_tolerated(Trial { system, settings, .. }: &Trial) -> bool {
     let bounds = &system.bounds;
+    // An operator who changes the min ISR may lower it to 1.
     let least_min_isr =
         if bounds.min_isr_changes == 0 { settings.min_isr.min(settings.replicas) } else { 1 };
     !settings.unclean && bounds.power_losses < least_min_isr

@@ -20,8 +20,8 @@ use super::settings::Settings;
 use super::trial::Trial;
 use crate::refusal::Abort;
 
-/// Searches for `goal`, with `states` as the state limit. Skips the search if the proof already
-/// rules out a loss.
+/// Searches for `goal`, with `states` as the state limit. Skips the search if the limit is 0, or if
+/// a theorem of `check prove` already rules out a loss.
 pub(super) fn search(trial: &Trial, goal: Property, states: u64, limits: &Limits) -> Finding {
     let proved = proof::covers(trial);
     if proved || states == 0 {
@@ -34,10 +34,11 @@ pub(super) fn search(trial: &Trial, goal: Property, states: u64, limits: &Limits
 /// protocol tells them apart.
 pub(super) fn interleavings(trial: &Trial, goal: Property, limits: &Limits) -> Finding {
     let System { protocol, bounds, .. } = &trial.system;
+    let hash_seed = 0;
     let system = if protocol.asymmetric_rule().is_none() {
-        System::up_to_symmetry(protocol.clone(), bounds.clone(), 0)
+        System::up_to_symmetry(protocol.clone(), bounds.clone(), hash_seed)
     } else {
-        System::with_seed(protocol.clone(), bounds.clone(), 0)
+        System::with_seed(protocol.clone(), bounds.clone(), hash_seed)
     };
     let (outcome, script) = search_confined(&system, trial, goal, limits);
 

@@ -162,6 +162,7 @@ impl<'a> Stage<'a> {
         let process = if is_up || exit_matters { broker.life } else { ProcessState::Stopped };
 
         ReplicaOutline {
+            // All replicas of a zone agree on its second member, and a lone replica has none.
             zone: self.settings.zone_of(replica).nth(1),
             is_leader: image.leader == Some(replica),
             is_last_leader: image.last_leader == Some(replica),
@@ -190,6 +191,7 @@ impl<'a> Stage<'a> {
             Event::Produce | Event::Return => Failures::default(),
         };
 
+        // Whether an action is the first step of the event. `keep: 0` keeps no record in the log.
         let begins_event = |action: &Action| match (event, *action) {
             (Event::Produce, Action::Produce { .. })
             | (Event::Fail(Failure::MinIsrChange), Action::ChangeMinIsr { .. }) => true,

@@ -2,8 +2,10 @@
 //!
 //! A `Trial` is the model for one protocol, one topic's settings and one set of failures. An
 //! `Allowance` counts the failures that may still happen in it. An analysis has a *row* for each
-//! set of failures, and a `Summary` puts it into sentences. In `out_of_sync`, `1 << n` stands for
-//! replica `n`, and replica 1 leads.
+//! set of failures, and a `Summary` puts it into sentences. Replicas are numbered from 1, and
+//! replica 1 leads. `plain-isr` has klog's rules, and `KAFKA` names the latest release. The last
+//! argument of `placed` is the min ISR, and that of `summary` and `analysed` is the most failures
+//! in a set. A set is *proved* if a theorem of `check prove` covers it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,6 +36,12 @@ pub fn placed(racks: &str, min_isr: u8) -> Settings {
     settings
 }
 
+/// Returns the value of `Settings::out_of_sync` in which these replicas are out of the ISR.
+fn lagging(replicas: &[u8]) -> u8 {
+    super::settings::bit_mask(replicas.iter().copied())
+}
+
+/// Returns the trial of a set of one or two failures, which is given by its name in the table.
 fn under_kafka(settings: Settings, set: &str) -> Trial {
     let mut sets = (1..=2).flat_map(|size| Failures::all(size, settings));
     let set = sets.find(|failures| failures.to_string() == set).unwrap();
@@ -42,8 +50,11 @@ fn under_kafka(settings: Settings, set: &str) -> Trial {
 
 /// Returns the length of the shortest path to a loss, found by a plain breadth-first search.
 fn shortest_loss_without_reductions(trial: &Trial) -> Option<usize> {
-    let begin =
-        |start: &Vec<_>| (Run::new(&trial.system, 0, start), Allowance::of(&trial.failures), 0);
+    // Each entry of the queue is a run, the failures that it has left, and its number of steps.
+    let none_held = 0;
+    let begin = |start: &Vec<_>| {
+        (Run::new(&trial.system, none_held, start), Allowance::of(&trial.failures), 0)
+    };
     let mut queue: VecDeque<_> = trial.starts.iter().map(begin).collect();
     let mut seen = BTreeSet::new();
     while let Some((run, allowance, steps)) = queue.pop_front() {
@@ -71,8 +82,8 @@ fn the_reductions_keep_verdict_and_length_for_zones_and_replicas_out_of_sync() {
         (Settings { flushes: true, ..placed("a,a", 1) }, "zone power loss", false),
         (Settings { unclean: true, ..placed("a,b,b", 1) }, "cut-off + zone cut-off", true),
         (Settings { unclean: true, ..placed("a,b,a", 1) }, "lag + zone cut-off", true),
-        (degraded("a,b,a", 2, 0b100), "zone power loss", true),
-        (degraded("a,b,c", 2, 0b1100), "power loss", false),
+        (degraded("a,b,a", 2, lagging(&[2])), "zone power loss", true),
+        (degraded("a,b,c", 2, lagging(&[2, 3])), "power loss", false),
     ] {
         let trial = under_kafka(settings, set);
         let (_, path) = search_confined(&trial.system, &trial, DataLoss, &Limits::default());
@@ -110,9 +121,12 @@ fn a_zone_that_comes_back_meets_the_race_of_two_followers_that_rejoin() {
 fn a_search_finds_no_loss_in_what_is_called_proved() {
     let mut proved = 0;
     let mut losing = 0;
-    for (min_isr, unclean, out_of_sync) in
-        [(1, true, 0), (1, false, 4), (2, false, 0), (2, true, 4)]
-    {
+    for (min_isr, unclean, out_of_sync) in [
+        (1, true, lagging(&[])),
+        (1, false, lagging(&[2])),
+        (2, false, lagging(&[])),
+        (2, true, lagging(&[2])),
+    ] {
         let settings = Settings { unclean, out_of_sync, ..placed("a,b", min_isr) };
         for set in (1..=2).flat_map(|size| Failures::all(size, settings)) {
             let trial = Trial::new(&Protocol::plain(), settings, &set);
@@ -126,16 +140,21 @@ fn a_search_finds_no_loss_in_what_is_called_proved() {
             }
         }
     }
+
+    // The test has met enough sets of both kinds to mean something.
     assert!(proved > 50 && losing > 10, "{proved} and {losing}");
 }
 
 #[test]
 fn a_zone_is_not_any_two_brokers() {
-    let settings = Settings { out_of_sync: 1 << 3, ..placed("a,b,b", 2) };
+    let settings = Settings { out_of_sync: lagging(&[3]), ..placed("a,b,b", 2) };
+    // The power loss of a zone is the last kind of failure.
     let set = Failures::all(1, settings).pop().unwrap();
     assert_eq!(set.to_string(), "zone power loss");
     let trial = |racks| Trial::new(&Protocol::plain(), Settings { racks, ..settings }, &set);
     let is_safe = |racks| interleavings(&trial(racks), DataLoss, &Limits::default()).is_safe();
+
+    // Replicas 1 and 2 have the record. It survives in the zones a,b,b, but not in a,a,b.
     assert_eq!([[1, 2, 2, 0, 0], [1, 1, 2, 0, 0]].map(is_safe), [true, false]);
 }
 
@@ -259,7 +278,7 @@ fn a_shutdown_empties_ephemeral_storage_even_if_it_is_flushed() {
 
 #[test]
 fn a_degraded_partition_can_lose_what_it_has_committed_before() {
-    let settings = Settings { min_isr: 2, out_of_sync: 0b1100, ..Settings::DEFAULT };
+    let settings = Settings { min_isr: 2, out_of_sync: lagging(&[2, 3]), ..Settings::DEFAULT };
     for (protocol, elr, count) in [(KAFKA, true, "2 failures"), ("kafka-3.7", false, "1 failure")] {
         let summary = summary(Settings { elr, ..settings }, protocol, 1);
         assert!(summary.loses.contains(&format!("CAN BE LOST with {count}")), "{summary:?}");
@@ -272,7 +291,8 @@ fn a_degraded_partition_can_lose_what_it_has_committed_before() {
 
 #[test]
 fn a_degraded_partition_may_have_had_a_record_under_way() {
-    let settings = Settings { unclean: true, elr: false, out_of_sync: 1 << 2, ..placed("a,b", 2) };
+    let settings =
+        Settings { unclean: true, elr: false, out_of_sync: lagging(&[2]), ..placed("a,b", 2) };
     let rows = analysed(settings, "kafka-2.7", 1).rows;
     let crash = rows.iter().find(|row| row.failures.to_string() == "crash").unwrap();
     assert!(crash.vanishes.path.is_some());
@@ -289,6 +309,7 @@ fn a_race_is_not_blamed_for_the_last_replica_standing() {
 
 #[test]
 fn the_advice_names_the_own_settings_of_an_internal_topic() {
+    // Each case is a file, and the beginning of the advice for its least safe topic.
     let safe = "node.id=1\ndefault.replication.factor=3\nmin.insync.replicas=2";
     for (text, expected) in [
         (
@@ -346,8 +367,11 @@ fn only_the_table_needs_a_search_of_several_failures_if_the_topic_is_not_safe() 
         rows.iter().any(|row| row.failures.size() > 1 && row.lost.states > 0)
     };
 
+    // These two topics are not safe, so the answer needs no search of two failures.
     assert!(!searches_pairs(old, "kafka-2.7", Depth::Answer));
     assert!(!searches_pairs(Settings { unclean: true, ..old }, "kafka-3.7", Depth::Answer));
+
+    // The table needs it anyway, and so does the answer for a topic that may be safe.
     assert!(searches_pairs(old, "kafka-3.7", Depth::Table));
     assert!(searches_pairs(Settings { elr: true, ..old }, KAFKA, Depth::Answer));
 }

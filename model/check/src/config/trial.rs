@@ -28,7 +28,8 @@ impl Trial {
     pub fn new(protocol: &Protocol, settings: Settings, failures: &Failures) -> Self {
         let system = System::new(protocol.clone(), failures.bounds(settings));
         // In the first start, every out-of-sync replica leaves before the record is produced.
-        let mut starts = vec![degrading_steps(&system, settings, 0, false)];
+        let none_late = 0;
+        let mut starts = vec![degrading_steps(&system, settings, none_late, false)];
 
         // An ISR below the min ISR rejects acks=all produces. So also start from states in which
         // the record was produced before the ISR became that small.
@@ -45,7 +46,8 @@ impl Trial {
     /// Runs `start` and then `script`, and returns the steps taken if they lose the record. Skips a
     /// step of `script` if it is disabled, or if `self.failures` does not allow it.
     pub fn losing(&self, start: &[Action], script: &[Action]) -> Option<Vec<Action>> {
-        let mut run = Run::new(&self.system, 0, start);
+        let none_held = 0;
+        let mut run = Run::new(&self.system, none_held, start);
         // A step can count as several kinds of failure, so several allowances may be left after it.
         let mut allowances = vec![Allowance::of(&self.failures)];
         let mut is_lost = false;
@@ -84,6 +86,7 @@ fn degrading_steps(
     late_ones_fetch: bool,
 ) -> Vec<Action> {
     let out_of_sync = settings.out_of_sync;
+    // `late` is a subset of `out_of_sync`, so these are the others.
     let early = out_of_sync ^ late;
 
     let mut run = Run::new(system, early, &[]);

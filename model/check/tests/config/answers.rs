@@ -1,11 +1,12 @@
 //! Tests what the answer of `check config` begins with, and in which order the rest follows.
 //!
-//! `config` runs the command on a file with the given text, and returns its exit code and output.
-//! `GOOD` describes a topic with three replicas and min ISR 2.
+//! `stdout` runs the command with one failure on a file with the given text, and returns its
+//! output. `config_with` has the default limits, and also returns the exit code. `unwrapped` joins
+//! the lines of an output. `GOOD` describes a topic with three replicas and min ISR 2.
 
 use serde_json::{Value, json};
 
-use super::{GOOD, assert_fits, config, config_with, unwrapped};
+use super::{GOOD, assert_fits, config_with, stdout, unwrapped};
 
 fn partition(state: &str) -> String {
     format!("{GOOD}Topic: good Partition: 0 Replicas: 1,2,3 {state}\n")
@@ -13,23 +14,23 @@ fn partition(state: &str) -> String {
 
 #[test]
 fn a_safe_topic_is_told_only_that() {
-    let out = config(GOOD, "").1;
+    let out = stdout(GOOD, "");
     let start = "SAFE. An acknowledged record survives any one failure.\nNo change is needed.\n";
     assert!(out.starts_with(start), "{out}");
     assert!(!out.contains("What to do") && !out.contains("Tried"), "{out}");
-    assert!(config(GOOD, "--verbose").1.contains("Tried"));
+    assert!(stdout(GOOD, "--verbose").contains("Tried"));
 }
 
 #[test]
 #[ignore = "slow"]
 fn the_recommended_topic_hears_of_a_fourth_replica_only_on_request() {
-    let out = config_with(GOOD, "").1;
+    let (_, out) = config_with(GOOD, "");
     let first = "SAFE. An acknowledged record survives any one failure, and any two apart from \
                  Kafka's known races.";
     assert_eq!(out.lines().next(), Some(first));
     assert!(!out.contains("replication.factor=4") && !out.contains("LOST"), "{out}");
 
-    let verbose = config_with(GOOD, "--verbose").1;
+    let (_, verbose) = config_with(GOOD, "--verbose");
     assert!(unwrapped(&verbose).contains("survive more, set replication.factor=4"), "{verbose}");
     assert!(verbose.contains("LOST by X2"), "{verbose}");
     assert_fits(&verbose);
@@ -37,7 +38,7 @@ fn the_recommended_topic_hears_of_a_fourth_replica_only_on_request() {
 
 #[test]
 fn each_change_has_its_own_line_and_reason() {
-    let out = config("replicas=2\nacks=1\nunclean.leader.election.enable=true", "").1;
+    let out = stdout("replicas=2\nacks=1\nunclean.leader.election.enable=true", "");
     let expected = "\
 NOT SAFE. A record CAN BE LOST with 1 failure: a shutdown (acks=1).
 
@@ -52,32 +53,33 @@ What to do:
 
 #[test]
 fn rejected_writes_come_before_the_verdict() {
-    let out = unwrapped(&config(&partition("Leader: 1 Isr: 1 Elr: 2"), "").1);
+    let out = unwrapped(&stdout(&partition("Leader: 1 Isr: 1 Elr: 2"), ""));
     let start = "OUTAGE: Every acks=all write to good (partition 0) is REJECTED: the ISR has 1 \
                  replica, and min.insync.replicas is 2. NOT SAFE.";
     assert!(out.starts_with(start), "{out}");
     assert_eq!(out.matches("Bring brokers 2 and 3 back in sync").count(), 1, "{out}");
 
-    let out = unwrapped(&config(&partition("Leader: 1 Isr: 1,2 Elr:"), "").1);
+    // An ISR at the min ISR is no outage, but the missing replica still has to catch up.
+    let out = unwrapped(&stdout(&partition("Leader: 1 Isr: 1,2 Elr:"), ""));
     assert!(out.starts_with("NOT SAFE.") && out.contains("1. Bring broker 3 back"), "{out}");
 }
 
 #[test]
 fn a_partition_without_a_leader_is_never_told_to_change_nothing() {
     let offline = partition("Leader: none Isr: Elr: 2 LastKnownElr: 2");
-    let document: Value = serde_json::from_str(&config(&offline, "--format json").1).unwrap();
+    let document: Value = serde_json::from_str(&stdout(&offline, "--format json")).unwrap();
 
     assert_eq!(document["verdict"], "undecided");
     assert_eq!(document["summary"]["change"], "Start broker 2.");
     let reason = "it is in the ELR, so it had every committed record";
     assert_eq!(document["changes"], json!([{"action": "start broker 2", "reason": reason}]));
-    assert!(!config(&offline, "").1.contains("No change"));
+    assert!(!stdout(&offline, "").contains("No change"));
 }
 
 #[test]
 fn an_outage_of_one_topic_hides_no_loss_in_another() {
     let text = partition("Leader: none Isr: Elr: 2") + "Topic: thin ReplicationFactor: 1";
-    let out = unwrapped(&config(&text, "").1);
+    let out = unwrapped(&stdout(&text, ""));
     assert!(out.starts_with("OUTAGE: good (partition 0) has NO LEADER"), "{out}");
     assert!(out.contains("NOT SAFE. In the least safe topic, thin, a record CAN BE"), "{out}");
     assert!(
@@ -92,7 +94,7 @@ fn the_first_line_says_if_the_zones_are_assumed() {
             "resource \"aws_msk_cluster\" \"k\" {{\nnumber_of_broker_nodes = 6\n\
              broker_node_group_info {{ client_subnets = {subnets} }}\n}}"
         );
-        config(&text, "").1.lines().next().unwrap().to_owned()
+        stdout(&text, "").lines().next().unwrap().to_owned()
     };
     assert!(first_line("var.subnets").contains("The zones cannot be read, so two are ASSUMED."));
     assert!(!first_line("[a.id, b.id]").contains("zones"));
@@ -100,6 +102,6 @@ fn the_first_line_says_if_the_zones_are_assumed() {
 
 #[test]
 fn the_answer_names_the_users_release_and_not_its_model() {
-    let out = config(GOOD, "--protocol 3.6").1;
+    let out = stdout(GOOD, "--protocol 3.6");
     assert!(out.contains("protocol=3.6 ") && !out.contains("kafka-"), "{out}");
 }

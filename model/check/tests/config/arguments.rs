@@ -4,11 +4,14 @@
 use std::fs;
 use std::process::Command;
 
+use klog_check::cli::exit::USAGE;
 use serde_json::{Value, json};
 
+/// A topic with one replica.
 const TOPIC: &str = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopic\nmetadata: {name: a}\n\
                      spec: {replicas: 1}\n";
 
+/// A Terraform module whose topic has three replicas by default, and two by its `.tfvars` file.
 const MODULE: [(&str, &str); 3] = [
     ("main.tf", "resource \"kafka_topic\" \"a\" { replication_factor = var.n }"),
     ("variables.tf", "variable \"n\" { default = 3 }"),
@@ -32,7 +35,11 @@ fn run(files: &[(&str, &str)], arguments: &str) -> Result<Value, String> {
     }
 
     let error = String::from_utf8(output.stderr).unwrap();
-    assert_eq!((output.status.code(), error.lines().count()), (Some(2), 1), "{error}");
+    assert_eq!(
+        (output.status.code(), error.lines().count()),
+        (Some(i32::from(USAGE)), 1),
+        "{error}"
+    );
     assert!(!error.contains("os error"), "{error}");
     Err(error)
 }
@@ -47,6 +54,7 @@ fn a_folder_is_read_as_terraform_reads_its_module() {
     assert_eq!((replicas(&document), &document["warnings"]), (&json!(2), &json!([])));
     assert_eq!(document["groups"][0]["places"]["replication.factor"], "terraform.tfvars: line 1");
 
+    // Terraform loads `test.tfvars` only on request, so it gets a warning until it is named.
     let files = [&MODULE[..], &[("test.tfvars", "n = 1")]].concat();
     let document = run(&files, ". main.tf").unwrap();
     assert_eq!(replicas(&document), 2);
@@ -78,15 +86,18 @@ fn a_folder_of_manifests_may_have_files_for_other_programs() {
 fn what_a_folder_has_beyond_that_is_named() {
     let values = ("values.yaml", "kafka:\n  config:\n    min.insync.replicas: 1");
     let other = TOPIC.replace("name: a", "name: b");
-    let files = [("a.yaml", TOPIC), values, ("more/deep/b.yaml", &other)];
+    let in_subfolder = ("more/deep/b.yaml", other.as_str());
+    let files = [("a.yaml", TOPIC), values, in_subfolder];
 
+    // A subfolder with a topic and Helm's values are not read, and each gets a warning.
     let warnings = run(&files, ".").unwrap()["warnings"].to_string();
     assert!(warnings.contains("more: a subfolder is not read"), "{warnings}");
     assert!(warnings.contains("values.yaml: line 1: YAML or JSON with `kafka`"), "{warnings}");
     assert!(!run(&files, ". more/deep").unwrap()["warnings"].to_string().contains("subfolder"));
 
+    // If the folder has only one of those, or nothing, that is an error.
     assert!(run(&[values], ".").unwrap_err().contains("the output of `helm template`"));
-    assert!(run(&files[2..], ".").unwrap_err().contains("name a subfolder, such as more"));
+    assert!(run(&[in_subfolder], ".").unwrap_err().contains("name a subfolder, such as more"));
     assert!(run(&[], ".").unwrap_err().contains("no file in this folder has Kafka's settings"));
 }
 

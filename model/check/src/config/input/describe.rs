@@ -49,6 +49,7 @@ pub fn as_kafka_prints(lines: &mut Vec<(usize, String)>) {
         let ids = |cell: &str| if cell == "-" { String::new() } else { cell.to_owned() };
         *line = match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["partition", "leader", ..] => return false,
+            // The two ignored columns are the leader epoch and the offline replicas.
             [number, leader, _, replicas, isr, elr, _] => {
                 let leader = if leader == "-" { "none" } else { leader };
                 let isr = ids(isr);
@@ -179,6 +180,7 @@ fn partition(line: &str, place: &str) -> Result<Partition, String> {
         return Err("the leader is missing from `Replicas:` or `Isr:`".to_owned());
     }
 
+    // Leave out the replicas that a reassignment is adding, and observers, unless one leads.
     for label in ["Adding Replicas:", "Observers:"] {
         let uncounted = number_set(line, label)?.unwrap_or_default();
         ids.retain(|id| Some(*id) == leader || !uncounted.contains(id));

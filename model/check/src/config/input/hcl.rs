@@ -28,6 +28,13 @@ pub use references::is_vpc_module;
 
 pub const ONE_DEFINITION: &str = "keep one definition, because override files are not merged";
 
+/// The units of work that evaluating any expression spends.
+const WORK_PER_EXPRESSION: usize = 4;
+/// An expression spends one more unit for this many bytes of its source.
+const SOURCE_BYTES_PER_WORK: usize = 256;
+/// A text that results from an expression spends one unit for this many bytes.
+const TEXT_BYTES_PER_WORK: usize = 16;
+
 /// A Terraform file, parsed.
 pub struct Parsed {
     pub name: Rc<str>,
@@ -183,7 +190,8 @@ impl Context<'_> {
     pub fn eval(&self, expression: &Expression) -> Node {
         let place = self.file.place(expression);
         // A long name takes longer to copy and to look up.
-        let cost = 4 + expression.span().map_or(0, |span| span.len()) / 256;
+        let source_bytes = expression.span().map_or(0, |span| span.len());
+        let cost = WORK_PER_EXPRESSION + source_bytes / SOURCE_BYTES_PER_WORK;
 
         let depth = &self.module.depth;
         depth.set(depth.get() + 1);
@@ -249,7 +257,7 @@ impl Context<'_> {
         };
 
         if let Value::Text(text) = &value {
-            self.spend(text.len() / 16, place)?;
+            self.spend(text.len() / TEXT_BYTES_PER_WORK, place)?;
         }
 
         let mut node = Node::new(value, place.clone())?;

@@ -129,6 +129,8 @@ fn report_unread(sources: &mut Sources, mut seen: Seen<'_>, file: &str) -> Resul
     let has_cluster = !seen.clusters.is_empty();
     let has_topic = !seen.names.is_empty();
     let unread_cluster = seen.switched_off.remove(msk::CLUSTER).or(seen.serverless);
+
+    // The module has something to check, so what is missing from it only gets a warning.
     if has_cluster || has_topic || !seen.configurations.is_empty() {
         if !has_cluster {
             sources.warnings.extend(unread_cluster);
@@ -146,6 +148,7 @@ fn report_unread(sources: &mut Sources, mut seen: Seen<'_>, file: &str) -> Resul
         return Ok(());
     }
 
+    // Nothing is left to check. Give the most specific reason that is known.
     if let Some(why) = unread_cluster.or(why_empty).or(unread_calls) {
         return Err(why);
     }

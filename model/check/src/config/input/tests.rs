@@ -3,6 +3,11 @@
 //! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
 //! equal settings. `rows` shows each group as its topics, and then its replication factor, min ISR,
 //! `acks`, unclean elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
+//!
+//! `settings(text, topic, flags)` returns the settings of the first group. `STRIMZI` has a cluster
+//! `shop` on Kafka 3.9.0 with the topics `orders` and `audit`. `COMPOSE` has the brokers `one`
+//! (Confluent 7.8.1, which is Kafka 3.8) and `two` (Bitnami 4.1.0), a service that runs a tool in
+//! an old broker image, and a producer with acks=1. The tests edit these files with `replace`.
 
 mod gate;
 mod msk;
@@ -55,6 +60,9 @@ fn assert_refused(text: &str, part: &str) {
 #[test]
 fn settings_are_read_as_kafka_and_its_tools_write_them() {
     let expected = Settings { replicas: 4, min_isr: 2, flushes: true, ..Settings::DEFAULT };
+
+    // A properties file, the outputs of Kafka's tools and a container's variables all give these
+    // settings, and a flag overrides each.
     for text in [
         "#acks=0\ndefault.replication.factor : 4\nmin.insync.replicas \\\n 2\nflush.messages=1\n\
          log.flush.interval.messages=9\nconfluent.license.replication.factor=1\nacks=-1",
@@ -72,6 +80,8 @@ fn settings_are_read_as_kafka_and_its_tools_write_them() {
         assert_eq!(settings(text, None, &[]), Ok(expected), "{text}");
         assert_eq!(settings(text, None, &[(Key::MinIsr, "3")]).unwrap().min_isr, 3);
     }
+
+    // With `--topic`, only that topic has to be valid. An error names the line that is wrong.
     let two = "Topic: a ReplicationFactor: 9\nTopic: b ReplicationFactor: 2";
     assert_eq!(settings(two, Some("b"), &[]).unwrap().replicas, 2);
     for (text, topic, error) in [
@@ -82,6 +92,8 @@ fn settings_are_read_as_kafka_and_its_tools_write_them() {
     ] {
         assert!(settings(text, topic, &[]).unwrap_err().contains(error), "{error}");
     }
+
+    // A release without the ELR refuses a file that turns it on.
     let flags = Flags { protocol: Some("kafka-3.7"), ..Flags::default() };
     assert!(
         planned(&["eligible.leader.replicas.version=1"], &flags).unwrap_err().contains("no ELR")
@@ -91,14 +103,23 @@ fn settings_are_read_as_kafka_and_its_tools_write_them() {
 #[test]
 fn what_a_file_implies_is_not_assumed_to_be_safer() {
     let read = |text| settings(text, None, &[]).unwrap();
+
+    // A broker's file implies Kafka's default of one replica, and a listed partition its own
+    // number.
     assert_eq!(read("node.id=1").replicas, 1);
     assert_eq!(read("default.replication.factor=2\nnode.id=1").replicas, 2);
     assert_eq!(read("Topic: a ReplicationFactor: 3\nTopic: a Replicas: 7").replicas, 1);
+
+    // ZooKeeper implies that the ELR is off, and so does a feature level of 0.
     assert!(!read("zookeeper.connect=z").elr);
     assert!(!read("Feature: eligible.leader.replicas.version FinalizedVersionLevel: 0").elr);
+
+    // A broker's own value takes precedence over the cluster's default.
     let both = "Dynamic configs for broker 1 are:\nmin.insync.replicas=1\n\
                 Default configs for brokers in the cluster are:\nmin.insync.replicas=2";
     assert_eq!(read(both).min_isr, 1);
+
+    // One warning is for the second `acks`, and one for the typo `enabled`.
     assert_eq!(
         plan_of("replicas=3\nacks=1\nacks=0\nunclean.leader.election.enabled=true").warnings.len(),
         2
@@ -111,11 +132,17 @@ fn strimzi_topics_stay_apart_and_get_the_defaults_and_release_of_their_cluster()
     assert_eq!(rows(&plan), ["orders 2 1 all false 0 none", "audit 3 2 all false 0 1"]);
     assert_eq!(plan.protocol.name, "kafka-3.9");
     assert_eq!(plan.groups[1].places["min.insync.replicas"], "file: line 30");
+
+    // `--protocol` overrides the release. For klog, the analysis searches the rules of `plain-isr`.
     let flags = Flags { protocol: Some("klog"), ..Flags::default() };
     assert_eq!(planned(&[STRIMZI], &flags).unwrap().protocol.name, "plain-isr");
+
+    // The ELR is on by default from 4.1 on. A broker ignores `replication.factor`.
     let settings_with = |old, new| plan_of(&STRIMZI.replace(old, new)).groups[0].settings;
     assert!(!settings_with("3.9.0", "4.0.0").elr && settings_with("3.9.0", "4.1.0").elr);
     assert_eq!(settings_with("default.replication", "replication").replicas, 1);
+
+    // Each of these edits makes the file invalid.
     for (old, new, error) in [
         ("3.9.0", "latest", "line 7: no rules are known"),
         ("3.9.0", "{{ .Values.version }}", "line 7: a template"),
@@ -138,6 +165,9 @@ fn the_least_safe_and_the_oldest_broker_of_a_compose_file_count() {
     assert_eq!(rows(&plan), ["2 2 1 false 0 none racks=a,b"]);
     assert_eq!((&*plan.protocol.name, plan.warnings.len()), ("kafka-3.8", 0));
     assert_eq!(plan.groups[0].places["min.insync.replicas"], "file: line 3, a variable's default");
+
+    // One broker's min ISR falls to 1: by a lower default of its variable, or by a prefix that
+    // Bitnami's image ignores.
     for (old, new) in [("OTHER-2", "OTHER-1"), ("KAFKA_CFG_MIN", "KAFKA_MIN")] {
         let plan = plan_of(&COMPOSE.replace(old, new));
         assert_eq!(plan.groups[0].settings.min_isr, 1);
@@ -145,9 +175,16 @@ fn the_least_safe_and_the_oldest_broker_of_a_compose_file_count() {
             plan.warnings.iter().any(|warning| warning.contains("less safe min.insync.replicas"))
         );
     }
+
+    // Without a version in the first image, the second one decides the release.
     assert_eq!(plan_of(&COMPOSE.replace("7.8.1", "latest")).protocol.name, "kafka-4.x");
+
+    // Without its command, the tool's service is a third broker. It has no rack, so no zone is
+    // known.
     let third = plan_of(&COMPOSE.replace("command:", "hostname:"));
     assert_eq!(third.groups[0].settings.racks, [0; 5]);
+
+    // What depends on other files or on the shell is refused, unless a flag gives the value.
     assert_refused(&COMPOSE.replace("environment:\n", "environment: !override\n"), "!override");
     assert_refused(&COMPOSE.replace("two:", "two: !override"), "!override");
     let unset = COMPOSE.replace("OTHER-2", "OTHER");
@@ -227,11 +264,16 @@ fn the_release_keeps_the_name_that_the_user_or_the_file_gave_it() {
 
 #[test]
 fn what_is_too_deep_or_expands_too_far_is_refused() {
+    // Makes 19 definitions, each of which refers to the one before it.
     let lines = |line: fn(u8, u8) -> String| (1..20).map(|n| line(n, n - 1)).collect::<String>();
+
+    // YAML that grows exponentially, is nested very deeply, or contains itself.
     let aliases = lines(|n, last| format!("a{n}: &a{n} [*a{last}, *a{last}, *a{last}]\n"));
     assert_refused(&format!("a0: &a0\n  - x\n{aliases}"), "it expands");
     assert_refused(&format!("a:\n  {}x", "- ".repeat(9999)), "line 2");
     assert_refused("a: &a\n  b: *a", "its own anchor");
+
+    // The same three in Terraform.
     let topic = "resource \"kafka_topic\" \"a\" { replication_factor = local.a19 }\nlocals {\n";
     let longer =
         lines(|n, last| format!("a{n} = \"{}\"\n", format!("${{local.a{last}}}").repeat(9)));
@@ -248,9 +290,12 @@ fn partitions_get_the_racks_of_their_brokers_and_are_grouped() {
                      Topic: b Partition: 0 Leader: 1 Replicas: 3,2,1 Isr: 3, 1 Elr:\n\
                      Topic: b Partition: 1 Leader: 3 Replicas: 1,2,3 Isr: 1,2,3\n\
                      Topic: c Partition: 0 Leader: none Replicas: 1,4 Isr: Elr: 1";
+    // Brokers 1 and 2 are in the rack x, and broker 3 is in y. No file describes broker 4.
     let third = "All configs for broker 3 are:\n  broker.rack=y sensitive=false";
     let files = [described, "broker.rack=x\nnode.id=1", "broker.id=2\nbroker.rack=x", third];
     let plan = planned(&files, &Flags::default()).unwrap();
+
+    // In the first partitions of `a` and `b`, the follower in the leader's rack is out of sync.
     let expected = [
         "c 2 1 all false 1 none",
         "a b 3 1 all false 1 none racks=a,a,b out-of-sync=2",
@@ -298,6 +343,7 @@ fn the_min_isr_is_capped_since_3_7() {
 
 #[test]
 fn the_value_that_takes_effect_counts_in_either_order_of_the_files() {
+    // In each set of files, one gives the setting the value 1, and that one takes effect in Kafka.
     let dynamic = "Default configs for brokers in the cluster are:\nmin.insync.replicas=1";
     let topic = "resource \"kafka_topic\" \"a\" { replication_factor = var.n }";
     for (key, mut files) in [
@@ -318,7 +364,7 @@ fn the_value_that_takes_effect_counts_in_either_order_of_the_files() {
             ],
         ),
     ] {
-        for _ in 0..2 {
+        for _order in ["as given", "reversed"] {
             let plan = plan(&read(&files).unwrap(), &Flags::default()).unwrap();
             assert_eq!(plan.groups[0].settings.value(key), "1", "{files:?}");
             files.reverse();
@@ -332,13 +378,19 @@ fn a_hint_at_a_less_safe_cluster_is_heeded() {
         let heading = "Topic: a PartitionCount: 2 Configs: min.insync.replicas=2";
         plan_of(&format!("{heading}\nTopic: a Replicas: 1,2,3 Isr: 1 Elr: {elr} LastKnownElr: 3"))
     };
+
+    // The ELR counts as on only if it fills the ISR up to the min ISR.
     assert_eq!(
         ["2", "", "N/A"].map(|elr| described(elr).groups[0].settings.elr),
         [true, false, false]
     );
     assert!(described("2").warnings.first().unwrap().contains("only 1 of 2 partitions"));
+
+    // A broker ignores a topic's name for the flush setting, and ZooKeeper means Kafka 3.9 at most.
     assert!(!plan_of("node.id=1\nflush.messages=1").groups[0].settings.flushes);
     assert_eq!(plan_of("zookeeper.connect=z").protocol.name, "kafka-3.9");
+
+    // MSK allows unclean elections by default.
     let msk =
         plan_of("resource \"aws_msk_configuration\" \"a\" { kafka_versions = [\"2.8.2.tiered\"] }");
     assert_eq!((&*msk.protocol.name, msk.groups[0].settings.unclean), ("kafka-2.8.1", true));

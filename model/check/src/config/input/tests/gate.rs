@@ -8,13 +8,16 @@
 use super::{assert_refused, plan_of, planned, rows};
 use crate::config::groups::{Condition, Flags, Plan};
 
+// The files of a dedicated controller and of a broker, and the settings of a safe topic.
 const CONTROLLER: &str = "process.roles=controller\nnode.id=9\n";
 const BROKER: &str = "process.roles=broker\nnode.id=1\n";
 const SAFE: &str = "default.replication.factor=3\nmin.insync.replicas=2\n";
 
+/// Strimzi's resource for a cluster with safe settings, and without node pools.
 const KAFKA: &str = "apiVersion: kafka.strimzi.io/v1\nkind: Kafka\nmetadata: {name: a}\n\
     spec: {kafka: {config: {default.replication.factor: 3, min.insync.replicas: 2}}}\n";
 
+/// A safe broker beside a sidecar. `/data` is a persistent volume, and `/data/tmp` is not.
 const STATEFUL_SET: &str = "\
 apiVersion: apps/v1
 kind: StatefulSet
@@ -35,6 +38,7 @@ spec:
             - {name: KAFKA_MIN_INSYNC_REPLICAS, value: '2'}
 ";
 
+/// Returns a YAML document with one of Strimzi's node pools.
 fn pool(roles: &str, storage: &str) -> String {
     format!("---\nkind: KafkaNodePool\nspec: {{roles: [{roles}], storage: {storage}}}\n")
 }
@@ -47,6 +51,8 @@ pub fn assert_warns(plan: &Plan, parts: &[&str]) {
 
 #[test]
 fn a_dedicated_controller_decides_the_defaults() {
+    // Plans the files of one controller and one broker, and checks that their order does not
+    // matter.
     let cluster = |controller: &str, broker: &str, protocol| {
         let files = [CONTROLLER.to_owned() + controller, BROKER.to_owned() + broker];
         let flags = Flags { protocol, ..Flags::default() };
@@ -56,6 +62,7 @@ fn a_dedicated_controller_decides_the_defaults() {
         plan
     };
 
+    // Safe settings count on the controller, and not on the broker alone.
     let overruled = cluster("", SAFE, None);
     assert_eq!(rows(&overruled), ["1 1 all false 1 none"]);
     assert_warns(
@@ -64,11 +71,16 @@ fn a_dedicated_controller_decides_the_defaults() {
     );
     assert_eq!(rows(&cluster(SAFE, "", None)), ["3 2 all false 1 none"]);
     assert_warns(&cluster(SAFE, SAFE, None), &[]);
-    // Without the ELR a leader uses its own min ISR, and it created topics with its own default.
+
+    // In 3.9 a leader uses its own min ISR, and creates topics with its own replication factor.
     assert_eq!(rows(&cluster(SAFE, "", Some("3.9"))), ["1 1 all false 0 none"]);
+
+    // Only the controller elects.
     let unclean = "unclean.leader.election.enable=true";
     assert!(cluster(unclean, "", None).groups[0].settings.unclean);
     assert!(!cluster("", unclean, None).groups[0].settings.unclean);
+
+    // A broker's file alone gets a warning that the controller's is missing.
     assert_warns(&plan_of(&(BROKER.to_owned() + SAFE)), &["a controller's defaults override"]);
 }
 
@@ -149,10 +161,15 @@ fn a_stateful_set_is_read_with_its_storage_and_its_config_maps() {
     let plan = plan_of(STATEFUL_SET);
     assert_eq!(rows(&plan), ["3 2 all false 1 none"]);
     assert_warns(&plan, &[]);
+
+    // The logs are ephemeral if one of their folders is not on the persistent volume.
     for folder in ["/data/tmp/logs", "/database", "/data/a,/b"] {
         let text = STATEFUL_SET.replace("/data/logs", &format!("'{folder}'"));
         assert!(plan_of(&text).groups[0].settings.ephemeral, "{folder}");
     }
+
+    // Move the min ISR into a ConfigMap, which is mounted as a file or imported as variables. There
+    // is a warning until the ConfigMap is given too.
     let without = STATEFUL_SET.replace("KAFKA_MIN_INSYNC_REPLICAS", "OTHER");
     let mounted = without.replace("volumes: [", "volumes: [{name: c, configMap: {name: more}}, ");
     let imported =
@@ -167,6 +184,8 @@ fn a_stateful_set_is_read_with_its_storage_and_its_config_maps() {
         assert_eq!(rows(&plan), ["3 3 all false 1 none"]);
         assert_warns(&plan, &[]);
     }
+
+    // A variable whose value is in no file is refused.
     assert_refused(
         &STATEFUL_SET.replace("value: '2'", "valueFrom: {}"),
         "has no value in these files",
@@ -175,6 +194,8 @@ fn a_stateful_set_is_read_with_its_storage_and_its_config_maps() {
 
 #[test]
 fn a_key_of_a_config_map_that_a_variable_reads_gets_no_warning() {
+    // The key reaches Kafka's variable directly, or indirectly through a second variable. In
+    // `unused` that second variable exists, but nothing reads it.
     let config_map = "kind: ConfigMap\nmetadata: {name: c}\ndata: {min-insync-replicas: '3'}\n";
     let from = "valueFrom: {configMapKeyRef: {name: c, key: min-insync-replicas}}";
     let direct = STATEFUL_SET.replace("value: '2'", from);
@@ -190,6 +211,7 @@ fn a_key_of_a_config_map_that_a_variable_reads_gets_no_warning() {
         }
     }
 
+    // A key that does not reach the broker gets a warning.
     let with_more = config_map.replace("'3'", "'3', acks: '1'");
     assert_warns(&plan_of(&format!("{with_more}---\n{direct}")), &["mentions acks"]);
     let plan = plan_of(&format!("{config_map}---\n{unused}"));
@@ -244,6 +266,7 @@ fn a_merge_that_kubectl_reads_differently_is_refused() {
 
 #[test]
 fn what_is_skipped_and_could_change_the_answer_gets_a_warning() {
+    // Each of these closures makes a valid file of its kind, with something added.
     let persistent = pool("broker", "{type: persistent-claim}");
     let strimzi = |more: &str| format!("{KAFKA}{persistent}---\n{more}");
     let topic = |more: &str| strimzi(&format!("kind: KafkaTopic\nmetadata:\n  name: t\n{more}"));
@@ -255,6 +278,7 @@ fn what_is_skipped_and_could_change_the_answer_gets_a_warning() {
     let weak = "min.insync.replicas=1";
     let min_isr = "mentions min.insync.replicas";
 
+    // Each addition is skipped, and gets exactly one warning.
     for (text, warning) in [
         (topic("  annotations: {strimzi.io/managed: 'false'}"), "does not apply"),
         (topic("status: {conditions: [{type: Ready, status: 'False'}]}"), "does not apply"),
@@ -281,6 +305,7 @@ fn what_is_skipped_and_could_change_the_answer_gets_a_warning() {
         assert_warns(&plan_of(&text), &[warning]);
     }
 
+    // What cannot change the answer gets none.
     for harmless in [
         strimzi("kind: Deployment\nspec: {racks: 1, env: [{name: APP_ACKS, value: '-1'}]}"),
         compose(
@@ -290,6 +315,8 @@ fn what_is_skipped_and_could_change_the_answer_gets_a_warning() {
     ] {
         assert_warns(&plan_of(&harmless), &[]);
     }
+
+    // The `acks` of a bridge is read, not skipped.
     let bridge = strimzi("kind: KafkaBridge\nspec: {producer: {config: {acks: 1}}}");
     assert_eq!(rows(&plan_of(&bridge)), ["3 2 1 false 1 none"]);
 }
@@ -366,6 +393,7 @@ fn the_output_of_a_tool_that_failed_gets_a_warning() {
 
 #[test]
 fn a_large_block_with_many_instances_is_refused() {
+    // The count alone is below the limit of 40,000 instances, but a large block counts for more.
     let attributes: Vec<String> = (0..5000).map(|number| format!("a{number} = 1\n")).collect();
     let topic =
         format!("resource \"kafka_topic\" \"t\" {{\ncount = 30000\n{}}}", attributes.concat());
@@ -400,10 +428,12 @@ fn an_image_that_names_no_release_gets_a_warning_in_every_format() {
     );
 }
 
+/// A broker's command that overrides every deciding setting, with a min ISR of 1.
 const START: &str = "kafka-server-start.sh a.properties --override default.replication.factor=3 \
     --override offsets.topic.replication.factor=3 --override unclean.leader.election.enable=false \
     --override min.insync.replicas=1";
 
+/// Plans a Compose file with three equal brokers that have these fields.
 fn three_services(fields: &str) -> Plan {
     plan_of(&format!("services: {{a: &a {{image: apache/kafka:4.1.0, {fields}}}, b: *a, c: *a}}"))
 }
@@ -464,6 +494,9 @@ fn fewer_brokers_than_replicas_are_noticed_in_every_format_that_counts_them() {
     let controller = broker.replace('[', "[KAFKA_PROCESS_ROLES=controller, ");
     let msk = "resource \"aws_msk_cluster\" \"k\" { number_of_broker_nodes = SIZE }\n\
                resource \"kafka_topic\" \"a\" { replication_factor = 3 }";
+
+    // Each file needs three brokers, and has them if its `SIZE` is `enough`. That is 2 where the
+    // file has another broker besides.
     for (text, enough) in [
         (KAFKA.replace("{config", "{replicas: SIZE, config"), 3),
         (
@@ -482,6 +515,7 @@ fn fewer_brokers_than_replicas_are_noticed_in_every_format_that_counts_them() {
         ),
         (msk.to_owned(), 3),
     ] {
+        // A size that is not a number gives no reason to warn.
         for (size, is_too_few) in [
             ((enough - 1).to_string(), true),
             (enough.to_string(), false),
@@ -493,6 +527,8 @@ fn fewer_brokers_than_replicas_are_noticed_in_every_format_that_counts_them() {
             assert_eq!(plan.groups[0].condition == Condition::TooFewBrokers, is_too_few);
         }
     }
+
+    // A file with fewer services than voters describes one host of several, so it is not counted.
     let one_host = broker.replace('[', "['KAFKA_CONTROLLER_QUORUM_VOTERS=1@a,2@b,3@c', ");
     assert_warns(&plan_of(&format!("services: {{a: {{{one_host}}}}}")), &[]);
 }

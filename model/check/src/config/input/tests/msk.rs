@@ -57,6 +57,8 @@ fn express_brokers_have_three_zones_and_ignore_a_topics_own_values() {
 
 #[test]
 fn the_subnets_are_counted_although_their_ids_are_not_known() {
+    // Each definition makes one subnet for each of `var.names`. With three zones MSK's defaults are
+    // 3 replicas and min ISR 2, and with two zones they are 2 and 1.
     let vpc = "module \"net\" {\nsource = \"terraform-aws-modules/vpc/aws\"\nprivate_subnets =";
     let by_zone = format!("{vpc} [for n, zone in local.some : cidrsubnet(\"x\", 8, n)]\n}}");
     let by_list = format!("{vpc} var.names\n}}");
@@ -107,6 +109,7 @@ fn zones_that_cannot_be_read_are_assumed() {
             plan.warnings.iter().any(|line| line.contains("line 7: the client_subnets cannot"))
         );
 
+        // Nothing is assumed if flags give both defaults, or if nine brokers imply three zones.
         let values = [(Key::Replicas, "3"), (Key::MinIsr, "2")].into();
         let given = planned(&[&text], &Flags { values, ..Flags::default() }).unwrap();
         assert!(!given.groups[0].assumes_zones());

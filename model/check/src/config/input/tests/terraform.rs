@@ -4,6 +4,10 @@
 //! equal settings. `rows` shows each group as its topics, and then its replication factor, min ISR,
 //! `acks`, unclean elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
 //! `assert_refused` expects an error that contains the given text.
+//!
+//! `TERRAFORM` makes the topics `shop.orders` and `shop.audit` from `var.topics`, a map with those
+//! two keys. Its topic `logs` has `replication = 2` in line 19. `replicas` returns the first
+//! group's replication factor with all warnings.
 
 use super::*;
 
@@ -15,11 +19,13 @@ fn terraform_resources_are_expanded_with_their_variables() {
     let groups = rows(&plan_of(TERRAFORM));
     assert_eq!(groups, ["shop.orders 2 1 all false 1 1", logs, "shop.audit 3 2 all false 1 1"]);
 
+    // A `.tfvars` file replaces the default of `var.topics`.
     let files = [file("a.tfvars", "topics = { b = { replicas = 4 } }"), file("a.tf", TERRAFORM)];
     let plan = plan(&read(&files).unwrap(), &Flags::default()).unwrap();
     assert_eq!(rows(&plan), [logs, "shop.b 4 3 all false 1 1"]);
     assert_eq!(plan.groups[1].places["replication.factor"], "a.tfvars: line 1");
 
+    // `count` makes copies too, up to a limit.
     let counted = "resource \"confluent_kafka_topic\" \"a\" {\ncount = 2\n\
                    topic_name = \"t${count.index}\"\n}";
     assert_eq!(rows(&plan_of(counted)), ["t0 t1 3 2 all false 1 none"]);
@@ -30,6 +36,8 @@ fn terraform_resources_are_expanded_with_their_variables() {
 fn a_terraform_expression_is_evaluated_or_refused() {
     let with =
         |expression| TERRAFORM.replace("replication = 2", &format!("replication = {expression}"));
+
+    // Each of these expressions has the value 4.
     for four in [
         "length(var.topics) > 1 && !false ? 4 : 1",
         "try(var.topics.other.replicas, 4)",
@@ -50,6 +58,7 @@ fn a_terraform_expression_is_evaluated_or_refused() {
         assert_eq!(settings(&with(four), Some("logs"), &[]).unwrap().replicas, 4, "{four}");
     }
 
+    // These have no value that the files determine, or use what is not supported.
     assert_refused(&with("var.other"), "line 19: var.other has no value");
     assert_refused(&with("try(data.a.b, 3)"), "line 19: data.a cannot be evaluated");
     assert_refused(&with("\"1\" == 1 ? 3 : 1"), "line 19: a comparison of different types");
@@ -68,6 +77,7 @@ fn a_terraform_expression_is_evaluated_or_refused() {
 
 #[test]
 fn a_terraform_variable_follows_its_declaration() {
+    // `one` is an expression that is 1 only if the declaration is applied to the value.
     for (declaration, value, one) in [
         ("nullable = false\ndefault = 1", "null", "var.n"),
         ("type = object({ a = number, b = set(number) })", "{ a = 1, b = [2, 10] }", "var.n.a"),
@@ -135,9 +145,13 @@ fn replicas(files: &[(&str, &str)]) -> Result<(u8, String), String> {
 
 #[test]
 fn only_the_modules_own_folder_has_files_that_load_first() {
+    // The module's own `terraform.tfvars` loads first, so `a.tfvars` overrides it without a
+    // warning.
     let with = |name| replicas(&[MAIN, ("a.tfvars", "replicas = 2"), (name, "replicas = 1")]);
     assert_eq!(with("./terraform.tfvars"), Ok((2, String::new())));
     assert_eq!(with("src/../terraform.tfvars"), Ok((2, String::new())));
+
+    // Files that load on request get a warning only if they disagree, and then the last one wins.
     let same = [MAIN, ("a.tfvars", "replicas = 1"), ("b.tfvars", "\nreplicas=1")];
     assert_eq!(replicas(&same), Ok((1, String::new())));
     let warning = "prod/terraform.tfvars: line 1 overrides a.tfvars: line 1";
@@ -186,12 +200,16 @@ fn msk_resources_are_expanded_like_topics() {
              server_properties = {text}\n}}\n"
         )
     };
+
+    // Only a configuration that has an instance counts, and there may be just one.
     let unused = msk("count = 0", "\"min.insync.replicas=3\"");
     let used = msk("for_each = { a = 2 }", "\"min.insync.replicas=${each.value}\"");
     assert_eq!(rows(&plan_of(&(used + &unused))), ["3 2 all true 1 none"]);
     assert_refused(&msk("count = 2", "\"\""), "a second cluster");
     let warnings = plan_of(&msk("count = data.a.b", "\"\"")).warnings;
     assert!(warnings.iter().any(|warning| warning.ends_with("one is assumed")));
+
+    // A cluster whose configuration is not in the files has the defaults of MSK, with a warning.
     let cluster = "resource \"aws_msk_cluster\" \"a\" {\nconfiguration_info {}\n}\n";
     let plan = plan_of(&format!("{cluster}{}", MAIN.1));
     assert!(plan.groups[0].settings.unclean);
@@ -200,6 +218,8 @@ fn msk_resources_are_expanded_like_topics() {
             .iter()
             .any(|warning| warning.contains("line 2: this configuration is not in"))
     );
+
+    // Properties that cannot be evaluated are refused, unless flags give every setting.
     let unknown = msk("", "file(\"a\")");
     assert_refused(&unknown, "this call of file()");
     let flags =

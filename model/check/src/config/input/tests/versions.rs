@@ -3,6 +3,9 @@
 //! A `Plan` has a group for the partitions with equal settings. A group's *faults* are the fixes of
 //! its release that its settings withhold. `assert_warns` expects exactly one warning for each
 //! given text.
+//!
+//! `under(release, lines)` plans a file with those lines for that release. The fault
+//! `truncate-to-hw` means that a follower has no leader epochs to truncate by.
 
 use super::gate::assert_warns;
 use super::{plan_of, planned};
@@ -22,6 +25,8 @@ fn faults(plan: &Plan) -> Vec<&str> {
 
 #[test]
 fn an_old_message_format_has_no_epochs_where_kafka_honours_it() {
+    // Kafka honours an old format only with ZooKeeper, and with an inter-broker protocol before
+    // 3.0-IV1. That protocol defaults to the release.
     for format in
         ["log.message.format.version=0.10.2", "KAFKA_LOG_MESSAGE_FORMAT_VERSION=0.9.0", OLD_TOPIC]
     {
@@ -43,6 +48,9 @@ fn an_old_message_format_has_no_epochs_where_kafka_honours_it() {
             assert_warns(&plan, &[]);
         }
     }
+
+    // Without the brokers' settings, the format counts unless the release is known to be 3.0 or
+    // later. Then it gets a warning, as does a format that cannot be read.
     assert_eq!(faults(&plan_of(OLD_TOPIC)), ["truncate-to-hw"]);
     assert_warns(&under("3.9", &[OLD_TOPIC]), &["applies if inter.broker.protocol.version"]);
     assert_warns(&plan_of(&OLD_TOPIC.replace("0.10.2", "${FORMAT}")), &["is not read"]);
@@ -52,6 +60,8 @@ fn an_old_message_format_has_no_epochs_where_kafka_honours_it() {
 fn a_topics_own_format_overrides_the_brokers_and_gets_its_own_row() {
     let own = OLD_TOPIC.replace("0.10.2", "0.11.0");
     let plan = under("2.8", &[ZOOKEEPER, "log.message.format.version=0.10.2", &own, "Topic: b"]);
+
+    // The group of `a` has no added fault. That of `b` inherits the old format, and has one.
     let rows = plan.groups.iter().map(|group| (group.topics.contains_key("a"), group.faults.len()));
     assert_eq!(rows.collect::<Vec<_>>(), [(true, 0), (false, 1)]);
 }

@@ -48,6 +48,7 @@ pub fn of_incidents(
     let mut account = Account::of(view, history, (step, worst));
     let blamed = blame(worst);
 
+    // Add what becomes of the copies on brokers that are down, wherever the loss is stated.
     if let Some(sentence) = on_return(worst) {
         let lost = account.rows.iter_mut().filter(|(label, _)| *label == LOST);
         for text in lost.map(|(_, text)| text).chain([&mut account.summary]) {
@@ -90,6 +91,8 @@ pub fn of_trace(system: &System, trace: &Trace) -> Option<(Account, Blame)> {
     let actions: &[Action] = &trace.steps.iter().map(|step| step.action).collect::<Vec<_>>();
     let violated =
         Some(trace.header.property.as_str()).filter(|_| trace.header.verdict == "violated");
+
+    // No single state violates a progress property, so the header is taken at its word.
     if let Some(progress) = violated.and_then(Progress::by_id) {
         let blamed = Blame::of_stall(&system.protocol);
         let account = of_stall(progress, actions.len(), None, blamed.as_ref());
@@ -99,17 +102,19 @@ pub fn of_trace(system: &System, trace: &Trace) -> Option<(Account, Blame)> {
     let (view, history) = ending(system, actions);
     let mut incidents = history.incidents();
 
-    // An incident says more than an invariant does, unless somebody has asked for that one.
+    // Check the property that the header names, if that is not one of the usual invariants. Check
+    // those only if there is no incident, because an incident says more.
     let named = violated.and_then(Property::by_id).filter(|property| !property.is_invariant());
     let has_no_incident = incidents.is_empty();
-    let mut properties =
-        named.into_iter().chain(Property::invariants().filter(|_| has_no_incident));
+    let invariants = Property::invariants().filter(|_| has_no_incident);
+    let mut properties = named.into_iter().chain(invariants);
     let is_violated = |property: &Property| violation_after(system, actions, *property).is_some();
     if let Some(property) = properties.find(is_violated) {
         let blamed = Blame::of_violation(system, actions, property);
         return Some((of_violation(system, actions, property, &blamed)?, blamed));
     }
 
+    // Without any other incident, an uncommitted record counts as stalled if a gap is to blame.
     let blame = |incident| Blame::of(system, actions, incident);
     if incidents.is_empty() {
         let waiting = history.records().iter().filter(|record| record.committed.is_none());

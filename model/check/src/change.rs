@@ -215,8 +215,10 @@ impl Comparison<'_> {
         with_closed(&self.sweep.protocol, &closed)
     }
 
-    /// Sorts the violations of both sides, and returns those that the change keeps.
+    /// Files each violation under `removes`, `adds` or `keeps`. Returns the violations of the new
+    /// side that the change does not add. `closed` has the faults that are closed on both sides.
     fn note_violations<'r>(&mut self, old: &Side, new: &'r Side, closed: &[Fault]) -> Vec<&'r Row> {
+        // A property that holds only because the search reached too little is not removed.
         let is_vacuous = !new.run.unreached.is_empty();
         for row in old.run.violated().filter(|row| new.holds(row.id) && !is_vacuous) {
             self.change.removes.push(self.finding(row, &old.system));
@@ -225,14 +227,18 @@ impl Comparison<'_> {
         let kafka = old.system.under(Protocol::kafka());
         let mut kept = Vec::new();
         for row in new.run.violated() {
+            // Whether the same steps violate the property under the unchanged rules, with no gap
+            // closed.
             let is_of_kafka = replays(row, &kafka);
             let is_added = if hits(&old.run, row.id) {
+                // The old side violates the same property.
                 false
             } else if self.overrides_any(closed) && is_of_kafka {
                 // The change has the same gap in a rule of its own, where it cannot be closed.
                 false
             } else {
-                // A bounded search may have ended just before the same gap.
+                // If the old search was bounded, it may have ended just before the same violation.
+                // Then the violation is new only if its steps need no fault of Kafka.
                 old.run.complete() || (!is_stall(row) && culprits(row, &new.system).is_empty())
             };
             if is_added {
@@ -240,6 +246,7 @@ impl Comparison<'_> {
                 continue;
             }
 
+            // Report a kept violation only if something shows that Kafka has it too.
             let finding = self.finding(row, if is_of_kafka { &kafka } else { &new.system });
             let is_known_stall = is_stall(row) && hits(&old.run, row.id);
             if is_known_stall || is_of_kafka || !finding.gaps.is_empty() {

@@ -93,6 +93,8 @@ fn fold_to_fit(mut command: Command, path: &str, end: &[String]) -> Command {
         }
     }
 
+    // `folded` is the text that stands for the collapsed sections. It ends with the command that
+    // describes their flags.
     let (program, subcommand) = path.split_once(' ').unwrap_or_default();
     let described = format!("{program} help {subcommand}");
     let mut folded = format!("`{}` describes every flag.\n", described.trim_end());

@@ -24,6 +24,15 @@ const LARGE: u32 = 70;
 const SLOW: u32 = 80;
 const TOO_LARGE: u32 = 90;
 
+/// The number of walks before a search that is not yet [`SLOW`], and before one that is.
+const FEW_WALKS: u64 = 2_000;
+const MANY_WALKS: u64 = 12_000;
+
+/// The limit of the search for a shorter trace than the walks', with up to three brokers and with
+/// more.
+const STATES_OF_FEW_BROKERS: u64 = 2_000_000;
+const STATES_OF_MANY_BROKERS: u64 = 200_000;
+
 /// Runs one search.
 pub type Search<'a> = dyn Fn(&Job, &Limits) -> Result<Report, ResumeError> + 'a;
 
@@ -32,8 +41,12 @@ pub type Search<'a> = dyn Fn(&Job, &Limits) -> Result<Report, ResumeError> + 'a;
 fn magnitude(scope: &Scope) -> u32 {
     let followers = u32::from(scope.bounds.replicas() - 1);
     let records = u32::from(scope.bounds.records);
+    // Each term is a factor: 10 stands for ten times as many states, and 20 for a hundred times. A
+    // follower counts for 12, and for 4.5 more with each record.
     let without_failures = followers * (12 + 9 * records / 2);
 
+    // A failure of any kind counts for 20, less 12 if it is reserved for a retry or a deletion. One
+    // of a given kind counts for 7, and for 2.5 more with each follower.
     let of_failures = if let Some(total) = scope.failures {
         (20 * u32::from(total)).saturating_sub(12 * scope.reserved().len() as u32)
     } else {
@@ -110,6 +123,7 @@ pub fn search(
     let magnitude = magnitude(&job.scope());
     let only = job.only.and_then(Goal::of);
     let is_about_progress = matches!(only, Some(Goal::Lose(_)));
+    // Walks come first only if the user has asked nothing special of the search.
     let has_default_options = limits.states.is_none()
         && limits.depth.is_none()
         && files.kept.is_none()
@@ -127,24 +141,29 @@ pub fn search(
         seeks_any_loss: false,
         unchanged: None,
         seed: 0,
-        count: if magnitude < SLOW { 2_000 } else { 12_000 },
+        count: if magnitude < SLOW { FEW_WALKS } else { MANY_WALKS },
     };
     let unwatched = Limits { watch: Observer::default(), ..limits.clone() };
     let walked = walks::run(&job.scenario, &walks, &unwatched);
+
+    // If the walks have found nothing, expect the search to see every state.
     if walked.properties.iter().all(|row| row.path.is_none()) {
         go_on();
         let method = if job.may_use_sets(limits, files) { Method::Symbolic } else { job.method };
         return search(&job.clone().method(method), limits);
     }
 
-    // Unless the search ends at a violation, the user has asked for every result.
+    // The walks have found something. The plain search still runs if it is likely to finish. If it
+    // would not end at a violation, the user has asked for every result, so it may take longer.
     let ends_early = only.is_some() || !job.limits_after.is_empty();
     let threshold = if ends_early { SLOW } else { TOO_LARGE };
     if magnitude < threshold {
         return search(job, limits);
     }
 
-    let states = Some(if job.bounds.brokers > 3 { 200_000 } else { 2_000_000 });
+    // Otherwise search only a part, and fall back on the walks' trace.
+    let states =
+        Some(if job.bounds.brokers > 3 { STATES_OF_MANY_BROKERS } else { STATES_OF_FEW_BROKERS });
     let searched = search(job, &Limits { states, ..limits.clone() })?;
     Ok(if is_as_good(&searched, &walked) { searched } else { walked })
 }

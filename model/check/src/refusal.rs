@@ -99,10 +99,25 @@ pub fn is_endless(protocol: &Protocol, scope: &Scope) -> bool {
 
     // Some infinite loops occur only if brokers stop applying metadata, and others only if brokers
     // keep applying it, so try both.
-    [3, u8::MAX].into_iter().any(|applies_until| {
+    let stops_early = 3;
+    let never_stops = u8::MAX;
+    [stops_early, never_stops].into_iter().any(|applies_until| {
         let ended = panic::catch_unwind(AssertUnwindSafe(|| climb(protocol, scope, applies_until)));
         ended.is_err_and(|panic| Abort::of(&panic_message(panic.as_ref())) == Abort::EpochOverflow)
     })
+}
+
+/// A state that [`climb`] has yet to expand. The greatest is expanded first, by the order of the
+/// fields.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    /// The failures and produces on the path. Few are preferred: both are bounded, so an infinite
+    /// loop contains neither.
+    spent: Reverse<u32>,
+    partition_epoch: u8,
+    /// The length of `row`. A small state is preferred.
+    size: Reverse<usize>,
+    row: Vec<u32>,
 }
 
 /// Searches towards high partition epochs, and panics as the model does if an epoch overflows.
@@ -111,12 +126,15 @@ pub fn is_endless(protocol: &Protocol, scope: &Scope) -> bool {
 fn climb(protocol: &Protocol, scope: &Scope, applies_until: u8) {
     let system = System::new(protocol.clone(), scope.clone());
     let mut seen = BTreeSet::new();
-    // Prefer paths with few failures and produces. Both are bounded, so an infinite loop contains
-    // neither. Among those, prefer a high partition epoch, and then a small state.
-    let mut queue = BinaryHeap::from([(Reverse(0), 0, Reverse(0), system.initial().row())]);
+    let mut queue = BinaryHeap::from([Candidate {
+        spent: Reverse(0),
+        partition_epoch: 0,
+        size: Reverse(0),
+        row: system.initial().row(),
+    }]);
 
     for _ in 0..PROBED_STATES {
-        let Some((Reverse(spent), _, _, row)) = queue.pop() else { break };
+        let Some(Candidate { spent: Reverse(spent), row, .. }) = queue.pop() else { break };
         let state = system.state(&row);
         let mut actions = Vec::new();
         system.enabled(&state, &mut actions);
@@ -132,7 +150,12 @@ fn climb(protocol: &Protocol, scope: &Scope, applies_until: u8) {
                 let is_bounded =
                     Budget::spent_by(action).is_some() || matches!(action, Action::Produce { .. });
                 let spent: u32 = if is_bounded { spent + 1 } else { spent };
-                queue.push((Reverse(spent), epoch, Reverse(row.len()), row));
+                queue.push(Candidate {
+                    spent: Reverse(spent),
+                    partition_epoch: epoch,
+                    size: Reverse(row.len()),
+                    row,
+                });
             }
         }
     }

@@ -158,6 +158,8 @@ mod tests {
         let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let navigator = models.open(&story.name, &story.rules).expect("it can be opened");
+
+            // Every step is enabled, and gives the clients the responses that the story lists.
             let end = navigator.follow(&story.path, usize::MAX);
             for (number, (replayed, step)) in (1..).zip(end.recent.iter().zip(&file.steps)) {
                 let context = format!("{}, step {number}: {}", story.name, step.action);
@@ -166,6 +168,8 @@ mod tests {
                 let expected = &step.responses;
                 assert!(expected.is_empty() || *expected == responses, "{context}: {responses:?}");
             }
+
+            // Each step's claims hold in the state after it. The first state is the initial one.
             let states: Vec<ClusterView> = navigator.states(&story.path);
             for (number, (state, step)) in (1..).zip(states[1..].iter().zip(&file.steps)) {
                 assert!(!step.claims.is_empty(), "{}: step {number} claims nothing", story.name);
@@ -186,6 +190,8 @@ mod tests {
             let other = models.open(&story.name, &story.compare_with).expect("it can be opened");
             let end = other.follow(&story.path, 0).scene.view;
             let last = file.steps.last().expect("a story has steps");
+
+            // A claim of the form `not PROPERTY` says that the story ends in that violation.
             for violation in last.claims.iter().filter(|claim| claim.starts_with("not ")) {
                 let predicate = Predicate::parse(violation).expect("a valid predicate");
                 assert!(!predicate.holds(&end), "{}: {violation} in {}", story.name, other.name());
@@ -206,7 +212,8 @@ mod tests {
     fn the_last_step_names_the_cause_that_the_story_declares() {
         let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
-            let html = fragment(&last_step(&models, story).0).into_string();
+            let (page, _) = last_step(&models, story);
+            let html = fragment(&page).into_string();
             let why = html.split_once("<dt>Cause</dt><dd>").map(|(_, rest)| rest);
             let why = why.and_then(|rest| rest.split("</dd>").next());
             assert_eq!(why.is_some(), file.cause.is_some(), "{}", story.name);
@@ -224,13 +231,19 @@ mod tests {
             let incident = page.incidents(&scene).first().map(|(_, incident)| *incident);
             assert_eq!(incident.is_some(), file.cause.is_some(), "{name}");
             let Some((incident, cause)) = incident.zip(file.cause) else { continue };
+
+            // The story as it is shows the incident.
             let mut protocol = names::protocol(&story.rules).expect("a protocol");
             let mut actions: Vec<Action> = file.steps.iter().map(|step| step.action).collect();
             let bounds = page.navigator.bounds();
             let reproduces = |protocol: &Protocol, actions: &[Action]| {
-                ending(&System::new(protocol.clone(), bounds.clone()), actions).1.shows(incident)
+                let (_, history) = ending(&System::new(protocol.clone(), bounds.clone()), actions);
+                history.shows(incident)
             };
             assert!(reproduces(&protocol, &actions), "{name}");
+
+            // Take the cause away: produce with acks=all, or remove the fault. The protocol that
+            // the page offers for comparison must avoid a fault's incident too.
             if cause == Cause::Acks1.name() {
                 for action in &mut actions {
                     if let Action::Produce { acks, .. } = action {

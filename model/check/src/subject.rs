@@ -67,6 +67,8 @@ fn validate_clock(bounds: &Bounds) -> Result<(), String> {
 
 /// Notes in the report which failures happened, and whether no write succeeded.
 pub fn review(job: &Job, mut run: Report, limits: &Limits) -> Report {
+    // Only a search that would pass can be vacuous. One for a single goal has seen no witnesses, so
+    // a probe looks for them.
     let may_pass = run.exhausted() && run.violated().next().is_none();
     let probed = if may_pass && job.only.is_some() { Some(probe(job, limits)) } else { None };
     let searches = || [&run].into_iter().chain(&probed);
@@ -217,31 +219,35 @@ pub fn with_failures(runs: &[Report]) -> String {
 /// Describes the failures that happened: each kind with its budget or, if a limit on all together
 /// is lower than their sum, that limit with its exceptions.
 fn failures_of(runs: &[Report]) -> String {
-    let most = |kind: Failure| {
+    // The largest budget for this kind among the searches in which it happened, or else 0.
+    let budget_of = |kind: Failure| {
         let trying = runs.iter().filter(|run| run.tried.contains(&kind.action()));
         trying.filter_map(Report::scope).map(|scope| kind.most(&scope)).max().unwrap_or(0)
     };
     let budgets = |kinds: &[Failure]| {
-        listed(&kinds.iter().map(|kind| count_of(*kind, most(*kind))).collect::<Vec<_>>())
+        listed(&kinds.iter().map(|kind| count_of(*kind, budget_of(*kind))).collect::<Vec<_>>())
     };
 
     let (mut tried, mut untried): (Vec<_>, Vec<_>) =
-        Failure::all().partition(|kind| most(*kind) > 0);
+        Failure::all().partition(|kind| budget_of(*kind) > 0);
     if tried.is_empty() {
         return "while NOTHING fails".into();
     }
 
-    let sum: u32 = tried.iter().map(|kind| u32::from(most(*kind))).sum();
+    // If no total restricts the budgets, they are the whole answer: "with up to 2 crashes".
+    let sum: u32 = tried.iter().map(|kind| u32::from(budget_of(*kind))).sum();
     let Some(total) = runs[0].failures.filter(|total| u32::from(*total) < sum) else {
         return format!("with up to {}", budgets(&tried));
     };
 
+    // Wrong disks and forced elections have budgets of their own, outside the total.
     let is_in_total = |kind: &Failure| matches!(kind, Failure::Budgeted(_));
     let outside_total: Vec<_> = tried.extract_if(.., |kind| !is_in_total(kind)).collect();
     untried.retain(is_in_total);
     let names =
         |kinds: &[Failure]| listed(&kinds.iter().map(|kind| kind.plural()).collect::<Vec<_>>());
 
+    // Name the total with whichever list is shorter: the kinds that never happened, or the others.
     let any = text::any_failures(total);
     let mut clauses = vec![match untried.len() {
         0 => format!("with {any}"),
@@ -249,7 +255,9 @@ fn failures_of(runs: &[Report]) -> String {
         _ => format!("with {any} among {}", names(&tried)),
     }];
 
-    tried.retain(|kind| most(*kind) < total);
+    // Add the kinds with a lower budget than the total, a retry or deletion that the search
+    // requires, and the kinds outside the total.
+    tried.retain(|kind| budget_of(*kind) < total);
     if !tried.is_empty() {
         clauses.push(format!("at most {}", budgets(&tried)));
     }

@@ -96,6 +96,7 @@ impl From<Scenario> for Stage {
 
 impl From<Scope> for Stage {
     fn from(scope: Scope) -> Self {
+        // A failure that is reserved for a retry or a deletion cannot be of any other kind.
         let free = scope.failures.unwrap_or(0).saturating_sub(scope.reserved().len() as u8);
         // Each further failure multiplies the states by about a hundred.
         let size = 200 * 100_u64.saturating_pow(free.into());
@@ -112,6 +113,18 @@ impl Stage {
     pub fn is_large(&self) -> bool {
         self.scope.failures > Some(1) && self.walks.is_none()
     }
+}
+
+/// When a stage is searched, the earliest first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Turn {
+    /// Any one failure, and the default scenario.
+    First,
+    /// A scenario in which the change is known or seen to make a difference.
+    Relevant,
+    Other,
+    /// Any two failures.
+    Large,
 }
 
 /// Applies the user's sizes and settings to the bounds of a stage.
@@ -138,6 +151,7 @@ fn any_failures(resize: &Resize<'_>) -> Vec<Stage> {
                 continue;
             }
 
+            // Give each kind of failure the whole total as its budget, and then apply the flags.
             let most = resize(Scope::each_kind(&cluster, failures));
             // If the user has chosen a clock, resizing replaces the other one, which is dropped.
             let mut clocks = Scope::CLOCKS.to_vec();
@@ -197,12 +211,12 @@ impl Sweep {
     fn put_relevant_first(&self, stages: &mut [Stage]) {
         let catching = self.catching();
         stages.sort_by_cached_key(|stage| match stage.scope.failures {
-            Some(_) if stage.is_large() => 3,
-            Some(_) => 0,
-            None if stage.name == DEFAULT_SCENARIO => 0,
-            None if catching.iter().any(|run| run.scenario == stage.name) => 1,
-            None if meets_the_change(&self.protocol, &stage.scope) => 1,
-            None => 2,
+            Some(_) if stage.is_large() => Turn::Large,
+            Some(_) => Turn::First,
+            None if stage.name == DEFAULT_SCENARIO => Turn::First,
+            None if catching.iter().any(|run| run.scenario == stage.name) => Turn::Relevant,
+            None if meets_the_change(&self.protocol, &stage.scope) => Turn::Relevant,
+            None => Turn::Other,
         });
     }
 
@@ -318,6 +332,10 @@ impl Sweep {
     }
 
     /// Like [`Self::run`], but searches the given scenarios or stages.
+    ///
+    /// It has three rounds: each small stage with a cap on its states, those that hit the cap once
+    /// more without it, and then the large stages. Only the first round goes on after a
+    /// [`decisive`] result.
     pub fn run_in(
         &self,
         stages: Vec<impl Into<Stage>>,

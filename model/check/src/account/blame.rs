@@ -5,7 +5,8 @@
 //! the known races in today's Kafka (docs/findings.md). A `System` is the model under one protocol,
 //! and `under` gives it another. `ending` replays the enabled steps in it. The *guarantee* is that
 //! a committed record survives, unless min ISR copies are destroyed or an election is unclean.
-//! `outside_claim` says that such a thing has happened, and a `Cause` names it.
+//! `outside_claim` says that such a thing has happened, and a `Cause` names it. `Protocol::plain()`
+//! has the correct rules, which this module calls `klog`.
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
@@ -72,6 +73,7 @@ impl Blame {
 
         let (view, history) = ending(system, &actions);
         let beyond = cause_of(incident, &view, &history);
+        // A producer that does not wait for the commit can lose its record under any rules.
         if let Some(cause @ (Cause::Acks0 | Cause::Acks1)) = beyond {
             return Self::Beyond(cause);
         }
@@ -95,6 +97,7 @@ impl Blame {
                 None => Self::Klog,
             };
         }
+        // The correct model does not show the incident, so the steps come from the real code.
         if system.protocol.is_correct() {
             return Self::Code;
         }

@@ -11,6 +11,11 @@
 //! happened. *Walks* are random paths, which prove nothing. The *guarantee* is that a committed
 //! record survives, unless min ISR copies are destroyed or an election is unclean. A loss outside
 //! it violates no property. An *account* explains a loss or a violation in words.
+//!
+//! `plain-isr` is klog's protocol without *epoch starts*, which are the controller's records of
+//! where each leader epoch begins. Without them a stale response can make a follower truncate the
+//! last copy of a record. That is the *stale truncation*. Walks *excuse* it, which means that they
+//! count it and report no violation.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -203,7 +208,8 @@ pub fn worst_violation(run: &Report) -> Option<&Row> {
     run.violated().min_by_key(rank)
 }
 
-/// Whether the run has a violation other than the stale truncation, which needs rule EP1.
+/// Whether the run has a violation other than the stale truncation, which only epoch starts prevent
+/// (rule EP1).
 pub fn has_unknown_violation(run: &Report) -> bool {
     run.violated().any(|row| row.id != Property::NoStaleTruncation.id())
 }
@@ -419,6 +425,7 @@ fn what_holds(runs: &[Report]) -> Option<String> {
 
     let is_property = |row: &&Row| row.kind != Kind::Witness.name();
     let properties: Vec<&Row> = run.properties.iter().filter(is_property).collect();
+    // Without a property, the search was for one witness, which is its first row.
     let holds = match (&properties[..], run.properties.first()) {
         ([], _) if has_loss => return None,
         ([], Some(Row { id, steps: Some(steps), .. })) => {

@@ -3,6 +3,9 @@
 //! A *drill* is a list of steps, such as killing or pausing a broker, that loses a record in every
 //! order of messages. A *kit* is the set of steps that the operator may use. Each protocol is
 //! searched once with each kit.
+//!
+//! A record is in *danger* if a replica that could be elected lacks it. A *cause* is a set of
+//! faults with which a drill loses a record.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -144,6 +147,7 @@ pub fn drill(args: &Args) -> CommandResult {
     for (kit, index, findings) in search_each(kits, &protocols, args) {
         searched[index].count(&findings);
         for found in findings.drills {
+            // `add` files what was found under `drills`, and returns the names of its drills there.
             let mut names = catalogue::add(&mut drills, found, &protocols[index], kit);
             names.retain(|name| !searched[index].drills.contains(name));
             searched[index].drills.extend(names);
@@ -182,6 +186,7 @@ fn search_each(kits: &[Kit], protocols: &[Protocol], args: &Args) -> Vec<(Kit, u
     let done = AtomicUsize::new(0);
     let order: Vec<usize> = (0..kits.len() * protocols.len()).collect();
     parallel_map(threads(args.threads), "drill", &order, |number| {
+        // The searches are numbered kit by kit, with one for each protocol.
         let kit = kits[number / protocols.len()];
         let index = number % protocols.len();
         // The last protocols have the fewest faults, and so the simplest drills.

@@ -284,18 +284,21 @@ fn rule(info: &RuleInfo) -> Entry {
         .with("note", caveat(name).unwrap_or_default())
 }
 
+/// Lists the invariants, the progress properties, the witnesses, and then the other properties. A
+/// *witness* is a situation that a search tries to reach.
 fn properties() -> Vec<Entry> {
     let entry = |id, description, kind: Kind| Entry::new(id, description).with("kind", kind.name());
     let property = |property: Property| {
-        let claim = "for each record, unless an uncleanly elected leader lacks it, or min ISR \
+        // `within_claim_only` says that a property leaves out the records outside the guarantee.
+        let scope = "for each record, unless an uncleanly elected leader lacks it, or min ISR \
                      brokers have lost it in power losses";
         entry(property.id(), property.sentence(), property.kind())
-            .with("guaranteed", if property.within_claim_only() { claim } else { "" })
+            .with("guaranteed", if property.within_claim_only() { scope } else { "" })
             .with("note", note(property))
     };
 
     let progress = PROGRESS.iter().map(|&(progress, id, description)| {
-        let claim = "while no record is outside the guarantee, and a member of the ISR or ELR is \
+        let scope = "while no record is outside the guarantee, and a member of the ISR or ELR is \
                      running, or was shut down cleanly, in its registered broker epoch; under \
                      klog always, unless two replicas can be outside an ISR that commits";
         let settles = matches!(progress, Progress::CanSettle | Progress::NoFairLivelock);
@@ -304,7 +307,7 @@ fn properties() -> Vec<Entry> {
             Requirement::Fair => "weakly fair to",
         };
         entry(id, description, Kind::Progress)
-            .with("guaranteed", if settles { claim } else { "" })
+            .with("guaranteed", if settles { scope } else { "" })
             .with(actions, &progress.action_kinds().join(", "))
     });
 

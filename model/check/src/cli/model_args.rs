@@ -3,6 +3,10 @@
 //! A *scenario* is a named set of bounds, and a *budget* limits how often one kind of failure
 //! happens. A *fault* is a known bug, and a *line* is a rule of the user's, written in one line. A
 //! `Scope` is the bounds of a search, with an optional limit on all failures together.
+//!
+//! The *safeguards* are what `klog` has beyond `plain-isr`: the controller records where each
+//! leader epoch starts, and a replica objects to a leader that lacks a committed record. They
+//! defend against a *wrong disk*, which is one that changes unnoticed while its broker is down.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -188,6 +192,20 @@ pub fn in_range(range: std::ops::RangeInclusive<i64>) -> RangedI64ValueParser<u8
 }
 
 /// Defines a copy of a klog-trace enum that clap can parse. klog-trace does not depend on clap.
+///
+/// Without the doc comments, which are passed on and become the help of each value,
+/// `choice! { Clock = bounds::Clock { Slow, Exact, } }` expands to:
+///
+/// ```text
+/// #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+/// pub enum Clock { Slow, Exact }
+///
+/// impl From<Clock> for bounds::Clock {
+///     fn from(chosen: Clock) -> Self {
+///         match chosen { Clock::Slow => Self::Slow, Clock::Exact => Self::Exact }
+///     }
+/// }
+/// ```
 macro_rules! choice {
     ($(#[$doc:meta])* $name:ident = $target:path { $($(#[$of:meta])* $variant:ident,)* }) => {
         $(#[$doc])*
@@ -303,6 +321,7 @@ impl ModelArgs {
     /// Like [`Self::resolve`], without the notes on standard error.
     pub fn resolve_quietly(&self) -> Resolved {
         let mut protocol = names::protocol_or_file(&self.protocol, &self.folder)?;
+        // A `--rule` replaces the line that a protocol file has for the same rule.
         let of_file = if self.has_protocol_file() { protocol.added() } else { Vec::new() };
         for name in &self.faults {
             protocol = names::with_fault(protocol, name)?;
@@ -320,6 +339,8 @@ impl ModelArgs {
         let scenario = names::scenario(self.scenario.as_deref().unwrap_or(default))?;
         self.allow_wrong_disks(scenario.scope().wrong_disks)?;
 
+        // With `--failures`, each kind first gets the whole total as its budget. The flags are then
+        // applied again, because they may limit a kind.
         let mut bounds = self.apply(scenario.bounds.clone());
         if let Some(total) = self.failures {
             bounds = self.apply(Scope::each_kind(&bounds, total));

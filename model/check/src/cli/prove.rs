@@ -5,6 +5,11 @@
 //! *clauses*. An *obligation* is one query to the solver, such as that one step keeps one clause. A
 //! *change* is a fault or a rule of the user's, and `is_read` says whether the proof covers it.
 //! Changed rules are also searched within bounds, and a *run* is the report of one such search.
+//!
+//! `KLOG` is the specification of the rules that `klog serve` runs, for which `is_shipped` is true.
+//! `PLAIN` is that of `plain-isr`, which lacks klog's defences against wrong disks and is the base
+//! of every change. A search is *vacuous* if no write succeeded or a requested failure never
+//! happened.
 
 mod audit;
 
@@ -194,6 +199,7 @@ fn verdict(spec: &Spec, protocol: &Protocol, changes: &[Change], prover: &Prover
         return Ok((exit::VIOLATION, describe_loss(run, row, obstacles)));
     }
 
+    // No record is lost. The search may still have violated another property, or be vacuous.
     let violation = decisive(&runs).and_then(|run| {
         let property = run.violated().next()?.id;
         Some(format!("{property} is violated in {}; `check run` shows the trace.", run.scenario))
@@ -244,6 +250,8 @@ fn describe_loss(run: &Report, row: &Row, obstacles: String) -> String {
 /// Explains why the proof fails for these rules. Returns an empty string if it succeeds.
 fn obstacles(spec: &Spec, changes: &[Change], prover: &Prover) -> Result<String, UsageError> {
     let uncovered = uncovered_names(changes);
+    // With a change that is not covered, no proof is possible. Only look for a failure among the
+    // obligations that the other changes affect.
     let failure = match uncovered {
         Some(_) => prover.first_failure(&spec.obligations_beyond(&PLAIN))?,
         None => prover.prove(spec)?,

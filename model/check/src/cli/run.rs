@@ -5,6 +5,11 @@
 //! becomes a job. A *sweep* checks changed rules in one scenario after another. Its searches are
 //! its *stages*. A search keeps single states, or *sets* of them if it is symbolic. A *wrong disk*
 //! is one that changes unnoticed while its broker is down.
+//!
+//! The *safeguards* are what `klog` has beyond `plain-isr`: the controller records where each
+//! leader epoch starts, and a replica objects to a leader that lacks a committed record.
+//! `Protocol::facing` turns them on if there is any budget of wrong disks, even one of 0. A search
+//! is *vacuous* if no write succeeded or a requested failure never happened.
 
 use std::fs;
 use std::sync::atomic::AtomicBool;
@@ -62,6 +67,8 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     walks::validate(command, only)?;
     validate_progress(command, only, asked)?;
 
+    // Build one job for each scope. What the standard suite expects of this scenario applies only
+    // if the flags have not changed the search.
     let expected = suite::expectation(scenario.name, &protocol, &bounds);
     let mut jobs = Vec::new();
     for scope in command.model.scopes(bounds) {
@@ -77,6 +84,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         jobs.push(job.symmetry(symmetry));
     }
 
+    // The jobs share their protocol and their goal, so the first stands for all.
     let job = &jobs[0];
     if jobs.len() > 1 && needs_single_search(command) {
         let remedy = "select one, for example with --clock slow --sends 0 --deletions 0";
@@ -86,6 +94,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         ));
     }
 
+    // A checkpoint and the other hosts must agree with this description of the search.
     let identity = job.identity();
     let files = search_files(&command.files, &command.options, &identity)?;
     if let Some(folder) = &command.record {
@@ -102,6 +111,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         return Ok(conclude(command, &protocol, Criterion::Properties, runs, &[], None));
     }
 
+    // `search_and_review` wraps `search`, which wraps the engine's plain search, `to_the_end`.
     let run = if command.options.audit { run_twice } else { run };
     let to_the_end = |job: &Job, limits: &Limits| run(job, limits, &files);
     let warned = Once::new();
@@ -133,6 +143,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         }
         Ok(report)
     };
+    // Notes the requested failures that happened in no search, and renders the result.
     let answer = |mut runs: Vec<Report>| {
         subject::require(&command.model.requested(&job.scope()), &mut runs);
         conclude(command, &protocol, Criterion::Properties, runs, &[], None)

@@ -38,6 +38,7 @@ pub fn record_paths(
     let system = System::new(rules.clone(), scope);
     let protocol = text::protocol(report);
     let scenario = scenario_of(report).to_owned();
+    // The user has changed a rule, or has named the one property to check.
     let is_asked_for = !report.added.is_empty() || report.properties.len() == 1;
 
     let mut result = Ok(());
@@ -48,6 +49,7 @@ pub fn record_paths(
         let trace = record(&system, path, &purpose);
         let file = folder.join(file_name(&scenario, &protocol, row.id));
 
+        // The check fails if the recorded states do not show what the header says.
         if check_header(&trace).is_err() {
             // Such a file makes `conform replay FOLDER` fail, so it is saved only on request.
             if !is_asked_for {
@@ -63,7 +65,8 @@ pub fn record_paths(
 
         match write_new(&file, &trace.to_text()) {
             Ok(()) => row.trace = Some(file.display().to_string()),
-            Err(error) => result = result.and(Err(error)),
+            Err(error) if result.is_ok() => result = Err(error),
+            Err(_) => {}
         }
     }
     result

@@ -91,7 +91,8 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
     let limits = limits(options, interrupted);
     let run = if options.audit { run_twice } else { run };
 
-    // The searches of any N failures come first, and replace the scenarios that they cover.
+    // The searches of any N failures come first, and replace the scenarios that they cover. Each
+    // job is paired with the suite's limit on its depth, in levels, if it has one.
     let is_redundant = |job: &Job| {
         suite::DEEP_FAILURES.into_iter().any(|cluster| Scope::usual_covers(cluster, &job.bounds))
     };
@@ -208,6 +209,7 @@ fn question(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Quest
     }
     row.refuse_release_in_bounds()?;
 
+    // Turn the row into a command line, and let clap parse it.
     let words = ["run".to_owned()].into_iter().chain(row.flags()).map(Into::into);
     let words = respell(&Flags::command(), words);
     let describe = |error| {
@@ -231,6 +233,7 @@ fn question(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Quest
     let is_sound = protocol.asymmetric_rule().is_none() && !is_about_progress;
     let symmetry = is_sound && (!protocol.own.is_empty() || flags.model.failures.is_some());
 
+    // Any N failures take several searches, each with its own scope.
     let scopes = flags.model.scopes(bounds);
     if scopes.len() > 1 && matches!(row.expect, Expect::Violated | Expect::Witnessed) {
         let remedy = "select one with `clock`, and 0 for `sends` and `deletions`";

@@ -1,7 +1,8 @@
 //! Runs the independent searches of `--failures`.
 //!
 //! A `Job` describes one search, and a `Report` is its result. A violation is *unknown* unless it
-//! is the stale truncation that `plain-isr` always has, after which the searches go on.
+//! is the one that `plain-isr` (klog without its records of where epochs start) is known to have: a
+//! stale response truncates the last copy of a record. The searches go on after that one.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

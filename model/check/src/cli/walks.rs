@@ -59,8 +59,10 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
     let job = &jobs[0];
     let allows_any_failure = !command.model.names_failures();
     let seed = command.seed.unwrap_or(0);
+    // With a time limit, the walks go on until the time is up.
     let usual_count = if limits.deadline.is_some() { u64::MAX } else { USUAL_COUNT };
 
+    // `draw` picks random cluster sizes and budgets, and the closure applies the flags to each.
     let mut scopes = if allows_any_failure {
         Sizes::ANY.draw(
             seed,
@@ -87,7 +89,9 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
         protocol: job.protocol.clone(),
         scopes,
         only: job.only.and_then(Goal::of),
+        // Losses outside the guarantee are sought only among failures that the user names.
         seeks_any_loss: !allows_any_failure,
+        // Walks stop checking a property that these rules violate too.
         unchanged: unchanged(&job.protocol).filter(|_| allows_any_failure),
         seed,
         count: command.walks.unwrap_or(usual_count),
@@ -97,7 +101,8 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
     refusal::review(walks::run(scenario, &walks, &Limits { watch, ..limits.clone() }))
 }
 
-/// Only klog has rules for wrong disks, and only some properties allow for them.
+/// Returns the budgets of wrong disks to draw from. Only klog has rules for wrong disks, and only
+/// some properties allow for them.
 fn wrong_disks(command: &Run, only: Option<&str>) -> Vec<Option<u8>> {
     let applies = only.and_then(Property::by_id).and_then(|property| property.applies_with(1));
     let base = names::parts(&command.model.protocol)[0];

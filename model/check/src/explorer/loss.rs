@@ -3,6 +3,10 @@
 //! The main question is whether acknowledged records survive without and with leader epochs. A
 //! `Job` describes one search of the engine, and its `Report` has a row for each property. A path
 //! is returned as `StepCode`s, which are the hashes by which links name steps.
+//!
+//! The *guarantee* is that a committed record survives, unless min ISR copies are destroyed or an
+//! election is unclean. A *fault* is a known bug, and the *blame* of a loss names the faults and
+//! one-line rules that it needs.
 
 use std::sync::{Arc, OnceLock};
 
@@ -96,13 +100,17 @@ mod tests {
     use crate::explorer::models::ModelSide;
     use crate::explorer::navigator::{CachingNavigator, Navigator};
 
+    /// A limit that no search in these tests reaches.
+    const ALL_STATES: usize = 1 << 20;
+
     fn open(rules: &str, scenario: &str) -> impl Navigator {
         let bounds = by_name(scenario).expect("a scenario").bounds;
         CachingNavigator::new(ModelSide::new(rules, scenario, bounds).expect("rules"))
     }
 
     fn blame(navigator: &impl Navigator, path: &[StepCode]) -> Blame {
-        navigator.blame(path, navigator.follow(path, 0).scene.history.incidents()[0].1)
+        let (_, worst) = navigator.follow(path, 0).scene.history.incidents()[0];
+        navigator.blame(path, worst)
     }
 
     /// Compares the engine's counterexample with one from the Explorer's own breadth-first search,
@@ -110,6 +118,8 @@ mod tests {
     #[test]
     fn the_loss_is_a_shortest_one_and_blames_its_own_fault() {
         let line = "joins: leo + 1 >= hw and eligible";
+        // `faults` and `lines` are what must get the blame. The second protocol also has a fault
+        // that its loss does not need.
         for (rules, scenario, faults, lines) in [
             (
                 "kafka-0.10",
@@ -124,8 +134,11 @@ mod tests {
                 panic!("{rules}")
             };
             let lost = |view: &_| CommittedSurvives.check(view).is_some();
-            let SearchResult::Path(other) = navigator.find(&[], 1 << 20, &lost) else { panic!() };
+            let SearchResult::Path(other) = navigator.find(&[], ALL_STATES, &lost) else {
+                panic!()
+            };
             assert!(lost(&navigator.follow(&path, 0).scene.view) && path.len() == other.len());
+
             let Blame::Rules(culprits) = blame(&navigator, &path) else { panic!("{rules}") };
             assert_eq!([culprits.faults, culprits.enablers].concat(), faults);
             let own: Vec<String> = lines.iter().map(|line| format!("own:({line})")).collect();

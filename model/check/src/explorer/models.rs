@@ -4,6 +4,10 @@
 //! the bounds of a search, with an optional limit on all failures together. A *story* is a stored
 //! path with captions. The *spec* of a protocol is its name with what was added, as in
 //! `klog+truncate-to-hw`.
+//!
+//! The *safeguards* are what `klog` has beyond `plain-isr`: the controller records where each
+//! leader epoch starts, and a replica objects to a leader that lacks a committed record.
+//! `klog+FAULT` means `plain-isr` with that fault, and only `full-klog+FAULT` keeps the safeguards.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -308,15 +312,16 @@ pub fn protocol_spec(protocol: &Protocol) -> String {
 pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
     let version = names::recorded_version(trace)?;
-    // The format of an older trace implies some faults, which its header does not list.
+    // The format of an older trace implies some faults, which its header does not list. Among them
+    // are the `FORMER_RULES`, which Kafka has, and klog below metadata version 3.
     let is_former = version.rule_set().metadata < MetadataVersion::V3 || trace.lacks_latest_rules();
     let former_rules = FORMER_RULES.iter().filter(|_| is_former);
     let implied = Protocol::implied_by(trace).iter().chain(former_rules);
     let mut listed: Vec<String> = header.faults.clone();
     listed.extend(implied.map(|fault| fault.info().name.to_owned()));
 
-    // Use the faults that the header lists, because the named protocol may have gained faults since
-    // the trace was recorded.
+    // The named protocol may have gained faults since the trace was recorded. If it has one that
+    // the trace does not list, start from `plain-isr` instead, and add the listed faults.
     let lists_all_inherited = version.inherited.iter().all(|name| listed.contains(name));
     let base = if lists_all_inherited { version } else { Protocol::plain() };
     let added = listed.iter().filter(|name| !base.inherited.contains(name));

@@ -560,13 +560,18 @@ mod tests {
     fn dropping_a_long_path_does_not_overflow_the_stack() {
         let fetch =
             StepCode::of(Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open });
-        let walked = std::thread::Builder::new().stack_size(1 << 18).spawn(move || {
+        let steps = 20_000;
+        let recent = 3;
+        // This stack is too small to drop that many nodes recursively.
+        let stack_bytes = 256 * 1024;
+
+        let walked = std::thread::Builder::new().stack_size(stack_bytes).spawn(move || {
             let navigator = navigator();
-            let end = navigator.follow(&vec![fetch; 20_000], 3);
+            let end = navigator.follow(&vec![fetch; steps], recent);
             (end.depth, end.recent.len(), end.first_skipped)
         });
         let walked = walked.expect("a thread").join();
-        assert_eq!(walked.expect("it does not run out of stack"), (20_000, 3, None));
+        assert_eq!(walked.expect("it does not run out of stack"), (steps, recent, None));
     }
 
     #[test]
@@ -574,13 +579,14 @@ mod tests {
         let navigator = navigator();
         let path = [
             Action::Produce { broker: 1, acks: Acks::All },
+            // This step is not enabled, because broker 2 is still running.
             Action::Restart { broker: 2 },
             Action::Crash { broker: 2 },
         ];
-        let end = navigator.follow(&path.map(StepCode::of), 9);
+        let end = navigator.follow(&path.map(StepCode::of), path.len());
         let taken: Vec<bool> =
             end.recent.iter().map(|step| matches!(step, ReplayedStep::Taken(_))).collect();
         assert_eq!((taken, end.first_skipped), (vec![true, false, true], Some(2)));
-        assert_eq!(navigator.states(&path.map(StepCode::of)).len(), 4);
+        assert_eq!(navigator.states(&path.map(StepCode::of)).len(), path.len() + 1);
     }
 }

@@ -233,7 +233,8 @@ fn main_button(page: &PageState, end: &History) -> Markup {
 /// Renders search results and warnings.
 fn notices(page: &PageState, here: &Position) -> Markup {
     let is_correct = [KLOG, PLAIN, CODE].contains(&page.rules.as_str());
-    let has_left = page.followed_story().is_none() && page.was.is_none() || page.is_stale_link;
+    // After an edit, the user means to replay the story under other rules, and has not left it.
+    let has_left = (page.followed_story().is_none() && page.was.is_none()) || page.is_stale_link;
     let left_story = page.story.as_ref().filter(|story| has_left && !story.captions.is_empty());
 
     html! {

@@ -338,6 +338,8 @@ impl PageState {
         let story = library.story(of);
         let path = path(query, story.as_deref())?;
 
+        // The query's protocol applies, unless the user has just chosen a story, which brings its
+        // own.
         let default = story.as_ref().map_or(&library.rules()[0].name, |story| &story.rules);
         let is_new_story = story.is_some() && query.from.as_ref().is_some_and(|from| from != of);
         let rules = non_empty(query.rules.as_ref()).filter(|_| !is_new_story).unwrap_or(default);
@@ -347,7 +349,8 @@ impl PageState {
             None => non_empty(query.with.as_ref()),
         };
 
-        // Only a path of klog has the steps by which its leaders begin.
+        // A leader of klog begins with a step of its own, which only a path of klog has. So if the
+        // story or the other side has another protocol, replay under `plain-isr` instead.
         let sources = [Some(rules), with, story.as_ref().map(|story| story.rules.as_str())];
         let is_klog = sources.into_iter().flatten().all(|rules| [KLOG, CODE].contains(&rules));
         let rules = if is_klog { rules } else { made_plain(rules) };
@@ -364,6 +367,8 @@ impl PageState {
         };
         let rules = navigator.name().to_owned();
 
+        // The second protocol must fit the path too. Only `klog` has the safeguards, and their
+        // steps.
         let with = if navigator.rule_set().has_safeguards() { with } else { with.map(made_plain) };
         let with = with.map(|rules| library.open(of, rules)).transpose()?;
         let compare_with = offered_comparison(library, story.as_deref(), navigator.as_ref());
@@ -374,6 +379,7 @@ impl PageState {
         let picked = [&query.show, &query.pick, &query.focus].into_iter().find_map(form_named);
         let chosen = edit.and_then(|edit| edit.form).or(picked);
         let of_story = story.as_ref().and_then(|story| Form::of(story.focus?));
+        // Free play has no fixed path to judge.
         let judged_path = if of == free::SCENARIO { &[][..] } else { &path };
         let focus = chosen.or(of_story);
         let focus = focus.unwrap_or_else(|| edit::focus(navigator.as_ref(), judged_path));
@@ -763,11 +769,15 @@ fn obstacles(query: &Query, Scene { view, .. }: &Scene) -> Obstacles {
     let lists = |list: &Option<String>, item: String| list.iter().any(|all| all.contains(&item));
 
     let is_paused = |broker: &Node| {
-        view.is_up(*broker)
-            && lists(&query.paused, broker.to_string()) != (query.pause == Some(*broker))
+        let was_paused = lists(&query.paused, broker.to_string());
+        let is_toggled = query.pause == Some(*broker);
+        view.is_up(*broker) && was_paused != is_toggled
     };
-    let is_cut =
-        |link: &Link| lists(&query.cut, link.to_string()) != lists(&query.link, link.to_string());
+    let is_cut = |link: &Link| {
+        let was_cut = lists(&query.cut, link.to_string());
+        let is_toggled = lists(&query.link, link.to_string());
+        was_cut != is_toggled
+    };
     Obstacles {
         paused: view.nodes().filter(is_paused).collect(),
         cut: Link::all(view.brokers()).filter(is_cut).collect(),

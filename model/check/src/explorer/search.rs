@@ -370,6 +370,9 @@ mod tests {
     use crate::explorer::models::ModelSide;
     use crate::explorer::navigator::{CachingNavigator, Navigator};
 
+    /// A limit that no search in these tests reaches.
+    const ALL_STATES: usize = 1 << 20;
+
     /// Compares the result with a separate search from each state of the path. Those searches share
     /// no visited set and prune nothing.
     #[test]
@@ -384,14 +387,19 @@ mod tests {
             let navigator =
                 CachingNavigator::new(ModelSide::new(rules, scenario, bounds).expect("rules"));
             let lost = |view: &_| Property::CommittedSurvives.check(view).is_some();
-            let SearchResult::Path(path) = navigator.find(&[], 1 << 20, &lost) else {
+            let SearchResult::Path(path) = navigator.find(&[], ALL_STATES, &lost) else {
                 panic!("{rules} loses nothing in {scenario}")
             };
-            let found = |at| navigator.find(&path[..at], 1 << 20, &is_recovered);
+
+            // Find the last prefix of the path from which a recovered state can be reached.
+            let found = |at| navigator.find(&path[..at], ALL_STATES, &is_recovered);
             let all = (0..=path.len()).map(|at| matches!(found(at), SearchResult::Path(_)));
             let point = all.collect::<Vec<_>>().iter().rposition(|can| *can);
-            let result = navigator.recoverability(&path, 1 << 20);
+
+            let result = navigator.recoverability(&path, ALL_STATES);
             assert_eq!(result.at(), point, "{rules} in {scenario}: {result}");
+
+            // The reported recovery can be replayed. Count the paths that go on beyond that point.
             if let Recoverability::Until { at, recovery, .. } = &result {
                 let end = navigator.follow(&[&path[..*at], recovery].concat(), 0);
                 assert!(end.first_skipped.is_none() && is_recovered(&end.scene.view), "{result}");
@@ -409,8 +417,9 @@ mod tests {
         let navigator =
             CachingNavigator::new(ModelSide::new("klog", "one-crash", bounds).expect("rules"));
         let path = [StepCode::of(Action::Produce { broker: 1, acks: Acks::All })];
-        let result = navigator.recoverability(&path, 2);
-        assert_eq!(result, Recoverability::Unknown { at: 1, explored: 2 });
+        let max_states = 2;
+        let result = navigator.recoverability(&path, max_states);
+        assert_eq!(result, Recoverability::Unknown { at: path.len(), explored: max_states });
         assert!(result.to_string().contains("is not known"));
     }
 
@@ -421,9 +430,11 @@ mod tests {
             CachingNavigator::new(ModelSide::new("klog", "one-crash", bounds).expect("rules"));
         let explored = |cancelled| {
             with_cancellation(Arc::new(AtomicBool::new(cancelled)), || {
-                navigator.find(&[], 1 << 20, &|_| false)
+                navigator.find(&[], ALL_STATES, &|_| false)
             })
         };
+
+        // A cancelled search sees only the initial state.
         assert_eq!(explored(true), SearchResult::Exhausted(1));
         assert!(matches!(explored(false), SearchResult::Exhausted(all) if all > 10_000));
     }
@@ -435,17 +446,21 @@ mod tests {
         let navigator = CachingNavigator::new(side);
         let leader = Watch::parse("controller.leader").expect("a path");
         let key = |view: &_| vec![leader.value(view).to_string()];
-        let map = navigator.map(&[], 1 << 20, &key);
+        let map = navigator.map(&[], ALL_STATES, &key);
         // A search that finds nothing counts all states.
-        let all = navigator.find(&[], 1 << 20, &|_| false);
+        let all = navigator.find(&[], ALL_STATES, &|_| false);
         let states = map.groups.iter().map(|group| group.states).sum();
         assert_eq!((all, map.is_bounded), (SearchResult::Exhausted(states), false));
         assert!(map.groups.len() > 1);
+
+        // Each group's path ends in that group, and no group leads to itself.
         for group in &map.groups {
             let end = navigator.follow(&group.path, 0);
             assert_eq!((end.first_skipped, key(&end.scene.view)), (None, group.key.clone()));
             assert!(group.to.iter().all(|to| map.groups[*to] != *group));
         }
+
+        // The map is bounded exactly if the limit leaves out a state.
         assert!(navigator.map(&[], states - 1, &key).is_bounded);
         assert!(!navigator.map(&[], states, &key).is_bounded);
     }

@@ -88,6 +88,9 @@ impl fmt::Debug for StockState {
 
 /// A property of stateright is a function pointer, which cannot capture the invariant that it
 /// checks. So there is one function for each index into [`StockModel::invariants`].
+///
+/// `conditions!(0 1)` expands to
+/// `[|model, state| model.holds(0, state), |model, state| model.holds(1, state)]`.
 macro_rules! conditions {
     ($($index:literal)*) => { [$(|model, state| model.holds($index, state)),*] };
 }

@@ -237,6 +237,7 @@ mod tests {
     fn a_verdict_without_a_violation_claims_no_more_than_it_has_searched() {
         let bounds = by_name("fast-failover").expect("a scenario").bounds;
         let job = Job::new("fast-failover", Protocol::plain(), bounds).asked(Checks::Safety);
+        // The first two searches are exhausted, and the third stops after ten states.
         let runs = [MAX_STATES, MAX_STATES, 10].map(|states| {
             let limits = Limits { states: Some(states), ..Limits::default() };
             run(&job, &limits, &Files::default()).expect("it starts")

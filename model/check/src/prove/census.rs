@@ -6,6 +6,11 @@
 //! A *fault* is a known bug, and a *mutant* is a rule with one small change. The proof reads rules
 //! only as *lines*, which have the form `NAME: EXPRESSION` and whose variables are *facts*. So each
 //! mutant is first matched with an equivalent line.
+//!
+//! The verdict on a change is `proved`, `loses`, `not proved` if neither side decides, `not read`
+//! if the proof does not cover it, or `WRONG` if the search refutes the proof. A mutant is *killed*
+//! if `check mutants` notices it, and *survives* otherwise. `reason` has an entry for each known
+//! survivor.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,6 +29,12 @@ use crate::rule::tests::decides_like;
 use crate::rule::with_implied;
 use crate::sweep::{Sweep, hits};
 
+/// The state limit of each search for a fault, a killed mutant and a surviving mutant.
+const FAULT_STATES: u64 = 4_000_000;
+const KILLED_STATES: u64 = 100_000;
+const SURVIVOR_STATES: u64 = 1_000_000;
+
+/// Whether the solver proves every obligation that these lines change in the plain ISR protocol.
 fn is_proved(lines: &[String]) -> bool {
     let solver = Solver::find(None).expect("install cvc5");
     let prover = Prover { solver, threads: 1, progress: &|_, _| () };
@@ -89,7 +100,10 @@ fn faults() {
     let all: Vec<_> = Fault::all().iter().map(|fault| Protocol::klog_with(&[*fault])).collect();
     count(&all, |protocol| {
         let Change { name, lines, is_read } = changes(protocol).remove(0);
-        (name, verdict(protocol, is_read.then_some(&lines), sweep(protocol).scenarios(), 4_000_000))
+        (
+            name,
+            verdict(protocol, is_read.then_some(&lines), sweep(protocol).scenarios(), FAULT_STATES),
+        )
     });
 }
 
@@ -102,6 +116,7 @@ fn no_fault_that_puts_a_committed_record_at_risk_is_proved() {
             if ["committed-survives", "candidates-complete"].contains(&goal.row().0))
     };
     let all: Vec<_> = Fault::all().iter().filter(is_risk).collect();
+    // The filter must not silently select too few faults.
     assert!(all.len() > 25, "{}", all.len());
 
     count(&all, |fault| {
@@ -116,7 +131,7 @@ fn no_fault_that_puts_a_committed_record_at_risk_is_proved() {
 fn killed_mutants() {
     let names = SCENARIOS[..SCENARIOS.len() - 1].iter().chain(&["put-back"]);
     let scenarios: Vec<_> = names.map(|name| by_name(name).unwrap()).collect();
-    mutants(false, |_| scenarios.clone(), 100_000);
+    mutants(Group::Killed, |_| scenarios.clone(), KILLED_STATES);
 }
 
 /// Uses one deep scenario and all standard ones, including the large ones that `check mutants`
@@ -125,14 +140,21 @@ fn killed_mutants() {
 #[ignore = "long"]
 fn surviving_mutants() {
     mutants(
-        true,
+        Group::Surviving,
         |protocol| sweep(protocol).scenarios().into_iter().chain(by_name("deep-all")).collect(),
-        1_000_000,
+        SURVIVOR_STATES,
     );
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Group {
+    Killed,
+    Surviving,
+}
+
 /// Cross-checks either the mutants that are known to survive the search, or all the others.
-fn mutants(survive: bool, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync, states: u64) {
+fn mutants(group: Group, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync, states: u64) {
+    let survive = group == Group::Surviving;
     let mut all = Mutant::all();
     all.retain(|mutant| reason(&mutant.name).is_some() == survive && !mutant.is_equivalent());
 
@@ -148,6 +170,7 @@ fn mutants(survive: bool, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync,
 /// or one input of the correct rule. Picks one that agrees with the mutant on all small arguments.
 fn line_of(mutant: &Mutant) -> Option<String> {
     let form = Form::of(mutant.rule).filter(|form| PLAIN.rules.contains(form.name))?;
+    // A mutant's name ends with its mutation.
     let mutation = mutant.name.rsplit('/').next().unwrap();
 
     // The fact `eligible` is computed from others, which a mutation of an input changes.

@@ -13,6 +13,7 @@ use klog_studies::report::{Job, Report, run};
 
 pub struct Gap {
     pub name: &'static str,
+    /// The fix in a few words.
     pub fix: &'static str,
     faults: &'static [Fault],
     /// The proposed fix, or `None` if the fix is to adopt klog's rule.
@@ -72,6 +73,7 @@ impl Gap {
         let Counterexample { scenario, goal, partner } = self.counterexample();
 
         let mut protocol = kafka_without_gaps();
+        // Some gaps show only together with a second fault, which stays in either case.
         protocol.faults.extend(partner);
         // A proposed fix is applied on top of Kafka's rule. Any other fix leaves the faults out.
         if !is_fixed || self.proposed.is_some() {
@@ -86,6 +88,8 @@ impl Gap {
             scenarios.extend(self.scenarios);
         }
 
+        // Without the fix, it is enough to reproduce the gap's violation. With it, check every
+        // invariant or, if the gap is a stall, the progress property that it breaks.
         let checks_only_goal = !is_fixed || matches!(goal, Goal::Lose(_));
         let only = checks_only_goal.then(|| goal.row().0);
         let search = |name: &str| {

@@ -41,6 +41,8 @@ fn a_rule_is_read_exactly_if_another_line_changes_an_obligation() {
 #[test]
 fn what_the_proof_cannot_see_is_not_read() {
     let klog = Protocol::klog;
+    // Each protocol has a change that the proof does not cover: a rule in Rust, Kafka's way to
+    // recover, a fact that the correct rule does not read, or a rule that the proof leaves out.
     for protocol in [
         klog().with_own("in-rust", |rules| rules.joins = std::sync::Arc::new(|_, _| true)),
         Protocol::former_klog(),
@@ -73,12 +75,15 @@ fn only_the_shipped_rules_have_the_theorems_of_epoch_starts() {
 
 #[test]
 fn a_line_that_would_grow_without_end_is_refused() {
+    // `raised` is the alias of `advanced_hw`.
     let line = format!("raised: max(hw{})", ", candidate".repeat(80));
     assert!(spec(&[line]).unwrap_err().contains("too deeply nested"));
 }
 
 #[test]
 fn the_search_and_the_proof_agree_on_what_a_line_implies() {
+    // A line for `reached_log_start` (alias `has_forgotten`) also sets `drops_uncomparable_log`.
+    // Each case has the value of that rule, which the search and the proof must both see.
     let off = "drops_uncomparable_log: false".to_owned();
     for (typed, drops) in [
         ("kafka-4.x", false),
@@ -92,6 +97,8 @@ fn the_search_and_the_proof_agree_on_what_a_line_implies() {
         let proved = !changes(&protocol).iter().any(|change| change.lines.contains(&off));
         assert_eq!([searched, proved], [drops; 2], "{typed}");
     }
+
+    // In the other order the implied value would override the given one, so that is refused.
     let overridden = "klog+(drops_uncomparable_log: true)+(reached_log_start: true)";
     assert!(names::protocol(overridden).unwrap_err().contains("give `reached_log_start` first"));
 }

@@ -4,8 +4,9 @@
 //! and deletions. A *run* is the `Report` of one search. It has a *row* with the result of each
 //! property, and of each *witness*, which is a situation that the search tries to reach, such as a
 //! loss. A search is *exhausted* if it saw every state, *complete* if it is exhausted or found its
-//! only goal, and otherwise *bounded*. The *known* violation is the stale truncation that
-//! `plain-isr` always has, and every other is *unknown*.
+//! only goal, and otherwise *bounded*. `plain-isr` is klog's protocol without its records of where
+//! epochs start. It has one *known* violation: a stale response can make a follower truncate the
+//! last copy of a record. Every other violation is *unknown*.
 
 use klog_search::system::scope::Scope;
 use klog_studies::report::{Outcome, Report, Row};
@@ -25,7 +26,8 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
     let scopes: Vec<Scope> = runs.iter().filter_map(Report::scope).collect();
     let unfinished = runs.iter().find(|run| !run.exhausted());
     let failed = runs.iter().find(|run| has_unknown_violation(run));
-    // The verdict is about one search, the most telling one.
+    // The verdict is about one search: the first with an unknown violation, or else one with a
+    // trace to show, or else one that is not exhausted, or else the first.
     let with_trace = answering(runs).map(|index| &runs[index]);
     let run = failed.or(with_trace).or(unfinished).unwrap_or(&runs[0]);
     let shown = shown_row(run);

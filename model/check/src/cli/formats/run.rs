@@ -54,6 +54,7 @@ fn of_run(run: &Report, results: &Results<'_>) -> String {
     // A counterexample speaks for itself, but any other verdict holds only as far as was searched.
     let has_counters = verbose || shown.is_none();
 
+    // The heading says what was searched, and how far.
     let mut head = format!("{} under {}\n", run.scenario, text::protocol(run));
     // Walks through many clusters have no one set of bounds, until they find something.
     if shown.is_some() || run.scenario != walks::SCENARIO {
@@ -67,6 +68,7 @@ fn of_run(run: &Report, results: &Results<'_>) -> String {
         }
     }
 
+    // The trace follows, and with `--verbose` the figures.
     let mut parts = vec![head];
     parts.extend(shown.map(|row| steps(run, row, runs, verbose)));
     parts.push(recorded(std::slice::from_ref(run)));
@@ -77,6 +79,7 @@ fn of_run(run: &Report, results: &Results<'_>) -> String {
         parts.push(text::details(run));
     }
 
+    // The verdict follows a summary of the other searches.
     let mut sentences = Vec::new();
     if runs.len() > 1 && (has_counters || shows_less_than_sought(run, runs)) {
         sentences.push(tried(run, runs));
@@ -92,6 +95,7 @@ fn of_run(run: &Report, results: &Results<'_>) -> String {
         sentences.push(format!("Unchanged, {} has no such loss here.", run.protocol));
     }
 
+    // The output ends with a command: another search to try, or else one that opens the trace.
     let other_search = untried(run).filter(|_| criterion != Criterion::Sweep);
     if other_search.is_some() && !run.added.is_empty() {
         sentences.push("Other failures may catch the changed rules.".to_owned());

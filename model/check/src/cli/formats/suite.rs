@@ -115,12 +115,17 @@ fn table_with_prefix(runs: &[Report], prefix: fn(&Report) -> String) -> String {
 
 /// Breaks the first two cells of each row into lines, so that the table has this width.
 fn fit(rows: &[[String; 6]], width: usize) -> String {
+    /// The spaces between two columns.
     const GAP: usize = 2;
+    /// The least width of the two columns of text together.
+    const MIN_ROOM: usize = 24;
+    /// The columns after the text, which are never broken and are aligned to the right.
+    const NUMBERS: [usize; 4] = [2, 3, 4, 5];
 
     let widest =
         |index: usize| rows.iter().map(|row| row[index].chars().count()).max().unwrap_or(0);
-    let width_of_numbers: usize = (2..6).map(|index| widest(index) + GAP).sum();
-    let room = width.saturating_sub(width_of_numbers + GAP).max(24);
+    let width_of_numbers: usize = NUMBERS.into_iter().map(|index| widest(index) + GAP).sum();
+    let room = width.saturating_sub(width_of_numbers + GAP).max(MIN_ROOM);
     // The first column gets up to three fifths of the room, or more if the second leaves more.
     let first_width = widest(0).min((room * 3 / 5).max(room.saturating_sub(widest(1))));
 
@@ -136,7 +141,7 @@ fn fit(rows: &[[String; 6]], width: usize) -> String {
             }));
         }
     }
-    align(&lines, &[2, 3, 4, 5])
+    align(&lines, &NUMBERS)
 }
 
 /// Like [`column()`], but breaks after a colon or semicolon where it can.

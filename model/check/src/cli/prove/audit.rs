@@ -4,6 +4,9 @@
 //! is one query to the solver. A scenario is *tied* if each transition, or *edge*, of the model
 //! checker in it is a step of that system. A *gap* is one of the known races in today's Kafka
 //! (docs/findings.md).
+//!
+//! The `FORMER_RULES` are the faults that every release of Kafka has, as has klog below metadata
+//! version 3. An example is a reassignment that drops a replica before the others have flushed.
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -231,12 +234,14 @@ fn unneeded_clauses(spec: &Spec, prover: &Prover) -> Result<Vec<&'static str>, U
 
 /// Proves Kafka's protocol with all its gaps fixed, and searches each gap with and without its fix.
 pub fn fixes(prover: &Prover) -> CommandResult {
+    // One proof covers all fixes together. It takes klog's rules in place of the former ones.
     let changes = changes(&kafka_without_gaps().keeping(|fault| !FORMER_RULES.contains(fault)));
     let obstacles = obstacles(&spec_of(&changes)?, &changes, prover)?;
     if !obstacles.is_empty() {
         return Ok((exit::NOT_PROVED, format!("The fixes are NOT PROVED.\n{obstacles}")));
     }
 
+    // Each gap must show in a search without its fix, or else the search with it says nothing.
     let limits = Limits { threads: prover.threads, ..Limits::default() };
     let mut code = exit::OK;
     let mut text = String::new();

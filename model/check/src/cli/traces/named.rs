@@ -28,6 +28,8 @@ pub fn trace(path: &Path) -> Result<Trace, String> {
         return parse(bytes);
     }
 
+    // No stored trace has this name. Play the story of that name, or else find the fault whose
+    // stored trace is meant.
     let fault = match story_file(&typed) {
         // A stall violates nothing in the steps of its story, so the fault's trace shows it better.
         Some(StoryFile { gap: Some(gap), cause: Some(cause), .. }) if gap.is_stall() => {
@@ -89,7 +91,8 @@ fn of_story(story: &StoryFile) -> Result<Trace, String> {
     let system = System::new(names::protocol(&story.rules)?, bounds);
     let path: Vec<Action> = story.steps.iter().map(|step| step.action).collect();
 
-    // A story that ends in a violation claims `not PROPERTY` in its last step.
+    // The `claims` of a step are predicates that hold after it. If a story ends in a violation, its
+    // last step has the claim `not PROPERTY`.
     let claims = story.steps.last().into_iter().flat_map(|step| &step.claims);
     let violated = claims.filter_map(|claim| claim.strip_prefix("not ")).find_map(Property::by_id);
     let purpose = Purpose {

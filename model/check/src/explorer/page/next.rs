@@ -305,6 +305,8 @@ mod tests {
                 path.push(StepCode::of(chosen.step.action));
             }
         }
+
+        // The paths have met enough kinds of action for the test to mean something.
         assert!(seen.iter().filter(|seen| **seen).count() > 20, "{seen:?}");
     }
 }

@@ -35,19 +35,24 @@ pub fn outcome(page: &PageState, scene: &Scene) -> Markup {
 
 /// The account of a loss, divergence or stall.
 fn account(page: &PageState, scene: &Scene) -> Option<Markup> {
-    // Free play goes on after a loss, and finding its cause again in each step would be slow.
+    // Each incident comes with the number of its step, and the worst is first.
     let incidents = page.incidents(scene);
     let last = incidents.iter().map(|(step, _)| *step).max()?;
+
+    // Free play goes on after a loss, and finding its cause again in each step would be slow. So it
+    // explains only the worst incident, and cuts the path after the last one.
     let path = if page.is_free_play() { &page.path[..last] } else { page.here() };
     let incidents = if page.is_free_play() { &incidents[..1] } else { &incidents[..] };
 
     let blame = |incident| page.navigator.blame(path, incident);
+    // Says what the brokers that are down would do with a lost record when they return.
     let on_return = |incident| {
         if page.is_free_play() { None } else { page.navigator.on_return(path, incident) }
     };
     let account = of_incidents((&scene.view, &scene.history), incidents, &blame, &on_return)?;
 
-    // Offer a comparison with a protocol that avoids the worst incident.
+    // Offer a comparison with a protocol that avoids the worst incident: the story's choice or, if
+    // a fault is to blame, `plain-isr`, which has the correct rules.
     let (_, worst) = incidents[0];
     let other = match blame(worst) {
         _ if page.with.is_some() || page.is_free_play() => None,

@@ -113,6 +113,7 @@ fn mistake(Refused { mistake, .. }: &Refused) -> Markup {
         return html! { div.mistake role="alert" { (with_code(&sentence)) } };
     };
 
+    // Mark the word at the error, or else its one character.
     let (before, from_error) = error.text.split_at(error.at);
     let is_in_word = |letter: char| letter.is_alphanumeric() || letter == '_';
     let first_length = from_error.chars().next().map_or(0, char::len_utf8);

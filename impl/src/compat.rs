@@ -14,6 +14,7 @@ use crate::replica::Replica;
 use crate::replica::io::ReplicaEffect;
 use crate::witness::Watch;
 
+/// The modules that were released at the top of the crate, such as `klog::log`.
 pub mod root {
     pub use crate::cli::{compare, demo, dump, operator};
     pub use crate::storage::{data, disk, log};
@@ -132,7 +133,9 @@ pub mod replica {
 }
 
 impl Watch<'_> {
-    /// [`Self::handled`] for the closed [`Input`] and [`Effect`].
+    /// [`Self::handled`] for the closed [`Input`] and [`Effect`]. It records one step of a replica
+    /// in the process log, which `conform accept` checks against the model. `records` are the
+    /// batches that came with the input, and `after` is the replica after the step.
     pub fn step(self, input: &Input, records: &[u8], effects: &[Effect], after: &Replica) {
         let effects: Vec<_> = effects.iter().cloned().map(ReplicaEffect::from).collect();
         self.handled(&input.clone().into(), records, &effects, after);

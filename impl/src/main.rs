@@ -184,6 +184,7 @@ enum Format {
 }
 
 fn main() -> ExitCode {
+    // Accept the words of Kafka's tools, such as `--broker-list`, by replacing them with klog's.
     let words = guesses::respell(&Cli::command(), std::env::args_os().collect());
     let command = match Cli::try_parse_from(&words) {
         Ok(cli) => cli.command,
@@ -194,6 +195,7 @@ fn main() -> ExitCode {
         // clap returns the help and the version as errors. `klog help` describes every command.
         Err(error) if words.get(1).is_some_and(|word| word == "help") => error.exit(),
         Err(error) => {
+            // Parse again to get the short form of the help, which again arrives as an error.
             let short_help = with_short_help().try_get_matches_from(&words).err();
             short_help.unwrap_or(error).exit()
         }
@@ -476,6 +478,8 @@ mod tests {
         Cli::command().debug_assert();
     }
 
+    /// A *claim* is a check that `klog replica-demo` makes of its own run. The codes are those in
+    /// the table at the top of this file.
     #[test]
     fn a_failed_claim_has_an_exit_code_of_its_own() {
         let claim = DemoError::Claim {

@@ -2,6 +2,10 @@
 //!
 //! A *closed* type is an enum that was released with a fixed list of variants. Programs match on it
 //! exhaustively, so it can never grow.
+//!
+//! [`ApiId`] and [`RequestBody`] are the open types that the broker uses. They gain a variant with
+//! each new API. [`Api`] and [`Request`] are their closed counterparts. A *frame* is one Kafka
+//! message with its length prefix.
 
 use std::ops::RangeInclusive;
 
@@ -9,10 +13,27 @@ use crate::wire::{
     self, ApiId, Codec, CorrelationId, DecodeError, RequestBody, RequestCodec, ResponseCodec,
 };
 
+/// Defines the closed enums [`Api`] and [`Request`], with one variant in each for every entry.
+///
+/// An entry names an API, and the types of its request and its response. A type has `<'a>` if it
+/// borrows from the frame. For example:
+///
+/// ```text
+/// Heartbeat { request: HeartbeatRequest<'a>, response: HeartbeatResponse }
+/// ```
+///
+/// That entry expands to:
+/// * the variant `Api::Heartbeat`, with conversions from and to `ApiId::Heartbeat`;
+/// * the variant `Request::Heartbeat(HeartbeatRequest<'a>)`, with a conversion from
+///   `RequestBody::Heartbeat`;
+/// * [`RequestMessage`] for `HeartbeatRequest` and [`ResponseMessage`] for `HeartbeatResponse`,
+///   both with `API = Api::Heartbeat`.
 macro_rules! released {
     ($(
-        $api:ident: $request:ident $(<$request_lifetime:lifetime>)?,
-            $response:ident $(<$response_lifetime:lifetime>)?;
+        $api:ident {
+            request: $request:ident $(<$request_lifetime:lifetime>)?,
+            response: $response:ident $(<$response_lifetime:lifetime>)? $(,)?
+        }
     )*) => {
         /// The Kafka APIs of release 0.2. This list never grows; [`ApiId`] has every supported API.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,6 +48,7 @@ macro_rules! released {
             /// Every variant.
             pub const ALL: &[Self] = &[$(Self::$api),*];
 
+            /// Returns `None` for an API that was added after the release.
             fn of(id: ApiId) -> Option<Self> {
                 match id {
                     $(ApiId::$api => Some(Self::$api),)*
@@ -51,6 +73,7 @@ macro_rules! released {
         }
 
         impl<'a> Request<'a> {
+            /// Returns `None` for a request of an API that was added after the release.
             fn of(body: RequestBody<'a>) -> Option<(Api, Self)> {
                 match body {
                     $(RequestBody::$api(request) => Some((Api::$api, Self::$api(request))),)*
@@ -79,47 +102,67 @@ macro_rules! released {
     };
 }
 
-// A new row would break the programs that match on these enums.
+// A new entry would break the programs that match on these enums.
 released! {
-    Produce: ProduceRequest<'a>, ProduceResponse<'a>;
-    Fetch: FetchRequest<'a>, FetchResponse<'a>;
-    ListOffsets: ListOffsetsRequest<'a>, ListOffsetsResponse<'a>;
-    OffsetForLeaderEpoch: OffsetForLeaderEpochRequest<'a>, OffsetForLeaderEpochResponse<'a>;
-    AlterPartition: AlterPartitionRequest, AlterPartitionResponse;
-    FetchByName: FetchByNameRequest<'a>, FetchByNameResponse<'a>;
-    ApiVersions: ApiVersionsRequest<'a>, ApiVersionsResponse;
-    Metadata: MetadataRequest<'a>, MetadataResponse<'a>;
-    DescribeTopicPartitions:
-        DescribeTopicPartitionsRequest<'a>, DescribeTopicPartitionsResponse<'a>;
-    DescribeCluster: DescribeClusterRequest, DescribeClusterResponse<'a>;
-    CreateTopics: CreateTopicsRequest<'a>, CreateTopicsResponse<'a>;
-    DeleteTopics: DeleteTopicsRequest<'a>, DeleteTopicsResponse<'a>;
-    CreatePartitions: CreatePartitionsRequest<'a>, CreatePartitionsResponse<'a>;
-    DescribeConfigs: DescribeConfigsRequest<'a>, DescribeConfigsResponse<'a>;
-    AlterConfigs: AlterConfigsRequest<'a>, AlterConfigsResponse<'a>;
-    IncrementalAlterConfigs:
-        IncrementalAlterConfigsRequest<'a>, IncrementalAlterConfigsResponse<'a>;
-    ElectLeaders: ElectLeadersRequest<'a>, ElectLeadersResponse<'a>;
-    ListPartitionReassignments:
-        ListPartitionReassignmentsRequest<'a>, ListPartitionReassignmentsResponse<'a>;
-    FindCoordinator: FindCoordinatorRequest<'a>, FindCoordinatorResponse<'a>;
-    InitProducerId: InitProducerIdRequest<'a>, InitProducerIdResponse;
-    DeleteRecords: DeleteRecordsRequest<'a>, DeleteRecordsResponse<'a>;
-    JoinGroup: JoinGroupRequest<'a>, JoinGroupResponse<'a>;
-    SyncGroup: SyncGroupRequest<'a>, SyncGroupResponse<'a>;
-    Heartbeat: HeartbeatRequest<'a>, HeartbeatResponse;
-    LeaveGroup: LeaveGroupRequest<'a>, LeaveGroupResponse<'a>;
-    OffsetCommit: OffsetCommitRequest<'a>, OffsetCommitResponse<'a>;
-    OffsetFetch: OffsetFetchRequest<'a>, OffsetFetchResponse<'a>;
-    ListGroups: ListGroupsRequest<'a>, ListGroupsResponse<'a>;
-    DescribeGroups: DescribeGroupsRequest<'a>, DescribeGroupsResponse<'a>;
-    DeleteGroups: DeleteGroupsRequest<'a>, DeleteGroupsResponse<'a>;
-    AlterPartitionReassignments:
-        AlterPartitionReassignmentsRequest<'a>, AlterPartitionReassignmentsResponse<'a>;
-    DescribeLogDirs: DescribeLogDirsRequest<'a>, DescribeLogDirsResponse<'a>;
-    ListConfigResources: ListConfigResourcesRequest, ListConfigResourcesResponse<'a>;
-    SaslHandshake: SaslHandshakeRequest<'a>, SaslHandshakeResponse<'a>;
-    SaslAuthenticate: SaslAuthenticateRequest<'a>, SaslAuthenticateResponse<'a>;
+    Produce { request: ProduceRequest<'a>, response: ProduceResponse<'a> }
+    Fetch { request: FetchRequest<'a>, response: FetchResponse<'a> }
+    ListOffsets { request: ListOffsetsRequest<'a>, response: ListOffsetsResponse<'a> }
+    OffsetForLeaderEpoch {
+        request: OffsetForLeaderEpochRequest<'a>,
+        response: OffsetForLeaderEpochResponse<'a>,
+    }
+    AlterPartition { request: AlterPartitionRequest, response: AlterPartitionResponse }
+    FetchByName { request: FetchByNameRequest<'a>, response: FetchByNameResponse<'a> }
+    ApiVersions { request: ApiVersionsRequest<'a>, response: ApiVersionsResponse }
+    Metadata { request: MetadataRequest<'a>, response: MetadataResponse<'a> }
+    DescribeTopicPartitions {
+        request: DescribeTopicPartitionsRequest<'a>,
+        response: DescribeTopicPartitionsResponse<'a>,
+    }
+    DescribeCluster { request: DescribeClusterRequest, response: DescribeClusterResponse<'a> }
+    CreateTopics { request: CreateTopicsRequest<'a>, response: CreateTopicsResponse<'a> }
+    DeleteTopics { request: DeleteTopicsRequest<'a>, response: DeleteTopicsResponse<'a> }
+    CreatePartitions {
+        request: CreatePartitionsRequest<'a>,
+        response: CreatePartitionsResponse<'a>,
+    }
+    DescribeConfigs { request: DescribeConfigsRequest<'a>, response: DescribeConfigsResponse<'a> }
+    AlterConfigs { request: AlterConfigsRequest<'a>, response: AlterConfigsResponse<'a> }
+    IncrementalAlterConfigs {
+        request: IncrementalAlterConfigsRequest<'a>,
+        response: IncrementalAlterConfigsResponse<'a>,
+    }
+    ElectLeaders { request: ElectLeadersRequest<'a>, response: ElectLeadersResponse<'a> }
+    ListPartitionReassignments {
+        request: ListPartitionReassignmentsRequest<'a>,
+        response: ListPartitionReassignmentsResponse<'a>,
+    }
+    FindCoordinator { request: FindCoordinatorRequest<'a>, response: FindCoordinatorResponse<'a> }
+    InitProducerId { request: InitProducerIdRequest<'a>, response: InitProducerIdResponse }
+    DeleteRecords { request: DeleteRecordsRequest<'a>, response: DeleteRecordsResponse<'a> }
+    JoinGroup { request: JoinGroupRequest<'a>, response: JoinGroupResponse<'a> }
+    SyncGroup { request: SyncGroupRequest<'a>, response: SyncGroupResponse<'a> }
+    Heartbeat { request: HeartbeatRequest<'a>, response: HeartbeatResponse }
+    LeaveGroup { request: LeaveGroupRequest<'a>, response: LeaveGroupResponse<'a> }
+    OffsetCommit { request: OffsetCommitRequest<'a>, response: OffsetCommitResponse<'a> }
+    OffsetFetch { request: OffsetFetchRequest<'a>, response: OffsetFetchResponse<'a> }
+    ListGroups { request: ListGroupsRequest<'a>, response: ListGroupsResponse<'a> }
+    DescribeGroups { request: DescribeGroupsRequest<'a>, response: DescribeGroupsResponse<'a> }
+    DeleteGroups { request: DeleteGroupsRequest<'a>, response: DeleteGroupsResponse<'a> }
+    AlterPartitionReassignments {
+        request: AlterPartitionReassignmentsRequest<'a>,
+        response: AlterPartitionReassignmentsResponse<'a>,
+    }
+    DescribeLogDirs { request: DescribeLogDirsRequest<'a>, response: DescribeLogDirsResponse<'a> }
+    ListConfigResources {
+        request: ListConfigResourcesRequest,
+        response: ListConfigResourcesResponse<'a>,
+    }
+    SaslHandshake { request: SaslHandshakeRequest<'a>, response: SaslHandshakeResponse<'a> }
+    SaslAuthenticate {
+        request: SaslAuthenticateRequest<'a>,
+        response: SaslAuthenticateResponse<'a>,
+    }
 }
 
 impl Api {
@@ -181,7 +224,8 @@ pub fn decode_request(frame: &[u8]) -> Result<(RequestHeader<'_>, Request<'_>), 
 pub fn decode_versioned_request(
     frame: &[u8],
 ) -> Result<(RequestHeader<'_>, i16, Request<'_>), DecodeError> {
-    let (header, body) = RequestBody::decode_among(frame, |api| Api::of(api).is_some())?;
+    let is_released = |api| Api::of(api).is_some();
+    let (header, body) = RequestBody::decode_among(frame, is_released)?;
     let (api, request) = Request::of(body).expect("the decoder has rejected the other APIs");
     let wire::Header { version, correlation_id, client_id, .. } = header;
     Ok((RequestHeader { api, correlation_id, client_id }, version, request))

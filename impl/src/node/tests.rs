@@ -3,6 +3,12 @@
 //! A `Node` is a broker for one partition, without threads or sockets. It takes *frames*, which are
 //! Kafka messages with their length prefix, and appends those that it sends to `out`. In most
 //! tests, `pair[0]` is broker 1, which leads, and `pair[1]` is broker 2, which follows.
+//!
+//! A `FaultyDisk` fails once it is armed with a `Fault`: `after` calls of the kind `on` succeed,
+//! and the next one fails, having written `tear` bytes if it is an append. In a simulated power
+//! loss, `Survival` says which unflushed changes reach the disk. Opening a node returns a
+//! `Recovery`, whose `cut` is the torn tail that was truncated, if any. The *marker* is the file
+//! that a clean shutdown leaves.
 
 mod kafka;
 mod log_start;
@@ -26,14 +32,28 @@ type TestNode = Node<FaultyDisk<MemDisk>>;
 const NOW: i64 = 1_700_000_000_000;
 const TOPIC: TopicId = TopicId([7; 16]);
 const CLIENT: Peer = Peer::Client(ClientId(5));
+const LEADER: Peer = Peer::Broker(BrokerId(1));
+const FOLLOWER: Peer = Peer::Broker(BrokerId(2));
 
+const ACKS_NONE: i16 = 0;
+const ACKS_LEADER: i16 = 1;
+const ACKS_ALL: i16 = -1;
+
+/// The file of a log's first segment.
+const SEGMENT: &str = "00000000000000000000.log";
+
+fn broker_epoch(id: i32) -> BrokerEpoch {
+    BrokerEpoch(10 + i64::from(id))
+}
+
+/// Configures a broker for partition 0 of `orders`. The tests use `bills` as an unknown topic.
 fn config(id: i32) -> NodeConfig {
     NodeConfig {
         id: BrokerId(id),
         topic: "orders".to_owned(),
         topic_id: TOPIC,
         partition: 0,
-        replica: replica::Config::new(BrokerEpoch(10 + i64::from(id))),
+        replica: replica::Config::new(broker_epoch(id)),
         log: LogConfig::default(),
     }
 }
@@ -46,10 +66,7 @@ fn node(id: i32) -> TestNode {
 
 /// Returns metadata in which both brokers are in the ISR, and min ISR is 2.
 fn image(leader: i32, leader_epoch: i32, partition_epoch: i32) -> MetadataImage {
-    let active = |id: i32| BrokerImage {
-        epoch: BrokerEpoch(10 + i64::from(id)),
-        state: BrokerState::Active,
-    };
+    let active = |id: i32| BrokerImage { epoch: broker_epoch(id), state: BrokerState::Active };
     MetadataImage {
         partition: PartitionImage {
             leader: Some(BrokerId(leader)),
@@ -72,7 +89,7 @@ fn pair() -> ([TestNode; 2], Vec<u8>) {
     leader.metadata(image(1, 0, 0), NOW, &mut Vec::new());
     let mut out = Vec::new();
     follower.metadata(image(1, 0, 0), NOW, &mut out);
-    ([leader, follower], single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request))
+    ([leader, follower], single_frame(out, LEADER, Direction::Request))
 }
 
 /// Returns the only frame in `out`, which must be addressed to `to`.
@@ -87,6 +104,7 @@ fn single_frame(out: Vec<Outgoing>, to: Peer, direction: Direction) -> Vec<u8> {
     }
 }
 
+/// Delivers a valid frame to a node, and returns what the node sends.
 fn receive(node: &mut TestNode, from: Peer, direction: Direction, frame: &[u8]) -> Vec<Outgoing> {
     let mut out = Vec::new();
     node.receive(from, direction, frame, NOW, &mut out).unwrap();
@@ -95,16 +113,17 @@ fn receive(node: &mut TestNode, from: Peer, direction: Direction, frame: &[u8]) 
 
 /// Runs one fetch round trip, and returns the follower's next fetch.
 fn exchange([leader, follower]: &mut [TestNode; 2], fetch: &[u8]) -> Vec<u8> {
-    let out = receive(leader, Peer::Broker(BrokerId(2)), Direction::Request, fetch);
-    let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
-    let out = receive(follower, Peer::Broker(BrokerId(1)), Direction::Response, &response);
-    single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request)
+    let out = receive(leader, FOLLOWER, Direction::Request, fetch);
+    let response = single_frame(out, FOLLOWER, Direction::Response);
+    let out = receive(follower, LEADER, Direction::Response, &response);
+    single_frame(out, LEADER, Direction::Request)
 }
 
 fn batch(value: &str) -> Vec<u8> {
     batch::build(&[NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() }]).unwrap()
 }
 
+/// Encodes a Produce request. Each entry has a topic, a partition and its records.
 fn produce_frame(acks: i16, partitions: &[(&str, i32, &[u8])]) -> Vec<u8> {
     let topics = partitions.iter().map(|&(name, partition, records)| wire::ProduceTopic {
         name,
@@ -119,6 +138,7 @@ fn produce_frame(acks: i16, partitions: &[(&str, i32, &[u8])]) -> Vec<u8> {
     frame
 }
 
+/// Produces one record, and returns what the node sends at once.
 fn produce(node: &mut TestNode, acks: i16, value: &str) -> Vec<Outgoing> {
     let frame = produce_frame(acks, &[("orders", 0, &batch(value))]);
     receive(node, CLIENT, Direction::Request, &frame)
@@ -158,9 +178,10 @@ fn positions([leader, follower]: &[TestNode; 2]) -> [u64; 4] {
 fn each_round_of_frames_ships_one_record_and_commits_the_one_before() {
     let (mut pair, mut fetch) = pair();
     for round in 1..=4 {
-        assert_eq!(produce(&mut pair[0], -1, "x"), []);
+        assert_eq!(produce(&mut pair[0], ACKS_ALL, "x"), []);
         fetch = exchange(&mut pair, &fetch);
         assert_eq!(positions(&pair), [round, round - 1, round, round - 1]);
+
         let mut out = Vec::new();
         pair[0].complete_produces(NOW, &mut out);
         match round {
@@ -184,11 +205,11 @@ fn correlation_ids_count_up_and_match_one_request() {
     let id = |frame: &[u8]| wire::RequestBody::decode(frame).unwrap().0.correlation_id;
     assert_eq!([id(&first), id(&second)], [CorrelationId(0), CorrelationId(1)]);
     let sent: Vec<_> = pair[1].sent().map(|(id, sent)| (id, sent.to())).collect();
-    assert_eq!(sent, [(CorrelationId(1), Peer::Broker(BrokerId(1)))]);
+    assert_eq!(sent, [(CorrelationId(1), LEADER)]);
 
     // Deliver a response from the wrong peer, and then a duplicate response.
-    let response = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &second);
-    let response = single_frame(response, Peer::Broker(BrokerId(2)), Direction::Response);
+    let response = receive(&mut pair[0], FOLLOWER, Direction::Request, &second);
+    let response = single_frame(response, FOLLOWER, Direction::Response);
     for peer in [Peer::Broker(BrokerId(3)), Peer::Controller, CLIENT] {
         let before = pair[1].clone();
         let mut out = Vec::new();
@@ -197,10 +218,9 @@ fn correlation_ids_count_up_and_match_one_request() {
         assert!(matches!(error, NodeError::Unasked { peer: from, .. } if from == peer));
         assert_eq!((&pair[1], out), (&before, vec![]));
     }
-    receive(&mut pair[1], Peer::Broker(BrokerId(1)), Direction::Response, &response);
+    receive(&mut pair[1], LEADER, Direction::Response, &response);
     let mut out = Vec::new();
-    let error =
-        pair[1].receive(Peer::Broker(BrokerId(1)), Direction::Response, &response, NOW, &mut out);
+    let error = pair[1].receive(LEADER, Direction::Response, &response, NOW, &mut out);
     let text = "response from broker 1: no request with correlation id 1 is in flight";
     assert_eq!(error.unwrap_err().to_string(), text);
 }
@@ -210,7 +230,7 @@ fn malformed_frames_are_reported_and_change_nothing() {
     let (pair, fetch) = pair();
     for end in 0..fetch.len() {
         let mut leader = pair[0].clone();
-        let peer = Peer::Broker(BrokerId(2));
+        let peer = FOLLOWER;
         let mut out = Vec::new();
         let error =
             leader.receive(peer, Direction::Request, &fetch[..end], NOW, &mut out).unwrap_err();
@@ -231,11 +251,12 @@ fn a_response_without_the_requested_partition_is_an_error() {
         frame
     };
 
+    // Redirect the follower's fetch to another topic, so that the response lacks its partition.
     let elsewhere = request(TopicId([8; 16]));
-    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &elsewhere);
-    let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    let out = receive(&mut pair[0], FOLLOWER, Direction::Request, &elsewhere);
+    let response = single_frame(out, FOLLOWER, Direction::Response);
     let before = pair[1].clone();
-    let peer = Peer::Broker(BrokerId(1));
+    let peer = LEADER;
     let error =
         pair[1].receive(peer, Direction::Response, &response, NOW, &mut Vec::new()).unwrap_err();
     assert!(matches!(error, NodeError::Unanswered { .. }), "{error}");
@@ -245,16 +266,19 @@ fn a_response_without_the_requested_partition_is_an_error() {
 #[test]
 fn a_response_that_spans_two_epochs_keeps_both_start_offsets() {
     let (mut pair, fetch) = pair();
-    produce(&mut pair[0], 1, "first of epoch 0");
-    exchange(&mut pair, &fetch);
-    produce(&mut pair[0], 1, "second of epoch 0");
-    pair[0].metadata(image(1, 1, 1), NOW, &mut Vec::new());
-    produce(&mut pair[0], 1, "first of epoch 1");
-    let mut out = Vec::new();
-    pair[1].metadata(image(1, 1, 1), NOW, &mut out);
-    let fetch = single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request);
+    produce(&mut pair[0], ACKS_LEADER, "first of epoch 0");
     exchange(&mut pair, &fetch);
 
+    // The leader writes in two epochs, and the follower gets both records in one response.
+    produce(&mut pair[0], ACKS_LEADER, "second of epoch 0");
+    pair[0].metadata(image(1, 1, 1), NOW, &mut Vec::new());
+    produce(&mut pair[0], ACKS_LEADER, "first of epoch 1");
+    let mut out = Vec::new();
+    pair[1].metadata(image(1, 1, 1), NOW, &mut out);
+    let fetch = single_frame(out, LEADER, Direction::Request);
+    exchange(&mut pair, &fetch);
+
+    // Both epochs are in the state machine and in the stored log of each broker.
     let starts = [(Epoch(0), Offset(0)), (Epoch(1), Offset(2))];
     for node in &pair {
         assert_eq!(node.replica().log().epochs.entries(), starts);
@@ -266,19 +290,23 @@ fn a_response_that_spans_two_epochs_keeps_both_start_offsets() {
 #[test]
 fn corrupt_records_are_not_appended_and_are_fetched_again() {
     let (mut pair, fetch) = pair();
-    produce(&mut pair[0], 1, "value");
-    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
-    let mut response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    produce(&mut pair[0], ACKS_LEADER, "value");
+    let out = receive(&mut pair[0], FOLLOWER, Direction::Request, &fetch);
+    let mut response = single_frame(out, FOLLOWER, Direction::Response);
+
+    // Flip a bit of the record's value on its way to the follower.
     let at = response.windows(5).position(|bytes| bytes == b"value").unwrap();
     response[at] ^= 1;
     let mut out = Vec::new();
-    let peer = Peer::Broker(BrokerId(1));
+    let peer = LEADER;
     let error = pair[1].receive(peer, Direction::Response, &response, NOW, &mut out).unwrap_err();
     assert!(matches!(error, NodeError::CorruptBatch { position: 0, .. }), "{error}");
     assert_eq!(pair[1].replica().leo(), Offset(0));
+
+    // The follower repeats its fetch, and then gets the record intact.
     let again = single_frame(out, peer, Direction::Request);
     exchange(&mut pair, &again);
-    assert_eq!(positions(&pair)[2], 1);
+    assert_eq!(pair[1].replica().leo(), Offset(1));
 }
 
 #[test]
@@ -288,23 +316,27 @@ fn a_produce_response_has_a_result_per_partition() {
     let mut torn = good.clone();
     torn.pop();
     let two = [good.clone(), good.clone()].concat();
+
+    // An unknown topic and an unknown partition each get their own error.
     let unknown = ErrorCode::UnknownTopicOrPartition;
-    let frame = produce_frame(1, &[("bills", 0, &good), ("orders", 1, &good)]);
+    let frame = produce_frame(ACKS_LEADER, &[("bills", 0, &good), ("orders", 1, &good)]);
     let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
     let results = produced(&single_frame(out, CLIENT, Direction::Response));
     let elsewhere =
         [("bills".to_owned(), 0, unknown, None), ("orders".to_owned(), 1, unknown, None)];
     assert_eq!(results, elsewhere);
 
+    // A torn batch, two batches and no batch are all refused.
     let invalid = ErrorCode::InvalidRecord;
     for (bad, error) in [(&torn[..], ErrorCode::CorruptMessage), (&two, invalid), (&[], invalid)] {
-        let frame = produce_frame(1, &[("orders", 0, bad)]);
+        let frame = produce_frame(ACKS_LEADER, &[("orders", 0, bad)]);
         let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
         assert_eq!(produced_one(out), (error, None));
         assert_eq!(pair[0].log().leo(), Offset(0));
     }
 
-    let frame = produce_frame(1, &[("bills", 3, &good), ("orders", 0, &good)]);
+    // The error of one partition does not keep another from being appended to.
+    let frame = produce_frame(ACKS_LEADER, &[("bills", 3, &good), ("orders", 0, &good)]);
     let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
     let results = produced(&single_frame(out, CLIENT, Direction::Response));
     let appended = ("orders".to_owned(), 0, ErrorCode::None, Some(Offset(0)));
@@ -317,12 +349,13 @@ fn a_request_may_name_at_most_a_thousand_partitions() {
     let (mut pair, _) = pair();
     let mut partitions: Vec<(&str, i32, &[u8])> =
         (1..=1000).map(|i| ("orders", i, &[][..])).collect();
-    let out = receive(&mut pair[0], CLIENT, Direction::Request, &produce_frame(1, &partitions));
+    let out =
+        receive(&mut pair[0], CLIENT, Direction::Request, &produce_frame(ACKS_LEADER, &partitions));
     assert_eq!(produced(&single_frame(out, CLIENT, Direction::Response)).len(), 1000);
 
     partitions.push(("orders", 1001, &[]));
     let before = pair[0].clone();
-    let frame = produce_frame(1, &partitions);
+    let frame = produce_frame(ACKS_LEADER, &partitions);
     let mut out = Vec::new();
     let error = pair[0].receive(CLIENT, Direction::Request, &frame, NOW, &mut out).unwrap_err();
     let text = "request from client connection 5: 1001 partitions, at most 1000 are allowed";
@@ -344,11 +377,13 @@ fn a_topic_without_partitions_counts_as_one() {
 #[test]
 fn acks_0_gets_no_response_and_an_error_closes_the_connection() {
     let (mut pair, _) = pair();
-    assert_eq!(produce(&mut pair[0], 0, "x"), []);
+    assert_eq!(produce(&mut pair[0], ACKS_NONE, "x"), []);
     assert_eq!(pair[0].log().leo(), Offset(1));
     assert_eq!(pair[0].received.len(), 0);
-    assert_eq!(produce(&mut pair[1], 0, "x"), [Outgoing::Close { to: CLIENT }]);
-    let frame = produce_frame(0, &[("orders", 0, &[])]);
+
+    // A produce to the follower fails, and so does one without a batch. No request stays pending.
+    assert_eq!(produce(&mut pair[1], ACKS_NONE, "x"), [Outgoing::Close { to: CLIENT }]);
+    let frame = produce_frame(ACKS_NONE, &[("orders", 0, &[])]);
     let out = receive(&mut pair[0], CLIENT, Direction::Request, &frame);
     assert_eq!(out, [Outgoing::Close { to: CLIENT }]);
     assert_eq!(pair[0].received.len() + pair[1].received.len(), 0);
@@ -356,9 +391,9 @@ fn acks_0_gets_no_response_and_an_error_closes_the_connection() {
 
 #[test]
 fn a_failed_write_is_a_storage_error_for_this_and_all_later_requests() {
-    for acks in [1, -1] {
+    for acks in [ACKS_LEADER, ACKS_ALL] {
         let (mut pair, fetch) = pair();
-        produce(&mut pair[0], -1, "waits");
+        produce(&mut pair[0], ACKS_ALL, "waits");
         let fault = Fault { on: FaultOn::Write, after: 0, tear: 3, then: AfterFault::StaysBroken };
         pair[0].disk_mut().arm(fault);
         let out = produce(&mut pair[0], acks, "lost");
@@ -372,10 +407,11 @@ fn a_failed_write_is_a_storage_error_for_this_and_all_later_requests() {
         assert!(pair[0].failure().unwrap().contains("append"), "{:?}", pair[0].failure());
         assert_eq!(pair[0].received.len(), 0);
 
+        // The failed replica refuses later produces and fetches.
         let out = produce(&mut pair[0], acks, "later");
         assert_eq!(produced_one(out), (ErrorCode::KafkaStorageError, None));
-        let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
-        let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+        let out = receive(&mut pair[0], FOLLOWER, Direction::Request, &fetch);
+        let response = single_frame(out, FOLLOWER, Direction::Response);
         let response = wire::decode_response(&response).unwrap();
         let response: wire::FetchResponse<'_> = response.body().unwrap();
         assert_eq!(response.topics[0].partitions[0].error, ErrorCode::KafkaStorageError);
@@ -386,19 +422,24 @@ fn a_failed_write_is_a_storage_error_for_this_and_all_later_requests() {
 fn a_restart_takes_the_checkpoint_as_a_hint_and_resumes_no_epoch() {
     let (mut pair, mut fetch) = pair();
     for _ in 0..3 {
-        produce(&mut pair[0], 1, "x");
+        produce(&mut pair[0], ACKS_LEADER, "x");
         fetch = exchange(&mut pair, &fetch);
     }
-    pair[0].checkpoint_hw().unwrap();
-    produce(&mut pair[0], 1, "x");
-    exchange(&mut pair, &fetch);
-    assert_eq!(positions(&pair)[..2], [4, 3]);
 
+    // The checkpoint has the high watermark 2, which then advances to 3.
+    pair[0].checkpoint_hw().unwrap();
+    produce(&mut pair[0], ACKS_LEADER, "x");
+    exchange(&mut pair, &fetch);
+    assert_eq!((pair[0].replica().leo(), pair[0].replica().hw()), (Offset(4), Offset(3)));
+
+    // Crash the leader. It keeps all records, but knows only the checkpointed high watermark.
     let [leader, _] = pair;
     let (reopened, recovery) = Node::open(leader.into_disk(), config(1)).unwrap();
     assert_eq!((recovery.cut, recovery.stale_epochs), (None, vec![]));
     assert_eq!((reopened.replica().leo(), reopened.replica().hw()), (Offset(4), Offset(2)));
     assert_eq!(reopened.replica().role(), &Role::Idle);
+
+    // The metadata of the epoch that it led before the crash does not make it lead.
     let mut again = reopened.clone();
     again.metadata(image(1, 0, 0), NOW, &mut Vec::new());
     assert_eq!(again.replica().role(), &Role::Idle);
@@ -408,7 +449,7 @@ fn a_restart_takes_the_checkpoint_as_a_hint_and_resumes_no_epoch() {
 fn b65_a_checkpoint_written_while_nobody_leads_keeps_the_watermark() {
     let (mut pair, mut fetch) = pair();
     for _ in 0..3 {
-        produce(&mut pair[0], 1, "x");
+        produce(&mut pair[0], ACKS_LEADER, "x");
         fetch = exchange(&mut pair, &fetch);
     }
 
@@ -448,21 +489,26 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
         // Recovery reports and drops an epoch that has no record.
         (node.log().leo(), recovery.stale_epochs == starts)
     };
+
+    // Both brokers have one flushed record of epoch 0.
     let (mut pair, fetch) = pair();
-    produce(&mut pair[0], 1, "of epoch 0");
+    produce(&mut pair[0], ACKS_LEADER, "of epoch 0");
     exchange(&mut pair, &fetch);
     for node in &mut pair {
         node.flush(&mut Vec::new()).unwrap();
     }
+
+    // The leader begins epoch 4.
     pair[0].metadata(image(1, 4, 1), NOW, &mut Vec::new());
     assert_eq!(reopened(&pair[0], 1, Survival::FLUSHED), (Offset(1), false), "it has no record");
 
-    produce(&mut pair[0], 1, "of epoch 4");
+    // Prepare the response that brings the follower that epoch's first record.
+    produce(&mut pair[0], ACKS_LEADER, "of epoch 4");
     let mut out = Vec::new();
     pair[1].metadata(image(1, 4, 1), NOW, &mut out);
-    let fetch = single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request);
-    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
-    let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    let fetch = single_frame(out, LEADER, Direction::Request);
+    let out = receive(&mut pair[0], FOLLOWER, Direction::Request, &fetch);
+    let response = single_frame(out, FOLLOWER, Direction::Response);
 
     // Let each of the follower's disk calls fail in turn, until the append needs no more.
     let mut seen = BTreeSet::new();
@@ -471,7 +517,7 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
         let on = FaultOn::Change;
         let then = AfterFault::StaysBroken;
         node.disk_mut().arm(Fault { on, after, tear: 0, then });
-        receive(&mut node, Peer::Broker(BrokerId(1)), Direction::Response, &response);
+        receive(&mut node, LEADER, Direction::Response, &response);
         for survives in [Survival::FLUSHED, Survival::ALL] {
             seen.insert(reopened(&node, 2, survives));
         }
@@ -486,11 +532,13 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
 #[test]
 fn a_flush_reaches_the_core_and_a_failed_one_fails_the_replica() {
     let (mut pair, _) = pair();
-    produce(&mut pair[0], 1, "x");
+    produce(&mut pair[0], ACKS_LEADER, "x");
     let mut out = Vec::new();
     assert_eq!(pair[0].flush(&mut out).unwrap(), Offset(1));
     assert_eq!((pair[0].replica().log().flushed, out.len()), (Offset(1), 0));
-    produce(&mut pair[0], -1, "x");
+
+    // A failed flush also fails the produce that waits.
+    produce(&mut pair[0], ACKS_ALL, "x");
     let fault = Fault { on: FaultOn::Sync, after: 0, tear: 0, then: AfterFault::Works };
     pair[0].disk_mut().arm(fault);
     assert!(matches!(pair[0].flush(&mut out), Err(NodeError::Storage(_))));
@@ -502,20 +550,22 @@ fn a_flush_reaches_the_core_and_a_failed_one_fails_the_replica() {
 fn requests_on_a_broken_connection_are_resent() {
     let (mut pair, first) = pair();
     let mut out = Vec::new();
-    pair[1].disconnected(Peer::Broker(BrokerId(1)), NOW, &mut out);
-    let second = single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request);
+    pair[1].disconnected(LEADER, NOW, &mut out);
+    let second = single_frame(out, LEADER, Direction::Request);
     let body = |frame: &[u8]| format!("{:?}", wire::RequestBody::decode(frame).unwrap().1);
     assert_eq!(body(&first), body(&second));
     assert_eq!(pair[1].sent().count(), 1);
-    // The delayed produce of a disconnected client gets no response.
-    produce(&mut pair[0], -1, "x");
 
+    // The delayed produce of a disconnected client gets no response, although it is committed.
+    produce(&mut pair[0], ACKS_ALL, "x");
     pair[0].disconnected(CLIENT, NOW, &mut Vec::new());
     let third = exchange(&mut pair, &second);
     exchange(&mut pair, &third);
     let mut out = Vec::new();
     pair[0].complete_produces(NOW, &mut out);
-    assert_eq!((positions(&pair)[1], out), (1, vec![]));
+    assert_eq!((pair[0].replica().hw(), out), (Offset(1), vec![]));
+
+    // The loss of a request that is not in flight is ignored.
     let mut out = Vec::new();
     pair[1].request_lost(CorrelationId(99), NOW, &mut out);
     assert_eq!(out, []);
@@ -524,7 +574,10 @@ fn requests_on_a_broken_connection_are_resent() {
 #[test]
 fn a_lost_proposal_is_resent_byte_for_byte() {
     let (mut pair, _) = pair();
-    produce(&mut pair[0], 1, "x");
+    produce(&mut pair[0], ACKS_LEADER, "x");
+
+    // The follower has not fetched for longer than `replica.lag.time.max.ms`, 30 s. The leader
+    // proposes to shrink the ISR, and does not repeat that while the request is in flight.
     let late = NOW + 30_001;
     let mut out = Vec::new();
     pair[0].tick(late, &mut out);
@@ -534,6 +587,7 @@ fn a_lost_proposal_is_resent_byte_for_byte() {
     pair[0].tick(late, &mut out);
     assert_eq!(out, [], "in flight");
 
+    // The request is lost. Of the leader's three timers, only `resend_proposal` sends it again.
     pair[0].request_lost(header(&first), late, &mut out);
     pair[0].check_lag(late, &mut out);
     pair[0].expire_produces(late, &mut out);
@@ -550,23 +604,24 @@ fn a_broker_rejects_alter_partition_and_fetch_sessions() {
     let (mut pair, fetch) = pair();
     let mut frame = Vec::new();
     let broker_id = BrokerId(2);
-    let broker_epoch = BrokerEpoch(12);
+    let broker_epoch = broker_epoch(2);
     let request = wire::AlterPartitionRequest { broker_id, broker_epoch, topics: vec![] };
     wire::encode_request(&mut frame, CorrelationId(4), None, &request);
-    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &frame);
-    let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    let out = receive(&mut pair[0], FOLLOWER, Direction::Request, &frame);
+    let response = single_frame(out, FOLLOWER, Direction::Response);
     let response = wire::decode_response(&response).unwrap();
     let response: wire::AlterPartitionResponse = response.body().unwrap();
     assert_eq!(response.error, ErrorCode::NotController);
 
+    // A fetch that names a session is refused, and changes nothing.
     let (_, request) = wire::RequestBody::decode(&fetch).unwrap();
     let wire::RequestBody::Fetch(request) = request else { panic!("{request:?}") };
     let mut frame = Vec::new();
     let request = FetchRequest { session_id: 9, session_epoch: 1, ..request };
     wire::encode_request(&mut frame, CorrelationId(5), None, &request);
     let before = pair[0].clone();
-    let out = receive(&mut pair[0], Peer::Broker(BrokerId(2)), Direction::Request, &frame);
-    let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    let out = receive(&mut pair[0], FOLLOWER, Direction::Request, &frame);
+    let response = single_frame(out, FOLLOWER, Direction::Response);
     let response = wire::decode_response(&response).unwrap();
     let response: wire::FetchResponse<'_> = response.body().unwrap();
     assert_eq!((response.error, response.session_id), (ErrorCode::FetchSessionIdNotFound, 0));
@@ -576,7 +631,7 @@ fn a_broker_rejects_alter_partition_and_fetch_sessions() {
 #[test]
 fn offset_for_leader_epoch_returns_the_end_offset() {
     let (mut pair, _) = pair();
-    produce(&mut pair[0], 1, "x");
+    produce(&mut pair[0], ACKS_LEADER, "x");
     let mut lookup = |epoch: Option<i32>, current: i32| {
         let partitions = vec![wire::OffsetForLeaderPartition {
             partition: 0,
@@ -595,6 +650,8 @@ fn offset_for_leader_epoch_returns_the_end_offset() {
         (partition.error, partition.end.map(|end| (end.epoch.0, end.end_offset.0)))
     };
 
+    // The arguments are the wanted epoch and the client's current one. Only epoch 0 exists, and it
+    // ends at offset 1.
     assert_eq!(lookup(Some(0), 0), (ErrorCode::None, Some((0, 1))));
     assert_eq!(lookup(Some(1), 0), (ErrorCode::None, None));
     assert_eq!(lookup(None, 0), (ErrorCode::None, None));
@@ -620,11 +677,11 @@ fn list_frame(replica_id: Option<BrokerId>, partitions: &[(&str, i32, i64)]) -> 
 fn list_offsets_returns_the_ends_of_the_log_per_partition() {
     let (mut pair, fetch) = pair();
     for _ in 0..2 {
-        produce(&mut pair[0], 1, "x");
+        produce(&mut pair[0], ACKS_LEADER, "x");
     }
     let fetch = exchange(&mut pair, &fetch);
     exchange(&mut pair, &fetch);
-    produce(&mut pair[0], 1, "x");
+    produce(&mut pair[0], ACKS_LEADER, "x");
 
     // The leader now has three records, of which two are committed. Each result of a request has
     // the topic, the partition, the error, and the offset with its leader epoch.
@@ -648,6 +705,8 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
         results
     };
 
+    // A consumer's latest offset is the high watermark. Every record has the timestamp 0, so a
+    // search by time finds the first record or none.
     let orders = |error, found| vec![("orders".to_owned(), 0, error, found)];
     let rejected = orders(ErrorCode::InvalidRequest, None);
     for (timestamp, response) in [
@@ -665,10 +724,12 @@ fn list_offsets_returns_the_ends_of_the_log_per_partition() {
     let latest = wire::LATEST_TIMESTAMP;
     let log_end = [("orders".to_owned(), 0, ErrorCode::None, Some((3, 0)))];
     assert_eq!(listed(Some(BrokerId(2)), &[("orders", 0, latest)]), log_end);
-    let unknown = ErrorCode::UnknownTopicOrPartition;
 
-    // The timestamp -1 asks for the latest offset, and -2 for the earliest.
-    let partitions = [("bills", 0, -1), ("orders", 0, -1), ("orders", 0, -2), ("orders", 7, 5)];
+    // Each partition of a request gets its own result.
+    let unknown = ErrorCode::UnknownTopicOrPartition;
+    let earliest = wire::EARLIEST_TIMESTAMP;
+    let partitions =
+        [("bills", 0, latest), ("orders", 0, latest), ("orders", 0, earliest), ("orders", 7, 5)];
     let expected = [
         ("bills".to_owned(), 0, unknown, None),
         ("orders".to_owned(), 0, ErrorCode::None, Some((2, 0))),
@@ -696,15 +757,17 @@ proptest! {
         which in 0..4usize,
     ) {
         let (mut pair, fetch) = pair();
-        produce(&mut pair[0], 1, "x");
+        produce(&mut pair[0], ACKS_LEADER, "x");
         let mut leader = pair[0].clone();
-        let out = receive(&mut leader, Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
-        let response = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+        let out = receive(&mut leader, FOLLOWER, Direction::Request, &fetch);
+        let response = single_frame(out, FOLLOWER, Direction::Response);
+
+        // Take a valid frame for node `at`, and overwrite some of its bytes.
         let (at, from, direction, mut frame) = match which {
-            0 => (0, Peer::Broker(BrokerId(2)), Direction::Request, fetch),
-            1 => (1, Peer::Broker(BrokerId(1)), Direction::Response, response),
+            0 => (0, FOLLOWER, Direction::Request, fetch),
+            1 => (1, LEADER, Direction::Response, response),
             2 => (0, CLIENT, Direction::Request, list_frame(None, &[("orders", 0, -1)])),
-            _ => (0, CLIENT, Direction::Request, produce_frame(-1, &[("orders", 0, &batch("y"))])),
+            _ => (0, CLIENT, Direction::Request, produce_frame(ACKS_ALL, &[("orders", 0, &batch("y"))])),
         };
         for (index, byte) in changes {
             *index.get_mut(&mut frame) = byte;
@@ -731,7 +794,7 @@ fn leader_with_records(disk: &mut FaultyDisk<MemDisk>) -> Node<&mut FaultyDisk<M
     alone.partition.isr = BTreeSet::from([BrokerId(1)]);
     node.metadata(alone, NOW, &mut Vec::new());
     for value in ["flushed", "written"] {
-        let frame = produce_frame(1, &[("orders", 0, &batch(value))]);
+        let frame = produce_frame(ACKS_LEADER, &[("orders", 0, &batch(value))]);
         node.receive(CLIENT, Direction::Request, &frame, NOW, &mut Vec::new()).unwrap();
         if value == "flushed" {
             node.flush(&mut Vec::new()).unwrap();
@@ -749,9 +812,11 @@ fn has_marker(disk: &MemDisk) -> bool {
 fn a_clean_shutdown_leaves_a_marker_that_is_taken_once() {
     let mut disk = FaultyDisk::default();
     leader_with_records(&mut disk).shut_down().unwrap();
+
+    // The power fails both before and after the marker is taken.
     let mut disk = disk.into_inner();
     disk.power_loss(|_| Survival::FLUSHED);
-    assert_eq!(take_clean_shutdown(&mut disk).unwrap(), Some(BrokerEpoch(11)));
+    assert_eq!(take_clean_shutdown(&mut disk).unwrap(), Some(broker_epoch(1)));
     disk.power_loss(|_| Survival::FLUSHED);
     assert_eq!(take_clean_shutdown(&mut disk).unwrap(), None, "it was taken");
     let (node, _) = Node::open(disk, config(1)).unwrap();
@@ -764,16 +829,19 @@ fn a_background_flush_covers_only_what_preceded_it() {
     let mut disk = FaultyDisk::default();
     let mut node = leader_with_records(&mut disk);
     let file = node.begin_flush().unwrap();
-    let frame = produce_frame(1, &[("orders", 0, &batch("later"))]);
+    let frame = produce_frame(ACKS_LEADER, &[("orders", 0, &batch("later"))]);
     node.receive(CLIENT, Direction::Request, &frame, NOW, &mut Vec::new()).unwrap();
     node.disk_mut().sync_file(&file).unwrap();
     node.end_flush(Ok(()), &mut Vec::new());
     assert_eq!((node.log().flushed(), node.replica().leo()), (Offset(2), Offset(3)));
 
+    // On a copy of the node, the flush fails instead.
     let missing = node.disk_mut().sync_file("missing");
     let mut broken = node.with_disk(MemDisk::new());
     broken.end_flush(missing, &mut Vec::new());
     assert!(broken.failure().is_some() && broken.shut_down().is_err(), "as a failed write (D6)");
+
+    // The shutdown of the original flushes the third record too.
     node.shut_down().unwrap();
     let mut disk = disk.into_inner();
     disk.power_loss(|_| Survival::FLUSHED);
@@ -800,7 +868,7 @@ fn wherever_a_shutdown_fails_a_marker_implies_a_complete_log() {
             assert!(!done || has_marker(&disk), "call {after}");
             if has_marker(&disk) {
                 with_marker += 1;
-                assert_eq!(take_clean_shutdown(&mut disk).unwrap(), Some(BrokerEpoch(11)));
+                assert_eq!(take_clean_shutdown(&mut disk).unwrap(), Some(broker_epoch(1)));
                 let (node, recovery) = Node::open(disk, config(1)).unwrap();
                 let at = (node.replica().leo(), node.replica().hw());
                 assert_eq!((at, recovery.cut), ((Offset(2), Offset(2)), None), "call {after}");
@@ -812,6 +880,7 @@ fn wherever_a_shutdown_fails_a_marker_implies_a_complete_log() {
 
             // The fault now comes after the shutdown's last call, so every call has been tried.
             if done && survives == Survival::bytes(0) {
+                // Both outcomes must have been checked several times.
                 assert!(
                     with_marker >= 3 && without_marker > 10,
                     "{with_marker} with, {without_marker} without"
@@ -828,7 +897,7 @@ fn a_shutdown_after_a_disk_failure_leaves_no_marker() {
     let mut node = leader_with_records(&mut disk);
     let fault = Fault { on: FaultOn::Write, after: 0, tear: 0, then: AfterFault::Works };
     node.disk_mut().arm(fault);
-    let frame = produce_frame(1, &[("orders", 0, &batch("lost"))]);
+    let frame = produce_frame(ACKS_LEADER, &[("orders", 0, &batch("lost"))]);
     node.receive(CLIENT, Direction::Request, &frame, NOW, &mut Vec::new()).unwrap();
     assert_eq!(node.replica().role(), &Role::Failed);
     assert!(matches!(node.shut_down(), Err(NodeError::Storage(LogError::Fenced))));
@@ -838,6 +907,8 @@ fn a_shutdown_after_a_disk_failure_leaves_no_marker() {
 #[test]
 fn a_crash_leaves_no_marker_and_startup_removes_an_old_one() {
     let mut disk = FaultyDisk::default();
+
+    // Dropping a node is a crash.
     drop(leader_with_records(&mut disk));
     assert!(!has_marker(disk.inner()));
     let (node, _) = Node::open(&mut disk, config(1)).unwrap();
@@ -849,10 +920,12 @@ fn a_crash_leaves_no_marker_and_startup_removes_an_old_one() {
     let mut disk = disk.into_inner();
     disk.power_loss(|_| Survival::FLUSHED);
     assert!(!has_marker(&disk));
+
     // The marker is removed even if the log cannot be read.
     let (node, _) = Node::open(&mut disk, config(1)).unwrap();
     node.shut_down().unwrap();
-    disk.flip("00000000000000000000.log", 20, 1);
+    let byte_of_checksum = 20;
+    disk.flip(SEGMENT, byte_of_checksum, 1);
     assert!(Node::open(&mut disk, config(1)).is_err());
     assert!(!has_marker(&disk));
 }

@@ -94,6 +94,8 @@ impl Batch {
 }
 
 impl Producers {
+    /// Creates an empty state. Producers up to the id `highest_forgotten` may have written before,
+    /// and -1 means that none has.
     pub fn new(highest_forgotten: i64) -> Self {
         Self { batches: BTreeMap::new(), highest_forgotten, lacks_front: false, settled: Offset(0) }
     }
@@ -248,14 +250,15 @@ mod tests {
     use super::*;
     use crate::storage::log::batch::{self, NewRecord};
 
-    /// The header of a batch with two records.
+    /// The header of a batch with two records, whose base offset is `at`.
     fn header(producer_id: i64, producer_epoch: i16, base_sequence: i32, at: u64) -> BatchHeader {
         let plain =
             BatchHeader::decode(&batch::build(&[NewRecord::default(); 2]).unwrap()).unwrap();
         BatchHeader { producer_id, producer_epoch, base_sequence, base_offset: Offset(at), ..plain }
     }
 
-    /// Checks a batch, and returns the base offset of its original if it is a retry.
+    /// Checks a producer's batch with this epoch and base sequence. Returns `Ok(None)` if it is to
+    /// be appended, and the base offset of its original if it is a retry.
     fn check(
         producers: &Producers,
         id: i64,
@@ -267,14 +270,22 @@ mod tests {
         Ok(original.map(|offsets| offsets.start.0))
     }
 
+    /// No producer id is this low, so no producer counts as forgotten.
+    const NONE_FORGOTTEN: i64 = -1;
+
+    /// The result for a batch that is neither the next one nor a retry.
     const GAP: Result<Option<u64>, ErrorCode> = Err(ErrorCode::OutOfOrderSequenceNumber);
 
     #[test]
     fn only_the_next_batch_is_appended_and_five_are_recognised() {
-        let mut producers = Producers::new(-1);
+        let mut producers = Producers::new(NONE_FORGOTTEN);
+
+        // An unknown producer must start at sequence 0.
         assert_eq!(check(&producers, 7, 0, 2), GAP);
         assert_eq!(check(&producers, 7, 0, 0), Ok(None));
 
+        // Six committed batches have the sequences 0 to 11 and the offsets 100 to 111. Only the
+        // last five are recognised as retries, and 12 is the next sequence.
         for n in 0..6 {
             producers.append(&header(7, 1, 2 * n, 100 + 2 * n as u64), Offset(999));
         }
@@ -293,15 +304,21 @@ mod tests {
 
     #[test]
     fn a_truncation_brings_the_earlier_window_back() {
-        let mut producers = Producers::new(-1);
+        let mut producers = Producers::new(NONE_FORGOTTEN);
+
+        // Producer 7 writes the offsets 0 to 39, with the same sequences, and producer 8 one batch
+        // after them. The high watermark is 20.
         for n in 0..20 {
             producers.append(&header(7, 0, 2 * n, 2 * n as u64), Offset(20));
         }
         producers.append(&header(8, 0, 0, 40), Offset(20));
 
+        // The state survives a truncation to the high watermark, but must be rebuilt after a lower
+        // one.
         assert!(producers.truncate(Offset(20)));
         assert!(!producers.clone().truncate(Offset(18)));
 
+        // The last five batches below offset 20 are recognised again, and producer 8 is unknown.
         let found = [10, 18, 20, 22].map(|sequence| check(&producers, 7, 0, sequence));
         assert_eq!(found, [Ok(Some(10)), Ok(Some(18)), Ok(None), GAP]);
         assert_eq!(check(&producers, 8, 0, 0), Ok(None));
@@ -310,11 +327,14 @@ mod tests {
 
     #[test]
     fn a_forgotten_producer_goes_on_anywhere() {
-        let mut producers = Producers::new(-1);
+        let mut producers = Producers::new(NONE_FORGOTTEN);
+
+        // One producer more than the limit of 10,000 makes the partition forget those below 5000.
         for id in 0..=10_000 {
             producers.append(&header(id, 0, 0, 2 * id as u64), Offset(0));
         }
 
+        // Only a forgotten producer may go on at any sequence, and neither a known nor a new one.
         let found = [4999, 5000, 10_001].map(|id| check(&producers, id, 0, 50));
         assert_eq!(found, [Ok(None), GAP, GAP]);
         assert_eq!(producers.batches.len(), 5001);
@@ -323,16 +343,20 @@ mod tests {
 
     #[test]
     fn a_log_that_starts_again_at_0_has_forgotten_nobody() {
+        // Producers up to id 3 are forgotten. While the log lacks its first records, any other may
+        // be too.
         let mut resumed = Producers::new(3);
         resumed.know_only_from(Offset(2));
         assert_eq!(check(&resumed, 7, 0, 1), Ok(None));
 
+        // That doubt ends only with a truncation to offset 0.
         let mut truncated = resumed.clone();
         truncated.truncate(Offset(1));
         assert_eq!(check(&truncated, 7, 0, 1), Ok(None));
         truncated.truncate(Offset(0));
         assert_eq!(check(&truncated, 7, 0, 1), GAP);
 
+        // It also ends if the log starts at 0 again, but producer 3 stays forgotten.
         resumed.know_only_from(Offset(0));
         assert_eq!([3, 7].map(|id| check(&resumed, id, 0, 1)), [Ok(None), GAP]);
     }

@@ -10,44 +10,84 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, Error};
 
-/// What the user types in a command, and the words that it stands for.
-const RESPELLINGS: [(&str, &str, &[&str]); 19] = [
-    ("klog", "topics", &["topic"]),
-    ("klog", "version", &["--version"]),
-    ("klog", "producer", &["produce"]),
-    ("klog", "consumer", &["consume"]),
-    ("klog", "brokers", &["describe", "brokers"]),
-    ("klog", "partitions", &["describe", "partitions"]),
-    ("klog", "groups", &["describe", "groups"]),
-    ("klog", "consumer-groups", &["describe", "groups"]),
-    ("klog", "--broker-list", &["--bootstrap-server"]),
-    ("klog", "--bootstrap-servers", &["--bootstrap-server"]),
-    ("klog", "--json", &["--format=json"]),
-    ("klog cluster", "--brokers", &["--nodes"]),
-    ("klog topic create", "--replicas", &["--replication-factor"]),
-    ("klog topic alter", "--add-config", &["--config"]),
-    ("klog produce", "--producer.config", &["--command-config"]),
-    ("klog consume", "--consumer.config", &["--command-config"]),
-    ("klog dump-log", "--files", &[]),
-    ("klog describe partitions", "--topic", &[]),
-    ("klog describe groups", "--group", &[]),
+/// A word of Kafka's tools that klog accepts.
+struct Respelling {
+    /// The command in which clap rejects the word.
+    path: &'static str,
+    typed: &'static str,
+    /// The words that replace it. A flag has none if klog takes its value without a flag.
+    meant: &'static [&'static str],
+}
+
+const RESPELLINGS: [Respelling; 19] = [
+    Respelling { path: "klog", typed: "topics", meant: &["topic"] },
+    Respelling { path: "klog", typed: "version", meant: &["--version"] },
+    Respelling { path: "klog", typed: "producer", meant: &["produce"] },
+    Respelling { path: "klog", typed: "consumer", meant: &["consume"] },
+    Respelling { path: "klog", typed: "brokers", meant: &["describe", "brokers"] },
+    Respelling { path: "klog", typed: "partitions", meant: &["describe", "partitions"] },
+    Respelling { path: "klog", typed: "groups", meant: &["describe", "groups"] },
+    Respelling { path: "klog", typed: "consumer-groups", meant: &["describe", "groups"] },
+    Respelling { path: "klog", typed: "--broker-list", meant: &["--bootstrap-server"] },
+    Respelling { path: "klog", typed: "--bootstrap-servers", meant: &["--bootstrap-server"] },
+    Respelling { path: "klog", typed: "--json", meant: &["--format=json"] },
+    Respelling { path: "klog cluster", typed: "--brokers", meant: &["--nodes"] },
+    Respelling { path: "klog topic create", typed: "--replicas", meant: &["--replication-factor"] },
+    Respelling { path: "klog topic alter", typed: "--add-config", meant: &["--config"] },
+    Respelling { path: "klog produce", typed: "--producer.config", meant: &["--command-config"] },
+    Respelling { path: "klog consume", typed: "--consumer.config", meant: &["--command-config"] },
+    Respelling { path: "klog dump-log", typed: "--files", meant: &[] },
+    Respelling { path: "klog describe partitions", typed: "--topic", meant: &[] },
+    Respelling { path: "klog describe groups", typed: "--group", meant: &[] },
 ];
 
-/// A command, some words that it rejects, and the hint for them.
-const HINTS: [(&str, &str, &str); 9] = [
-    ("klog", "start run server broker", "`klog cluster` starts a cluster, `klog serve` one broker"),
-    ("klog", "stop", "a broker stops on Ctrl-C or SIGTERM; `klog may-stop` says if that is safe"),
-    ("klog", "create list alter delete reassign configs", "`klog topic` manages topics"),
-    ("klog", "status", "`klog describe` shows the state of a cluster"),
-    ("klog", "--zookeeper", "klog has no ZooKeeper; name a broker with --bootstrap-server"),
-    (
-        "klog topic",
-        "--min-isr --min-insync-replicas --min.insync.replicas",
-        "write --config min.insync.replicas=N",
-    ),
-    ("klog consume", "--group", "this command joins no group; start with --partition and --offset"),
-    ("klog produce", "--acks --request-required-acks", "this command always writes with acks=all"),
-    ("klog", "--property", "--key-separator reads or prints keys"),
+/// Advice about words that klog does not accept.
+struct Hint {
+    /// The command in which clap rejects the words.
+    path: &'static str,
+    /// The words, separated by spaces.
+    words: &'static str,
+    advice: &'static str,
+}
+
+const HINTS: [Hint; 9] = [
+    Hint {
+        path: "klog",
+        words: "start run server broker",
+        advice: "`klog cluster` starts a cluster, `klog serve` one broker",
+    },
+    Hint {
+        path: "klog",
+        words: "stop",
+        advice: "a broker stops on Ctrl-C or SIGTERM; `klog may-stop` says if that is safe",
+    },
+    Hint {
+        path: "klog",
+        words: "create list alter delete reassign configs",
+        advice: "`klog topic` manages topics",
+    },
+    Hint { path: "klog", words: "status", advice: "`klog describe` shows the state of a cluster" },
+    Hint {
+        path: "klog",
+        words: "--zookeeper",
+        advice: "klog has no ZooKeeper; name a broker with --bootstrap-server",
+    },
+    Hint {
+        path: "klog topic",
+        words: "--min-isr --min-insync-replicas --min.insync.replicas",
+        advice: "write --config min.insync.replicas=N",
+    },
+    Hint {
+        path: "klog consume",
+        words: "--group",
+        advice: "this command joins no group; start with --partition and --offset",
+    },
+    Hint {
+        path: "klog produce",
+        words: "--acks --request-required-acks",
+        advice: "this command always writes with acks=all",
+    },
+    Hint { path: "klog", words: "--property", advice: "--key-separator reads or prints keys" },
 ];
 
 /// Returns the words of a command line, with those of Kafka's tools replaced by klog's.
@@ -96,6 +136,7 @@ fn rejected(error: &Error) -> Option<String> {
 /// Returns the command line with the `rejected` word replaced, or `None` if its meaning is not
 /// certain. The word may have been typed as `--flag=value`.
 fn replace(program: &Command, words: &[OsString], rejected: &str) -> Option<Vec<OsString>> {
+    // Find the rejected word. It comes after the subcommands, which end at index `end`.
     let Subcommand { command, path, end } = Subcommand::of(program, words);
     let value_after_equals = |word: &OsString| {
         word.to_str()?.strip_prefix(rejected)?.strip_prefix('=').map(OsString::from)
@@ -107,7 +148,8 @@ fn replace(program: &Command, words: &[OsString], rejected: &str) -> Option<Vec<
     let typed = words.remove(position);
     let is_flag = rejected.starts_with('-');
 
-    // kafka-topics.sh takes its action as a flag, in any place.
+    // kafka-topics.sh takes its action as a flag, in any place. So `klog topic --create` becomes
+    // `klog topic create`.
     if let Some(action) = rejected.strip_prefix("--")
         && let Some(action) = command.find_subcommand(action).filter(|_| typed == rejected)
     {
@@ -120,9 +162,10 @@ fn replace(program: &Command, words: &[OsString], rejected: &str) -> Option<Vec<
         return Some(words);
     }
 
-    let (_, _, meant) = RESPELLINGS
+    // Any other word needs a row in the table. The value of `--flag=value` becomes its own word.
+    let Respelling { meant, .. } = RESPELLINGS
         .iter()
-        .find(|(command, word, _)| *word == rejected && applies(command, &path, rejected))?;
+        .find(|row| row.typed == rejected && applies(row.path, &path, rejected))?;
     words.splice(
         position..position,
         meant.iter().map(OsString::from).chain(value_after_equals(&typed)),
@@ -140,12 +183,12 @@ fn applies(command: &str, path: &str, rejected: &str) -> bool {
 /// Returns advice about a word that was rejected at `path`.
 fn hint(path: &str, rejected: &str) -> Option<&'static str> {
     let is_flag = rejected.starts_with('-');
-    let known = HINTS.iter().find(|(command, words, _)| {
-        applies(command, path, rejected) && words.split(' ').any(|word| word == rejected)
+    let known = HINTS.iter().find(|row| {
+        applies(row.path, path, rejected) && row.words.split(' ').any(|word| word == rejected)
     });
 
     match (known, path) {
-        (Some((_, _, hint)), _) => Some(hint),
+        (Some(row), _) => Some(row.advice),
         (None, "klog describe") if !is_flag || rejected == "--topic" => {
             Some("write brokers, groups, or `partitions TOPIC`")
         }

@@ -53,9 +53,15 @@ mod tests {
     fn a_repeated_warning_is_logged_ever_less_often_and_hides_no_other() {
         let mut repeats = Repeats::default();
         let mut admit = |subject: &str, second: i64| repeats.admit(subject.into(), second * 1000);
+
+        // Warning `a` occurs every second, and the pause doubles after each line. Each pair has the
+        // second of a line, and the number of occurrences that were skipped before it.
         let logged: Vec<_> =
             (0..20).filter_map(|second| Some((second, admit("a", second)?))).collect();
         assert_eq!(logged, [(0, 0), (1, 0), (3, 1), (7, 3), (15, 7)]);
+
+        // Another warning is logged at once. After ten quiet minutes, `a` starts with the shortest
+        // pause.
         assert_eq!(admit("b", 20), Some(0));
         assert_eq!([admit("a", 700), admit("a", 701)], [Some(0); 2]);
     }

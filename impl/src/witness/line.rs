@@ -214,6 +214,10 @@ pub struct EpochsDigest {
 
 /// Defines a struct that is serialized as an array. Serde's derived `Deserialize` accepts that
 /// form.
+///
+/// For example, `array!(Offsets { start: Offset, leo: Offset, hw: Offset, flushed: Offset })`
+/// defines `pub struct Offsets` with those public fields, and a `Serialize` that writes `[0,9,7,5]`
+/// instead of `{"start":0,"leo":9,"hw":7,"flushed":5}`.
 macro_rules! array {
     ($(#[$doc:meta])* $name:ident { $($field:ident: $of:ty),* $(,)? }) => {
         $(#[$doc])*
@@ -273,7 +277,9 @@ impl Line {
 }
 
 impl Step {
-    /// The fields `took` and `did`, or `None` if this version of the format cannot express them.
+    /// Converts a step's input and effects to the fields `took` and `did`. Their types, `Input` and
+    /// `Effect`, have only the variants that version 2 of the format knows. Returns `None` if the
+    /// step has a newer one.
     pub(super) fn express<'a>(
         input: &ReplicaInput,
         effects: impl Iterator<Item = &'a ReplicaEffect>,
@@ -308,17 +314,21 @@ impl Standing {
 }
 
 impl Role {
+    /// Describes a replica's role. Its *registration* is the partition's state in the last metadata
+    /// that it has applied.
     fn of(replica: &Replica) -> Self {
         let (leader, partition) = match (replica.role(), replica.registration()) {
             (replica::Role::Failed, _) => return Self::Failed,
             (_, None) => return Self::None,
             (replica::Role::Leader(leader), Some(partition)) => (leader, partition),
             (role, Some(partition)) => {
+                // An idle replica is written as a follower without a leader.
                 let leader = partition.leader.filter(|_| *role == replica::Role::Follower);
                 return Self::Follower { epoch: partition.leader_epoch, leader };
             }
         };
 
+        // A leader's ISR is either committed, or has a pending proposal to change it.
         let (pending, outcome_unknown) = match &leader.isr.membership {
             Membership::Committed { .. } => (None, false),
             Membership::Pending { proposal, outcome, .. } => {

@@ -13,11 +13,20 @@ use crate::wire::{
 
 const TOPIC: TopicId = TopicId([7; 16]);
 
+const BROKER_EPOCH: i64 = 1;
+/// A broker epoch that the controller has not issued.
+const WRONG_BROKER_EPOCH: i64 = 9;
+
+const CORRELATION_ID: CorrelationId = CorrelationId(9);
+
 fn node() -> ControllerNode {
     let replicas = vec![BrokerId(1), BrokerId(2)];
-    ControllerNode::new(Controller::new(replicas, 1, Elr::On), TOPIC, 0)
+    let min_isr = 1;
+    let partition = 0;
+    ControllerNode::new(Controller::new(replicas, min_isr, Elr::On), TOPIC, partition)
 }
 
+/// Proposes these brokers as the ISR of a partition, in its first leader epoch and partition epoch.
 fn proposal(partition: i32, isr: &[i32]) -> AlterPartition {
     let member = |&id: &i32| IsrMember { broker_id: BrokerId(id), broker_epoch: None };
     AlterPartition {
@@ -37,7 +46,7 @@ fn frame(broker_epoch: i64, topics: Vec<(TopicId, Vec<AlterPartition>)>) -> Vec<
     let broker_epoch = BrokerEpoch(broker_epoch);
     let mut frame = Vec::new();
     let request = wire::AlterPartitionRequest { broker_id, broker_epoch, topics };
-    wire::encode_request(&mut frame, CorrelationId(9), None, &request);
+    wire::encode_request(&mut frame, CORRELATION_ID, None, &request);
     frame
 }
 
@@ -53,7 +62,7 @@ fn receive(
     };
     assert_eq!((to, way), (Peer::Broker(BrokerId(1)), super::super::Direction::Response));
     let response = wire::decode_response(&bytes).unwrap();
-    assert_eq!(response.correlation_id, CorrelationId(9));
+    assert_eq!(response.correlation_id, CORRELATION_ID);
     let images = out.into_iter().map(|output| match output {
         ControllerOutput::Metadata(image) => image,
         other => panic!("{other:?}"),
@@ -61,6 +70,7 @@ fn receive(
     (images.collect(), response.body().unwrap())
 }
 
+/// Returns the topic, the index and the error of each partition in the response.
 fn errors(response: &AlterPartitionResponse) -> Vec<(TopicId, i32, ErrorCode)> {
     let topics = response.topics.iter();
     let partitions = topics
@@ -71,7 +81,8 @@ fn errors(response: &AlterPartitionResponse) -> Vec<(TopicId, i32, ErrorCode)> {
 #[test]
 fn an_accepted_proposal_returns_the_new_partition_state() {
     let mut node = node();
-    let (images, response) = receive(&mut node, &frame(1, vec![(TOPIC, vec![proposal(0, &[1])])]));
+    let (images, response) =
+        receive(&mut node, &frame(BROKER_EPOCH, vec![(TOPIC, vec![proposal(0, &[1])])]));
     assert_eq!(images, [node.controller().image()]);
     assert_eq!(images[0].partition.partition_epoch, PartitionEpoch(1));
     assert_eq!((response.error, response.topics.len()), (ErrorCode::None, 1));
@@ -91,10 +102,14 @@ fn an_accepted_proposal_returns_the_new_partition_state() {
 #[test]
 fn a_stale_broker_epoch_fails_the_request_and_a_bad_isr_its_partition() {
     let mut node = node();
-    let (images, response) = receive(&mut node, &frame(9, vec![(TOPIC, vec![proposal(0, &[1])])]));
+    let (images, response) =
+        receive(&mut node, &frame(WRONG_BROKER_EPOCH, vec![(TOPIC, vec![proposal(0, &[1])])]));
     assert_eq!((images.len(), response.error), (0, ErrorCode::StaleBrokerEpoch));
     assert_eq!(response.topics, []);
-    let (images, response) = receive(&mut node, &frame(1, vec![(TOPIC, vec![proposal(0, &[2])])]));
+
+    // An ISR without the leader is invalid.
+    let (images, response) =
+        receive(&mut node, &frame(BROKER_EPOCH, vec![(TOPIC, vec![proposal(0, &[2])])]));
     assert_eq!((images.len(), response.error), (0, ErrorCode::None));
     assert_eq!(errors(&response), [(TOPIC, 0, ErrorCode::InvalidRequest)]);
 }
@@ -107,11 +122,14 @@ fn unknown_and_repeated_partitions_get_their_own_errors() {
         leader_recovery_state: LeaderRecoveryState::Recovering,
         ..proposal(0, &[1])
     };
+
+    // The entries name an unknown topic, an unknown partition, and partition 0 twice. Its first
+    // entry is refused because the leader claims to be recovering, and its second as a repeat.
     let request = vec![
         (elsewhere, vec![proposal(0, &[1])]),
         (TOPIC, vec![proposal(5, &[1]), recovering, proposal(0, &[1])]),
     ];
-    let (images, response) = receive(&mut node, &frame(1, request));
+    let (images, response) = receive(&mut node, &frame(BROKER_EPOCH, request));
     assert_eq!(images, []);
     assert_eq!(
         errors(&response),
@@ -122,7 +140,9 @@ fn unknown_and_repeated_partitions_get_their_own_errors() {
             (TOPIC, 0, ErrorCode::InvalidRequest),
         ]
     );
-    let (_, response) = receive(&mut node, &frame(1, vec![]));
+
+    // An empty request gets an empty response.
+    let (_, response) = receive(&mut node, &frame(BROKER_EPOCH, vec![]));
     assert_eq!((response.error, response.topics), (ErrorCode::None, vec![]));
 }
 
@@ -131,15 +151,16 @@ fn other_frames_are_errors_and_change_nothing() {
     let mut node = node();
     let before = node.clone();
     let mut out = Vec::new();
-    let mut fetch = Vec::new();
+    let mut lookup = Vec::new();
     let request = wire::OffsetForLeaderEpochRequest { replica_id: None, topics: vec![] };
-    wire::encode_request(&mut fetch, CorrelationId(1), None, &request);
+    wire::encode_request(&mut lookup, CorrelationId(1), None, &request);
 
-    let error = node.receive(BrokerId(1), &fetch, &mut out).unwrap_err();
+    let error = node.receive(BrokerId(1), &lookup, &mut out).unwrap_err();
     let text = "request from broker 1: OffsetForLeaderEpoch is not served here";
     assert_eq!(error.to_string(), text);
 
-    let error = node.receive(BrokerId(1), &fetch[..9], &mut out).unwrap_err();
+    // This frame ends in the middle of its header.
+    let error = node.receive(BrokerId(1), &lookup[..9], &mut out).unwrap_err();
     assert!(matches!(
         error,
         NodeError::Undecodable { error: DecodeError { reason: Reason::Truncated { .. }, .. }, .. }
@@ -156,6 +177,7 @@ fn registrations_and_leader_moves_are_output() {
     assert_eq!(out, [ControllerOutput::Metadata(node.controller().image()), moved]);
     out.clear();
 
+    // Broker 1 cannot register again while its previous incarnation has a session.
     let broker = BrokerId(1);
     let clean_shutdown = Some(BrokerEpoch(1));
     let register = ControllerInput::Register { broker, clean_shutdown };
@@ -163,6 +185,7 @@ fn registrations_and_leader_moves_are_output() {
     let error = ErrorCode::DuplicateBrokerRegistration;
     assert_eq!(out, [ControllerOutput::RegistrationRefused { broker, error }]);
 
+    // Once that has expired, it gets the next broker epoch after those of the two brokers.
     node.step(ControllerInput::SessionExpired { broker }, &mut out);
     out.clear();
     node.step(register, &mut out);
@@ -177,7 +200,7 @@ fn a_replaced_controller_rejects_a_newer_epoch_with_not_controller() {
     old.replace();
     let before = old.clone();
     let newer = AlterPartition { leader_epoch: Epoch(1), ..proposal(0, &[1]) };
-    let (images, response) = receive(&mut old, &frame(1, vec![(TOPIC, vec![newer])]));
+    let (images, response) = receive(&mut old, &frame(BROKER_EPOCH, vec![(TOPIC, vec![newer])]));
     assert_eq!((images, response.error), (vec![], ErrorCode::None));
     assert_eq!(errors(&response), [(TOPIC, 0, ErrorCode::NotController)]);
     assert_eq!(old, before, "it still knows nothing of the other one");
@@ -187,15 +210,19 @@ fn a_replaced_controller_rejects_a_newer_epoch_with_not_controller() {
 fn a_replaced_controller_reveals_no_uncommitted_decision() {
     let ineligible = {
         let mut isr = proposal(0, &[1, 2]);
-        isr.new_isr[1].broker_epoch = Some(BrokerEpoch(9));
+        isr.new_isr[1].broker_epoch = Some(BrokerEpoch(WRONG_BROKER_EPOCH));
         isr
     };
+
+    // An active controller would accept the first proposal, and refuse the second.
     for proposal in [proposal(0, &[1]), ineligible] {
         let mut old = node();
         old.replace();
         let before = old.controller().clone();
+
+        // The first request makes the controller resign. The second finds it resigned.
         for _ in 0..2 {
-            let request = frame(1, vec![(TOPIC, vec![proposal.clone()])]);
+            let request = frame(BROKER_EPOCH, vec![(TOPIC, vec![proposal.clone()])]);
             let (images, response) = receive(&mut old, &request);
             assert_eq!((images, response.error), (vec![], ErrorCode::NotController));
             assert_eq!(response.topics, []);
@@ -209,6 +236,8 @@ fn a_replaced_controller_resigns_instead_of_expiring_a_session() {
     let mut old = node();
     old.replace();
     let mut out = Vec::new();
+
+    // The first expiry makes the controller resign. The second finds it resigned.
     for _ in 0..2 {
         old.step(ControllerInput::SessionExpired { broker: BrokerId(2) }, &mut out);
         assert_eq!((out.as_slice(), old.leadership()), (&[][..], Leadership::Resigned));

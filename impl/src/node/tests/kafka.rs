@@ -13,6 +13,28 @@ use crate::storage::log::batch::HEADER_BYTES;
 /// The position in a batch of the low byte of its attributes, which has the codec and the flags.
 const ATTRIBUTES: usize = 22;
 
+// The codecs and the flags in that byte.
+const GZIP: u8 = 1;
+const SNAPPY: u8 = 2;
+const LZ4: u8 = 3;
+const ZSTD: u8 = 4;
+const UNKNOWN_CODEC: u8 = 5;
+const LOG_APPEND_TIME: u8 = 0x08;
+const TRANSACTIONAL: u8 = 0x10;
+const CONTROL: u8 = 0x20;
+
+/// The position in a batch of the low byte of its last offset delta.
+const LAST_OFFSET_DELTA: usize = 26;
+/// The position in a batch of its producer id.
+const PRODUCER_ID: std::ops::Range<usize> = 43..51;
+
+// Kafka's error codes. They are numbers here, so that the tests also check klog's numbering.
+const NO_ERROR: i16 = 0;
+const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+const MESSAGE_TOO_LARGE: i16 = 10;
+const INVALID_TIMESTAMP: i16 = 32;
+const INVALID_RECORD: i16 = 87;
+
 /// Applies `change` to a batch, and fixes its length and checksum.
 fn changed(mut bytes: Vec<u8>, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     change(&mut bytes);
@@ -34,7 +56,7 @@ fn gzipped(bytes: Vec<u8>) -> Vec<u8> {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         encoder.write_all(&bytes.split_off(HEADER_BYTES)).unwrap();
         bytes.extend(encoder.finish().unwrap());
-        bytes[ATTRIBUTES] |= 1;
+        bytes[ATTRIBUTES] |= GZIP;
     })
 }
 
@@ -43,31 +65,31 @@ fn a_batch_is_rejected_with_the_code_that_kafka_gives() {
     let with = |change: fn(&mut Vec<u8>)| changed(batch("x"), change);
     let hour = 3_600_000;
 
-    // Code 10 is MESSAGE_TOO_LARGE, 32 is INVALID_TIMESTAMP, and 87 is INVALID_RECORD. In a batch,
-    // the last offset delta ends with byte 26, and bytes 43 to 50 are the producer id.
+    // By default, a batch may have 1,048,588 bytes with its header, and a timestamp may be an hour
+    // ahead. A producer id is invalid without an epoch and a sequence.
     for (what, bytes, code) in [
-        ("the largest", batch(&"x".repeat(1_048_000)), 0),
-        ("gzip", gzipped(batch("x")), 0),
-        ("an hour ahead", at_time(NOW + hour), 0),
-        ("too large", batch(&"x".repeat(1_048_588)), 10),
-        ("too far ahead", at_time(NOW + hour + 1), 32),
-        ("too far ahead, in gzip", gzipped(at_time(NOW + hour + 1)), 32),
-        ("LogAppendTime", with(|bytes| bytes[ATTRIBUTES] |= 0x08), 32),
-        ("transactional", with(|bytes| bytes[ATTRIBUTES] |= 0x10), 87),
-        ("control", with(|bytes| bytes[ATTRIBUTES] |= 0x20), 87),
-        ("a producer id", with(|bytes| bytes[43..51].fill(0)), 87),
-        ("one record for two offsets", with(|bytes| bytes[26] = 1), 87),
-        ("codec 5", with(|bytes| bytes[ATTRIBUTES] |= 5), 87),
-        ("not gzip", with(|bytes| bytes[ATTRIBUTES] |= 1), 87),
-        ("not snappy", with(|bytes| bytes[ATTRIBUTES] |= 2), 87),
-        ("not lz4", with(|bytes| bytes[ATTRIBUTES] |= 3), 87),
-        ("not zstd", with(|bytes| bytes[ATTRIBUTES] |= 4), 87),
+        ("the largest", batch(&"x".repeat(1_048_000)), NO_ERROR),
+        ("gzip", gzipped(batch("x")), NO_ERROR),
+        ("an hour ahead", at_time(NOW + hour), NO_ERROR),
+        ("too large", batch(&"x".repeat(1_048_588)), MESSAGE_TOO_LARGE),
+        ("too far ahead", at_time(NOW + hour + 1), INVALID_TIMESTAMP),
+        ("too far ahead, in gzip", gzipped(at_time(NOW + hour + 1)), INVALID_TIMESTAMP),
+        ("LogAppendTime", with(|bytes| bytes[ATTRIBUTES] |= LOG_APPEND_TIME), INVALID_TIMESTAMP),
+        ("transactional", with(|bytes| bytes[ATTRIBUTES] |= TRANSACTIONAL), INVALID_RECORD),
+        ("control", with(|bytes| bytes[ATTRIBUTES] |= CONTROL), INVALID_RECORD),
+        ("a producer id", with(|bytes| bytes[PRODUCER_ID].fill(0)), INVALID_RECORD),
+        ("one record for two offsets", with(|bytes| bytes[LAST_OFFSET_DELTA] = 1), INVALID_RECORD),
+        ("codec 5", with(|bytes| bytes[ATTRIBUTES] |= UNKNOWN_CODEC), INVALID_RECORD),
+        ("not gzip", with(|bytes| bytes[ATTRIBUTES] |= GZIP), INVALID_RECORD),
+        ("not snappy", with(|bytes| bytes[ATTRIBUTES] |= SNAPPY), INVALID_RECORD),
+        ("not lz4", with(|bytes| bytes[ATTRIBUTES] |= LZ4), INVALID_RECORD),
+        ("not zstd", with(|bytes| bytes[ATTRIBUTES] |= ZSTD), INVALID_RECORD),
     ] {
         let ([mut leader, _], _) = pair();
-        let frame = produce_frame(1, &[("orders", 0, &bytes)]);
+        let frame = produce_frame(ACKS_LEADER, &[("orders", 0, &bytes)]);
         let (error, _) = produced_one(receive(&mut leader, CLIENT, Direction::Request, &frame));
 
-        let expected_leo = u64::from(code == 0);
+        let expected_leo = u64::from(code == NO_ERROR);
         assert_eq!(error.code(), code, "{what}");
         assert_eq!(leader.log().leo().0, expected_leo, "{what}");
     }
@@ -75,27 +97,27 @@ fn a_batch_is_rejected_with_the_code_that_kafka_gives() {
 
 #[test]
 fn neither_a_batch_nor_the_answer_to_a_fetch_is_larger_than_a_segment() {
+    // A batch with a value of 32 bytes fills a segment exactly.
     let log = LogConfig { segment_bytes: 100, ..LogConfig::default() };
     let (mut leader, _) =
         Node::open(FaultyDisk::default(), NodeConfig { log, ..config(1) }).unwrap();
     leader.metadata(image(1, 0, 0), NOW, &mut Vec::new());
-    assert_eq!(produced_one(produce(&mut leader, 1, &"x".repeat(32))).0, ErrorCode::None);
-    let refused = produced_one(produce(&mut leader, 1, &"x".repeat(33)));
+    assert_eq!(produced_one(produce(&mut leader, ACKS_LEADER, &"x".repeat(32))).0, ErrorCode::None);
+    let refused = produced_one(produce(&mut leader, ACKS_LEADER, &"x".repeat(33)));
     assert_eq!(refused.0, ErrorCode::RecordListTooLarge);
 
-    produce(&mut leader, 1, "y");
+    // With a second batch in the log, a fetch still gets only the first.
+    produce(&mut leader, ACKS_LEADER, "y");
     let (_, fetch) = pair();
-    let out = receive(&mut leader, Peer::Broker(BrokerId(2)), Direction::Request, &fetch);
-    let frame = single_frame(out, Peer::Broker(BrokerId(2)), Direction::Response);
+    let out = receive(&mut leader, FOLLOWER, Direction::Request, &fetch);
+    let frame = single_frame(out, FOLLOWER, Direction::Response);
     let (_, response): (_, wire::FetchResponse<'_>) =
         wire::decode_versioned_response(&frame, 15).unwrap();
     assert_eq!(response.topics[0].partitions[0].records.map(<[u8]>::len), Some(100));
 }
 
-const LEADER: Peer = Peer::Broker(BrokerId(1));
-
-/// Builds the response that a Kafka leader sends to this fetch. If the response has an error, its
-/// offsets are undefined.
+/// Builds the response that a Kafka leader sends to this fetch. `start` is the leader's log start.
+/// If the response has an error, its offsets are undefined.
 fn fetched(fetch: &[u8], error: ErrorCode, start: u64, records: &[u8]) -> Vec<u8> {
     let offset = |offset| Some(Offset(offset)).filter(|_| error == ErrorCode::None);
     let partitions = vec![wire::FetchedPartition {
@@ -127,6 +149,7 @@ fn respond(follower: &mut TestNode, frame: &[u8]) -> Vec<u8> {
     single_frame(receive(follower, LEADER, Direction::Response, frame), LEADER, Direction::Request)
 }
 
+/// Decodes a frame, which must be a Fetch request.
 fn fetch_in(frame: &[u8]) -> FetchRequest<'_> {
     let (_, wire::RequestBody::Fetch(fetch)) = wire::RequestBody::decode(frame).unwrap() else {
         panic!()
@@ -134,6 +157,7 @@ fn fetch_in(frame: &[u8]) -> FetchRequest<'_> {
     fetch
 }
 
+/// Gives a batch this base offset and leader epoch 0, as a leader does.
 fn stamped(mut bytes: Vec<u8>, base: u64) -> Vec<u8> {
     batch::stamp(&mut bytes, Offset(base), Epoch(0));
     bytes
@@ -142,6 +166,8 @@ fn stamped(mut bytes: Vec<u8>, base: u64) -> Vec<u8> {
 #[test]
 fn a_follower_copies_a_compacted_log_and_opens_it_again() {
     let ([_, mut follower], fetch) = pair();
+
+    // Compaction leaves gaps between batches, and batches without records.
     let emptied = changed(batch("x"), |bytes| {
         bytes.truncate(HEADER_BYTES);
         // The header ends with the record count.
@@ -158,22 +184,25 @@ fn a_follower_copies_a_compacted_log_and_opens_it_again() {
 #[test]
 fn a_follower_below_the_log_start_asks_where_that_is() {
     let ([mut leader, mut follower], fetch) = pair();
+
+    // Kafka omits the log start from OFFSET_OUT_OF_RANGE, so the follower sends ListOffsets.
     let question = respond(&mut follower, &fetched(&fetch, ErrorCode::OffsetOutOfRange, 0, &[]));
     assert_eq!(wire::RequestBody::decode(&question).unwrap().0.api, wire::ApiId::ListOffsets);
 
+    // If that request is lost, the follower goes back to fetching.
     let mut lost = follower.clone();
     let mut out = Vec::new();
     lost.disconnected(LEADER, NOW, &mut out);
     fetch_in(&single_frame(out, LEADER, Direction::Request));
 
+    // Otherwise it learns that the log starts at 70, and fetches from there.
     let mut log = Log::open(FaultyDisk::default(), LogConfig::default()).unwrap().0;
     log.truncate_fully(Offset(70)).unwrap();
     leader = Node::with_log(log, leader.config().clone(), None);
     leader.metadata(image(1, 0, 0), NOW, &mut Vec::new());
-    let two = Peer::Broker(BrokerId(2));
     let answer = single_frame(
-        receive(&mut leader, two, Direction::Request, &question),
-        two,
+        receive(&mut leader, FOLLOWER, Direction::Request, &question),
+        FOLLOWER,
         Direction::Response,
     );
     let next = respond(&mut follower, &answer);
@@ -191,6 +220,7 @@ fn bytes_without_a_whole_batch_are_an_error() {
         assert!(matches!(result, Err(NodeError::CorruptBatch { position: 0, .. })), "{length}");
     }
 
+    // After a whole batch, a part of the next one is ignored.
     respond(
         &mut follower,
         &fetched(&fetch, ErrorCode::None, 0, &[&whole[..], &whole[..30]].concat()),
@@ -201,15 +231,15 @@ fn bytes_without_a_whole_batch_are_an_error() {
 #[test]
 fn each_version_of_a_fetch_is_served_and_the_debugger_reads_what_is_committed() {
     let ([mut leader, _], fetch) = pair();
-    produce(&mut leader, 1, "x");
+    produce(&mut leader, ACKS_LEADER, "x");
     for version in 15..=18 {
-        // The record is not committed, so only the follower (2) gets it, and neither a consumer nor
-        // the debugging id (-2). Error 3 is UNKNOWN_TOPIC_OR_PARTITION.
+        // The record is not committed, so only the follower (2) gets it, and neither a consumer (no
+        // id) nor the debugging id (-2).
         for (id, partition, error, has_records) in [
-            (None, 0, 0, false),
-            (Some(-2), 0, 0, false),
-            (Some(2), 0, 0, true),
-            (None, 1, 3, false),
+            (None, 0, NO_ERROR, false),
+            (Some(-2), 0, NO_ERROR, false),
+            (Some(2), 0, NO_ERROR, true),
+            (None, 1, UNKNOWN_TOPIC_OR_PARTITION, false),
         ] {
             let mut request = fetch_in(&fetch);
             let mut frame = Vec::new();
@@ -233,14 +263,14 @@ fn each_version_of_a_fetch_is_served_and_the_debugger_reads_what_is_committed() 
 
 #[test]
 fn a_clean_shutdown_is_believed_only_if_the_log_bears_it_out() {
-    const SEGMENT: &str = "00000000000000000000.log";
     let ([mut leader, _], _) = pair();
     // Neither record is committed, so the high watermark cannot reveal their loss.
-    produce(&mut leader, 1, "a");
-    produce(&mut leader, 1, "b");
+    produce(&mut leader, ACKS_LEADER, "a");
+    produce(&mut leader, ACKS_LEADER, "b");
     let disk = leader.shut_down().unwrap();
-    assert_eq!(take_clean_shutdown(&mut disk.clone()).unwrap(), Some(BrokerEpoch(11)));
+    assert_eq!(take_clean_shutdown(&mut disk.clone()).unwrap(), Some(broker_epoch(1)));
 
+    // The marker of the clean shutdown is ignored if the segment is shorter, longer or gone.
     for length in 0..disk.len(SEGMENT).unwrap().unwrap() {
         let mut disk = disk.clone();
         disk.truncate(SEGMENT, length).unwrap();
@@ -259,11 +289,12 @@ fn a_clean_shutdown_is_believed_only_if_the_log_bears_it_out() {
 #[test]
 fn the_end_of_one_flush_says_nothing_of_a_later_one() {
     let ([mut leader, _], _) = pair();
-    produce(&mut leader, 1, "a");
+    produce(&mut leader, ACKS_LEADER, "a");
     let first = leader.start_flush().unwrap();
-    produce(&mut leader, 1, "b");
+    produce(&mut leader, ACKS_LEADER, "b");
     let second = leader.start_flush().unwrap();
 
+    // `end_flush` names no flush, and so completes the oldest.
     let mut unnamed = leader.clone();
     unnamed.end_flush(Ok(()), &mut Vec::new());
     assert_eq!(unnamed.log().flushed(), Offset(1));

@@ -4,6 +4,11 @@
 //! The brokers have the ids 1 and 2, so the follower is `3 - leader`. The helpers come from the
 //! parent module: `receive` delivers a frame to a node and returns what the node sends, and
 //! `single_frame` unwraps that.
+//!
+//! A *tail* is the batches that one broker has beyond those that both have. A batch is *signed* if
+//! it comes from the idempotent producer. Writing the same signed batch again shows whether the
+//! leader still knows that producer: a retry gets the original's offset, and any other batch a new
+//! one.
 
 use super::*;
 use crate::server::settings::{Cleanup, TopicConfig};
@@ -16,8 +21,11 @@ const TAILS: [&[usize]; 6] = [&[1], &[1, 1, 1], &[3], &[1, 2], &[2, 1], &[4]];
 
 /// Both brokers, and the follower's outstanding fetch.
 struct Pair {
+    /// Brokers 1 and 2.
     nodes: [TestNode; 2],
+    /// The leader's broker id.
     leader: i32,
+    /// The leader epoch, which is also the partition epoch. It is -1 before the first election.
     epoch: i32,
     fetch: Vec<u8>,
 }
@@ -47,6 +55,7 @@ impl Pair {
         &mut self.nodes[id as usize - 1]
     }
 
+    /// Gives both brokers the metadata of a new leader epoch, with min ISR 1.
     fn elect(&mut self, leader: i32, isr: &[i32]) {
         self.leader = leader;
         self.epoch += 1;
@@ -63,13 +72,14 @@ impl Pair {
     /// Produces the batch, and returns the base offset in the leader's response.
     fn write(&mut self, batch: &[u8]) -> u64 {
         let leader = self.node(self.leader);
-        let frame = produce_frame(1, &[("orders", 0, batch)]);
+        let frame = produce_frame(ACKS_LEADER, &[("orders", 0, batch)]);
         let mut out = receive(leader, CLIENT, Direction::Request, &frame);
         leader.complete_produces(NOW, &mut out);
         let (_, base_offset) = produced_one(out);
         base_offset.expect("it is acknowledged").0
     }
 
+    /// Advances the leader's log start to `below`.
     fn delete(&mut self, below: u64) {
         self.node(self.leader).delete_records(Offset(below), &mut Vec::new());
         assert_eq!(self.node(self.leader).log().start().0, below);
@@ -109,8 +119,8 @@ impl Pair {
     }
 }
 
-/// Returns every combination of the two brokers' log tails and broker 2's log start. The tails
-/// follow two records that both brokers have.
+/// Returns every combination of broker 1's tail, broker 2's tail and broker 2's log start. The
+/// tails follow two records that both brokers have.
 fn cases() -> impl Iterator<Item = (&'static [usize], &'static [usize], u64)> {
     let pairs = TAILS.into_iter().flat_map(|old_tail| TAILS.map(|new_tail| (old_tail, new_tail)));
     pairs.flat_map(|(old_tail, new_tail)| {
@@ -124,10 +134,15 @@ fn an_uncommitted_tail_goes_with_its_producers_wherever_the_leaders_log_starts()
     for (old_tail, new_tail, start) in cases() {
         let case = format!("{old_tail:?} {new_tail:?} {start}");
         let mut pair = Pair::with(&batch_of(2));
+
+        // Broker 1 writes its tail, of which the first batch is signed. Nothing of it is committed.
         pair.write(&signed(old_tail[0]));
         for records in &old_tail[1..] {
             pair.write(&batch_of(*records));
         }
+
+        // Broker 1 loses that tail to broker 2, and then leads again. It must append the retry as a
+        // new batch.
         let leo = pair.diverge(new_tail, start, &case);
         pair.elect(1, &[1]);
         assert_eq!(pair.write(&signed(old_tail[0])), leo, "{case}: it was never committed");
@@ -139,6 +154,8 @@ fn after_an_unclean_election_a_follower_catches_up_wherever_either_log_starts() 
     for (old_tail, new_tail, start) in cases() {
         for own_start in 0..=2 + old_tail.iter().sum::<usize>() as u64 {
             let mut pair = Pair::with(&batch_of(2));
+
+            // Broker 1 commits its tail alone, so the election of broker 2 in `diverge` is unclean.
             pair.elect(1, &[1]);
             for records in old_tail {
                 pair.write(&batch_of(*records));
@@ -155,11 +172,15 @@ fn after_an_unclean_election_a_follower_catches_up_wherever_either_log_starts() 
 
 #[test]
 fn a_follower_in_sync_keeps_its_producers_when_every_record_is_deleted() {
+    // Each number counts the records of one batch, and 0 stands for no batch. Broker 1 writes
+    // `tail` before it loses its leadership, and broker 2 writes `new_tail` afterwards.
     for (tail, new_tail) in [(0, 0), (0, 2), (3, 0), (3, 2)] {
         let mut pair = Pair::with(&signed(2));
         if tail > 0 {
             pair.write(&batch_of(tail));
         }
+
+        // The new leader deletes the signed batch, and broker 1 follows it.
         pair.elect(2, &[1, 2]);
         pair.delete(2);
         if new_tail > 0 {
@@ -167,6 +188,8 @@ fn a_follower_in_sync_keeps_its_producers_when_every_record_is_deleted() {
         }
         pair.replicate();
         assert_eq!(pair.node(1).log().start(), Offset(2));
+
+        // Broker 1 still recognises a retry of that batch, and returns its original offset.
         pair.elect(1, &[1]);
         assert_eq!(pair.write(&signed(2)), 0, "{tail} {new_tail}");
     }
@@ -181,10 +204,13 @@ fn a_log_ends_where_it_is_truncated_even_within_a_batch() {
         let (mut log, _) = Log::open(MemDisk::default(), LogConfig::default()).unwrap();
         log.append_leader(&batch_of(2), Offset(0), Epoch(0)).unwrap();
         log.append_leader(&batch_of(4), Offset(2), Epoch(0)).unwrap();
+
+        // The second batch has the offsets 2 to 5, so offset 4 is in its middle.
         log.advance_start(Offset(start)).unwrap();
         log.end_at(Offset(4)).unwrap();
         log.append_leader(&batch_of(1), Offset(4), Epoch(1)).unwrap();
 
+        // After a crash, the batches from the log start on still follow each other without a gap.
         let (log, _) = Log::open(log.process_crash(), LogConfig::default()).unwrap();
         let batches = log.batches(log.start(), log.leo()).unwrap();
         let bases: Vec<u64> = batches.iter().map(|batch| batch.base.0).collect();
@@ -201,6 +227,8 @@ fn a_log_ends_where_it_is_truncated_even_within_a_batch() {
 #[test]
 fn a_cleaning_is_not_given_segments_that_its_round_deletes() {
     let mut pair = Pair::with(&batch_of(1));
+
+    // Every further batch gets a segment of its own, and a cleaning (a compaction) is always due.
     let config = TopicConfig {
         cleanup: Cleanup::Compact,
         segment_bytes: 1,
@@ -211,9 +239,12 @@ fn a_cleaning_is_not_given_segments_that_its_round_deletes() {
     assert_eq!([(); 3].map(|()| pair.write(&batch_of(1))), [1, 2, 3]);
     pair.replicate();
 
+    // The log start passes the first segment, but its file is removed only later in the broker's
+    // round of work. No cleaning may be planned in between.
     let hosted = pair.node(1).hosted_mut();
     hosted.step(ReplicaInput::advance_log_start(Offset(1)), &round_at(NOW));
-    assert!(hosted.plan_cleaning(NOW, 1 << 20).is_none());
+    let map_bytes = 1 << 20;
+    assert!(hosted.plan_cleaning(NOW, map_bytes).is_none());
     hosted.delete_segments();
-    assert!(hosted.plan_cleaning(NOW, 1 << 20).is_some());
+    assert!(hosted.plan_cleaning(NOW, map_bytes).is_some());
 }

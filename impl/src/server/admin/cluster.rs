@@ -345,9 +345,12 @@ mod tests {
             let Ok(Reply::Registered(epoch)) = metadata.apply(1, register, None) else { panic!() };
             epoch
         });
+
+        // A broker is fenced when it registers. Broker 1 is the one that responds.
         let listed = |metadata: &Metadata| brokers.map(|id| is_listed(metadata, id, brokers[0]));
         assert_eq!(listed(&metadata), [true, false]);
 
+        // Once broker 2 is active, broker 1 lists only that one.
         metadata.apply(2, Command::Unfence { broker: brokers[1], epoch: epochs[1] }, None).unwrap();
         assert_eq!(listed(&metadata), [false, true]);
     }

@@ -202,6 +202,9 @@ mod tests {
             };
             metadata.apply_v2(command, None).ok()
         };
+
+        // The arguments are a process's random incarnation id, and the broker epoch that it
+        // replaces. Process 7 ran before process 8, and process 9 runs after it.
         let registered = |epoch| Some(Reply::Registered(BrokerEpoch(epoch)));
         assert_eq!(register(8, None), registered(1));
         assert_eq!(register(7, None), None, "its predecessor's, which was delayed");

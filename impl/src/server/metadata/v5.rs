@@ -128,11 +128,14 @@ mod tests {
             epoch
         });
 
+        // Both brokers are active. Broker 1 leads both partitions of a topic.
         let placement = Placement::Assigned(vec![vec![one, two]; 2]);
         let config = TopicConfig::default();
         let create = Command::CreateTopic { name: "t".to_owned(), placement, config };
         let Reply::Created(topic) = apply(create) else { panic!("it is refused") };
 
+        // Broker 1 is fenced in partition 1 only, and then unfenced. Each result has a partition's
+        // leader, and the state of broker 1 in that partition.
         let replicas = Replicas { broker: one, epoch, partitions: [(topic, 1)].into() };
         let mut leaders_after = |command| {
             metadata.apply_v5(command, None);

@@ -1,6 +1,21 @@
 //! Every broker and topic setting of Kafka 4.4, and how klog treats it.
 //!
 //! A setting is rejected only if ignoring it would change which data is kept or who has access.
+//!
+//! Each row of `SETTINGS` gives some names of broker settings a `Treatment`. A supported one is
+//! parsed into the `Draft`, which holds the settings until they are checked against each other. The
+//! rows use these parsers, each of which returns a value or says what to write instead:
+//!
+//! | parser | accepts |
+//! |---|---|
+//! | `number(text, range)` | a whole number in the range; `INT` is `i32::MAX` |
+//! | `at_most(text, least, most)` | the same, but lowers a number above `most` to `most` |
+//! | `unless_unlimited(text, least, if_unlimited)` | a number, or -1 for `if_unlimited` |
+//! | `ms(least)` | a duration of at least `least` milliseconds |
+//! | `pause` | a duration in milliseconds, where 0 counts as 1 |
+//!
+//! A topic setting has a `Kind` instead of a parser: `Int(least, most)`, `Long(least)`, a `Choice`
+//! of one value, or a `List` of several.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -34,10 +49,13 @@ pub(super) enum Treatment {
     Only(&'static [&'static str], &'static str),
 }
 
+/// A setting that each topic can override, such as `retention.ms`.
 pub struct TopicSetting {
     pub name: &'static str,
     pub kind: Kind,
+    /// The built-in default, as an operator would write it.
     pub default: &'static str,
+    /// False for a setting that klog only stores and describes.
     pub has_effect: bool,
 }
 
@@ -51,8 +69,15 @@ const fn stored(name: &'static str, kind: Kind, default: &'static str) -> Treatm
     OfTopics(TopicSetting { name, kind, default, has_effect: false })
 }
 
-/// Declares a supported setting. `set!(a.b = parse)` parses the value's text with the function
-/// `parse`, and stores the result in the field `a.b` of the [`Draft`].
+/// Declares a supported setting: `set!(field = parser)` parses the value's text, and stores the
+/// result in that field of the [`Draft`]. For example, `set!(settings.rebalances = boolean)`
+/// expands to:
+///
+/// ```text
+/// Honoured(|draft, value| boolean(value).map(|value| draft.settings.rebalances = value as _))
+/// ```
+///
+/// The cast converts a parsed number to the field's integer type.
 macro_rules! set {
     ($($field:ident).+ = $parse:expr) => {
         Honoured(|draft, value| $parse(value).map(|value| draft.$($field).+ = value as _))
@@ -237,6 +262,8 @@ pub(super) const SETTINGS: &[(&str, Treatment)] = &[
         }),
     ),
     // ---- Topic settings ----
+    // A row has the broker settings that supply the default, or "" if there are none. The topic's
+    // own name for the setting follows, with its kind and its built-in default.
     ("log.cleanup.policy", topic("cleanup.policy", List(&["compact", "delete"]), "delete")),
     ("compression.gzip.level", topic("compression.gzip.level", Int(-1, 9), "-1")),
     ("compression.type", topic("compression.type", Choice(COMPRESSIONS), "producer")),

@@ -44,8 +44,7 @@ pub type Parts<T> = Vec<(PartitionId, usize, T)>;
 
 /// One shard's part of a request.
 pub enum Work {
-    /// Each batch says whether its producer's first batch came to this broker before it.
-    Produce(ProduceOptions, Parts<(Batch, bool)>),
+    Produce(ProduceOptions, Parts<Incoming>),
     Fetch(Wait, Parts<FetchRequest>),
     LookUp(Parts<Lookup>),
 }
@@ -55,6 +54,14 @@ pub enum Work {
 pub struct ProduceOptions {
     pub acks: i16,
     pub timeout_ms: i32,
+}
+
+/// One partition's part of a produce request.
+pub struct Incoming {
+    pub batch: Batch,
+    /// Whether the batch is from an idempotent producer whose first batch came to this broker
+    /// before it. It must then not overtake that batch.
+    pub follows_first: bool,
 }
 
 /// A validated batch.

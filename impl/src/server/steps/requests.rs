@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 
 use super::exchange::{Asked, Exchange, Kind, Shape};
 use super::intake::Inspector;
-use super::parts::{Batch, Lookup, OFFSETS_TOPIC, Outcome, Parts, ProduceOptions, Wait, Work};
+use super::parts::{
+    Batch, Incoming, Lookup, OFFSETS_TOPIC, Outcome, Parts, ProduceOptions, Wait, Work,
+};
 use crate::partition::records::Rejection;
 use crate::replica::io::{FetchRequest, OffsetSpec};
 use crate::server::settings::{Cleanup, Intake, TopicConfig};
@@ -132,7 +134,7 @@ impl Splitter<'_> {
                 match self.admit(request, topic.name, partition, frame, &mut memory) {
                     Err(rejection) => outcomes.push(Some(rejection.into())),
                     Ok((Route { shard, id, .. }, batch)) => {
-                        let part = (id, position, (batch, follows_first));
+                        let part = (id, position, Incoming { batch, follows_first });
                         parts.entry(shard).or_default().push(part);
                         outcomes.push(None);
                     }

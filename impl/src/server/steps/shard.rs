@@ -18,7 +18,8 @@ use super::fetcher::Answer;
 use super::hosted::{Hosted, Producer};
 use super::parked::Fetches;
 use super::parts::{
-    Batch, FetchUpdate, OFFSETS_TOPIC, Output, Parts, ProduceOptions, Round, Slot, Ticket, Work,
+    Batch, FetchUpdate, Incoming, OFFSETS_TOPIC, Output, Parts, ProduceOptions, Round, Slot,
+    Ticket, Work,
 };
 use super::retention::CleaningJob;
 use crate::groups;
@@ -178,11 +179,11 @@ impl<D: Disk> Shard<D> {
         &mut self,
         ticket: Ticket,
         options: ProduceOptions,
-        parts: Parts<(Batch, bool)>,
+        parts: Parts<Incoming>,
         frame: &[u8],
         round: &mut Round<'_>,
     ) {
-        for (id, position, (mut batch, follows_first)) in parts {
+        for (id, position, Incoming { mut batch, follows_first }) in parts {
             let slot = (ticket, position);
             let Some(hosted) = self.serving(id, slot, round) else { continue };
             let bytes = match &mut batch {
@@ -474,18 +475,24 @@ mod tests {
 
     #[test]
     fn a_produce_that_has_timed_out_in_the_queue_is_refused_unless_it_expects_no_response() {
-        let is_refused = |(acks, timeout_ms, now_ms)| {
+        let is_refused = |options, now_ms| {
             let mut round = Round { now_ms, wall_ms: 0, witness: None, out: Vec::new() };
-            let parts = vec![((TopicId([1; 16]), 0), 0, (Batch::InFrame(0..0), false))];
-            let work = Work::Produce(ProduceOptions { acks, timeout_ms }, parts);
+            let incoming = Incoming { batch: Batch::InFrame(0..0), follows_first: false };
+            let parts = vec![((TopicId([1; 16]), 0), 0, incoming)];
+            let work = Work::Produce(options, parts);
             let left = unless_overdue(Ticket { connection: 0, request: 0 }, work, 0, &mut round);
             assert_eq!(round.out.len(), usize::from(left.is_none()));
             left.is_none()
         };
-        assert_eq!([(-1, 30_000, 30_001), (1, 0, 5001)].map(is_refused), [true; 2]);
-        assert_eq!(
-            [(-1, 30_000, 30_000), (1, 0, 5000), (0, 0, 60_000)].map(is_refused),
-            [false; 3]
-        );
+
+        // The produce was queued at time 0. It is refused once its timeout has passed.
+        assert!(!is_refused(ProduceOptions { acks: -1, timeout_ms: 30_000 }, 30_000));
+        assert!(is_refused(ProduceOptions { acks: -1, timeout_ms: 30_000 }, 30_001));
+
+        // However short its timeout is, it may wait for `QUEUE_MS`.
+        assert!(!is_refused(ProduceOptions { acks: 1, timeout_ms: 0 }, 5000));
+        assert!(is_refused(ProduceOptions { acks: 1, timeout_ms: 0 }, 5001));
+
+        assert!(!is_refused(ProduceOptions { acks: 0, timeout_ms: 0 }, 60_000));
     }
 }

@@ -15,6 +15,10 @@
 //!
 //! A *frame* is one Kafka message with its length prefix. The *core* is the partition's replication
 //! state machine, `Replica`.
+//!
+//! Each call runs one *round* of the shard, which handles an input and collects the outputs.
+//! `Hosted` is the shard's one replica, with its log and its pending requests. `touch` returns it,
+//! and marks it so that the round sends its messages.
 
 mod controller;
 mod error;
@@ -165,9 +169,14 @@ impl<D: Disk> Node<D> {
     /// D4). The replica is idle until metadata arrives: a restart never resumes a leader epoch. A
     /// leftover clean-shutdown marker is removed first, because this incarnation may write
     /// (rule D3).
+    ///
+    /// The `Recovery` says what had to be repaired in the log.
     pub fn open(mut disk: D, config: NodeConfig) -> Result<(Self, Recovery), NodeError> {
         forget_shutdown(&mut disk)?;
         let (mut log, recovery) = Log::open(disk, config.log)?;
+
+        // The log is told the checkpointed high watermark, so that it can record if it ends below
+        // that offset (rule D8).
         let hw = checkpoint::read_own_hw(log.disk(), &(config.topic.clone(), config.partition))?;
         log.mind_own_checkpoint(hw.unwrap_or_default())?;
         Ok((Self { is_standalone: true, ..Self::with_log(log, config, hw) }, recovery))

@@ -177,24 +177,31 @@ impl Watch<'_> {
         let followers = followers.map(Follower::of).collect();
         let waiting = after.leader().map_or(0, |leader| leader.waiting.len());
 
-        // The offsets and epochs after the step show these two writes. A notice follows from the
-        // controller's events, so the judge derives it and does not rely on the broker's word.
+        // `StoreEpochs` and `Flush` are left out, because the offsets and epochs after the step
+        // show them.
         let logged = effects.iter().filter(|effect| {
             !matches!(effect, ReplicaEffect::StoreEpochs { .. } | ReplicaEffect::Flush { .. })
         });
+
+        // A *notice* is what the controller tells one replica along with the metadata. It is left
+        // out too, so that the judge derives it from the controller's events and does not rely on
+        // the broker's word.
         let mut took = input.clone();
         if let ReplicaInput::Metadata { notice, .. } = &mut took {
             *notice = Notice::NONE;
         }
 
-        // A step is written in the format's version 2 if that can express it.
+        // A step is written as a `Line` of the format's version 2, unless it has a newer input or
+        // effect.
         let in_version_2 = Step::express(&took, logged.clone());
         let standing_now = Standing::of(after);
 
         let mut writer = self.witness.writer();
-        // A notice is what the controller tells one replica along with the metadata. Its checks can
-        // change while the image does not, so the judge needs them to tell which of the
-        // controller's states the replica has seen.
+
+        // Only the notice's *checks* are written, whenever they change. They are the facts that
+        // explain why a leader may lack committed records. They can change while the image does
+        // not, so the judge needs them to tell which of the controller's states the replica has
+        // seen.
         if let ReplicaInput::Metadata { notice, .. } = input {
             let previous = writer.checks.insert(of, notice.checks).flatten();
             if previous != notice.checks {

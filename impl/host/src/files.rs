@@ -38,7 +38,8 @@ pub struct Stamp {
     pub changed: Duration,
     /// Whether the last change was a write, and not a change of timestamps, name or owner.
     pub is_written: bool,
-    /// The device id, and the mount id or 0 if the system may reuse those within a boot.
+    /// The device id and the mount id. The mount id is 0 if the system may reuse mount ids within a
+    /// boot.
     pub mount: Option<[u64; 2]>,
 }
 
@@ -53,6 +54,9 @@ pub struct Boot {
 }
 
 /// How much may still be written to a disk.
+///
+/// A disk's *reserve* is some files that only take up space, and that can be deleted to complete a
+/// write. The variants are ordered from the least room to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Room {
     /// Only what keeps the broker running.
@@ -201,9 +205,10 @@ impl dyn Files + '_ {
         let missing: Vec<&Path> =
             ancestors.clone().take_while(|ancestor| !self.exists(ancestor)).collect();
 
+        // Flush the parent of the innermost directory that exists.
         if let Some(innermost_existing) = ancestors.nth(missing.len())
             && let Err(error) = self.sync_parent(innermost_existing)
-            && !is_foreign(&error)
+            && !is_not_ours_to_flush(&error)
         {
             return Err(error);
         }
@@ -232,7 +237,7 @@ impl dyn Files + '_ {
 /// Whether a flush failed because this process has no access to the directory, or because the file
 /// system is read-only or cannot flush directories. That is common for the parent directory of a
 /// mount point.
-fn is_foreign(error: &io::Error) -> bool {
+fn is_not_ours_to_flush(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
     matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | InvalidInput)
 }

@@ -433,7 +433,7 @@ impl World {
 fn a_static_member_causes_a_rebalance_only_with_other_topics() {
     let mut world = world(0);
 
-    // The member starts three times: first, with other assignor data, and with another topic.
+    // The member starts, restarts with other assignor data, and restarts with another topic.
     let starts = [(b't', 0), (b't', 1), (b'u', 1)];
     assert_eq!(starts.map(|(topic, data)| world.subscribe(topic, data).generation), [1, 1, 2]);
 }

@@ -767,7 +767,10 @@ proptest! {
             0 => (0, FOLLOWER, Direction::Request, fetch),
             1 => (1, LEADER, Direction::Response, response),
             2 => (0, CLIENT, Direction::Request, list_frame(None, &[("orders", 0, -1)])),
-            _ => (0, CLIENT, Direction::Request, produce_frame(ACKS_ALL, &[("orders", 0, &batch("y"))])),
+            _ => {
+                let frame = produce_frame(ACKS_ALL, &[("orders", 0, &batch("y"))]);
+                (0, CLIENT, Direction::Request, frame)
+            }
         };
         for (index, byte) in changes {
             *index.get_mut(&mut frame) = byte;

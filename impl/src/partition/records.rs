@@ -1,5 +1,8 @@
 //! Validation of incoming record batches, before the replica state machine sees them (rule G1,
 //! bug B111).
+//!
+//! The state machine sees only each batch's *shape*: its base offset, the offset that follows it,
+//! and its leader epoch.
 
 use crate::replica::io::BatchShape;
 use crate::storage::log::batch::{self, BatchError, BatchHeader};
@@ -48,6 +51,7 @@ pub fn validate_fetched(bytes: &[u8], mut epoch: Epoch) -> Result<Vec<BatchSpan>
             Err(error) => return Err((position, error)),
         };
         if !batch::is_legacy(&bytes[from..]) {
+            // There is no error for a missing leader epoch, so it is reported as invalid offsets.
             let no_epoch =
                 BatchError::Offsets { base: header.base_offset.0 as i64, last_delta: -1 };
             epoch = header.leader_epoch.ok_or((position, no_epoch))?;

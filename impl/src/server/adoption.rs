@@ -101,6 +101,9 @@ pub struct Import {
 }
 
 /// Reads Kafka's metadata log at `path`. Fails if klog could not serve the data correctly.
+///
+/// `logs` are the partitions in the data folders, and `cluster_id` is Kafka's. Each topic is
+/// imported with its name, its settings, and a leader epoch for each partition.
 pub fn read(
     settings: &Settings,
     path: &Path,
@@ -122,6 +125,8 @@ pub fn read(
     for (&id, KafkaTopic { name, partitions }) in &image.topics {
         let mut epochs = Vec::new();
         for (index, partition) in (0..).zip(partitions.values()) {
+            // The partition's log must be here, must belong to this topic, and must be the only
+            // replica.
             let is_only_replica = partition.replicas == [broker.0];
             let log = match logs.get(&(name.clone(), index)) {
                 Some(opened) if opened.topic_id == Some(id) && is_only_replica => &opened.log,
@@ -143,7 +148,8 @@ pub fn read(
             epochs.push(epochs_in_log.fold(Epoch(partition.max_leader_epoch), Ord::max));
         }
 
-        // `config` holds only some of the settings. Each of the others needs an edit.
+        // `config` is the `TopicConfig` that `Legacy` stores, and holds only some of the settings.
+        // Each of the others needs an edit.
         let values = image.values_of(name, settings, &mut left_out);
         let (config, _) = resolve(&[&values]);
         let edits: Edits = values

@@ -125,6 +125,10 @@ pub fn not_intact(
 }
 
 /// Returns the logs that may have missed tombstones which the other replicas have since removed.
+///
+/// Such a log could bring back a deleted key. For each compacted partition, the metadata has the
+/// *prefix* of the log in which tombstones may have been removed: its end `below`, and the leader
+/// `epoch` of its last record.
 pub fn outdated(
     shared: &Shared,
     intact: &Intact,

@@ -36,12 +36,14 @@ pub async fn join_cluster(
     }
     await_admission(shared).await?;
 
-    // Every broker proposes to found the cluster. Only the first such command has an effect.
+    // Every broker proposes to found the cluster. Only the first such command has an effect, so the
+    // reply is ignored, and the cluster id is read from the metadata.
     let stored_id = identity.map(|identity| identity.cluster_id).filter(|id| !id.is_empty());
     let random_id = TopicId(random(shared)?).to_string();
     let proposed_id = stored_id.clone().unwrap_or(random_id);
     let found = Command::Found { cluster_id: proposed_id, nonce: random(shared)? };
-    // The warnings never end, so the race only logs them while the proposal is pending.
+
+    // `warn_of_rejections` never ends, so the race only lets it log while the proposal is pending.
     race(insist(shared, &found), warn_of_rejections(shared)).await?.ok();
 
     let cluster_id = shared.metadata().cluster_id.clone();
@@ -57,6 +59,7 @@ pub async fn join_cluster(
     warn_of_stale_voters(shared);
     shared.quorum.name_cluster(&cluster_id).await;
 
+    // If some brokers do not support the latest version yet, a task keeps trying.
     raise_version(shared).await?;
     if shared.metadata().version() < LATEST_VERSION {
         shared.spawn("upgrade", upgrade(shared.clone()))?;

@@ -11,6 +11,10 @@
 //!
 //! The `witness`, if the broker has one, writes the process log: a record of every step, which
 //! `conform accept` checks against the model.
+//!
+//! Each command has a *serial number*, from which new topic ids and producer ids are derived. It is
+//! the command's index in the metadata log, plus a jump for each time that part of that log was
+//! lost.
 
 mod configs;
 mod tombstones;
@@ -162,9 +166,12 @@ pub struct Metadata {
     pub index: u64,
     /// The cluster id. It is empty until [`Command::Found`] is applied.
     pub cluster_id: String,
+    /// The random first half of every topic id that this cluster issues.
     nonce: [u8; 8],
+    /// The metadata version, which selects the commands and rules in effect.
     #[serde(default = "first_version")]
     version: u32,
+    /// The brokers, with their epochs and states.
     registry: Controller,
     /// Each broker's incarnation and advertised listeners.
     #[serde(default)]
@@ -180,7 +187,7 @@ pub struct Metadata {
     /// How many epoch starts each partition keeps, from metadata version 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     kept_starts: Option<std::num::NonZero<u8>>,
-    /// The serial number of the latest topic deletion that `deleted_names` does not have.
+    /// The serial number of the latest topic deletion that is too old to be in `deleted_names`.
     last_deletion: u64,
     /// The checksum of each recently deleted topic's name, and the serial number of its deletion.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
@@ -204,6 +211,7 @@ pub struct Metadata {
     /// For each partition, the prefix in which tombstones may be removed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     purged: Arc<BTreeMap<TopicId, BTreeMap<i32, Purged>>>,
+    /// The topics' overrides, and the defaults that they inherit.
     #[serde(default)]
     configs: Arc<Configs>,
 }
@@ -377,6 +385,9 @@ impl Metadata {
     }
 
     /// Applies the command at this index.
+    ///
+    /// A command about a broker counts only if that broker is still registered with the command's
+    /// epoch, and is not yet in the state that the command leads to.
     pub fn apply(
         &mut self,
         index: u64,
@@ -593,7 +604,8 @@ impl Metadata {
     }
 
     /// Records an unclean election if the leader is not in `eligible`, the ISR and ELR from before
-    /// the change.
+    /// the change. `may_lose_records` is false if the leader was chosen by comparing the replicas'
+    /// logs, without force.
     fn note_election(
         &mut self,
         (topic, index): PartitionId,
@@ -608,6 +620,7 @@ impl Metadata {
 
         let epochs = Arc::make_mut(&mut self.unclean).entry(topic).or_default();
         epochs.insert(index, partition.leader_epoch);
+        // No broker has been in sync since this election yet.
         Arc::make_mut(&mut self.reconciled).entry(topic).or_default().remove(&index);
 
         // With the records, the partition may lose the state of any producer that exists by now.
@@ -667,6 +680,8 @@ impl Metadata {
         witness: Option<&Witness>,
     ) -> Vec<PartitionId> {
         let ids: Vec<_> = self.topics[&topic].partition_ids().skip(first).collect();
+
+        // These enable the rules of versions 2 to 5. Each does nothing below its version.
         self.recover_by_logs(ids.clone(), witness);
         self.safeguard(ids.clone(), witness);
         self.record_starts(ids.clone(), witness);

@@ -31,6 +31,7 @@ const TRIAL_TIME: Duration = Duration::from_secs(1);
 
 pub struct Ports {
     bound: Vec<BoundPort>,
+    /// Whether the broker is ready for connections.
     is_open: Arc<AtomicBool>,
 }
 
@@ -186,7 +187,9 @@ impl Gate {
         let Shared { settings, host, connections, .. } = &*self.shared;
         let open = lock(connections).len();
         let file_limit = host.file_limit();
-        // Connections may use only a part of the file descriptors, since the logs need some too.
+
+        // Connections may use only a part of the file descriptors, since the logs need some too:
+        // five eighths less 160, but at least a quarter.
         let descriptors = (file_limit / 8 * 5).saturating_sub(160).max(file_limit / 4);
         let limit = settings.max_connections.min(descriptors);
         if open < limit {
@@ -201,7 +204,8 @@ impl Gate {
             "max.connections is reached; raise it".to_owned()
         };
 
-        // Each shard of another broker needs one connection for fetches and one for queries.
+        // Each shard of another broker needs one connection for fetches and one for queries. A
+        // broker is assumed to have as many shards as this one, and at least 8.
         let other_brokers = self.shared.metadata().brokers().len().saturating_sub(1);
         let needed_by_brokers = other_brokers * 2 * settings.shards.max(8);
         let reserved = 2 * TRIALS + needed_by_brokers.min(file_limit / 8);
@@ -220,12 +224,15 @@ impl Gate {
         let Shared { host, metrics, connections, .. } = &*self.shared;
         let is_over_limit = !self.has_client_slot(&listener)?;
         let is_on_trial = Arc::new(AtomicBool::new(is_over_limit));
+
+        // The tasks that serve the partitions find the connection's queue of responses by number.
         let peer = socket.peer();
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let responses = Arc::new(Responses::new(socket, host, metrics));
         lock(connections).insert(number, responses.clone());
         metrics.connections.inc();
 
+        // If too many connections are on trial, dropping the oldest `Trial` closes its connection.
         if is_on_trial.load(Ordering::Relaxed) {
             let mut trials = lock(&self.trials);
             trials.push_back(Trial {

@@ -5,6 +5,10 @@
 //! commit a controlled shutdown, which hands the broker's partitions over. The `witness`, if the
 //! broker has one, writes the process log: a record of every step, which `conform accept` checks
 //! against the model.
+//!
+//! A running broker keeps *notes* in shared memory (`Acknowledged`) of how far each log has
+//! acknowledged records. After a crash, they let the next startup find out whether its logs are
+//! complete.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -68,6 +72,9 @@ impl Process {
     }
 
     /// Returns the broker's fatal error, if any. The process must then exit, as in a crash.
+    ///
+    /// After a disk failure, this also withdraws the notes, so that the next startup does not trust
+    /// the logs.
     pub fn failure(&self) -> Option<ServerError> {
         let failure = self.0.shared.failure()?;
         revoke_after(&failure, &self.0.acknowledged);
@@ -91,10 +98,11 @@ impl Process {
         shared.is_leaving.store(true, Ordering::SeqCst);
         let StoppedShards { has_resigned, mut hosted } = stop_shards(&shared, epoch).await;
 
-        // A broker that has failed must not write the clean shutdown marker.
+        // Flush the logs, checkpoint them and write the clean shutdown marker, unless the broker
+        // has failed.
         let mut logs: Vec<_> = hosted.iter_mut().map(Hosted::for_checkpoint).collect();
         let dirs = lock(&storage).dirs.take();
-        let closed = if let Some(failure) = shared.failure() {
+        let outcome = if let Some(failure) = shared.failure() {
             Err(failure)
         } else {
             let dirs = dirs.expect("only a shutdown takes them");
@@ -102,7 +110,7 @@ impl Process {
         };
 
         // After a disk failure, the next startup must not trust the notes of what was acknowledged.
-        if let Err(failure) = &closed {
+        if let Err(failure) = &outcome {
             revoke_after(failure, &acknowledged);
         } else if !has_resigned {
             // The process log records no stop here. To the model, a broker that stops while it is
@@ -113,14 +121,15 @@ impl Process {
             witness.stopped();
         }
 
-        // Close the logs, leave the quorum, and stop the remaining tasks.
+        // Close the logs, leave the quorum, and stop the remaining tasks. `settle` waits out the
+        // latency of disk calls in the simulator, and does nothing on a real host.
         drop(hosted);
         shared.host.settle().await;
         if has_resigned {
             session::leave(&shared, epoch).await;
         }
         end(&shared, &ports).await;
-        closed
+        outcome
     }
 }
 

@@ -8,6 +8,9 @@
 //! missing offsets that a good batch follows. A log's *front* is its first records, and `deletable`
 //! is the offset below which the controller has allowed deletions. A damaged log is *believed* if
 //! it is known to belong to the topic, and its leader epochs can be read.
+//!
+//! A replica's `SourceLog` describes the log from which it was asked to supply records.
+//! `runs_after` sleeps, and returns false once the broker has stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -55,13 +58,16 @@ enum Progress {
 }
 
 /// Runs until no log of this broker is damaged.
+///
+/// Each pass takes every repair as far as it goes. A repair that must wait, for records or for room
+/// on the disk, is kept for the next pass.
 pub async fn run(common: Common) -> Result<(), ServerError> {
-    let mut repairs = BTreeMap::<TopicPartition, Repair>::new();
+    let mut waiting = BTreeMap::<TopicPartition, Repair>::new();
     // The logs that have no other replica, and cannot be repaired from their own files.
     let mut hopeless = BTreeSet::new();
     loop {
         let damaged = lock(&common.storage).damaged.clone();
-        let mut unfinished = std::mem::take(&mut repairs);
+        let mut unfinished = std::mem::take(&mut waiting);
         for (name, log) in &damaged {
             let is_only_replica = replicas(&common, name).len() == 1;
             if is_only_replica && hopeless.contains(name) {
@@ -80,7 +86,9 @@ pub async fn run(common: Common) -> Result<(), ServerError> {
                     hopeless.insert(name.clone());
                     repair.rebuild.abandon()?;
                 }
-                Ok(Some(repair)) => _ = repairs.insert(name.clone(), repair),
+                // The repair waits for another replica, or for room.
+                Ok(Some(repair)) => _ = waiting.insert(name.clone(), repair),
+                // The repair is complete, is not needed, or cannot begin yet.
                 Ok(None) => {}
                 Err(error) => give_up_for_now(&common, name, log, &error)?,
             }
@@ -226,6 +234,8 @@ fn end_alone(
     is_damaged: bool,
 ) -> Result<Progress, LogError> {
     let end = repair.rebuild.end();
+
+    // The log has lost its first segments, so the new log starts at its first batch.
     if repair.rebuild.lacks_front(end) {
         repair.has_lost_front = true;
         repair.rebuild.start_at(repair.rebuild.first_base())?;
@@ -312,7 +322,8 @@ fn decide_about_hole(
     have_all_responded: bool,
     hole: &Hole,
 ) -> Result<Progress, LogError> {
-    // The hole begins among records that were deleted, so the new log can start after those.
+    // The hole begins among records that were deleted, so the new log can start after those. If the
+    // controller does not know how far records were deleted, the leader's log start tells.
     let deleted_below = controller.deletable().or(leader_log.map(|log| log.start));
     if let Some(deleted_below) = deleted_below
         && hole.start < deleted_below
@@ -331,7 +342,9 @@ fn decide_about_hole(
         return Ok(Progress::Advanced);
     }
 
-    // The leader has other records there or none, so these were uncommitted, or were given up.
+    // Otherwise only the leader can justify giving up the rest of the log. If its log is intact
+    // there and has still not filled the hole, it has other records or none. Ours were then
+    // uncommitted, or were given up. A log that is not believed also ends at the hole.
     let Some(leader_log) = leader_log else { return Ok(Progress::Waits) };
     let is_leader_intact_there = !leader_log.is_hole && leader_log.start <= hole.start;
     if !repair.rebuild.is_believed() || is_leader_intact_there {

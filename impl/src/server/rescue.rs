@@ -57,19 +57,23 @@ pub enum RecoveryError {
 }
 
 /// Finds the newest metadata among the running brokers. If most voters have lost their folders and
-/// `accepts_loss` is set, the cluster continues from it, and the logs decide every partition.
+/// `accepts_loss` is set, the cluster continues from that metadata. Each partition's leader is then
+/// elected by comparing the replicas' logs.
 ///
-/// `settings` are those of any broker, and every voter must run, unless a bare majority waits after
-/// a reboot. Only `host` is used, for its tasks, timers and connections.
+/// Every voter must run, unless a bare majority waits after a reboot. `settings` are those of any
+/// broker. This function reaches the machine only through `host`, for its tasks, timers and
+/// connections.
 pub async fn recover_quorum(
     settings: &Settings,
     host: Arc<dyn Host>,
     accepts_loss: bool,
 ) -> Result<QuorumRecovery, RecoveryError> {
     let config = voter::config(settings, None).map_err(RecoveryError::Refused)?;
+
+    // The outer error means that no voter has responded, and the inner one that they refuse.
     let outcome = klog_quorum::recover(config, host, accepts_loss).await;
-    let outcome = outcome.map_err(|silence| RecoveryError::Unavailable(silence.0))?;
-    let recovery = outcome.map_err(RecoveryError::Refused)?;
+    let response = outcome.map_err(|silence| RecoveryError::Unavailable(silence.0))?;
+    let recovery = response.map_err(RecoveryError::Refused)?;
 
     Ok(QuorumRecovery {
         members: recovery.members.into_iter().map(metadata_copy).collect(),

@@ -67,7 +67,8 @@ pub async fn watch(
             reserves.refill();
         }
 
-        // Return to the ISR once a folder that has caused a step back has room again.
+        // Return to the ISR once no folder is full, or one that was full at the last step back has
+        // room again. A partition that needs this broker for min ISR gets it back in any case.
         let has_more_room =
             full_folders.is_empty() || !full_folders.is_superset(&full_at_step_back);
         let partitions = partitions_to_rejoin(&shared, epoch, has_more_room);
@@ -90,7 +91,8 @@ pub async fn watch(
     Ok(())
 }
 
-/// During an upgrade the whole broker is fenced, and its heartbeat unfences it again.
+/// Has these replicas fenced. Below metadata version 5 only the whole broker can be fenced, and its
+/// heartbeat unfences it again.
 async fn step_back(shared: &Shared, replicas: Replicas) {
     let Replicas { broker, epoch, .. } = replicas;
     if shared.metadata().version() >= 5 {
@@ -106,18 +108,19 @@ fn partitions_to_leave(shared: &Shared, is_full: bool) -> BTreeSet<PartitionId> 
     let me = shared.settings.node_id;
     let image = |id: &PartitionId| metadata.controller(*id).map(Controller::partition);
 
-    // Min ISR does not matter here, because no replica can rejoin until somebody leads. The ELR is
-    // left out so that two such brokers do not take turns for ever.
+    // An elected replica that has no room to truncate cannot begin to lead. It makes way if another
+    // replica is in the ISR. Min ISR does not matter here, because no replica can rejoin until
+    // somebody leads. The ELR is left out so that two such brokers do not take turns for ever.
     let has_successor = |image: &PartitionImage| image.leader == Some(me) && image.isr.len() > 1;
-    let mut leaders = std::mem::take(&mut *lock(&shared.unable_to_lead));
-    leaders.retain(|id| image(id).is_some_and(has_successor));
+    let mut blocked_leaders = std::mem::take(&mut *lock(&shared.unable_to_lead));
+    blocked_leaders.retain(|id| image(id).is_some_and(has_successor));
 
     // A replica that turns records away leaves the ISR, if min ISR holds without it.
     let is_spare = |image: &PartitionImage| image.isr.contains(&me) && !needs(image, me);
-    let mut members = std::mem::take(&mut *lock(&shared.lacking_room));
-    members.retain(|id| is_full && image(id).is_some_and(is_spare));
+    let mut spare_members = std::mem::take(&mut *lock(&shared.lacking_room));
+    spare_members.retain(|id| is_full && image(id).is_some_and(is_spare));
 
-    &leaders | &members
+    &blocked_leaders | &spare_members
 }
 
 /// Returns the partitions in which this broker has stepped back, and should no longer.

@@ -64,6 +64,8 @@ pub async fn register(
     let incarnation = u64::from_be_bytes(random(shared)?);
 
     loop {
+        // A registration is refused if another has been committed meanwhile, and is then tried
+        // again.
         let old = shared.metadata().brokers().get(&broker).copied();
         if let Some(old) = old.filter(|old| old.state != BrokerState::Fenced) {
             insist(shared, &Command::Fence { broker, epoch: old.epoch }).await?.ok();
@@ -106,6 +108,7 @@ pub async fn insist(
         check_quorum(shared)?;
 
         if !has_warned {
+            // The message may end with the cause of the timeout.
             let why = match message.split_once("; ") {
                 Some((_, detail)) => detail,
                 None => "no leader has been elected",
@@ -138,16 +141,18 @@ pub async fn send_heartbeats(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<
         let metadata = shared.metadata();
         check_registered(&metadata, broker, epoch)?;
 
+        // `metadata.is` tests the state of a broker's registration, and is false for another epoch.
         let is_fenced = metadata.is(broker, epoch, |state| state == BrokerState::Fenced);
         let leader = shared.quorum.leader();
         let is_new_leader = last_heartbeat.is_none_or(|last| last.leader != leader);
         // Do not wait for the interval if this broker is fenced, or the quorum has a new leader.
         let is_due =
             is_fenced || last_heartbeat.is_none_or(|last| age(last) >= interval) || is_new_leader;
-        let outcome = if is_due { Some(shared.quorum.heartbeat(interval).await) } else { None };
+        let sent = if is_due { Some(shared.quorum.heartbeat(interval).await) } else { None };
 
-        if outcome == Some(Ok(())) {
-            // The heartbeat may have waited for an election, and have gone to a successor.
+        if sent == Some(Ok(())) {
+            // Log it if this broker has become the quorum's leader. The leader is read again,
+            // because the heartbeat may have waited for an election, and have gone to a successor.
             let leads = leader == Some(broker.0 as u64) && shared.quorum.leader() == leader;
             if leads && is_new_leader {
                 shared.info("active-controller", json!({}), "is the active controller");
@@ -163,7 +168,7 @@ pub async fn send_heartbeats(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<
             last_heartbeat.is_some_and(|last| age(last) > shared.settings.session_timeout);
         if !has_lost_contact {
             has_warned = false;
-        } else if !has_warned && let Some(Err(why)) = outcome {
+        } else if !has_warned && let Some(Err(why)) = sent {
             let message = "has lost contact with the quorum, so it gets no metadata updates";
             shared.warn("no-quorum", json!({}), &format!("{message}: {why}"));
             has_warned = true;
@@ -235,6 +240,7 @@ async fn expire_sessions(shared: Arc<Shared>) -> Result<(), ServerError> {
 /// port refuses connections has exited, and is fenced at once. Fencing a live broker loses no
 /// record.
 async fn fence_silent(shared: &Shared) {
+    // Only the leader knows when it last heard from each member.
     let Some(heard) = shared.quorum.heard() else { return };
     for &broker in shared.metadata().brokers().keys() {
         let why = match heard.get(&(broker.0 as u64)) {

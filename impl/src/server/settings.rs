@@ -46,6 +46,7 @@ pub struct Settings {
     pub log_dirs: Vec<PathBuf>,
     /// The numbers of the data folders that the operator has given up.
     pub(crate) lost_folders: BTreeSet<u32>,
+    /// The folder of this broker's copy of the metadata log.
     pub quorum_dir: PathBuf,
     /// Whether a voter that cannot verify its disk waits for a majority of the *other* voters.
     pub(crate) is_quorum_strict: bool,
@@ -60,42 +61,65 @@ pub struct Settings {
     pub(crate) deletes_topics: bool,
     /// `offset.metadata.max.bytes`.
     pub(crate) max_note_bytes: usize,
+    /// `num.partitions`.
     pub partitions: i32,
+    /// `default.replication.factor`.
     pub replication_factor: i16,
     pub auto_create_topics: bool,
+    /// `log.retention.check.interval.ms`.
     pub retention_interval: Duration,
+    /// `num.io.threads`: the number of tasks among which the broker's partitions are divided.
     pub shards: usize,
+    /// `replica.lag.time.max.ms`.
     pub lag_max: Duration,
+    /// `replica.fetch.wait.max.ms`.
     pub fetch_wait: Duration,
+    /// `replica.fetch.backoff.ms`.
     pub fetch_backoff: Duration,
+    /// `replica.socket.timeout.ms`.
     pub fetch_timeout: Duration,
+    /// `replica.fetch.max.bytes`.
     pub fetch_max_bytes: u32,
+    /// `replica.high.watermark.checkpoint.interval.ms`.
     pub checkpoint_interval: Duration,
+    /// `broker.session.timeout.ms`.
     pub session_timeout: Duration,
+    /// `broker.heartbeat.interval.ms`.
     pub heartbeat_interval: Duration,
+    /// `controller.quorum.election.timeout.ms`.
     pub election_timeout: Duration,
     pub max_connections: usize,
+    /// `connections.max.idle.ms`.
     pub max_idle: Duration,
+    /// `socket.request.max.bytes`.
     pub max_request_bytes: u32,
     /// The limit on the record bytes in a fetch response. The first batch may exceed it.
     pub response_max_bytes: usize,
+    /// `queued.max.request.bytes`.
     pub max_queued_bytes: usize,
+    /// `offsets.topic.num.partitions`.
     pub offsets_partitions: i32,
     /// `offsets.topic.replication.factor`. Its default is lowered in a smaller cluster.
     pub offsets_replication_factor: i16,
+    /// `offsets.topic.segment.bytes`.
     pub offsets_segment_bytes: u32,
     pub(crate) groups: groups::Config,
+    /// `log.cleaner.backoff.ms`.
     pub cleaner_backoff: Duration,
+    /// `log.cleaner.dedupe.buffer.size`.
     pub cleaner_map_bytes: usize,
     /// Whether each partition's leadership moves back to its preferred replica automatically.
     pub rebalances: bool,
+    /// `leader.imbalance.check.interval.seconds`.
     pub rebalance_interval: Duration,
     credentials: Credentials,
     client_auth: ClientAuth,
     /// The security settings of the listeners that have their own, by listener name.
     of_listeners: BTreeMap<String, (Credentials, Option<ClientAuth>)>,
+    /// The settings as the operator wrote them, and the notes to log about them.
     pub(crate) wording: Wording,
     pub(crate) mechanisms: Vec<Mechanism>,
+    /// `klog.sasl.users.file`.
     pub users_file: Option<PathBuf>,
     pub metrics_listener: Option<Endpoint>,
     pub(crate) log: LogStyle,
@@ -107,6 +131,7 @@ pub struct Settings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogStyle {
     pub is_json: bool,
+    /// Whether the normal events of single partitions are logged.
     pub has_partitions: bool,
 }
 
@@ -147,7 +172,9 @@ impl Conflict {
 /// Settings before they are checked against each other.
 struct Draft {
     settings: Settings,
+    /// The listener settings as written, from which `finish` derives the listeners.
     listeners: Written,
+    /// `metadata.log.dir`.
     metadata_dir: Option<PathBuf>,
     /// Whether `process.roles` is `broker` alone.
     is_observer: bool,
@@ -334,10 +361,14 @@ impl Draft {
             }
         }
 
+        // Convert the topic defaults from text.
         (settings.topic, _) = resolve(&[&settings.defaults]);
-        // Requests may use only half of that memory, and the largest request must fit.
+
+        // Requests may use only half of `queued.max.request.bytes`, and the largest one must fit.
         let two_requests = 2 * settings.max_request_bytes as usize;
         settings.max_queued_bytes = settings.max_queued_bytes.max(two_requests);
+
+        // The quorum's folder is in `metadata.log.dir`, or else in the first data folder.
         let parent = self.metadata_dir.as_ref().or(settings.log_dirs.first());
         settings.quorum_dir = parent.map(|dir| dir.join(QUORUM_DIRECTORY)).unwrap_or_default();
         self.conflicts()

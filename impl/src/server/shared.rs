@@ -40,6 +40,9 @@ use crate::storage::log::Closing;
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 use crate::witness::{PartitionId, Witness};
 
+/// How often the start of a thread is retried, each time after closing a connection.
+const THREAD_ATTEMPTS: usize = 1000;
+
 /// A message to a shard's task.
 pub enum Mail {
     /// The metadata has changed.
@@ -100,10 +103,15 @@ pub struct Shared {
     pub lacking_room: Mutex<BTreeSet<PartitionId>>,
     /// The elected replicas that have lately had no room to truncate. Their disk need not be full.
     pub unable_to_lead: Mutex<BTreeSet<PartitionId>>,
+    /// Thins out the warnings that keep occurring.
     pub repeats: Mutex<Repeats>,
+    /// The idempotent producers that have just sent their first batch to a partition.
     pub first_batches: Mutex<FirstBatches>,
+    /// The committed metadata, which this broker's member of the quorum keeps up to date.
     published: Arc<Published>,
+    /// The sending end of each shard's inbox, by shard number.
     shards: Vec<UnboundedSender<Mail>>,
+    /// The error of the first essential task that has failed.
     failure: OnceLock<ServerError>,
 }
 
@@ -202,12 +210,15 @@ impl Shared {
         };
         self.metadata().require(command.needs())?;
 
+        // Wait for the commit, and then until this broker has applied the entry.
         let command = command.to_entry();
         let committed =
             self.quorum.propose(command, time).await.map_err(|why| unconfirmed(&why))?;
         if !self.await_metadata(time, |metadata| metadata.index >= committed.index).await {
             return Err(unconfirmed(&"this broker is behind"));
         }
+
+        // The quorum returns the result of applying the command as JSON: a reply, or a refusal.
         serde_json::from_slice(&committed.reply).map_err(|why| unconfirmed(&why))?
     }
 
@@ -290,7 +301,7 @@ impl Shared {
             )
         };
 
-        for _ in 0..1000 {
+        for _ in 0..THREAD_ATTEMPTS {
             if attempt().is_ok() {
                 return Ok(());
             }
@@ -315,6 +326,7 @@ impl Shared {
             return Some(failure.clone());
         }
 
+        // The voter stops if it cannot read committed metadata, or else because of its disk.
         let why = self.quorum.failure()?;
         if self.published.is_too_new.load(Ordering::SeqCst) {
             Some(ServerError::Refused(why))

@@ -55,15 +55,19 @@ pub struct Running {
 struct Starting {
     shared: Arc<Shared>,
     ports: Arc<Ports>,
+    /// The files that take up space on each disk, and are deleted to complete a write on a full
+    /// one.
     reserves: Arc<Reserves>,
     /// The identity in the data folders, unless they are new.
     identity: Option<Identity>,
+    /// Set once the operator wants the broker to stop.
     stop: Arc<AtomicBool>,
 }
 
 /// The locked data folders, and their recovered logs.
 struct Folders {
     dirs: LogDirs,
+    /// The open logs, the damaged ones, and how the previous incarnation ended.
     started: Started,
 }
 
@@ -93,17 +97,18 @@ async fn start(
     let journal = Journal { settings: &settings, host: &*host };
     let bind = async {
         let ports = Ports::bind(journal).await?;
-        let listen = obstacles::await_quorum_port(journal, &*voter_host).await?;
+        let quorum_address = obstacles::await_quorum_port(journal, &*voter_host).await?;
         obstacles::await_folders(journal).await;
-        Ok((Arc::new(ports), listen))
+        Ok((Arc::new(ports), quorum_address))
     };
     let Some(bound) = unless_interrupted(stopped(&*host, &stop), bind).await else {
         return Ok(None);
     };
-    let (ports, listen) = bound.map_err(ServerError::Refused)?;
+    let (ports, quorum_address) = bound.map_err(ServerError::Refused)?;
 
-    // The quorum's folder is created only beside logs that were accepted. Once it exists, the voter
-    // does not wait for them, because the other brokers may need it for a majority.
+    // On the first start, recover the logs before the voter starts, so that the quorum's folder is
+    // not created beside logs that are refused. On later starts the voter goes first, because the
+    // other brokers may need it for a majority.
     let identity = read_identity(&settings, &*host)?;
     let files = host.files();
     let kafka_log = adoption::metadata_log(&settings, &*files);
@@ -112,10 +117,13 @@ async fn start(
         let Folders { started, .. } =
             folders.insert(open_logs(&settings, &*host, identity.clone())?);
         host.settle().await;
-        // Kafka refuses to start once the quorum's folder exists, so try the import first.
+
+        // These may be the folders of a Kafka broker, whose topics klog imports. Kafka refuses to
+        // start once the quorum's folder exists, so first check that the import would succeed.
         if let Some(path) = &kafka_log {
             refuse_damage(started)?;
-            adoption::read(&settings, path, "", &started.logs)?;
+            let any_cluster_id = "";
+            adoption::read(&settings, path, any_cluster_id, &started.logs)?;
         }
     }
 
@@ -124,7 +132,9 @@ async fn start(
     let cluster_id = identity.as_ref().map(|identity| identity.cluster_id.clone());
     let cluster_id = cluster_id.filter(|id| !id.is_empty() && kafka_log.is_none());
     let config = voter::config(&settings, cluster_id).map_err(ServerError::Refused)?;
-    let config = klog_quorum::Config { listen, ..config };
+    let config = klog_quorum::Config { listen: quorum_address, ..config };
+
+    // A witness writes the process log: a record of every step, for checking against the model.
     let witness = match witness {
         Some(witness) => Some(witness),
         None => begin_process_log(&settings)?,
@@ -180,6 +190,8 @@ impl Starting {
             self.take_inventory(&mut folders, &damage).await?;
             profile::announce(shared, &profile).await
         };
+
+        // The result is `None` if the broker is told to stop meanwhile.
         if unless_interrupted(self.stopped(), catch_up).await.transpose()?.is_none() {
             return Ok(None);
         }
@@ -191,6 +203,8 @@ impl Starting {
         dirs.forget_clean_shutdown()?;
         shared.host.settle().await;
 
+        // Hand the logs to the shards. An *outdated* log of a compacted topic may have missed
+        // tombstones.
         let Started { logs, damaged, .. } = started;
         let outdated = inventory::outdated(shared, &intact, &logs, &damaged);
         let lost_fronts = BTreeSet::new();
@@ -213,6 +227,8 @@ impl Starting {
         shared.spawn("memory", watch_memory(shared.clone(), acknowledged.clone()))?;
         self.ports.open();
 
+        // The broker has registered, so the caller must shut it down even if this wait is
+        // interrupted.
         unless_interrupted(self.stopped(), session::await_active(shared, epoch))
             .await
             .transpose()?;
@@ -254,7 +270,8 @@ impl Starting {
         Ok(())
     }
 
-    /// Registers the broker. Returns its epoch, and the logs that it has reported as intact.
+    /// Registers the broker. Returns its epoch and the logs that it has reported as intact, or
+    /// `None` if it was told to stop first.
     async fn register(
         &self,
         started: &Started,
@@ -264,7 +281,8 @@ impl Starting {
         let registered = shared.metadata().brokers().get(&shared.settings.node_id).copied();
         let is_older = |epoch| registered.is_some_and(|registered| epoch < registered.epoch);
 
-        // The logs may have gone back together with the quorum's folder.
+        // The logs are a backup if they come from an earlier broker epoch than the registered one.
+        // They may also have gone back together with the quorum's folder. A backup is not intact.
         let was_restored = shared.quorum.was_restored();
         let is_backup = match started.clean_shutdown {
             Some(epoch) => is_older(epoch),
@@ -352,6 +370,7 @@ async fn watch_memory(shared: Arc<Shared>, notes: Arc<Acknowledged>) -> Result<(
     }
 }
 
+/// Completes once `stop` is set.
 async fn stopped(host: &dyn Host, stop: &AtomicBool) {
     while !stop.load(Ordering::SeqCst) {
         host.sleep(session::TICK).await;

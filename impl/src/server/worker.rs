@@ -62,7 +62,7 @@ use chores::Cleaner;
 /// heavy load nor a slow disk delays a response for long.
 const ROUND_MESSAGES: usize = 256;
 const ROUND_MS: i64 = 100;
-/// How long a round works on the responses that need flushes.
+/// How long a round works on the fetch responses that need flushes.
 const SLOW_MS: i64 = 20;
 
 /// The ISR changes that a shard proposes in one round.
@@ -98,12 +98,16 @@ pub struct Common {
     pub shared: Arc<Shared>,
     pub epoch: BrokerEpoch,
     pub storage: Arc<Mutex<Storage>>,
+    /// The notes in shared memory of how far each log may have acknowledged records.
     pub acknowledged: Arc<Acknowledged>,
     pub damage: Arc<Damage>,
     /// Whether [`Storage::outdated`] had entries at startup. If not, no shard needs to lock it.
     pub has_outdated_logs: bool,
+    /// The queue of the task that proposes ISR changes to the quorum.
     pub proposals: UnboundedSender<Proposals>,
+    /// The queue of the task that passes the replicas' other reports to the controller.
     pub checks: UnboundedSender<CheckInputs>,
+    /// The queue of the task that flushes a partition's first records before they are reported.
     pub first_records: UnboundedSender<FirstRecords>,
 }
 
@@ -140,6 +144,7 @@ pub struct Worker {
     calls: u64,
     callers: BTreeMap<u64, oneshot::Sender<groups::Outcome>>,
 
+    /// The compaction that is under way.
     cleaner: Option<Cleaner>,
     /// Whether a task is asking the other replicas how far they have compacted.
     is_inquiring: bool,
@@ -148,11 +153,13 @@ pub struct Worker {
     unclosed: BTreeSet<PartitionId>,
     /// Whether a task is flushing closed segments.
     is_closing: bool,
-    /// The logs that were removed during that task, whose successors it has not flushed.
+    /// The partitions whose logs were removed while that task ran. Its result does not apply to a
+    /// new log of such a partition.
     replaced: BTreeSet<PartitionId>,
     /// The partition at which the next such task begins.
     next_closed: PartitionId,
 
+    /// The replicas that wait for their leader to respond before they drop their logs.
     offline: offline::Offline,
     /// The replicas that have no log yet.
     uncreated: BTreeSet<PartitionId>,
@@ -255,6 +262,7 @@ impl Worker {
         inbox: &mut Inbox,
         round: &mut Round<'_>,
     ) -> Result<ControlFlow<()>, ServerError> {
+        // Handle the messages, until the inbox is empty or the round has had its share.
         let ends_ms = round.now_ms + ROUND_MS;
         for handled in 1.. {
             match next {
@@ -270,15 +278,20 @@ impl Worker {
             round.wall_ms = self.common.shared.wall_ms();
         }
 
-        // Do the work that is due, and start the background tasks that are.
+        // Do the work that is due: queued fetch responses, the creation of logs, and the timers.
+        // Then make any log start durable that they have advanced.
         self.handle_slow_answers(round).await?;
         self.create_more(round).await?;
         self.shard.run_timers(&self.metadata, round);
         self.store_starts()?;
+
+        // Start the background tasks that are due: a compaction, asking the other replicas how far
+        // they have compacted, and asking whether a leader is alive before a log is dropped.
         self.clean_if_due(round.wall_ms)?;
         self.inquire_if_due()?;
         self.probe_if_due()?;
 
+        // Flush and respond. Closed segments and checkpoints are flushed afterwards.
         self.end_round(round).await?;
         self.close_if_due()?;
         self.checkpoint_if_due()?;
@@ -480,6 +493,7 @@ impl Worker {
         outbox.add_fetch_results(early);
         outbox.send();
 
+        // Flush the logs whose topic settings or reassignments require it.
         for (id, flush, path) in self.shard.begin_flushes(round.now_ms) {
             let flushed = shared.host.files().flush(&path);
             shared.host.settle().await;
@@ -490,15 +504,16 @@ impl Worker {
         shared.host.settle().await;
         self.check_disks()?;
 
-        // Note what the round has changed, before any of it is acknowledged.
+        // Before anything is acknowledged, note the segments that have rolled and any new damage,
+        // tell the controller what it must know, and record each log's LEO for the next startup.
         self.note_rolls(&touched);
         self.check_damage(&touched);
         self.send_checks(&touched);
         self.note_acknowledged(&touched)?;
         shared.host.settle().await;
 
-        round.now_ms = shared.now_ms();
         // Respond to the committed produces, and send everything that was held back.
+        round.now_ms = shared.now_ms();
         self.shard.complete(round);
         self.shard.release(round);
         outbox.add_fetch_results(late);

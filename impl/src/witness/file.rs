@@ -60,7 +60,9 @@ struct Abandoned {
     /// The number of complete lines before the end line. A torn line is dropped, since its step had
     /// no effect.
     lines: u64,
+    /// The total length of those lines.
     bytes: u64,
+    /// What the end line says, if there is one.
     ending: Option<Ending>,
 }
 
@@ -92,6 +94,7 @@ impl Abandoned {
             Err(TryLockError::Error(error)) => return Err(error),
         }
 
+        // Count the complete lines, up to the end line if there is one.
         let mut reader = BufReader::new(&file);
         let mut text = Vec::new();
         let mut lines = 0;
@@ -154,9 +157,12 @@ pub(super) struct LogFile {
     path: PathBuf,
     /// The file, which stays locked while the process runs.
     file: File,
+    /// The buffer for the lines of one write.
     text: Vec<u8>,
+    /// The number of events so far.
     events: u64,
-    /// The length of the end line in bytes, or `None` until the broker has stopped.
+    /// `None` until the broker has stopped. After that, the length of the end line in the file,
+    /// which the next write replaces. It is 0 until the first end line is written.
     end_bytes: Option<usize>,
     /// The error of the first failed write. No write is attempted after it.
     pub failure: Option<String>,
@@ -178,11 +184,13 @@ impl LogFile {
         Ok(Self { path, file, text, events: 0, end_bytes: None, failure: None })
     }
 
+    /// Writes the end line of a clean shutdown.
     pub fn stop(&mut self) {
         self.end_bytes.get_or_insert(0);
         self.write(None);
     }
 
+    /// Writes an event, or with `None` only the end line. An error is kept in `failure`.
     pub fn write(&mut self, event: Option<&Event>) {
         if self.failure.is_none()
             && let Err(error) = self.write_once(event)

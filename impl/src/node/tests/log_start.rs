@@ -205,7 +205,8 @@ fn a_log_ends_where_it_is_truncated_even_within_a_batch() {
         log.append_leader(&batch_of(2), Offset(0), Epoch(0)).unwrap();
         log.append_leader(&batch_of(4), Offset(2), Epoch(0)).unwrap();
 
-        // The second batch has the offsets 2 to 5, so offset 4 is in its middle.
+        // The second batch has the offsets 2 to 5, so offset 4 is in its middle. The truncation
+        // replaces it by an empty batch that ends there, unless the log also starts there.
         log.advance_start(Offset(start)).unwrap();
         log.end_at(Offset(4)).unwrap();
         log.append_leader(&batch_of(1), Offset(4), Epoch(1)).unwrap();

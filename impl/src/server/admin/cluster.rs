@@ -50,7 +50,7 @@ fn is_listed(metadata: &Metadata, broker: BrokerId, responder: BrokerId) -> bool
 
 /// Returns the controller id for clients. Any active broker would do, but all brokers report the
 /// lowest active id so that clients see a stable controller.
-fn controller(metadata: &Metadata) -> Option<BrokerId> {
+fn controller_id(metadata: &Metadata) -> Option<BrokerId> {
     let (id, _) =
         metadata.brokers().iter().find(|(_, broker)| broker.state == BrokerState::Active)?;
     Some(*id)
@@ -91,7 +91,7 @@ pub fn describe_cluster(
         error_message,
         endpoint_type: wire::BROKER_ENDPOINTS,
         cluster_id: &metadata.cluster_id,
-        controller_id: controller(metadata),
+        controller_id: controller_id(metadata),
         brokers: brokers.collect(),
         cluster_authorized_operations: operations(wants_operations, CLUSTER_OPERATIONS),
     })
@@ -120,10 +120,12 @@ pub async fn metadata(
         }
     }
 
+    // `failures` has the error for each topic that could not be created.
     let may_create = request.allow_auto_topic_creation && shared.settings.auto_create_topics;
     let failures =
         if may_create { create_on_first_use(shared, &names).await } else { BTreeMap::new() };
 
+    // Describe the topics, from metadata that includes those just created.
     let metadata = &*shared.metadata();
     let allowed = operations(request.include_topic_authorized_operations, TOPIC_OPERATIONS);
     let describe = |topic| topic_metadata(metadata, topic, allowed);
@@ -158,7 +160,7 @@ pub async fn metadata(
         throttle_time_ms: 0,
         brokers: brokers.collect(),
         cluster_id: Some(&metadata.cluster_id),
-        controller_id: controller(metadata),
+        controller_id: controller_id(metadata),
         topics,
         cluster_authorized_operations: operations(wants_operations, CLUSTER_OPERATIONS),
         error: ErrorCode::None,

@@ -38,6 +38,7 @@ pub async fn elect_leaders(
     });
     let asked = request.topics.clone().unwrap_or_else(|| all_partitions.collect());
 
+    // An outcome is `Ok` for now if the election looks possible.
     let mut results = Vec::new();
     for wire::TopicPartitions { name, partitions } in asked {
         let mut outcomes = Vec::new();
@@ -52,6 +53,7 @@ pub async fn elect_leaders(
         results.push(TopicResults { name, outcomes });
     }
 
+    // Commit those elections. One that fails after all gets its outcome overwritten.
     let elections = pending_elections(&before_elections, &mut results);
     if !elections.is_empty() {
         if request.election_type == PREFERRED {
@@ -260,6 +262,9 @@ async fn reassign(
 
     let partition = (topic.id, asked.partition);
     let command = Command::Reassign { partition, target };
+
+    // If the reassignment would remove a replica at once, every broker that stays in the ISR must
+    // first confirm that it has the log open and flushed.
     for broker in remaining_isr(changes.draft()?, partition, &command).unwrap_or_default() {
         if !serves(changes.shared, broker, partition, RESPONSE_TIME).await {
             let message = format!(

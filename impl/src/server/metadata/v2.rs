@@ -87,7 +87,9 @@ impl Metadata {
                 replaces,
             } => {
                 let advertised = (incarnation, listeners);
-                // A sender that does not know the current registration has been overtaken.
+
+                // If the sender does not know the current registration, a later process has
+                // overtaken it.
                 let is_late = self.brokers().get(&broker).map(|image| image.epoch) != replaces;
                 let is_retry = self.advertised.get(&broker) == Some(&advertised);
                 if is_late && !is_retry {
@@ -153,7 +155,8 @@ impl Metadata {
         }
         // Any leader that this elects counts as unclean, but only a forced one may lose records.
         let is_forced = matches!(input, RecoveryInput::ElectAnyway);
-        self.note_election(id, &[], is_forced);
+        let eligible = [];
+        self.note_election(id, &eligible, is_forced);
     }
 
     fn unregister(&mut self, broker: BrokerId) -> Result<(), Refusal> {

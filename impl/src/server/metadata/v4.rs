@@ -19,6 +19,7 @@ pub enum CommandV4 {
 }
 
 impl Metadata {
+    /// Applies the only command, `Begin`. A repeat of it changes nothing.
     pub(super) fn apply_v4(&mut self, CommandV4::Begin: CommandV4, witness: Option<&Witness>) {
         if self.version < 4 {
             self.version = 4;
@@ -26,7 +27,8 @@ impl Metadata {
         }
     }
 
-    /// Enables rules EP1 to EP3 for these partitions, if the cluster is at metadata version 4.
+    /// Makes the controllers of these partitions record epoch starts (rules EP1 to EP3), if the
+    /// cluster is at metadata version 4.
     pub(super) fn record_starts(&mut self, ids: Vec<PartitionId>, witness: Option<&Witness>) {
         if self.version < 4 {
             return;
@@ -36,6 +38,8 @@ impl Metadata {
         for id in ids {
             let controller = self.controller_mut(id).expect("it exists");
             *controller = controller.clone().with_epoch_starts();
+
+            // The process log gets an event only if the controller now keeps a list of starts.
             if let Some(witness) = witness
                 && controller.epoch_starts().is_some()
             {

@@ -34,10 +34,15 @@ pub struct Listener {
 /// The listener settings before validation.
 #[derive(Default)]
 pub(super) struct Written {
+    /// `listeners`.
     pub bound: Vec<(String, Endpoint)>,
+    /// `advertised.listeners`.
     pub advertised: Vec<(String, Endpoint)>,
+    /// `listener.security.protocol.map`.
     pub protocols: Vec<(String, Protocol)>,
+    /// The first of `controller.listener.names`: the listener of the metadata quorum.
     pub controller: Option<String>,
+    /// `inter.broker.listener.name`.
     pub inter_broker: Option<String>,
 }
 
@@ -74,6 +79,7 @@ impl Written {
         match listeners.iter().position(|listener| listener.name == inter_broker) {
             // Move it to the front, and keep the order of the others.
             Some(index) => listeners[..=index].rotate_right(1),
+            // If none is named, the only client listener serves the brokers too.
             None if listeners.len() == 1 && self.inter_broker.is_none() => {}
             None => {
                 let why = "followers need a listener; name any listener except the quorum's";

@@ -43,6 +43,7 @@ pub struct Question {
 /// replies that wait for them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Unacknowledged {
+    /// The produces of the step that have no outcome yet.
     produces: Vec<RequestId>,
     replies: Vec<(RequestId, Outcome)>,
 }
@@ -81,6 +82,8 @@ struct LogVersion {
 impl Loader {
     /// Reads the next part of a log that is committed up to `end`. Returns the coordinator once the
     /// whole log is read, and `None` before that or after a failed read.
+    ///
+    /// `or_note_damage` and `or_note_failure` record a read's error in `hosted`, and return `None`.
     pub fn advance<D: Disk>(
         &mut self,
         hosted: &mut Hosted<D>,

@@ -139,6 +139,8 @@ impl Exchange {
             fetch.parts[position] = part;
         }
 
+        // A shard's last update ends the wait for more records. Its first one means that one shard
+        // fewer is missing.
         if update.is_last {
             fetch.is_urgent = true;
         }
@@ -184,6 +186,8 @@ impl Exchange {
             Results::Outcomes(kind, outcomes) => (kind, outcomes),
             Results::Records(records) => return records.respond(asked, &shape),
         };
+
+        // The exchange is complete, so every partition has its outcome.
         let outcomes = outcomes.iter().flatten();
         let version = asked.version;
         let throttle_time_ms = 0;

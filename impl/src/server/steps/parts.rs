@@ -30,7 +30,9 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Identifies an in-flight request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket {
+    /// The connection's number in this broker.
     pub connection: u64,
+    /// The request's number on its connection.
     pub request: u64,
 }
 
@@ -39,7 +41,8 @@ pub type Slot = (Ticket, usize);
 
 // ---- Inputs ----
 
-/// Some partitions of a request, each with its position in the response.
+/// Some partitions of a request. Each entry has a partition, its position in the request and the
+/// response, and what is asked of it.
 pub type Parts<T> = Vec<(PartitionId, usize, T)>;
 
 /// One shard's part of a request.
@@ -77,6 +80,7 @@ pub enum Batch {
 /// A fetch's size limits and maximum wait (rule F9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Wait {
+    /// Whether a follower has sent the fetch, and not a consumer.
     pub is_followers: bool,
     pub min_bytes: usize,
     pub max_bytes: usize,
@@ -86,8 +90,11 @@ pub struct Wait {
 /// A request whose result is an offset. Each `Option<Epoch>` is the request's current leader epoch.
 #[derive(Clone, Copy)]
 pub enum Lookup {
+    /// The earliest or the latest offset.
     Offset(Option<Epoch>, OffsetSpec),
+    /// The first offset whose timestamp is at least this one.
     Time(Option<Epoch>, i64),
+    /// The end offset of the epoch in the second field, for OffsetForLeaderEpoch.
     EpochEnd(Option<Epoch>, Epoch),
     /// The leader's LEO, for a follower that asks for the latest offset. If the follower got the
     /// high watermark, as a consumer does, it would truncate its uncommitted records.
@@ -99,10 +106,7 @@ pub enum Lookup {
     /// How far this replica has compacted. The field is the requester's partition epoch.
     Compacted(PartitionEpoch),
     /// DeleteRecords. An offset of -1 means the high watermark.
-    Delete {
-        to: i64,
-        timeout_ms: i32,
-    },
+    Delete { to: i64, timeout_ms: i32 },
 }
 
 /// The context of one round of a shard: the current time, and the outputs collected so far.
@@ -111,6 +115,7 @@ pub struct Round<'a> {
     pub now_ms: i64,
     /// The wall-clock time, for comparison with record timestamps.
     pub wall_ms: i64,
+    /// Writes the process log, a record of every step for checking against the model, if it is on.
     pub witness: Option<&'a Witness>,
     /// The outputs, which must not be sent before the round's flushes are done.
     pub out: Vec<Output>,
@@ -185,10 +190,15 @@ pub enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Outcome {
     pub error: ErrorCode,
+    /// Why a batch was rejected.
     pub message: Option<&'static str>,
+    /// The base offset of a produced batch, or the offset that a lookup has found.
     pub offset: Option<Offset>,
+    /// The leader epoch that a lookup has found.
     pub epoch: Option<Epoch>,
+    /// The append time of a produced batch, or the timestamp that a lookup has found.
     pub timestamp_ms: Option<i64>,
+    /// The log start, in the result of a successful produce.
     pub log_start: Option<Offset>,
 }
 
@@ -215,6 +225,7 @@ impl From<Rejection> for Outcome {
 pub struct FetchUpdate {
     pub ticket: Ticket,
     pub is_followers: bool,
+    /// Each result, with its partition's position in the request.
     pub parts: Vec<(usize, Fetched)>,
     /// Whether these are the shard's first results for the fetch. The response needs results from
     /// every shard involved.

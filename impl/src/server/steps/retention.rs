@@ -143,12 +143,14 @@ impl Retention {
             return log.start();
         }
 
+        // Each limit gives an offset below which the records may go, and the higher one counts.
         let by_time = config.retention_ms.map(|ms| self.older_than(log, ms, wall_ms));
         let by_size = config.retention_bytes.map(|bytes| log.last_segments(bytes));
         let expired = by_time.max(by_size).unwrap_or_default();
 
-        // Followers with full disks cannot copy an uncommitted tail until they have deleted the
-        // rest.
+        // Only committed records are deleted, and normally only whole segments. If everything has
+        // expired, the log start goes right up to the high watermark, because followers with full
+        // disks cannot copy an uncommitted tail until they have deleted the rest.
         if expired == log.leo() { hw } else { log.segment_base(expired.min(hw)) }
     }
 
@@ -188,6 +190,9 @@ impl Retention {
         };
         let cleaning = log.plan_cleaning(self.clean, upto)?;
 
+        // A cleaning is due if the dirty part has reached `min.cleanable.dirty.ratio`, if it is
+        // older than `max.compaction.lag.ms`, or if every replica has compacted past an expired
+        // tombstone.
         let (dirty_bytes, total_bytes) = cleaning.bytes;
         let is_dirty_enough = u128::from(dirty_bytes) * u128::from(PER_MILLION)
             >= u128::from(total_bytes) * u128::from(config.dirty_ratio);

@@ -51,8 +51,11 @@ pub struct Config {
 pub struct Shard<D> {
     hosted: BTreeMap<PartitionId, Box<Hosted<D>>>,
     config: Config,
+    /// The loaded groups of each partition of `__consumer_offsets` that this shard leads.
     coordinators: BTreeMap<PartitionId, Coordinator>,
+    /// The partitions whose groups are still being read from the log.
     loaders: BTreeMap<PartitionId, Loader>,
+    /// The fetches that wait for records.
     fetches: Fetches,
     /// The partitions that this round has used. Only they are flushed and release messages.
     touched: BTreeSet<PartitionId>,
@@ -61,6 +64,7 @@ pub struct Shard<D> {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Timers {
+    /// When the timers next run. This and the other times are monotonic milliseconds.
     tick_at: i64,
     lag_check_at: i64,
     retention_at: i64,
@@ -313,12 +317,17 @@ impl<D: Disk> Shard<D> {
         let checks_retention =
             is_due(&mut timers.retention_at, config.retention_interval_ms, now_ms);
         timers.tick_at = timers.lag_check_at.min(now_ms + TICK_MS);
+
+        // A partition is touched if one of its timers was due. Otherwise the next tick must not
+        // come after the end of its fetch backoff.
         for (id, hosted) in &mut self.hosted {
             if hosted.tick(checks_lag, round) || checks_retention {
                 self.touched.insert(*id);
             } else if let Some(at) = hosted.fetches_at() {
                 timers.tick_at = timers.tick_at.min(at);
             }
+
+            // Retention pauses while the settings of the topics may be outdated.
             if checks_retention && !metadata.keeps_everything() {
                 hosted.apply_retention(round);
             }

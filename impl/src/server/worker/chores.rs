@@ -29,7 +29,8 @@ const CLOSINGS: usize = 8;
 pub struct Cleaner {
     partition: PartitionId,
     is_cancelled: Arc<AtomicBool>,
-    /// Has no segments if the task has only flushed a step of the swap.
+    /// The task's result. It is `None` if the task has only done the flushes for a step of the
+    /// swap.
     done: oneshot::Receiver<Option<CleaningResult>>,
 }
 
@@ -81,6 +82,8 @@ impl Worker {
             return Ok(());
         };
 
+        // The task has either written the new segments, which begins the swap, or flushed a step of
+        // it.
         if let Some(result) = done {
             hosted.cleaned(result, round);
         } else {
@@ -215,6 +218,7 @@ impl Worker {
         let Ok(mut storage) = self.common.storage.try_lock() else { return Ok(()) };
         self.checkpoint_due_ms = now_ms + shared.settings.checkpoint_interval.as_millis() as i64;
 
+        // Find out whether any log was truncated since the last checkpoint, and reset those flags.
         let mut has_truncated = false;
         for hosted in self.shard.all() {
             if hosted.was_truncated {
@@ -222,6 +226,9 @@ impl Worker {
                 hosted.was_truncated = false;
             }
         }
+
+        // A checkpoint has each log's start, recovery point and high watermark. It is skipped if
+        // none has changed.
         let mut logs: Vec<_> = self.shard.all().map(Hosted::for_checkpoint).collect();
         let offsets: Vec<_> =
             logs.iter().map(|(log, hw)| [log.start(), log.flushed(), *hw]).collect();

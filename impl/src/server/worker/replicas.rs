@@ -29,6 +29,8 @@ use crate::witness::PartitionId;
 /// about `CREATION_MS` per round.
 pub const CREATIONS: usize = 8;
 const CREATION_MS: i64 = 20;
+/// The number of open logs for which a round gets one more millisecond to create logs.
+const LOGS_PER_EXTRA_MS: i64 = 40;
 
 /// The end of the log line about a replica that a reassignment has removed.
 pub(super) const REMOVED: &str = "is no longer a replica, and has removed its log";
@@ -106,7 +108,7 @@ impl Worker {
     pub(super) async fn create_more(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
         // Each iteration of the shard's loop has an overhead that grows with the partition count,
         // so the time that an iteration may spend on creating logs grows too.
-        let ends_ms = round.now_ms + CREATION_MS + self.slots.len() as i64 / 40;
+        let ends_ms = round.now_ms + CREATION_MS + self.slots.len() as i64 / LOGS_PER_EXTRA_MS;
         let metadata = self.metadata.clone();
         while round.now_ms < ends_ms
             && !self.uncreated.is_empty()
@@ -150,9 +152,12 @@ impl Worker {
         let was_uncreated = self.uncreated.remove(&id);
         let previous = if was_offline || was_uncreated { None } else { previous };
 
-        // A log that was found damaged at startup stays closed until it is repaired.
+        // This broker may have a log if it is a replica now, was one before, or does not know what
+        // it was.
         let may_have_log = is_assigned
             || previous.is_none_or(|previous| previous.partition().replicas.contains(&me));
+
+        // A log that was found damaged at startup stays closed until it is repaired.
         if may_have_log
             && self.shard.get(id).is_none()
             && self.awaits_repair(id, topic, controller, round)?
@@ -160,8 +165,11 @@ impl Worker {
             return Ok(());
         }
 
-        // A log is given up for two reasons. The log of a compacted topic may have missed
-        // tombstones, and must then be copied again. Or a reassignment has removed the replica.
+        // A log is given up for two reasons:
+        // * The log of a compacted topic may have missed tombstones, and must be copied again. That
+        //   is so if it was found outdated at startup, or if a reassignment is adding the replica,
+        //   which may have been removed before.
+        // * A reassignment has removed the replica, and the partition has a leader.
         let keeping = self.keeping(id, previous, controller);
         let is_outdated = self.is_outdated(id, controller);
         let must_copy_again = topic.config.cleanup != Cleanup::Delete
@@ -169,8 +177,9 @@ impl Worker {
             && has_yet_to_fetch(me, previous, controller);
         let is_removed = may_have_log && !keeping.is_assigned && keeping.has_leader;
 
-        // That must wait until the leader has responded to a probe, because the leader may be dead
-        // and this log the last copy. Meanwhile the replica is offline.
+        // Giving it up must wait until the leader has responded to a probe (`is_served`), because
+        // the leader may be dead and this log the last copy. Meanwhile the replica is *offline*: it
+        // gets no metadata.
         if (must_copy_again || is_removed)
             && self.has_log(id, topic)
             && !self.offline.is_served(id, controller)
@@ -194,6 +203,7 @@ impl Worker {
             round.now_ms = shared.now_ms();
         }
 
+        // A replica that is no longer assigned learns of that before it is removed.
         self.update_replica(previous, id, topic, keeping, is_new, round);
         if !is_assigned && may_have_log {
             self.unhost(id, topic, keeping, REMOVED, round).await?;
@@ -284,7 +294,9 @@ impl Worker {
         let removing = &controller.reassignment().removing;
         let is_in_isr = partition.isr.contains(&me);
 
-        // An elected broker is in the ISR before it has truncated (rule EP2).
+        // Find the leader epoch in which this replica was last known to be in sync. An elected
+        // broker is in the ISR before it has truncated (rule EP2), so that does not count until it
+        // has begun to lead.
         let lacks_room = self.shard.get(id).is_some_and(Hosted::has_postponed_metadata);
         let in_sync_epoch = previous
             .filter(|previous| !previous.awaits_start() && !lacks_room)

@@ -42,6 +42,8 @@ impl Keeping {
     /// Whether this log may have committed records that no leader has.
     pub fn may_be_last_copy<D: Disk>(self, log: &Log<D>) -> bool {
         let is_empty = log.start() >= log.leo();
+
+        // If there was no unclean election, `unclean` is `None`, and no epoch is below it.
         let predates_unclean_election = log.epochs().last().map(|entry| entry.epoch) < self.unclean;
         !is_empty && (predates_unclean_election || !self.has_leader)
     }
@@ -68,6 +70,7 @@ impl Keeping {
         let Some(directory) = log.disk().directory() else { return Ok(None) };
         let directory_log = || log.over(directory.clone());
 
+        // The state machine has truncated already, so `after.leo()` is where the log will end.
         let drops_committed = self.is_assigned && after.leo() < hw;
         if from < log.leo() && (drops_committed || self.may_be_last_copy(log)) {
             let provisional_epochs = None;
@@ -80,6 +83,9 @@ impl Keeping {
         if !self.is_assigned || diverged >= log.leo() {
             return Ok(None);
         }
+
+        // The copy is labelled with the epoch of its first record and the epoch of the truncation.
+        // They later show whether it is obsolete, or was followed by an unclean election.
         let first_epoch = epoch_at(log.epochs(), diverged);
         let truncated_in = after.registration().map(|partition| partition.leader_epoch);
         let provisional_epochs = Some([first_epoch, truncated_in]);
@@ -122,6 +128,7 @@ impl<D: Disk> Hosted<D> {
     /// Tells the operator of each copy that must stay, and deletes those that are obsolete.
     pub fn review_copies(&mut self, round: &mut Round<'_>) {
         for kept in std::mem::take(&mut self.kept) {
+            // This yields a copy that stays for the operator, and skips any other.
             let stray = match kept {
                 Kept::SetAside(stray) => stray,
                 Kept::Provisional { copy, .. } if copy.may_be_last_copy(self.keeping) => {

@@ -6,6 +6,9 @@
 //! memory, or a range of a file for a zero-copy send. A fetch is *parked* while it waits for
 //! records. The `witness`, if the broker has one, writes the process log: a record of every step,
 //! which `conform accept` checks against the model.
+//!
+//! An *extent* is a range of whole batches in one segment file. Only a replica in a real broker has
+//! `keeping`, and only that one survives damage to its log. A standalone `Node` fails instead.
 
 use super::{FollowerStart, Hosted};
 use crate::partition::records::headers;
@@ -83,26 +86,32 @@ impl<D: Disk> Hosted<D> {
     /// Takes the replica state machine's response to a fetch, and reads the records that it names.
     fn respond(&mut self, fetch: &FetchRequest, limit: FetchLimit, round: &Round<'_>) -> Fetched {
         let Some(ReplicaEffect::AnswerFetch {
-            request, error, hw, log_start, diverging, read, ..
+            request,
+            error,
+            hw,
+            log_start,
+            diverging,
+            read: to_read,
+            ..
         }) = self.held.pop()
         else {
             unreachable!("a fetch ends in its response")
         };
         let part = Fetched { hw, log_start, diverging, ..error.into() };
-        let Some(range) = read else { return part };
+        let Some(range) = to_read else { return part };
 
         let limit = FetchLimit { bytes: limit.bytes.min(fetch.max_bytes as usize), ..limit };
         let is_from_follower = fetch.replica_id.is_some();
-        let mut read = self.read_range(request, is_from_follower, range, limit, round);
-        if let Err(error @ LogError::Corrupt { .. }) = &read
+        let mut records = self.read_range(request, is_from_follower, range, limit, round);
+        if let Err(error @ LogError::Corrupt { .. }) = &records
             && self.keeping.is_some()
         {
             // The batches before the damage are still served, one at a time.
             self.note_damage(error);
             let one_batch = FetchLimit { bytes: 0, ..limit };
-            read = self.read_range(request, is_from_follower, range, one_batch, round);
+            records = self.read_range(request, is_from_follower, range, one_batch, round);
         }
-        let Some(Records { piece, has_more }) = self.or_note_damage(read) else {
+        let Some(Records { piece, has_more }) = self.or_note_damage(records) else {
             return self.error_of_failed_read(is_from_follower).into();
         };
 
@@ -191,6 +200,8 @@ impl<D: Disk> Hosted<D> {
     /// follows when it completes. `slot` identifies the request, and the partition in it.
     pub fn look_up(&mut self, lookup: Lookup, slot: Slot, round: &mut Round<'_>) {
         let request = self.next_request();
+
+        // `ask_core` returns an outcome without an offset if the core refuses the lookup.
         let list_offset =
             |current_epoch, wanted| ReplicaInput::list_offset(request, current_epoch, wanted);
         let log_end = Outcome { offset: Some(self.log().leo()), ..ErrorCode::None.into() };
@@ -261,6 +272,7 @@ impl<D: Disk> Hosted<D> {
             times.first_at(self.log(), hw, ms)
         };
 
+        // The outer `None` is a failed read, and the inner one means that no record matches.
         match self.or_note_damage(found) {
             Some(Some(record)) => Outcome {
                 offset: Some(record.offset),

@@ -75,6 +75,7 @@ impl<D: Disk> Hosted<D> {
             return None;
         }
         let [_, usable_bytes] = directory.system().space(directory.root()).ok()?;
+        // An eighth of the free space is left.
         Some(usable_bytes / 8 * 7)
     }
 
@@ -89,9 +90,14 @@ impl<D: Disk> Hosted<D> {
         round.out.push(Output::Event(Event::LacksRoom(self.id)));
     }
 
-    /// Whether a follower holds back its fetch, which would bring it into the ISR only to leave
-    /// again. It does fetch to learn what it may delete or compact, and if the leader needs it to
-    /// commit.
+    /// Whether a follower with a full disk holds back its fetch. The fetch would bring it into the
+    /// ISR, only for it to leave again when it turns the next records away.
+    ///
+    /// It still fetches in three cases:
+    /// * The leader may have a higher log start, which would let it delete records.
+    /// * It is in the ELR, so the leader needs it to commit. That ends once it has turned records
+    ///   away in this leader epoch.
+    /// * The others commit without it, and a higher high watermark would let it compact more.
     pub(super) fn stays_out(&self) -> bool {
         let replica = self.replica();
         let Some(partition) = replica.registration() else { return false };
@@ -108,8 +114,8 @@ impl<D: Disk> Hosted<D> {
         !(may_delete || may_compact || is_needed)
     }
 
-    /// Takes from a fetch response what the disk has no room for. The log start stays in it, so
-    /// that the leader's retention frees this disk too. Returns whether anything was taken.
+    /// Removes from a fetch response what the disk has no room for. The log start stays in it, so
+    /// that the leader's retention frees this disk too. Returns whether anything was removed.
     pub(super) fn fit_to_disk(&mut self, answer: &mut Answer, round: &mut Round<'_>) -> bool {
         let Some(response) = &mut answer.response else { return false };
         self.turned_away_in = None;
@@ -132,19 +138,26 @@ impl<D: Disk> Hosted<D> {
         true
     }
 
-    /// Returns the lowest offset from which this response may make the replica copy its records.
+    /// Returns the lowest offset from which this response may make the replica copy its records, or
+    /// `None` if it causes no copy.
     fn copied_from(&self, response: &FetchResponse) -> Option<Offset> {
         let log = self.replica().log();
+
+        // The two logs can agree only up to this offset.
         let shared_end = match response.diverging {
             Some((_, end)) => end,
             None => log.leo,
         };
-        // In these cases the follower may discard its whole log, and start over.
+
+        // The follower may discard its whole log and start over, if its fetch was out of range or
+        // the leader has deleted everything up to that offset.
         let may_start_over =
             response.error == ErrorCode::OffsetOutOfRange || Some(shared_end) <= response.log_start;
         if may_start_over && self.may_be_last_copy() {
             return Some(log.start);
         }
+
+        // Otherwise it truncates only if the logs diverge.
         Some(truncation_offset(response.diverging?, &log.epochs, log.leo))
     }
 

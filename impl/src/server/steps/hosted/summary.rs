@@ -35,6 +35,7 @@ impl<D: Disk> Hosted<D> {
         let times_from;
         let producers_from;
         if let Some((summary_end, summary)) = log.summary() {
+            // The summary covers the batches below `summary_end`.
             (*producers, *retention) = summary;
             producers.know_only_from(log.start());
             times_from = summary_end;
@@ -52,6 +53,8 @@ impl<D: Disk> Hosted<D> {
                 producers.append(header, hw);
             }
         })?;
+
+        // The summary may have entries for records that were deleted since.
         retention.times.keep(log.offsets());
         Ok(())
     }
@@ -66,10 +69,13 @@ impl<D: Disk> Hosted<D> {
 
         let log = self.log();
         let Summarized { bytes, appended_since } = self.summarized;
+
+        // The active segment is empty if the log has just rolled.
         let has_rolled = log.segment_base(log.leo()) == log.leo();
         let is_due_after_flush = log.flushed() == log.leo()
             && (has_rolled || Limit::SummaryBytes.is_exceeded_by(appended_since as usize));
-        if appended_since >= bytes * SPACING && (is_due_after_flush || log.would_roll(appended)) {
+        let has_grown_enough = appended_since >= bytes * SPACING;
+        if has_grown_enough && (is_due_after_flush || log.would_roll(appended)) {
             self.summarize();
         }
         self.summarized.appended_since += appended;

@@ -41,13 +41,15 @@ impl<D: Disk> Hosted<D> {
     /// replica that is being removed.
     pub(super) fn must_flush(&mut self, now_ms: i64) -> bool {
         let unflushed = self.log().leo().0 - self.log().flushed().0;
+
+        // Remember since when the log has had unflushed records, for `flush.ms`.
         let since_ms = self.unflushed_since_ms.unwrap_or(now_ms);
         self.unflushed_since_ms = (unflushed > 0).then_some(since_ms);
 
         let is_old = unflushed > 0 && (now_ms - since_ms) as u64 >= self.config.flush_ms;
-        let takes_over = self.relied_on_until_ms.is_some_and(|until_ms| now_ms < until_ms)
+        let is_relied_on = self.relied_on_until_ms.is_some_and(|until_ms| now_ms < until_ms)
             || self.keeping.is_some_and(|keeping| keeping.takes_over);
-        is_old || (takes_over && unflushed > 0) || unflushed >= self.config.flush_messages
+        is_old || (is_relied_on && unflushed > 0) || unflushed >= self.config.flush_messages
     }
 
     /// Starts one flush for all of the round's writes (group commit), if a flush is due.
@@ -110,6 +112,7 @@ impl<D: Disk> Hosted<D> {
     /// Decides whether to ask the other replicas how far they have compacted. If an expired
     /// tombstone is waiting for their responses, returns how far this log is compacted.
     pub fn inquiry(&self, wall_ms: i64) -> Option<Offset> {
+        // This is the end offset of a batch with an expired tombstone.
         let end = self.retention.expired(wall_ms)?;
         let waits = self.retention.clean_everywhere < end && end <= self.tombstones_end();
         waits.then(|| self.retention.clean(self.log()))
@@ -164,6 +167,9 @@ impl<D: Disk> Hosted<D> {
         let bytes_before = self.log().bytes();
 
         let log = &mut self.partition.log;
+
+        // Swap the new segments in, or discard them. The result says whether they were swapped in,
+        // and an error in it is a disk failure.
         let swapped = match outcome {
             Ok(cleaned) => {
                 let watch = round.witness.map(|witness| witness.of(self.id));
@@ -172,6 +178,8 @@ impl<D: Disk> Hosted<D> {
             Err((error, base)) => {
                 let has_swapped = false;
                 let discarded = log.discard_cleaned().map(|()| has_swapped);
+
+                // The failure does not count if the disk was full, or the log has changed.
                 let is_uncleanable = self.retention.fail(log, base, &error);
                 if is_uncleanable {
                     if error.is_invalid_batch() {
@@ -184,6 +192,7 @@ impl<D: Disk> Hosted<D> {
             }
         };
 
+        // The stored summary of the log, with its time index, must match the new segments.
         if self.or_note_failure(swapped) == Some(true) {
             self.summarize();
             let bytes = self.log().bytes();

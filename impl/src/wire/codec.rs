@@ -1,4 +1,7 @@
 //! The field types of Kafka's protocol and their encodings, over a bounds-checked reader.
+//!
+//! Each type implements [`Codec`]. Three small macros write the implementations for numbers, and
+//! for the types that are sent as a number.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -129,6 +132,7 @@ impl<'a> Reader<'a> {
         let mut value = 0u32;
         for shift in [0, 7, 14, 21, 28] {
             let [byte] = self.fixed(field)?;
+            // The fifth byte has room for only the last four of the 32 bits.
             if shift == 28 && byte > 0x0f {
                 break;
             }
@@ -241,6 +245,7 @@ impl<'a> Reader<'a> {
             if read_field(tag, &mut inner)? {
                 inner.expect_end(TAGGED_FIELDS)?;
             }
+            // The arrays inside the field count against the memory limit of the whole message.
             self.reserved = inner.reserved;
         }
         Ok(())
@@ -317,6 +322,8 @@ pub fn write_length(out: &mut Vec<u8>, length: Option<usize>, version: Version) 
 
 // Numbers.
 
+/// Implements [`Codec`] for integer types. `big_endian!(i16)` expands to an `impl Codec<'_> for
+/// i16` that reads and writes two big-endian bytes, in every version.
 macro_rules! big_endian {
     ($($int:ty),*) => {$(
         impl Codec<'_> for $int {
@@ -340,10 +347,22 @@ macro_rules! big_endian {
 
 big_endian!(i8, i16, u16, i32, i64);
 
-/// Encodes a type as an integer. The first function decodes it, and gives `None` for an integer
-/// that is out of range; the second one encodes it.
+/// Implements [`Codec`] for a type that is sent as an integer.
+///
+/// ```text
+/// as_integer!(bool as i8, decode: |n| Some(n != 0), encode: i8::from);
+/// ```
+///
+/// This expands to an `impl Codec<'_> for bool`. Its `read` takes an `i8` and passes it to
+/// `decode`, where `None` means that the integer is out of range. Its `write` sends the result of
+/// `encode`. An optional last part, such as `element: "broker id"`, sets [`Codec::ELEMENT`].
 macro_rules! as_integer {
-    ($ty:ty as $int:ty, $decode:expr, $encode:expr $(, element $element:literal)?) => {
+    (
+        $ty:ty as $int:ty,
+        decode: $decode:expr,
+        encode: $encode:expr
+        $(, element: $element:literal)?
+    ) => {
         impl Codec<'_> for $ty {
             $(const ELEMENT: &'static str = $element;)?
 
@@ -367,30 +386,45 @@ macro_rules! as_integer {
     };
 }
 
-/// Encodes a newtype that is never negative, and its `Option` with −1 for `None`.
+/// Implements [`Codec`] for a newtype that is never negative, and for its `Option`.
+///
+/// ```text
+/// non_negative!(Epoch as i32, encode: |Epoch(n)| n);
+/// ```
+///
+/// This expands to two calls of `as_integer!`. The one for `Epoch` rejects every negative number.
+/// The one for `Option<Epoch>` sends `None` as −1, and rejects the numbers below that. An optional
+/// `element:` part is passed on to the first.
 macro_rules! non_negative {
-    ($name:ident as $int:ty, $encode:expr $(, element $element:literal)?) => {
+    ($name:ident as $int:ty, encode: $encode:expr $(, element: $element:literal)?) => {
         as_integer!(
             $name as $int,
-            |n: $int| (n >= 0).then_some($name(n as _)),
-            $encode
-            $(, element $element)?
+            decode: |n: $int| (n >= 0).then_some($name(n as _)),
+            encode: $encode
+            $(, element: $element)?
         );
         as_integer!(
             Option<$name> as $int,
-            |n: $int| (n >= -1).then_some((n >= 0).then_some($name(n as _))),
-            |value: Self| value.map_or(-1, $encode)
+            decode: |n: $int| match n {
+                0.. => Some(Some($name(n as _))),
+                -1 => Some(None),
+                _ => None,
+            },
+            encode: |value: Self| value.map_or(-1, $encode)
         );
     };
 }
 
-non_negative!(Offset as i64, |Offset(n)| i64::try_from(n).expect("an offset stays below 2^63"));
-non_negative!(Epoch as i32, |Epoch(n)| n);
-non_negative!(BrokerId as i32, |BrokerId(n)| n, element "broker id");
-non_negative!(BrokerEpoch as i64, |BrokerEpoch(n)| n);
-non_negative!(PartitionEpoch as i32, |PartitionEpoch(n)| n);
+non_negative!(
+    Offset as i64,
+    encode: |Offset(n)| i64::try_from(n).expect("an offset stays below 2^63")
+);
+non_negative!(Epoch as i32, encode: |Epoch(n)| n);
+non_negative!(BrokerId as i32, encode: |BrokerId(n)| n, element: "broker id");
+non_negative!(BrokerEpoch as i64, encode: |BrokerEpoch(n)| n);
+non_negative!(PartitionEpoch as i32, encode: |PartitionEpoch(n)| n);
 
-as_integer!(bool as i8, |n| Some(n != 0), i8::from);
+as_integer!(bool as i8, decode: |n| Some(n != 0), encode: i8::from);
 
 /// What a fetch may read (rule N1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -404,8 +438,8 @@ pub enum IsolationLevel {
 
 as_integer!(
     IsolationLevel as i8,
-    |n| [Self::ReadUncommitted, Self::ReadCommitted].get(n as usize).copied(),
-    |level| level as i8
+    decode: |n| [Self::ReadUncommitted, Self::ReadCommitted].get(n as usize).copied(),
+    encode: |level| level as i8
 );
 
 /// Whether a leader has recovered from an unclean election (KIP-704).
@@ -420,8 +454,8 @@ pub enum LeaderRecoveryState {
 
 as_integer!(
     LeaderRecoveryState as i8,
-    |n| [Self::Recovered, Self::Recovering].get(n as usize).copied(),
-    |state| state as i8
+    decode: |n| [Self::Recovered, Self::Recovering].get(n as usize).copied(),
+    encode: |state| state as i8
 );
 
 /// A timestamp or another number that is never negative, with −1 for `None`.

@@ -1,22 +1,11 @@
-//! The macro that turns a message description into structs, codecs and dispatch.
+//! The macros that turn a message description into structs, codecs and dispatch.
 //!
-//! The notation is explained at the top of `messages.rs`. `messages!` generates the enums that have
-//! a variant per API, and calls `structs!` to generate each API's structs. A struct looks like
-//! this:
+//! `messages!` generates the enums that have a variant per API, and calls `structs!` to generate
+//! each API's structs. `codec!` and `field_default!` each resolve an optional part of a field for
+//! `structs!`. The descriptions themselves are in `messages.rs`.
 //!
-//! ```text
-//! struct Example {
-//!     [3..] error "error_code": ErrorCode = ErrorCode::None,  // versions, Kafka's name, default
-//!     [0..] offset: Offset as FetchOffset,                    // encoded by another `Codec`
-//! } unused {
-//!     [10..] timeout_ms: i32 = 0,                             // skipped, and sent with this value
-//! } tagged {
-//!     [12..] tag 0 leader: Leader = Leader::default(),        // a tagged field (KIP-482)
-//! }
-//! ```
-//!
-//! In `structs!`, the variables of unused fields begin with `u_`, and those of tagged ones with
-//! `t_`.
+//! A *flexible* version is one with varint lengths and tagged fields (KIP-482). A `Codec` is the
+//! encoding of a type: it has `read`, `write`, and `min_size` for the smallest encoded size.
 
 use super::codec::Version;
 
@@ -24,9 +13,13 @@ use super::codec::Version;
 #[derive(Clone, Copy)]
 pub(super) struct ApiSpec {
     pub key: i16,
+    /// The oldest supported version.
     pub min: i16,
+    /// The latest supported version.
     pub max: i16,
+    /// The version that is used unless a caller gives another.
     pub default: i16,
+    /// This version and all later ones are flexible.
     pub first_flexible: i16,
 }
 
@@ -38,6 +31,27 @@ impl ApiSpec {
     }
 }
 
+/// Generates the enums `ApiId` and `RequestBody`, and the messages of each API. One entry is:
+///
+/// ```text
+/// pub api Produce(key 0, versions 3..=12, default 9, flexible 9..) {
+///     request ProduceRequest<'a>, partitions in topics.partitions;
+///     response ProduceResponse<'a>;
+///
+///     struct ProduceRequest<'a> { ... }
+///     struct ProduceResponse<'a> { ... }
+/// }
+/// ```
+///
+/// Two parts are optional. Without `default`, the default version is the oldest. Without
+/// `partitions in`, the request's `partition_count` is 0. The entry expands to:
+///
+/// * the variant `ApiId::Produce`, whose `spec` has the numbers in the parentheses;
+/// * the variant `RequestBody::Produce(ProduceRequest<'a>)`, and the arm of `read` that decodes it;
+/// * `impl RequestCodec for ProduceRequest`, whose `partition_count` adds up the length of
+///   `partitions` in each element of `topics`;
+/// * `impl ResponseCodec for ProduceResponse`;
+/// * a call of `structs!` with the remaining lines, and with the visibility before `api`.
 macro_rules! messages {
     ($(
         $(#[$doc:meta])*
@@ -141,9 +155,42 @@ macro_rules! messages {
     };
 }
 
-/// Generates each struct of one API, and its `Codec`. The structs are `pub` unless a visibility is
-/// given.
+/// Generates each struct of one API, and its `Codec`. The input is an [`ApiSpec`], and then structs
+/// like this one:
+///
+/// ```text
+/// struct OffsetValue<'a> {
+///     [0..] offset: i64,
+///     [3..] leader_epoch: i32 = -1,
+///     ...
+/// } unused {
+///     [1] expire_timestamp: i64 = -1,
+/// } tagged {
+///     [4..] tag 0 topic_id: TopicId = TopicId::default(),
+/// }
+/// ```
+///
+/// The brackets hold a pattern for the versions that have the field, and `=` gives its value in the
+/// other versions. An `unused` field is on the wire but not in the struct, and is always sent with
+/// the value after `=`. The entry expands to a struct with `offset`, `leader_epoch` and `topic_id`,
+/// and to a `Codec` whose `read` amounts to this:
+///
+/// ```text
+/// let mut value = Self {
+///     offset: i64::read(..)?,
+///     leader_epoch: match version.number { 3.. => i32::read(..)?, _ => -1 },
+///     topic_id: TopicId::default(),
+/// };
+/// if version.number == 1 { i64::read(..)?; }
+/// // For each tagged field in the frame:
+/// if matches!((tag, version.number), (0, 4..)) { value.topic_id = TopicId::read(..)?; }
+/// ```
+///
+/// `write` and `min_size` go through the fields in the same order. A field has two more optional
+/// parts. In `error "error_code": ErrorCode`, the string is Kafka's name for the field, which
+/// decode errors report. In `offset: Offset as FetchOffset`, the type after `as` encodes the field.
 macro_rules! structs {
+    // The variables of unused fields begin with `unused_`, and those of tagged ones with `tagged_`.
     (visibility($vis:vis) $spec:expr; $(
         $(#[$meta:meta])*
         struct $name:ident $(<$lifetime:lifetime>)? {$(
@@ -151,11 +198,13 @@ macro_rules! structs {
             [$versions:pat] $field:ident $($label:literal)?: $ty:ty
                 $(as $codec:ty)? $(= $default:expr)?,
         )*}
-        $(unused {$([$u_versions:pat] $u_field:ident: $u_ty:ty = $u_value:expr,)*})?
+        $(unused {$(
+            [$unused_versions:pat] $unused_field:ident: $unused_ty:ty = $unused_value:expr,
+        )*})?
         $(tagged {$(
-            $(#[$t_doc:meta])*
-            [$t_versions:pat] tag $tag:literal $t_field:ident: $t_ty:ty
-                $(as $t_codec:ty)? = $t_default:expr,
+            $(#[$tagged_doc:meta])*
+            [$tagged_versions:pat] tag $tag:literal $tagged_field:ident: $tagged_ty:ty
+                $(as $tagged_codec:ty)? = $tagged_default:expr,
         )*})?
     )*) => {$(
         $(#[$meta])*
@@ -167,14 +216,15 @@ macro_rules! structs {
                 pub $field: $ty,
             )*
             $($(
-                $(#[$t_doc])*
-                #[doc = concat!("Tag ", $tag, ", versions `", stringify!($t_versions), "`.")]
-                pub $t_field: $t_ty,
+                $(#[$tagged_doc])*
+                #[doc = concat!("Tag ", $tag, ", versions `", stringify!($tagged_versions), "`.")]
+                pub $tagged_field: $tagged_ty,
             )*)?
         }
 
         $(const _: () = assert!(ascending(&[$($tag),*]), "list the tags in ascending order");)?
 
+        // In tests, each struct can also make a sample of itself, and list its values by name.
         #[cfg(test)]
         const _: () = {
             use $crate::wire::tests::every::{Leaves, Sample, Source};
@@ -183,13 +233,13 @@ macro_rules! structs {
                 fn sample(source: &mut Source) -> Self {
                     Self {
                         $($field: Sample::sample(source),)*
-                        $($($t_field: Sample::sample(source),)*)?
+                        $($($tagged_field: Sample::sample(source),)*)?
                     }
                 }
 
                 fn leaves(&self, _: &str, leaves: &mut Leaves) {
                     $(self.$field.leaves([$($label,)? stringify!($field)][0], leaves);)*
-                    $($(self.$t_field.leaves(stringify!($t_field), leaves);)*)?
+                    $($(self.$tagged_field.leaves(stringify!($tagged_field), leaves);)*)?
                 }
             }
         };
@@ -197,12 +247,13 @@ macro_rules! structs {
         impl<'a> Codec<'a> for $name $(<$lifetime>)? {
             #[inline]
             fn min_size(version: Version) -> usize {
-                let tag_count = usize::from(version.flexible);
-                tag_count $(+ match version.number {
+                // In a flexible version, the count of the tagged fields takes at least one byte.
+                let tag_count_size = usize::from(version.flexible);
+                tag_count_size $(+ match version.number {
                     $versions => <codec!($ty $(as $codec)?)>::min_size(version),
                     _ => 0,
                 })* $($(+ match version.number {
-                    $u_versions => <$u_ty>::min_size(version),
+                    $unused_versions => <$unused_ty>::min_size(version),
                     _ => 0,
                 })*)?
             }
@@ -218,17 +269,20 @@ macro_rules! structs {
                         }
                         _ => field_default!($spec, $versions, $field $(= $default)?),
                     },)*
-                    $($($t_field: $t_default,)*)?
+                    $($($tagged_field: $tagged_default,)*)?
                 };
-                $($(if matches!(version.number, $u_versions) {
-                    <$u_ty>::read(reader, stringify!($u_field), version)?;
+                $($(if matches!(version.number, $unused_versions) {
+                    <$unused_ty>::read(reader, stringify!($unused_field), version)?;
                 })*)?
+
+                // The closure returns whether it knows the tag. The reader skips an unknown one.
                 #[allow(unused_variables, reason = "most structs have no tagged field")]
                 reader.tagged_fields(version, |tag, reader| {
-                    $($(if matches!((tag, version.number), ($tag, $t_versions)) {
-                        let label = stringify!($t_field);
-                        value.$t_field =
-                            <codec!($t_ty $(as $t_codec)?)>::read(reader, label, version)?;
+                    $($(if matches!((tag, version.number), ($tag, $tagged_versions)) {
+                        let label = stringify!($tagged_field);
+                        value.$tagged_field = <codec!($tagged_ty $(as $tagged_codec)?)>::read(
+                            reader, label, version,
+                        )?;
                         return Ok(true);
                     })*)?
                     Ok(false)
@@ -240,29 +294,37 @@ macro_rules! structs {
                 $(if matches!(version.number, $versions) {
                     <codec!($ty $(as $codec)?)>::write(&value.$field, out, version);
                 })*
-                $($(if matches!(version.number, $u_versions) {
-                    <$u_ty>::write(&$u_value, out, version);
+                $($(if matches!(version.number, $unused_versions) {
+                    <$unused_ty>::write(&$unused_value, out, version);
                 })*)?
+
                 if version.flexible {
-                    // As in Kafka, a tagged field is sent only if it differs from its default.
-                    $($(let $t_field =
-                        matches!(version.number, $t_versions) && value.$t_field != $t_default;)*)?
-                    write_varint(out, 0 $($(+ u32::from($t_field))*)?);
-                    $($(if $t_field {
+                    // As in Kafka, a tagged field is sent only if it differs from its default. For
+                    // each one, a `bool` with the field's own name says whether it is sent.
+                    $($(let $tagged_field = matches!(version.number, $tagged_versions)
+                        && value.$tagged_field != $tagged_default;)*)?
+
+                    // The count of those fields comes first.
+                    write_varint(out, 0 $($(+ u32::from($tagged_field))*)?);
+                    $($(if $tagged_field {
                         write_tagged_field(out, $tag, |out| {
-                            <codec!($t_ty $(as $t_codec)?)>::write(&value.$t_field, out, version);
+                            <codec!($tagged_ty $(as $tagged_codec)?)>::write(
+                                &value.$tagged_field, out, version,
+                            );
                         });
                     })*)?
                 }
             }
         }
     )*};
+    // Without `visibility(..)`, the structs are `pub`.
     ($spec:expr; $($structs:tt)*) => {
         structs! { visibility(pub) $spec; $($structs)* }
     };
 }
 
-/// The type whose `Codec` encodes a field: the one after `as`, or else the field's own.
+/// The type whose `Codec` encodes a field. `codec!(Offset as FetchOffset)` expands to
+/// `FetchOffset`, and `codec!(Offset)` to `Offset`.
 macro_rules! codec {
     ($ty:ty) => {
         $ty
@@ -272,8 +334,9 @@ macro_rules! codec {
     };
 }
 
-/// The value of a field in a version that lacks it. A missing default is a compile error, unless
-/// every supported version has the field.
+/// The value of a field in a version that lacks it. `field_default!(VALUES, 3.., leader_epoch =
+/// -1)` expands to `-1`. Without a default it expands to `unreachable!()`, and fails to compile
+/// unless every supported version has the field.
 macro_rules! field_default {
     ($spec:expr, $versions:pat, $field:ident = $default:expr) => {
         $default

@@ -25,7 +25,9 @@ fn response_frame<'a, M: ResponseCodec<'a>>(message: &M) -> Vec<u8> {
     frame
 }
 
-fn check<'a, T: Codec<'a>>(smallest: &T) {
+/// Checks that the smallest value of a type takes exactly the `min_size` that its codec gives. A
+/// decoder rejects an array whose elements would not fit into the frame at that size.
+fn assert_has_min_size<'a, T: Codec<'a>>(smallest: &T) {
     let mut out = Vec::new();
     T::write(smallest, &mut out, LATEST);
     assert_eq!(out.len(), T::min_size(LATEST), "{}", std::any::type_name::<T>());
@@ -34,56 +36,65 @@ fn check<'a, T: Codec<'a>>(smallest: &T) {
 #[test]
 fn min_size_is_exact_for_client_messages() {
     let topic_id = TopicId::default();
-    check(&samples::minimal_fetch_request());
-    check(&FetchTopic { topic_id, partitions: vec![] });
-    check(&samples::minimal_fetch_partition());
-    check(&ForgottenTopic { topic_id, partitions: vec![] });
-    check(&ReplicaState::default());
-    check(&samples::minimal_fetch_response());
-    check(&FetchedTopic { topic_id, partitions: vec![] });
-    check(&samples::minimal_fetched_partition());
-    check(&AbortedTransaction { producer_id: 0, first_offset: Offset(0) });
-    check(&CurrentLeader::default());
-    check(&ProduceRequest { transactional_id: None, acks: 0, timeout_ms: 0, topics: vec![] });
-    check(&ProduceTopic { name: "", partitions: vec![] });
-    check(&ProducePartition { partition: 0, records: None });
-    check(&ProduceResponse { topics: vec![], throttle_time_ms: 0 });
-    check(&ProducedTopic { name: "", partitions: vec![] });
-    check(&samples::minimal_produced_partition());
-    check(&RecordError { batch_index: 0, message: None });
+    assert_has_min_size(&samples::minimal_fetch_request());
+    assert_has_min_size(&FetchTopic { topic_id, partitions: vec![] });
+    assert_has_min_size(&samples::minimal_fetch_partition());
+    assert_has_min_size(&ForgottenTopic { topic_id, partitions: vec![] });
+    assert_has_min_size(&ReplicaState::default());
+    assert_has_min_size(&samples::minimal_fetch_response());
+    assert_has_min_size(&FetchedTopic { topic_id, partitions: vec![] });
+    assert_has_min_size(&samples::minimal_fetched_partition());
+    assert_has_min_size(&AbortedTransaction { producer_id: 0, first_offset: Offset(0) });
+    assert_has_min_size(&CurrentLeader::default());
+    assert_has_min_size(&ProduceRequest {
+        transactional_id: None,
+        acks: 0,
+        timeout_ms: 0,
+        topics: vec![],
+    });
+    assert_has_min_size(&ProduceTopic { name: "", partitions: vec![] });
+    assert_has_min_size(&ProducePartition { partition: 0, records: None });
+    assert_has_min_size(&ProduceResponse { topics: vec![], throttle_time_ms: 0 });
+    assert_has_min_size(&ProducedTopic { name: "", partitions: vec![] });
+    assert_has_min_size(&samples::minimal_produced_partition());
+    assert_has_min_size(&RecordError { batch_index: 0, message: None });
     let isolation_level = IsolationLevel::ReadUncommitted;
-    check(&ListOffsetsRequest { replica_id: None, isolation_level, topics: vec![] });
-    check(&ListTopic { name: "", partitions: vec![] });
-    check(&ListPartition { partition: 0, current_leader_epoch: None, timestamp: 0 });
-    check(&ListOffsetsResponse { throttle_time_ms: 0, topics: vec![] });
-    check(&ListedTopic { name: "", partitions: vec![] });
-    check(&samples::minimal_listed_partition());
+    assert_has_min_size(&ListOffsetsRequest { replica_id: None, isolation_level, topics: vec![] });
+    assert_has_min_size(&ListTopic { name: "", partitions: vec![] });
+    assert_has_min_size(&ListPartition { partition: 0, current_leader_epoch: None, timestamp: 0 });
+    assert_has_min_size(&ListOffsetsResponse { throttle_time_ms: 0, topics: vec![] });
+    assert_has_min_size(&ListedTopic { name: "", partitions: vec![] });
+    assert_has_min_size(&samples::minimal_listed_partition());
 }
 
 #[test]
 fn min_size_is_exact_for_replica_messages() {
     let topic_id = TopicId::default();
-    check(&OffsetForLeaderEpochRequest { replica_id: None, topics: vec![] });
-    check(&OffsetForLeaderTopic { topic: "", partitions: vec![] });
-    check(&OffsetForLeaderPartition {
+    assert_has_min_size(&OffsetForLeaderEpochRequest { replica_id: None, topics: vec![] });
+    assert_has_min_size(&OffsetForLeaderTopic { topic: "", partitions: vec![] });
+    assert_has_min_size(&OffsetForLeaderPartition {
         partition: 0,
         current_leader_epoch: None,
         leader_epoch: None,
     });
-    check(&OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics: vec![] });
-    check(&EpochEndTopic { topic: "", partitions: vec![] });
-    check(&EpochEndOffset { error: ErrorCode::None, partition: 0, end: None });
-    check(&AlterPartitionRequest {
+    assert_has_min_size(&OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics: vec![] });
+    assert_has_min_size(&EpochEndTopic { topic: "", partitions: vec![] });
+    assert_has_min_size(&EpochEndOffset { error: ErrorCode::None, partition: 0, end: None });
+    assert_has_min_size(&AlterPartitionRequest {
         broker_id: BrokerId(0),
         broker_epoch: BrokerEpoch(0),
         topics: vec![],
     });
-    check(&AlterTopic { topic_id, partitions: vec![] });
-    check(&samples::minimal_alter_partition());
-    check(&IsrMember { broker_id: BrokerId(0), broker_epoch: None });
-    check(&AlterPartitionResponse { throttle_time_ms: 0, error: ErrorCode::None, topics: vec![] });
-    check(&AlteredTopic { topic_id, partitions: vec![] });
-    check(&samples::minimal_altered_partition());
-    check(&BrokerId(0));
-    check(&0i32);
+    assert_has_min_size(&AlterTopic { topic_id, partitions: vec![] });
+    assert_has_min_size(&samples::minimal_alter_partition());
+    assert_has_min_size(&IsrMember { broker_id: BrokerId(0), broker_epoch: None });
+    assert_has_min_size(&AlterPartitionResponse {
+        throttle_time_ms: 0,
+        error: ErrorCode::None,
+        topics: vec![],
+    });
+    assert_has_min_size(&AlteredTopic { topic_id, partitions: vec![] });
+    assert_has_min_size(&samples::minimal_altered_partition());
+    assert_has_min_size(&BrokerId(0));
+    assert_has_min_size(&0i32);
 }

@@ -1,6 +1,10 @@
 //! Compares every message in every version with the oracle, which is the crate `kafka-protocol`.
 //! The bytes must be equal, and each value must be in the field of the same name. The samples are
 //! derived from the message descriptions, so no message is left out.
+//!
+//! A *sample* is a message filled with generated values. Its *leaves* are the single values in it,
+//! each with the name of its field, such as `("acks", "101")`. A test finds our leaves in the
+//! oracle's `Debug` output, and so needs no conversion between the two sets of structs.
 
 use std::collections::BTreeSet;
 use std::convert::identity;
@@ -63,8 +67,10 @@ impl Source {
 
         let number = self.bits() as usize;
         if matches!(self, Self::Counter { .. }) {
+            // One to four letters, which differ from one field to the next.
             return &LETTERS[number % 23..][..=number % 4];
         }
+        // These lengths lie just below 16,384 and 128, where a varint grows by a byte.
         let least = match self.bits() % 20 {
             0 => 16_380,
             1..5 => 124,
@@ -84,13 +90,35 @@ pub trait Sample {
     const IS_NULL_AT_MINUS_ONE: bool = false;
 
     fn sample(source: &mut Source) -> Self;
+
+    /// Adds the leaves of this value, which is in the field named `field`. A type that adds none is
+    /// compared only as bytes.
     fn leaves(&self, _field: &str, _leaves: &mut Leaves) {}
 }
 
-macro_rules! leaves {
-    ($($ty:ty: $make:expr $(, $show:expr $(, null $is_null:literal)?)?;)*) => {$(
+/// Implements [`Sample`] for types that hold a single value. One entry is:
+///
+/// ```text
+/// Epoch {
+///     make: |source| Epoch(i32::sample(source) & i32::MAX),
+///     show: |Epoch(n)| n,
+///     is_null_at_minus_one: true,
+/// }
+/// ```
+///
+/// It expands to an `impl Sample for Epoch`. `make` is the body of `sample`. `show` converts the
+/// value to what the oracle would print, which `leaves` adds. The last part sets the constant of
+/// that name. Without `show` or that part, the trait's defaults apply.
+macro_rules! single_values {
+    ($(
+        $ty:ty {
+            make: $make:expr,
+            $(show: $show:expr,)?
+            $(is_null_at_minus_one: $is_null:literal,)?
+        }
+    )*) => {$(
         impl Sample for $ty {
-            $($(const IS_NULL_AT_MINUS_ONE: bool = $is_null;)?)?
+            $(const IS_NULL_AT_MINUS_ONE: bool = $is_null;)?
 
             fn sample(source: &mut Source) -> Self {
                 let make: fn(&mut Source) -> Self = $make;
@@ -104,25 +132,46 @@ macro_rules! leaves {
     )*};
 }
 
-// Each row makes a sample, and shows it as the oracle would.
-leaves! {
-    bool: |source| source.bits() % 2 == 0, identity;
-    i8: |source| (source.bits() % 100) as i8 + 10, identity;
-    i16: |source| source.bits() as i16, identity;
-    u16: |source| source.bits() as u16, identity;
-    i32: |source| source.bits() as i32, identity;
-    i64: |source| source.bits() as i64 & i64::MAX, identity;
-    Offset: |source| Offset(i64::sample(source) as u64), |Offset(n)| n, null true;
-    Epoch: |source| Epoch(i32::sample(source) & i32::MAX), |Epoch(n)| n, null true;
-    BrokerId: |source| BrokerId(i32::sample(source) & i32::MAX), |BrokerId(n)| n, null true;
-    BrokerEpoch: |source| BrokerEpoch(i64::sample(source)), |BrokerEpoch(n)| n, null true;
-    PartitionEpoch: |source| PartitionEpoch(i32::sample(source) & i32::MAX), |PartitionEpoch(n)| n;
-    ErrorCode: |source| Self::from_code((source.bits() % 100) as i16 + 1).unwrap(), Self::code;
-    IsolationLevel: |_| Self::ReadCommitted, |level| level as i8;
-    LeaderRecoveryState: |_| Self::Recovering, |state| state as i8;
-    &str: Source::text, identity;
-    &[u8]: |source| source.text().as_bytes();
-    TopicId: |source| TopicId(u128::from(source.bits()).to_be_bytes());
+single_values! {
+    bool { make: |source| source.bits() % 2 == 0, show: identity, }
+    i8 { make: |source| (source.bits() % 100) as i8 + 10, show: identity, }
+    i16 { make: |source| source.bits() as i16, show: identity, }
+    u16 { make: |source| source.bits() as u16, show: identity, }
+    i32 { make: |source| source.bits() as i32, show: identity, }
+    i64 { make: |source| source.bits() as i64 & i64::MAX, show: identity, }
+    Offset {
+        make: |source| Offset(i64::sample(source) as u64),
+        show: |Offset(n)| n,
+        is_null_at_minus_one: true,
+    }
+    Epoch {
+        make: |source| Epoch(i32::sample(source) & i32::MAX),
+        show: |Epoch(n)| n,
+        is_null_at_minus_one: true,
+    }
+    BrokerId {
+        make: |source| BrokerId(i32::sample(source) & i32::MAX),
+        show: |BrokerId(n)| n,
+        is_null_at_minus_one: true,
+    }
+    BrokerEpoch {
+        make: |source| BrokerEpoch(i64::sample(source)),
+        show: |BrokerEpoch(n)| n,
+        is_null_at_minus_one: true,
+    }
+    PartitionEpoch {
+        make: |source| PartitionEpoch(i32::sample(source) & i32::MAX),
+        show: |PartitionEpoch(n)| n,
+    }
+    ErrorCode {
+        make: |source| Self::from_code((source.bits() % 100) as i16 + 1).unwrap(),
+        show: Self::code,
+    }
+    IsolationLevel { make: |_| Self::ReadCommitted, show: |level| level as i8, }
+    LeaderRecoveryState { make: |_| Self::Recovering, show: |state| state as i8, }
+    &str { make: Source::text, show: identity, }
+    &[u8] { make: |source| source.text().as_bytes(), }
+    TopicId { make: |source| TopicId(u128::from(source.bits()).to_be_bytes()), }
 }
 
 impl Sample for EpochEnd {
@@ -162,6 +211,8 @@ impl<T: Sample> Sample for Vec<T> {
     }
 }
 
+/// Returns the leaves that both have. For a message and its decoded copy, that leaves out the
+/// fields which the version lacks, unless they happen to have their default.
 fn common_leaves(one: &impl Sample, other: &impl Sample) -> Leaves {
     let mut of_one = Leaves::new();
     let mut of_other = Leaves::new();
@@ -210,6 +261,7 @@ pub struct Case {
     read: Leaves,
     /// Decodes a frame of this message with our codec, and encodes the result again.
     round_trip: fn(&[u8], i16) -> Vec<u8>,
+    /// This is [`by_oracle`] for the oracle's type of this message.
     oracle: fn(&[u8], i16) -> Option<String>,
 }
 
@@ -220,9 +272,19 @@ impl Case {
     }
 }
 
+/// Generates the function `cases_from`. Each row names an API, its request and its response:
+///
+/// ```text
+/// Produce: ProduceRequest, ProduceResponse;
+/// ```
+///
+/// This row expands to a loop over the versions of `ApiId::Produce`, which adds one [`Case`] with a
+/// `ProduceRequest` and one with a `ProduceResponse`. The oracle's types have the same names,
+/// unless the row ends with `in oracle` and two other names.
 macro_rules! cases {
     ($(
-        $api:ident: $request:ident, $response:ident $(as $kp_request:ident, $kp_response:ident)?;
+        $api:ident: $request:ident, $response:ident
+            $(in oracle $oracle_request:ident, $oracle_response:ident)?;
     )*) => {
         /// The request and the response of each API in each version. `new_source` gives the values
         /// for one such pair.
@@ -232,6 +294,7 @@ macro_rules! cases {
                 let api = ApiId::$api;
                 let source = &mut new_source();
 
+                // The case of the request.
                 let sent = $request::sample(source);
                 let mut frame = Vec::new();
                 encode_versioned_request(&mut frame, version, ID, CLIENT, &sent);
@@ -247,10 +310,12 @@ macro_rules! cases {
                     encode_versioned_request(&mut out, version, id, client_id, &request);
                     out
                 };
-                let decode = Decode(hostile::read_request, version);
-                let oracle = by_oracle::<kp::RequestHeader, kp!($($kp_request)? $request)>;
+                let decode = Decode { read: hostile::read_request, version };
+                let oracle =
+                    by_oracle::<kp::RequestHeader, oracle_type!($($oracle_request)? $request)>;
                 cases.push(Case { api, version, frame, decode, read, round_trip, oracle });
 
+                // The case of the response, which has other functions to encode and decode it.
                 let sent = $response::sample(source);
                 let mut frame = Vec::new();
                 encode_versioned_response(&mut frame, version, ID, &sent);
@@ -263,11 +328,12 @@ macro_rules! cases {
                     encode_versioned_response(&mut out, version, id, &response);
                     out
                 };
-                let decode = Decode(
-                    |frame, version| hostile::read_response::<$response>(frame, version),
+                let decode = Decode {
+                    read: |frame, version| hostile::read_response::<$response>(frame, version),
                     version,
-                );
-                let oracle = by_oracle::<kp::ResponseHeader, kp!($($kp_response)? $response)>;
+                };
+                let oracle =
+                    by_oracle::<kp::ResponseHeader, oracle_type!($($oracle_response)? $response)>;
                 cases.push(Case { api, version, frame, decode, read, round_trip, oracle });
             })*
             cases
@@ -280,8 +346,10 @@ pub fn cases(count: u16, is_sparse: bool) -> Vec<Case> {
     cases_from(&|| Source::Counter { count, is_sparse })
 }
 
-/// Expands to the oracle's message type for the first of the given names.
-macro_rules! kp {
+/// Expands to the oracle's message type for the first of one or two names. So both
+/// `oracle_type!(FetchRequest FetchByNameRequest)` and `oracle_type!(FetchRequest)` are
+/// `kp::FetchRequest`.
+macro_rules! oracle_type {
     ($name:ident $($other:ident)?) => {
         kp::$name
     };
@@ -293,7 +361,7 @@ cases! {
     ListOffsets: ListOffsetsRequest, ListOffsetsResponse;
     OffsetForLeaderEpoch: OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
     AlterPartition: AlterPartitionRequest, AlterPartitionResponse;
-    FetchByName: FetchByNameRequest, FetchByNameResponse as FetchRequest, FetchResponse;
+    FetchByName: FetchByNameRequest, FetchByNameResponse in oracle FetchRequest, FetchResponse;
     ApiVersions: ApiVersionsRequest, ApiVersionsResponse;
     Metadata: MetadataRequest, MetadataResponse;
     DescribeTopicPartitions: DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
@@ -349,6 +417,7 @@ fn every_message_agrees_with_the_oracle_in_every_version() {
         assert_eq!(format!("{:?}", kp::ApiKey::try_from(api.key()).unwrap()), name);
         assert_eq!((case.round_trip)(&case.frame, version), case.frame, "{api:?} {version}");
 
+        // The oracle reproduces the same bytes, and has each of our values under the same name.
         let theirs = (case.oracle)(&case.frame, version);
         assert_eq!(theirs.is_none(), case.is_unknown_to_oracle(), "{api:?} {version}");
         let Some(theirs) = theirs else { continue };
@@ -381,7 +450,7 @@ fn an_unknown_tagged_field_is_skipped_in_every_struct() {
             hostile::reframe(&mut tagged);
 
             // Most other places give a malformed frame, for which the oracle may reserve gigabytes.
-            let (result, _) = case.decode.0(&tagged, version);
+            let (result, _) = (case.decode.read)(&tagged, version);
             if result.is_err() {
                 continue;
             }
@@ -421,6 +490,7 @@ fn an_unknown_tagged_field_is_skipped_beside_and_within_a_known_one() {
 
 #[test]
 fn the_default_versions_are_those_of_earlier_releases() {
+    // These are Produce, Fetch, ListOffsets, OffsetForLeaderEpoch and AlterPartition.
     let defaults = ApiId::ALL[..5].iter().map(|api| api.version());
     assert_eq!(defaults.collect::<Vec<_>>(), [9, 15, 7, 4, 3]);
 }

@@ -1,4 +1,9 @@
 //! Malformed input: a decoder returns a message or an error, within its memory bound.
+//!
+//! A frame is a length prefix of 4 bytes, a header and a message. `cases(count, is_sparse)` returns
+//! a valid frame of every message in every version. Its values count up from `count`, and if it is
+//! sparse, every nullable field is null. `request_frame` and `response_frame` encode a message in
+//! its default version, and `samples` has the smallest value of some structs.
 
 use std::sync::LazyLock;
 
@@ -19,7 +24,10 @@ type Read = (Result<(), DecodeError>, usize);
 
 /// How a frame is read, and in which version.
 #[derive(Clone, Copy)]
-pub struct Decode(pub fn(&[u8], i16) -> Read, pub i16);
+pub struct Decode {
+    pub read: fn(&[u8], i16) -> Read,
+    pub version: i16,
+}
 
 pub fn read_request(frame: &[u8], _version: i16) -> Read {
     let mut reader = match open_frame(frame, "RequestHeader") {
@@ -59,8 +67,10 @@ pub fn reframe(frame: &mut [u8]) {
     frame[..4].copy_from_slice(&length.to_be_bytes());
 }
 
+/// Decodes a frame, and checks that the decoder has kept its memory bound, and that an error names
+/// a field and a position within the frame.
 fn in_bounds(frame: &[u8], decode: Decode) -> Result<(), DecodeError> {
-    let (result, reserved) = decode.0(frame, decode.1);
+    let (result, reserved) = (decode.read)(frame, decode.version);
     assert!(reserved <= frame.len() * MEMORY_PER_BYTE, "{reserved} of {}", frame.len());
     if let Err(error) = result {
         assert!(error.position <= frame.len(), "{error}");
@@ -106,11 +116,13 @@ fn every_trailing_byte_is_an_error_except_in_a_request_for_metadata() {
 
 #[test]
 fn the_arrays_of_a_request_take_no_more_memory_than_its_limit() {
-    let most = REQUEST_MEMORY_BYTES / size_of::<&str>();
-    for (count, is_legal) in [(most, true), (most + 1, false)] {
-        let (request, mut frame) =
-            (FindCoordinatorRequest { key: "", key_type: 0, keys: vec![""; count] }, vec![]);
-        encode_versioned_request(&mut frame, 4, ID, None, &request);
+    const FIRST_VERSION_WITH_KEYS: i16 = 4;
+
+    let max_keys = REQUEST_MEMORY_BYTES / size_of::<&str>();
+    for (count, is_legal) in [(max_keys, true), (max_keys + 1, false)] {
+        let request = FindCoordinatorRequest { key: "", key_type: 0, keys: vec![""; count] };
+        let mut frame = Vec::new();
+        encode_versioned_request(&mut frame, FIRST_VERSION_WITH_KEYS, ID, None, &request);
         let reason = RequestBody::decode(&frame).err().map(|error| error.reason);
         assert_eq!(reason, (!is_legal).then_some(Reason::OutOfRange { value: count as i64 }));
     }
@@ -155,6 +167,7 @@ fn every_flipped_bit_and_extreme_byte_stays_in_bounds() {
 /// In bug B109, a decoder allocated gigabytes for a count before it checked the bytes left.
 #[test]
 fn b109_huge_counts_stay_in_bounds_at_every_position() {
+    // Each bomb is a huge or overflowing number, as a varint or as a big-endian integer.
     let bombs: [&[u8]; 6] = [
         &[0x03, 0x00, 0x00, 0x03, 0x3c, 0x0c, 0x00, 0xb6],
         &[0xff, 0xff, 0xff, 0xff, 0x0f],
@@ -166,12 +179,14 @@ fn b109_huge_counts_stay_in_bounds_at_every_position() {
     for (frame, decode) in frames() {
         for at in 0..frame.len() {
             for bomb in bombs {
+                // The bomb overwrites a part of the frame, or ends it.
                 let mut written = frame.clone();
                 written.splice(at..frame.len().min(at + bomb.len()), bomb.iter().copied());
                 let _ = in_bounds(&written, decode);
                 let mut ended = frame[..at].to_vec();
                 ended.extend_from_slice(bomb);
                 let _ = in_bounds(&ended, decode);
+                // Try both again with a correct length prefix, unless the bomb is in that prefix.
                 if at >= 4 {
                     reframe(&mut ended);
                     let _ = in_bounds(&ended, decode);
@@ -186,6 +201,7 @@ fn b109_huge_counts_stay_in_bounds_at_every_position() {
 #[test]
 fn each_array_of_four_billion_elements_is_rejected_before_it_is_reserved() {
     fn bomb<'a, T: Codec<'a>>() {
+        // The varint `u32::MAX` takes 5 bytes, and is the count plus one. Three bytes follow.
         let bytes: &'static [u8] = &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0];
         let mut reader = Reader::new(bytes, "bomb");
         let Err(error) = Vec::<T>::read(&mut reader, "array", LATEST) else { panic!("accepted") };
@@ -245,6 +261,8 @@ fn an_error_names_the_message_the_field_and_the_byte() {
     let good = fetch_frame(partition);
     let far = FetchPartition { fetch_offset: Offset(i64::MAX as u64), ..partition };
     let other = fetch_frame(far);
+
+    // The two frames first differ where the fetch offset begins. A negative one is no error.
     let at = good.iter().zip(&other).position(|(a, b)| a != b).unwrap();
     let mut frame = good;
     frame[at..at + 8].copy_from_slice(&(-2i64).to_be_bytes());
@@ -253,7 +271,9 @@ fn an_error_names_the_message_the_field_and_the_byte() {
         RequestBody::decode(&other),
         "a negative offset is in no log"
     );
-    let at = at + 8;
+
+    // The next field is an epoch, for which a number below -1 is an error.
+    let at = at + size_of::<i64>();
     frame[at..at + 4].copy_from_slice(&(-2i32).to_be_bytes());
     assert_eq!(
         RequestBody::decode(&frame).unwrap_err().to_string(),
@@ -263,10 +283,16 @@ fn an_error_names_the_message_the_field_and_the_byte() {
 
 #[test]
 fn a_future_version_and_an_unknown_request_are_rejected_by_name() {
+    // The header begins with the API key and the version, which have two bytes each.
+    const KEY_LOW_BYTE: usize = 5;
+    const VERSION_LOW_BYTE: usize = 7;
+
+    // This is a Fetch (key 1) in version 15. ListOffsets (key 2) has no such version, and Fetch has
+    // no version 19.
     let good = fetch_frame(samples::minimal_fetch_partition());
-    for (at, more, key, version) in [(5, 1, 2, 15), (7, 4, 1, 19)] {
+    for (at, added, key, version) in [(KEY_LOW_BYTE, 1, 2, 15), (VERSION_LOW_BYTE, 4, 1, 19)] {
         let mut frame = good.clone();
-        frame[at] += more;
+        frame[at] += added;
         let error = RequestBody::decode(&frame).unwrap_err();
         assert_eq!(error.reason, Reason::UnsupportedApi { key, version });
     }
@@ -277,6 +303,7 @@ fn an_error_code_of_a_later_kafka_costs_no_response() {
     let mut frame = response_frame(&samples::minimal_fetch_response());
     // The error code follows the length prefix, the header and the throttle time.
     let at = 4 + 5 + 4;
+    // A known code is kept, and an unknown one becomes -1, which is UNKNOWN_SERVER_ERROR.
     for (sent, read) in [(9_i16, 9), (-1, -1), (109, 109), (999, -1), (i16::MIN, -1)] {
         frame[at..at + 2].copy_from_slice(&sent.to_be_bytes());
         let response = decode_response(&frame).unwrap().body::<FetchResponse>().unwrap();
@@ -290,8 +317,13 @@ fn half_an_epoch_end_is_rejected() {
     let partition = EpochEndOffset { error: ErrorCode::None, partition: 0, end };
     let topics = vec![EpochEndTopic { topic: "t", partitions: vec![partition] }];
     let frame = response_frame(&OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics });
-    let tail = frame.len() - 3;
-    for half in [tail - 12..tail - 8, tail - 8..tail] {
+
+    // The epoch and the end offset come last, but for three empty counts of tagged fields: those of
+    // the partition, the topic and the response. Set either one to -1.
+    let tags_at = frame.len() - 3;
+    let offset_at = tags_at - size_of::<i64>();
+    let epoch_at = offset_at - size_of::<i32>();
+    for half in [epoch_at..offset_at, offset_at..tags_at] {
         let mut frame = frame.clone();
         frame[half].fill(0xff);
         let response = decode_response(&frame).unwrap();
@@ -304,6 +336,8 @@ fn half_an_epoch_end_is_rejected() {
 fn a_debugging_consumer_is_not_a_replica() {
     let mut frame =
         request_frame(&OffsetForLeaderEpochRequest { replica_id: None, topics: vec![] });
+    // The frame ends with the replica id (4 bytes), the empty topics and the count of tagged
+    // fields. The id -1 means a consumer, and -2 a debugging consumer.
     let at = frame.len() - 6;
     for (id, legal) in [(-1i32, true), (-2, true), (-3, false), (i32::MIN, false)] {
         frame[at..at + 4].copy_from_slice(&id.to_be_bytes());
@@ -334,6 +368,8 @@ fn every_timestamp_is_legal_and_an_isolation_level_must_be_known() {
         let Ok((_, RequestBody::ListOffsets(read))) = RequestBody::decode(&frame) else { panic!() };
         assert_eq!(read.topics[0].partitions[0].timestamp, timestamp);
     }
+
+    // The isolation level is the byte 0 after the replica id -1. Only 0 and 1 are levels.
     let mut frame = request(EARLIEST_TIMESTAMP);
     let at = frame.windows(5).position(|bytes| bytes == [0xff, 0xff, 0xff, 0xff, 0]).unwrap() + 4;
     frame[at] = 2;
@@ -361,12 +397,18 @@ fn tagged_fields_keep_their_order_and_their_bounds() {
             Err(error) => Err(error.reason),
         }
     };
+
+    // The replica state has tag 1. The decoder skips the cluster id "c" (tag 0) and tag 9.
     let cluster: &[u8] = &[0, 2, 2, b'c'];
     let unknown: &[u8] = &[9, 1, 1];
     assert_eq!(read(&[&state]), Ok(Some(BrokerId(2))));
     assert_eq!(read(&[cluster, &state, unknown]), Ok(Some(BrokerId(2))));
+
+    // Tags must increase.
     assert_eq!(read(&[&state, cluster]), Err(Reason::TagOrder { tag: 0 }));
     assert_eq!(read(&[&state, &state]), Err(Reason::TagOrder { tag: 1 }));
+
+    // A known field's value must fill its size exactly. The size is its second byte.
     let mut long = state.clone();
     long[1] += 1;
     long.push(0);
@@ -375,6 +417,8 @@ fn tagged_fields_keep_their_order_and_their_bounds() {
     short[1] -= 1;
     short.pop();
     assert!(matches!(read(&[&short]), Err(Reason::Truncated { needed: 1, left: 0 })));
+
+    // The size of an unknown field must not reach beyond the frame.
     assert!(matches!(read(&[&[9, 5]]), Err(Reason::Truncated { needed: 5, left: 0 })));
 }
 
@@ -388,14 +432,20 @@ fn a_stream_is_split_into_frames_and_an_oversize_one_is_rejected_at_its_prefix()
     assert_eq!((first.frame, first.rest), (&one[..], &two[..]));
     let second = next_frame(first.rest, limit).unwrap().unwrap();
     assert_eq!((second.frame, second.rest), (&two[..], &[][..]));
+
+    // An incomplete frame is no error.
     for end in 0..two.len() {
         assert_eq!(next_frame(&two[..end], limit), Ok(None));
     }
+
+    // The limit applies to the bytes after the prefix, and the prefix alone is enough to fail.
     let body = (one.len() - 4) as u32;
     assert!(next_frame(&one, body).is_ok());
     let error = next_frame(&one[..4], body - 1).unwrap_err();
     let reason = Reason::FrameTooLarge { length: body.into(), limit: (body - 1).into() };
     assert_eq!((error.position, error.reason), (0, reason));
+
+    // A negative length counts as too large, whatever the limit is.
     for prefix in [i32::MIN, -1, i32::MAX] {
         let error = next_frame(&prefix.to_be_bytes(), MAX_FRAME_BYTES).unwrap_err();
         assert!(matches!(error.reason, Reason::FrameTooLarge { .. }));

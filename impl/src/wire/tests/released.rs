@@ -1,4 +1,8 @@
 //! The released decoder must agree with the broker's, except that it knows only the released APIs.
+//!
+//! The released decoder is `decode_versioned_request`, with the enum `Api`, which cannot get new
+//! variants. The broker's is `RequestBody::decode`. `cases(100, false)` returns a valid frame of
+//! every message in every version, with values that count up from 100 and no nulls.
 
 use super::every::cases;
 use crate::wire::{Api, Reason, RequestBody, decode_versioned_request};

@@ -1,5 +1,9 @@
 //! Compares messages that have several versions with the oracle. Covers fields that only some
 //! versions have, defaults, non-flexible encodings and long tagged fields.
+//!
+//! The *oracle* is the crate `kafka-protocol` (`kp`). `structs!` generates each struct with its
+//! `Codec`. `[4..]` before a field gives the versions that have it, and `= true` its value in the
+//! others.
 
 use kafka_protocol::messages as kp;
 use kafka_protocol::protocol::{Encodable, StrBytes};
@@ -74,6 +78,8 @@ fn a_field_is_omitted_outside_its_versions_and_decodes_as_its_default() {
                 include_cluster_authorized_operations: true,
                 include_topic_authorized_operations: false,
             };
+
+            // What arrives is the sent value if the version has the field, and else the default.
             let create = number < 4;
             let include = (8..=10).contains(&number);
             let topic = |name| {
@@ -84,6 +90,7 @@ fn a_field_is_omitted_outside_its_versions_and_decodes_as_its_default() {
                 .with_topics(names.map(|names| names.map(topic).to_vec()))
                 .with_allow_auto_topic_creation(create)
                 .with_include_cluster_authorized_operations(include);
+
             let version = METADATA.version(number);
             let bytes = encode(&sent, &theirs, version);
             let received = MetadataRequest {
@@ -99,6 +106,7 @@ fn a_field_is_omitted_outside_its_versions_and_decodes_as_its_default() {
 
 #[test]
 fn tagged_fields_of_any_size_are_sent_in_flexible_versions_only() {
+    // The size of the tagged field is a varint, which grows by a byte at 128 and at 16,384.
     for length in (115..130).chain(16_370..16_390) {
         let name = "x".repeat(length);
         let sent = ApiVersionsResponse {
@@ -126,6 +134,7 @@ fn a_non_flexible_count_is_checked_before_it_is_reserved() {
     let reason = |count: i32| {
         decode::<MetadataRequest>(&count.to_be_bytes(), METADATA.version(1)).unwrap_err().reason
     };
+    // In version 1, each topic takes at least the 2 bytes of its name's length.
     assert_eq!(reason(i32::MAX), Reason::Truncated { needed: 2 * i32::MAX as u64, left: 0 });
     assert_eq!(reason(-2), Reason::OutOfRange { value: -2 });
 }

@@ -1,5 +1,9 @@
 //! Tests that every `Disk` implementation meets the contract. Also tests power loss and fault
 //! injection.
+//!
+//! `MemDisk` simulates a power loss, in which a `Survival` says what each file keeps of its
+//! unflushed changes. `FaultyDisk` fails one call: an armed `Fault` lets `after` calls succeed, and
+//! if the next is an append, `tear` bytes of it are still written.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -23,6 +27,7 @@ fn contract<D: Disk>(mut disk: D) {
     assert!(disk.read_file("a").unwrap().is_none());
 
     disk.create("a").unwrap();
+    // A file is created only once. Appends add up, and a read must lie within the file.
     assert_eq!(disk.create("a").unwrap_err().source.kind(), ErrorKind::AlreadyExists);
     disk.append("a", b"one").unwrap();
     disk.append("a", b"two").unwrap();
@@ -34,6 +39,7 @@ fn contract<D: Disk>(mut disk: D) {
         assert_eq!(error.source.kind(), ErrorKind::UnexpectedEof, "{pos} {len}");
     }
 
+    // An append continues where a truncation has ended the file. A truncation cannot extend it.
     disk.truncate("a", 4).unwrap();
     disk.append("a", b"X").unwrap();
     assert_eq!(*disk.read_file("a").unwrap().unwrap(), *b"onetX");
@@ -42,6 +48,7 @@ fn contract<D: Disk>(mut disk: D) {
     disk.sync_file("a").unwrap();
     disk.sync_dir().unwrap();
 
+    // `replace` creates or overwrites a file, even if a crash has left its temporary file behind.
     disk.replace("b", b"first").unwrap();
     disk.replace("b", b"second").unwrap();
     disk.create("b.tmp").unwrap();
@@ -50,6 +57,7 @@ fn contract<D: Disk>(mut disk: D) {
     assert_eq!(disk.list().unwrap(), ["a", "b"]);
     assert_eq!(*disk.read_file("b").unwrap().unwrap(), *b"third");
 
+    // A rename replaces its target, and later appends go to the renamed file.
     disk.append("b", b"+").unwrap();
     disk.rename("b", "a").unwrap();
     disk.append("a", b"+").unwrap();
@@ -133,46 +141,68 @@ impl Oracle {
     }
 }
 
-/// The number of operations in [`step`]. All but the flush of the directory act on the file "a".
-const OPS: usize = 8;
+/// An operation of a history. All but the flush of the directory act on the file "a".
+#[derive(Clone, Copy)]
+enum Op {
+    Create,
+    Append,
+    TruncateToOneByte,
+    SyncFile,
+    Rename,
+    Remove,
+    SyncDirectory,
+    TruncateToNothing,
+}
+
+const OPS: [Op; 8] = [
+    Op::Create,
+    Op::Append,
+    Op::TruncateToOneByte,
+    Op::SyncFile,
+    Op::Rename,
+    Op::Remove,
+    Op::SyncDirectory,
+    Op::TruncateToNothing,
+];
 
 /// Applies one operation to the disk and the oracle. Returns false if the operation is not enabled.
-fn step(op: usize, disk: &mut MemDisk, oracle: &mut Oracle) -> bool {
+fn step(op: Op, disk: &mut MemDisk, oracle: &mut Oracle) -> bool {
     let file = oracle.names.get("a").copied();
     let done = match (op, file) {
-        (0, None) => {
+        (Op::Create, None) => {
             oracle.names.insert("a".into(), oracle.written.len());
             oracle.written.push(Vec::new());
             oracle.flushed.push(Vec::new());
             disk.create("a")
         }
-        (1, Some(file)) => {
+        (Op::Append, Some(file)) => {
+            // The value depends on the bytes so far, so that appends can be told apart.
             let byte = oracle.written.iter().map(Vec::len).sum::<usize>() as u8 + 1;
             oracle.written[file].extend([byte, byte]);
             disk.append("a", &[byte, byte])
         }
-        (2, Some(file)) if oracle.written[file].len() > 1 => {
+        (Op::TruncateToOneByte, Some(file)) if oracle.written[file].len() > 1 => {
             oracle.written[file].truncate(1);
             disk.truncate("a", 1)
         }
-        (3, Some(file)) => {
+        (Op::SyncFile, Some(file)) => {
             oracle.flushed[file] = oracle.written[file].clone();
             disk.sync_file("a")
         }
-        (4, Some(file)) => {
+        (Op::Rename, Some(file)) => {
             oracle.names.remove("a");
             oracle.names.insert("b".into(), file);
             disk.rename("a", "b")
         }
-        (5, Some(_)) => {
+        (Op::Remove, Some(_)) => {
             oracle.names.remove("a");
             disk.remove("a")
         }
-        (6, _) => {
+        (Op::SyncDirectory, _) => {
             oracle.durable_names = oracle.names.clone();
             disk.sync_dir()
         }
-        (7, Some(file)) if !oracle.written[file].is_empty() => {
+        (Op::TruncateToNothing, Some(file)) if !oracle.written[file].is_empty() => {
             oracle.written[file].clear();
             disk.truncate("a", 0)
         }
@@ -206,7 +236,7 @@ fn explore(depth: usize, disk: &MemDisk, oracle: &Oracle) -> usize {
         return 1;
     }
     let mut visited = 1;
-    for op in 0..OPS {
+    for op in OPS {
         let mut disk = disk.clone();
         let mut oracle = oracle.clone();
         if step(op, &mut disk, &mut oracle) {
@@ -232,6 +262,7 @@ fn a_power_loss_leaves_any_prefix_of_the_unflushed_bytes() {
     disk.truncate("a", 4).unwrap();
     disk.append("a", b"xyz").unwrap();
     let file = disk.unflushed("a").unwrap();
+    // "0123" is durable, "xyz" is only written, and the removal of "456789" is not flushed.
     assert_eq!((file.durable, file.written, file.cut), (4, 3, 6));
 
     let after = |data| {
@@ -285,6 +316,8 @@ fn a_fault_is_transient_or_permanent_and_tears_at_the_given_byte() {
         assert_eq!(*disk.read_file("a").unwrap().unwrap(), *torn);
         disk.append("a", b"g").unwrap();
     }
+
+    // After a permanent fault every change fails, until the disk is healed.
     let mut disk = FaultyDisk::new(MemDisk::new());
     disk.create("a").unwrap();
     disk.arm(Fault { on: FaultOn::Sync, after: 0, tear: 0, then: AfterFault::StaysBroken });

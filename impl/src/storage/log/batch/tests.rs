@@ -68,13 +68,21 @@ fn the_checksum_is_crc_32c() {
 #[test]
 fn the_bytes_of_one_small_batch() {
     let bytes = build(&[NewRecord { key: Some(b"k"), timestamp: 5, ..value("v") }]).unwrap();
-    let mut expected = vec![0; 8];
-    expected.extend([0, 0, 0, 58, 0xff, 0xff, 0xff, 0xff, 2]);
+
+    let mut expected = vec![0; 8]; // base offset
+    expected.extend([0, 0, 0, 58]); // length of the rest
+    expected.extend([0xff; 4]); // no leader epoch
+    expected.push(2); // magic
     expected.extend(checksum(&bytes[21..]).to_be_bytes());
-    expected.extend([0, 0, 0, 0, 0, 0]);
-    expected.extend([0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 5]);
-    expected.extend([0xff; 14]);
-    expected.extend([0, 0, 0, 1]);
+    expected.extend([0, 0]); // attributes
+    expected.extend([0, 0, 0, 0]); // last offset delta
+    expected.extend([0, 0, 0, 0, 0, 0, 0, 5]); // base timestamp
+    expected.extend([0, 0, 0, 0, 0, 0, 0, 5]); // max timestamp
+    expected.extend([0xff; 14]); // no producer id, producer epoch or sequence
+    expected.extend([0, 0, 0, 1]); // record count
+
+    // The record has its length, attributes, timestamp delta, offset delta, key, value and header
+    // count. A zigzag varint stores the lengths 8 and 1 as 16 and 2.
     expected.extend([16, 0, 0, 0, 2, b'k', 2, b'v', 0]);
     assert_eq!(bytes, expected);
 }
@@ -216,7 +224,9 @@ fn every_flipped_bit_under_the_checksum_and_every_truncation_is_detected() {
                 let detected = header.map_or(true, |header| !same(header));
                 // Every negative epoch decodes as "no epoch", so a flip in epoch −1 is detected
                 // only in the sign bit.
-                assert_eq!(detected, bit < 8 * 8 || bit == 12 * 8 + 7, "bit {bit}");
+                let is_in_base_offset = bit < 8 * 8;
+                let is_sign_of_epoch = bit == 12 * 8 + 7;
+                assert_eq!(detected, is_in_base_offset || is_sign_of_epoch, "bit {bit}");
             }
             _ => assert!(header.is_err(), "bit {bit}"),
         }
@@ -228,7 +238,8 @@ fn every_flipped_bit_under_the_checksum_and_every_truncation_is_detected() {
     }
 }
 
-/// Wraps these record bytes in a batch with a valid length and checksum.
+/// Wraps these record bytes in a batch with a valid length and checksum. Its header says that it
+/// has `count` records, and that its last offset is `last_delta` after its first.
 fn batch_around(records: &[u8], count: i32, last_delta: i32) -> Vec<u8> {
     let mut bytes = build(&[value("")]).unwrap();
     bytes.truncate(HEADER_BYTES);
@@ -266,6 +277,7 @@ const ONE: [i64; 7] = [6, 0, 0, 0, -1, -1, 0];
 fn a_good_checksum_does_not_make_a_bad_record_good() {
     const MANY: i64 = i32::MAX as i64;
     assert_eq!(count_records(&batch_around(&varints(&ONE), 1, 0)), Ok(1));
+    // Each case is a variation of `ONE`, with the field that the decoder must blame.
     let cases: [(&[i64], _); 11] = [
         (&[1 << 30], bad(0, "length")),
         (&[-1], bad(0, "length")),
@@ -291,6 +303,7 @@ fn counts_are_checked_against_the_bytes_and_the_offsets() {
     assert_eq!(count_records(&batch_around(&one, 1, 5)), Ok(1));
     assert_eq!(count_records(&batch_around(&one, 1, i32::MAX)), Ok(1));
 
+    // Two records must not share an offset, and the bytes must hold exactly the counted records.
     let twice = [one.clone(), one.clone()].concat();
     assert_eq!(count_records(&batch_around(&twice, 2, 1)), bad(1, "offset"));
     let trailing = Err(BatchError::Trailing(one.len() as u64));
@@ -299,11 +312,14 @@ fn counts_are_checked_against_the_bytes_and_the_offsets() {
     let many = batch_around(&one, i32::MAX, i32::MAX - 1);
     assert_eq!(count_records(&many), bad(1, "length"));
 
+    // The count must lie between 0 and the number of offsets.
     let count = |records, offsets| Err(BatchError::Count { records, offsets });
     assert_eq!(count_records(&batch_around(&one, 2, 0)), count(2, 1));
     assert_eq!(count_records(&batch_around(&one, 0, 0)), trailing);
     assert_eq!(count_records(&batch_around(&[], 0, 4)), Ok(0), "as the cleaner leaves it");
     assert_eq!(count_records(&batch_around(&one, -1, 0)), count(-1, 1));
+
+    // A batch covers at least one offset.
     let base = 0;
     let last_delta = -1;
     let offsets = Err(BatchError::Offsets { base, last_delta });
@@ -314,8 +330,9 @@ fn counts_are_checked_against_the_bytes_and_the_offsets() {
 fn empty_batches_cannot_be_built_and_compressed_ones_cannot_be_decoded() {
     assert_eq!(build(&[]), Err(BatchError::Size));
     let mut bytes = batch_around(&[], 1, 0);
-    bytes[22] = 4;
-    assert_eq!(records(&bytes).unwrap_err(), BatchError::Compressed(4));
+    let zstd = 4;
+    bytes[super::ATTRIBUTES_LOW_BYTE_AT] = zstd;
+    assert_eq!(records(&bytes).unwrap_err(), BatchError::Compressed(zstd));
 }
 
 proptest::proptest! {

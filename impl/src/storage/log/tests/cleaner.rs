@@ -1,8 +1,12 @@
 //! Compares compaction with an oracle on every short log, and injects a crash at each disk call.
 //!
-//! `SMALL` gives segments of two batches. A power loss keeps either a file's flushed state
+//! `SMALL` gives segments of one or two batches. A power loss keeps either a file's flushed state
 //! (`Survival::FLUSHED`) or all its changes (`Survival::ALL`). An armed `Fault` lets `after`
 //! changing calls succeed, and then fails them all, like a crash.
+//!
+//! A cleaning has three parts: `plan_cleaning` selects the closed segments, `run` writes their
+//! replacements, and `swap_in` begins to install those. A `Policy` says what may be removed. The
+//! log's `compacted` file holds the offset below which gaps in the offsets are due to compaction.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +16,13 @@ use crate::storage::log::batch::{self, NewHeader, NewRecord, build};
 use crate::storage::log::checkpoint::START_FILE;
 use crate::storage::log::cleaner::Policy;
 use crate::storage::log::segment::{Segment, base_of_log};
+
+// Byte positions in a batch. Each is the lowest byte of its field.
+const BASE_OFFSET_BYTE: u64 = 7;
+const LEADER_EPOCH_BYTE: u64 = 15;
+const RECORD_COUNT_BYTE: u64 = 60;
+/// A byte of the first record, which follows the header of 61 bytes.
+const RECORD_BYTE: u64 = 70;
 
 /// A record, as it is read back from a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +94,8 @@ fn policy_at(wall_ms: i64) -> Policy {
     }
 }
 
-/// Compacts the log, and returns the offset up to which it is clean.
+/// Compacts the log, which is clean below `from` already. Returns the offset up to which it is
+/// clean afterwards.
 fn clean<D: Disk + Clone>(log: &mut Log<D>, from: u64, policy: &Policy) -> Result<u64, LogError> {
     let cleaning = log.plan_cleaning(Offset(from), log.leo()).unwrap();
     let old = log.disk().clone();
@@ -94,6 +106,7 @@ fn clean<D: Disk + Clone>(log: &mut Log<D>, from: u64, policy: &Policy) -> Resul
     Ok(upto)
 }
 
+/// Simulates a power loss, and opens the log. Recovery must find no torn tail and no stale epoch.
 fn reopened(mut disk: MemDisk, config: LogConfig) -> Log<MemDisk> {
     disk.power_loss(|_| Survival::FLUSHED);
     let (log, recovery) = open(disk, config);
@@ -104,6 +117,7 @@ fn reopened(mut disk: MemDisk, config: LogConfig) -> Log<MemDisk> {
 #[test]
 fn of_every_log_of_five_records_the_latest_stay_and_a_follower_can_copy_them() {
     const NEXT: [&str; 7] = ["a", "b", "A", " a", " b", " B", "/a"];
+    // The four digits of `number` in base 7 choose the records after the first.
     for mut number in 0..NEXT.len().pow(4) {
         let mut text = "a".to_owned();
         for _ in 0..4 {
@@ -114,12 +128,14 @@ fn of_every_log_of_five_records_the_latest_stay_and_a_follower_can_copy_them() {
         let mut log = log_of(MemDisk::new(), SMALL, &text);
         let all = seen(&log);
         let epochs = log.epochs().to_vec();
+        // The first cleaning covers all five offsets. Tombstones stay until 10 ms after it.
         for (wall_ms, expected) in [(0, latest(&all)), (9, latest(&all)), (10, live(&all))] {
             clean(&mut log, if wall_ms == 0 { 0 } else { 5 }, &policy_at(wall_ms)).unwrap();
             log = reopened(log.into_disk(), SMALL);
             assert_eq!((seen(&log), log.leo()), (expected, Offset(5)), "{text} at {wall_ms}");
         }
 
+        // A new follower gets the same records, log end and epochs, despite the gaps.
         let (mut follower, _) = open(MemDisk::new(), SMALL);
         follower.append_follower(&log.read(Offset(0), log.leo(), u32::MAX).unwrap()).unwrap();
         follower.flush().unwrap();
@@ -159,24 +175,38 @@ fn misleading_index(disk: &MemDisk) -> Option<String> {
     segments.find(misleads).map(|segment| segment.index_name.to_string())
 }
 
+/// Simulates a power loss that singles out the files whose names begin with `name`. If
+/// `others_survive`, only they lose their unflushed changes, and otherwise only they keep them. A
+/// rename is atomic, so a file's `.cleaned` and `.swap` names are treated like the file.
+fn after_power_loss(disk: &MemDisk, name: &str, others_survive: bool) -> MemDisk {
+    let mut disk = disk.clone();
+    disk.power_loss(|file| {
+        let survives = if file.name.starts_with(name) { !others_survive } else { others_survive };
+        if survives { Survival::ALL } else { Survival::FLUSHED }
+    });
+    disk
+}
+
 #[test]
 fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
     let mut calls = 0;
     let mut half_compacted = 0;
-    // The log is written in small segments. The larger limit lets the cleaner merge three of them.
+    // The log is written in small segments. The larger limit lets the cleaner merge some of them.
     let large = LogConfig { segment_bytes: 500, ..SMALL };
     let mut before = log_of(MemDisk::new(), SMALL, "a b c d ab / e A c f B g / d C f h");
     let all = seen(&before);
     before.set_segment_bytes(large.segment_bytes);
 
+    // The first cleaning keeps the tombstones, and the second removes them.
     for wall_ms in [0, 10] {
+        // Each file is singled out in turn. The cleaning creates "compacted", and no file is named
+        // "none".
         let names = before.disk().list().unwrap();
-        // Each power loss singles out one file: either only that file keeps its unflushed changes,
-        // or only that file loses them. A rename is atomic, so the file's `.cleaned` and `.swap`
-        // names are treated in the same way as the file.
         let singled_out: Vec<_> =
             names.into_iter().chain(["compacted".into(), "none".into()]).collect();
-        // The first cleaning keeps the tombstones, and the second removes them.
+
+        // Crash at each disk call in turn, until the cleaning gets through. Its result is the log
+        // that the next cleaning starts from.
         'calls: for after in 0.. {
             let mut log = before.over(FaultyDisk::new(before.disk().clone()));
             let fault =
@@ -192,24 +222,23 @@ fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
             for (singled_out, others_survive) in
                 singled_out.iter().flat_map(|name| [(name, true), (name, false)])
             {
-                let mut disk = log.disk().inner().clone();
-                disk.power_loss(|file| {
-                    if file.name.starts_with(singled_out) == others_survive {
-                        Survival::FLUSHED
-                    } else {
-                        Survival::ALL
-                    }
-                });
+                let disk = after_power_loss(log.disk().inner(), singled_out, others_survive);
 
+                // The recovered log has no foreign record, each key's last value, and its old end.
                 let mut log = reopened(open(disk, large).0.into_disk(), large);
                 let found = seen(&log);
                 let place = format!("call {after} at {wall_ms}, {singled_out} {others_survive}");
                 assert!(found.iter().all(|record| all.contains(record)), "{place}");
-                assert_eq!((live(&found), log.leo()), (live(&all), Offset(16)), "{place}");
+                assert_eq!(
+                    (live(&found), log.leo()),
+                    (live(&all), Offset(all.len() as u64)),
+                    "{place}"
+                );
                 if wall_ms == 0 && found != all && found != latest(&all) {
                     half_compacted += 1;
                 }
 
+                // Two more cleanings finish the job, because tombstones go only with the second.
                 clean(&mut log, 0, &policy_at(20))
                     .and_then(|_| clean(&mut log, 0, &policy_at(30)))
                     .unwrap();
@@ -217,7 +246,9 @@ fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
             }
         }
     }
+
     assert_eq!(seen(&before), live(&all));
+    // The test would be vacuous if no crash had struck in the middle of a swap.
     assert!(
         calls > 60 && half_compacted > 0,
         "{calls} calls, {half_compacted} logs that were half compacted"
@@ -228,6 +259,8 @@ fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
 fn a_small_map_takes_several_turns() {
     let mut log = log_of(MemDisk::new(), SMALL, "a b c a b c A b a c c");
     let all = seen(&log);
+    // A key takes 65 bytes of the map, so a limit of 100 ends each turn after two records. `turns`
+    // has the offset up to which the log is clean after each.
     let mut turns = vec![0];
     while let Some(&from) = turns.last()
         && from < 11
@@ -241,6 +274,7 @@ fn a_small_map_takes_several_turns() {
 #[test]
 fn tombstones_and_pinned_headers_stay_if_the_policy_says_so() {
     let mut log = log_of(MemDisk::new(), LogConfig::default(), "a a a A b");
+    // No other replica has compacted its log, so the tombstone stays although it has expired.
     let policy = |wall_ms| Policy {
         clean_everywhere: Offset(0),
         pinned: [Offset(2)].into(),
@@ -252,12 +286,13 @@ fn tombstones_and_pinned_headers_stay_if_the_policy_says_so() {
     let headers: Vec<_> = headers
         .map(|header| (header.base_offset.0, header.records, header.delete_horizon()))
         .collect();
+    // The batch at 0 begins an epoch, and the one at 2 is pinned, so both keep their header.
     assert_eq!(headers, [(0, 0, None), (2, 0, None), (3, 1, Some(10)), (4, 1, None)]);
 }
 
 #[test]
 fn a_corrupt_first_offset_is_not_taken_for_a_gap() {
-    for byte in [3, 7] {
+    for byte in [BASE_OFFSET_BYTE - 4, BASE_OFFSET_BYTE] {
         let mut log = log_of(MemDisk::new(), SMALL, "a a a a b");
         assert_eq!(log.first_base().unwrap(), Some(Offset(0)));
         log.disk_mut().flip(super::FIRST_LOG, byte, 1);
@@ -267,7 +302,7 @@ fn a_corrupt_first_offset_is_not_taken_for_a_gap() {
 
 #[test]
 fn a_consumer_skips_no_batch_that_damage_has_emptied_or_moved() {
-    for (field, byte) in [("record count", 60), ("base offset", 7)] {
+    for (field, byte) in [("record count", RECORD_COUNT_BYTE), ("base offset", BASE_OFFSET_BYTE)] {
         let mut log = log_of(MemDisk::new(), SMALL, "a a a a b");
         assert_eq!(log.next_records(Offset(0), log.leo()).unwrap(), Offset(0));
         log.disk_mut().flip(super::FIRST_LOG, byte, 1);
@@ -280,7 +315,11 @@ fn a_damaged_segment_is_not_cleaned_and_a_deleted_one_not_brought_back() {
     let mut log = log_of(MemDisk::new(), SMALL, "a a a a b");
     let cleaning = log.plan_cleaning(Offset(0), log.leo()).unwrap();
     let old = log.disk().clone();
-    for (field, byte) in [("base offset", 7), ("leader epoch", 15), ("records", 70)] {
+    for (field, byte) in [
+        ("base offset", BASE_OFFSET_BYTE),
+        ("leader epoch", LEADER_EPOCH_BYTE),
+        ("records", RECORD_BYTE),
+    ] {
         let mut damaged = old.clone();
         damaged.flip(super::FIRST_LOG, byte, 1);
         let failed = cleaning.run((&damaged, &mut old.clone()), &policy_at(0), |_, _| {});
@@ -322,6 +361,7 @@ fn a_thinned_batch_keeps_its_codec() {
 
 #[test]
 fn a_log_is_read_and_truncated_at_each_step_of_a_swap() {
+    // Three segments change, so the swap has seven steps.
     for steps in 0..8 {
         let mut log = log_of(MemDisk::new(), SMALL, "a b a b a c");
         let kept = latest(&seen(&log));

@@ -69,10 +69,13 @@ impl Crash {
 
 type Change = fn(&mut Log<FaultyDisk<MemDisk>>) -> Result<(), LogError>;
 
-/// Runs `change` repeatedly, failing a different disk call each time. After each failure, simulates
-/// every kind of crash and passes the reopened log to `check`. Returns the number of disk calls.
+/// Runs `change` repeatedly on the log of [`six`], failing a different disk call each time. After
+/// each failure, simulates every kind of crash, and passes the reopened log and the number of the
+/// failed call to `check`. Returns the number of disk calls, which shows a test that it is not
+/// vacuous.
 fn fail_each_call(change: Change, check: impl Fn(&Log<MemDisk>, u32)) -> u32 {
     for after in 0.. {
+        // A failed append writes nothing, one byte, a part of a batch's header, or everything.
         for tear in [0, 1, 40, 1000] {
             for crash in crashes() {
                 let mut log = six();
@@ -100,6 +103,7 @@ fn fail_each_call(change: Change, check: impl Fn(&Log<MemDisk>, u32)) -> u32 {
     unreachable!("some number of calls is enough")
 }
 
+/// Checks that a log stays read-only after a failure, even once its disk works again.
 fn rejects_every_write<D: Disk>(log: &mut Log<FaultyDisk<D>>) {
     log.disk_mut().heal();
     let before = contents(log.disk());
@@ -125,6 +129,7 @@ fn six_values() -> Vec<(i32, u8)> {
 #[test]
 fn a_multi_segment_truncation_is_atomic_at_every_failure_point() {
     for to in 0..6_u64 {
+        // A `Change` is a function pointer, so it cannot capture `to`.
         let change: Change = match to {
             0 => |log| log.truncate_to(Offset(0)).map(drop),
             1 => |log| log.truncate_to(Offset(1)).map(drop),
@@ -139,6 +144,7 @@ fn a_multi_segment_truncation_is_atomic_at_every_failure_point() {
             let whole = left == all || left == all[..to as usize];
             assert!(whole, "to {to}, call {after}: {left:?}");
         });
+        // The last segment begins at offset 4. A truncation below that must also remove files.
         let min_calls = if to < 4 { 10 } else { 3 };
         assert!(calls >= min_calls, "to {to}: {calls} calls");
     }

@@ -41,6 +41,7 @@ fn epochs_are_written_as_kafka_writes_them() {
 
 #[test]
 fn a_damaged_epoch_file_is_an_error_that_names_the_line() {
+    // Each case has the file's content, and the number of the line that the error must name.
     let cases: [(&[u8], u64); 18] = [
         (b"\n", 1),
         (b"1\n0\n", 1),

@@ -140,6 +140,8 @@ fn explore(
     let (again, recovery) = open(log.clone().process_crash(), config);
     assert_eq!(recovery, Recovery::default(), "{history:?}");
     check(&again, oracle, history);
+
+    // `durable` is what the disk would really keep, and `flushed` what the log knows of that.
     let durable = log.durable().unwrap();
     assert!(log.flushed() <= durable && durable <= log.leo(), "{history:?}");
 
@@ -151,7 +153,9 @@ fn explore(
         let mut log = log.clone();
         let mut oracle = oracle.clone();
         history.push(*op);
-        if !apply(*op, &mut log, &mut oracle) {
+        let still_runs = apply(*op, &mut log, &mut oracle);
+        if !still_runs {
+            // The operation is a crash or a power loss, so the log is opened again.
             let disk = match *op {
                 Op::PowerLoss(survive) => {
                     let keep = durable.0 + survive;

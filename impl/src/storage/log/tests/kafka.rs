@@ -3,6 +3,8 @@
 //! `replicated(base, epoch, values)` encodes a batch as a leader sends it, and `put` appends one as
 //! the leader. `SMALL` gives segments of two batches. An armed `Fault` lets `after` changing calls
 //! succeed, and then fails them all, like a crash.
+//!
+//! An empty file `compacted` tells klog that any gap in the offsets is due to compaction.
 
 use std::io::Write as _;
 
@@ -50,6 +52,7 @@ fn a_gap_is_kept_if_something_says_that_the_log_is_compacted() {
         "a gap within a segment"
     );
 
+    // A gap between segments alone could be a lost file, so it needs the file `compacted`.
     let mut lone = logs(&[0, 1]);
     let error = Log::open(disk_with(&lone), SMALL).unwrap_err().to_string();
     assert!(error.contains("create an empty file `compacted`"), "{error}");
@@ -82,6 +85,7 @@ fn a_truncation_to_any_offset_of_a_compacted_log_ends_there_also_after_a_restart
 
 #[test]
 fn batches_below_a_trimmed_epoch_checkpoint_are_no_damage() {
+    // The checkpoint's only entry says that epoch 2 begins at offset 5.
     let trimmed = (String::from("leader-epoch-checkpoint"), b"0\n1\n2 5\n".to_vec());
     let bytes = [replicated(0, 1, &[0, 1, 2]), replicated(3, 2, &[3, 4, 5, 6])].concat();
     let (log, recovery) = open(disk_with(&[(name(0, ".log"), bytes), trimmed]), SMALL);
@@ -102,6 +106,8 @@ fn message(magic: u8, offset: u64, codec: u8, value: &[u8]) -> Vec<u8> {
 /// Builds a segment with uncompressed and compressed messages of magic 0 and 1, followed by a magic
 /// 2 batch of epoch 4. Each record's value equals its offset.
 fn upgraded() -> Vec<u8> {
+    // A wrapper holds three messages, compressed with gzip (codec 1), and has the offset of the
+    // last. The inner offsets are absolute with magic 0, and relative with magic 1.
     let wrapper = |magic: u8, first: u8| {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         for delta in 0..3 {
@@ -172,6 +178,8 @@ fn cleaning() -> Vec<(MemDisk, Vec<u64>)> {
             )
         })
     };
+
+    // The cleaner has written the replacement, which keeps the records at offsets 1 and 3.
     let all = [
         files(0, "", &[0, 1]),
         files(2, "", &[2, 3]),
@@ -181,6 +189,8 @@ fn cleaning() -> Vec<(MemDisk, Vec<u64>)> {
     let mut disk = disk_with(&all.concat());
     let mut states = vec![(disk.clone(), vec![0, 1, 2, 3, 4])];
 
+    // It marks the replacement as complete, retires both old segments, and gives the replacement
+    // its plain name. Each of these renames a segment's three files, one at a time.
     for (base, from, to) in
         [(0, ".cleaned", ".swap"), (0, "", ".deleted"), (2, "", ".deleted"), (0, ".swap", "")]
     {
@@ -211,6 +221,7 @@ fn a_swap_is_finished_or_undone_from_any_step_even_if_the_start_fails_at_any_cal
             let (log, _) = open(faulty.into_inner(), SMALL);
             assert_eq!(offsets(&log), expected, "step {step}, call {call}");
             let names = log.disk().list().unwrap();
+            // No file is left with a second suffix, such as `.log.swap`.
             assert!(names.iter().all(|name| name.matches('.').count() < 2), "{names:?}");
             if has_opened {
                 break;
@@ -221,7 +232,10 @@ fn a_swap_is_finished_or_undone_from_any_step_even_if_the_start_fails_at_any_cal
 
 #[test]
 fn kafkas_own_files_stay_until_they_would_mislead_it() {
-    // An entry of a transaction index has 34 bytes. Only its last offset matters here.
+    const ABORTED_ENTRY_BYTES: u64 = 34;
+
+    // There are segments at 0 and 3, each with a time index and a producer snapshot of one byte.
+    // The first also has a transaction index. Only the last offset of its entries matters here.
     let aborted_entry = |last: i64| [&[0; 18][..], &last.to_be_bytes(), &[0; 8]].concat();
     let mut files = vec![(name(0, ".log"), segment(&[0, 1, 2])), (name(3, ".log"), segment(&[3]))];
     files.extend(
@@ -231,23 +245,27 @@ fn kafkas_own_files_stay_until_they_would_mislead_it() {
     );
     files.push((name(0, ".txnindex"), [aborted_entry(0), aborted_entry(2)].concat()));
 
+    // Opening the log changes none of them.
     let (mut log, _) = open(disk_with(&files), LogConfig::default());
     let length_of = |log: &Log<MemDisk>, base, kind| log.disk().len(&name(base, kind)).unwrap();
     assert!(
         files.iter().all(|file| contents(log.disk()).into_iter().any(|stored| stored == *file))
     );
 
+    // An append outdates the time index of the active segment.
     put(&mut log, 0, &[4]);
     assert_eq!(
         (length_of(&log, 0, ".timeindex"), length_of(&log, 3, ".timeindex")),
         (Some(1), None)
     );
 
+    // A truncation removes the snapshot and the aborted transaction above the new end. It also
+    // removes the time index of the segment that becomes the active one.
     log.truncate_to(Offset(2)).unwrap();
     assert_eq!((length_of(&log, 0, ".snapshot"), length_of(&log, 3, ".snapshot")), (Some(1), None));
     assert_eq!(
         (length_of(&log, 0, ".txnindex"), length_of(&log, 0, ".timeindex")),
-        (Some(34), None)
+        (Some(ABORTED_ENTRY_BYTES), None)
     );
 }
 

@@ -2,6 +2,9 @@
 //!
 //! `put(log, epoch, values)` appends one batch as the leader, and `values` reads each record back
 //! as its epoch and value. `open` returns the log and its `Recovery`, whose `cut` is the torn tail.
+//!
+//! In a batch, bytes 0 to 7 are the base offset and bytes 12 to 15 the leader epoch. The checksum
+//! covers neither.
 
 use super::{
     FIRST_INDEX, FIRST_LOG, Log, LogConfig, LogError, Offset, Recovery, TestDisk, contents, epochs,
@@ -37,6 +40,7 @@ fn four_batches<D: TestDisk>() -> (D, D::Guard, Vec<Bound>) {
 const ALL: [(i32, u8); 6] = [(1, 1), (1, 2), (1, 3), (3, 4), (3, 5), (3, 6)];
 
 fn a_tail_torn_at_any_byte_is_truncated<D: TestDisk>() {
+    // Cut the file at each byte of the last batch, and at both of its ends.
     let (_, _guard, bounds) = four_batches::<D>();
     let Bound { offset: kept, position: from } = bounds[3];
     let to = bounds[4].position;
@@ -45,7 +49,7 @@ fn a_tail_torn_at_any_byte_is_truncated<D: TestDisk>() {
         disk.truncate(FIRST_LOG, end).unwrap();
         let (log, recovery) = open(disk, ONE_SEGMENT);
 
-        let left = if end == to { 6 } else { kept };
+        let left = if end == to { ALL.len() as u64 } else { kept };
         assert_eq!(log.leo(), Offset(left));
         assert_eq!(values(&log, 0), ALL[..left as usize], "file of {end} bytes");
         if end == from || end == to {
@@ -80,6 +84,7 @@ fn a_tail_torn_at_any_byte_is_truncated_in_a_directory() {
 #[test]
 fn a_torn_tail_of_zeros_or_noise_is_truncated() {
     for noise in [0_u8, 2, 0x5a, 0xff] {
+        // A batch's length field ends at byte 12, and its header at byte 61.
         for length in [1, 11, 12, 60, 61, 62, 500] {
             let (mut disk, (), bounds) = four_batches::<MemDisk>();
             disk.append(FIRST_LOG, &vec![noise; length]).unwrap();
@@ -109,6 +114,7 @@ fn a_truncated_tail_does_not_come_back_after_a_power_loss() {
     assert_eq!(values(&log, 0), ALL);
 }
 
+/// Returns the byte position that an error names, which must be about a corrupt segment.
 fn corrupt_at(error: &LogError) -> u64 {
     let LogError::Corrupt { file, position, expected, found, remedy } = error else {
         panic!("{error}")
@@ -221,8 +227,10 @@ fn damage_below_the_last_segment_is_never_a_torn_tail() {
     let logs: Vec<_> = whole.list().unwrap().into_iter().filter(|n| is_segment(n)).collect();
     assert_eq!(logs.len(), 3);
 
+    // Only the two closed segments are damaged.
     for name in &logs[..2] {
         let bytes = whole.len(name).unwrap().unwrap();
+        // A shortened one is an error that names the file, and recovery changes nothing.
         for end in 0..bytes {
             let mut disk = whole.clone();
             disk.truncate(name, end).unwrap();
@@ -232,6 +240,8 @@ fn damage_below_the_last_segment_is_never_a_torn_tail() {
             assert!(corrupt_at(&error) <= end);
             assert_eq!(disk, before);
         }
+
+        // A missing one is an error too, unless it is the first.
         let mut disk = whole.clone();
         disk.remove(name).unwrap();
         let before = disk.clone();
@@ -267,13 +277,14 @@ fn a_corruption_error_names_file_position_and_remedy() {
 fn any_wrong_index_is_rebuilt() {
     let (disk, (), _) = four_batches::<MemDisk>();
     let good = disk.read_file(FIRST_INDEX).unwrap().unwrap().into_owned();
-    assert_eq!(good.len(), 24);
+    assert_eq!(good.len(), 3 * 8, "three entries of eight bytes");
 
-    let mut bad: Vec<Vec<u8>> = (0..24).map(|cut| good[..cut].to_vec()).collect();
+    // The wrong indexes are too short, too long, filled with one byte, or have a flipped bit.
+    let mut bad: Vec<Vec<u8>> = (0..good.len()).map(|cut| good[..cut].to_vec()).collect();
     bad.push([good.as_slice(), &[0; 8]].concat());
     bad.push(vec![0; 4096]);
-    bad.push(vec![0xff; 24]);
-    for byte in 0..24 {
+    bad.push(vec![0xff; good.len()]);
+    for byte in 0..good.len() {
         let mut flipped = good.clone();
         flipped[byte] ^= 4;
         bad.push(flipped);
@@ -286,6 +297,7 @@ fn any_wrong_index_is_rebuilt() {
             let recovery_point = Offset(recovery_point);
             let config = LogConfig { recovery_point, ..ONE_SEGMENT };
             let (log, recovery) = open(disk, config);
+            // A read from any offset works. It begins with the batch that contains the offset.
             for from in 0..6 {
                 let read = values(&log, from);
                 assert!(ALL.ends_with(&read) && read.len() as u64 >= 6 - from, "{bad:?}");

@@ -3,6 +3,9 @@
 //! After `defer_flushes`, a log leaves the flushes of its closed segments to a broker, which calls
 //! `begin_closing`, flushes the files, and calls `finish_closing`. The same step removes deleted
 //! segments, once their producer snapshot is durable. `put(log, epoch, values)` appends one batch.
+//!
+//! `flushed` is the offset that the log knows to be durable, and `durable` the one that really is.
+//! A log here rolls only on `roll_now`.
 
 use std::ops::ControlFlow;
 
@@ -10,7 +13,8 @@ use super::*;
 use crate::storage::disk::Survival;
 use crate::storage::log::{Checkpoints, StoredBatch, Survey, checkpoint};
 
-/// Returns a log with three segments, of which only the first record is flushed.
+/// Returns a log of four records, in segments that begin at offsets 0, 2 and 3. Only the first
+/// record is flushed.
 fn rolled() -> Log<MemDisk> {
     let (mut log, _) = open(MemDisk::new(), LogConfig::default());
     log.defer_flushes();
@@ -31,6 +35,7 @@ fn a_roll_flushes_nothing_until_its_segment_is_closed() {
     assert_eq!((log.flushed(), log.durable().unwrap()), (Offset(1), Offset(1)));
     assert!(log.plan_cleaning(Offset(0), log.leo()).is_none());
 
+    // Do the broker's part, but roll once more before it is finished.
     let closing = log.begin_closing(&[]).unwrap();
     for name in log.disk().list().unwrap() {
         log.disk_mut().sync_file(&name).unwrap();
@@ -40,6 +45,7 @@ fn a_roll_flushes_nothing_until_its_segment_is_closed() {
     assert_eq!(log.flushed(), Offset(3), "the later roll needs a flush of its own");
     assert!(log.needs_closing());
 
+    // An ordinary flush covers the closed segments too.
     put(&mut log, 1, &[4]);
     log.flush().unwrap();
     assert_eq!(log.durable().unwrap(), Offset(5));
@@ -49,8 +55,10 @@ fn a_roll_flushes_nothing_until_its_segment_is_closed() {
 fn a_closed_segment_that_a_power_loss_has_shortened_ends_the_log() {
     let mut disk = rolled().into_disk();
     disk.sync_dir().unwrap();
+    // The first segment loses its unflushed record, while the later segments keep theirs.
     disk.power_loss(|file| Survival::bytes(if file.name == FIRST_LOG { 0 } else { 1000 }));
 
+    // The scan at startup reports a *hole*: damage that a power loss explains.
     let no_visitor = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
     let survey =
         Survey::of(&disk, &LogConfig::default(), Checkpoints::default(), no_visitor).unwrap();
@@ -83,6 +91,7 @@ fn a_deletion_changes_no_file_and_its_segments_wait_for_the_producer_snapshot() 
     // This is a snapshot entry for producer 7, whose last batch has sequence 2 and offset 2.
     let producers = vec![[7, 0, 2, 2, 0, 0, -1, -1]];
     let closing = log.begin_closing(&producers).unwrap();
+    // The first segment goes only once the snapshot is flushed.
     assert!(log.disk().len(FIRST_LOG).unwrap().is_some());
 
     log.finish_closing(&closing).unwrap();

@@ -3,7 +3,8 @@
 //! A `Salvage` reads the *good* batches of a damaged log: those whose checksum, epoch and offset
 //! can be confirmed. The checksum does not cover the base offset, which is a batch's first 8 bytes.
 //! The file `compacted` says which gaps in the offsets are due to compaction. If it was found
-//! damaged, it holds `COMPACTED_ANYWHERE`.
+//! damaged, it holds `COMPACTED_ANYWHERE`. `filled` returns a log of five batches in three
+//! segments.
 
 use super::*;
 use crate::storage::log::batch;
@@ -54,10 +55,12 @@ fn a_flipped_bit_in_a_segment_costs_only_its_own_batch() {
 
     for name in names {
         with_each_bit_flipped(log.disk(), &name, |flipped, byte| {
+            // Exactly the batches that do not contain the flipped byte must be good.
             let sound = layout.iter().filter(|batch| {
                 batch.file != name
                     || !(batch.position..batch.position + batch.header.bytes).contains(&byte)
             });
+            // A read of at most 0 bytes returns one batch.
             let read = |base| log.read(base, log.leo(), 0).unwrap();
             let expected: Vec<_> = sound.flat_map(|batch| read(batch.header.base_offset)).collect();
             assert!(good_batches(flipped) == expected, "byte {byte} of {name}");
@@ -76,6 +79,14 @@ fn with_batches_at(bases: &[u64]) -> (MemDisk, u64) {
     (log.into_disk(), bytes.len() as u64)
 }
 
+/// Flips the bits of `mask` in the base offset of the batch at byte `position` of the first
+/// segment.
+fn flip_base_offset(disk: &mut MemDisk, position: u64, mask: u64) {
+    for (byte, byte_mask) in (position..).zip(mask.to_be_bytes()) {
+        TestDisk::flip(disk, FIRST_LOG, byte, byte_mask);
+    }
+}
+
 fn good_bases(disk: &MemDisk) -> Vec<u64> {
     let bytes = good_batches(disk);
     crate::partition::records::headers(&bytes).map(|header| header.base_offset.0).collect()
@@ -85,7 +96,9 @@ fn good_bases(disk: &MemDisk) -> Vec<u64> {
 fn of_two_compacted_batches_that_overlap_neither_is_good() {
     let (mut disk, size) = with_batches_at(&[0, 8, 26, 40, 44]);
     assert_eq!(good_bases(&disk), [0, 8, 26, 40, 44]);
-    TestDisk::flip(&mut disk, FIRST_LOG, 2 * size + 7, 16);
+
+    // The third batch moves from offset 26 to 10, into the second. Either could be the wrong one.
+    flip_base_offset(&mut disk, 2 * size, 16);
     assert_eq!(good_bases(&disk), [0, 40, 44]);
 }
 
@@ -95,7 +108,9 @@ fn a_forgotten_compaction_does_not_explain_a_gap_before_the_last_batch() {
     checkpoint::write_offset(&mut disk, checkpoint::COMPACTED_FILE, checkpoint::COMPACTED_ANYWHERE)
         .unwrap();
     assert!(Log::open(disk.clone(), LogConfig::default()).is_ok());
-    TestDisk::flip(&mut disk, FIRST_LOG, 2 * size + 5, 1);
+
+    // The last batch moves far ahead, and no later batch contradicts that.
+    flip_base_offset(&mut disk, 2 * size, 1 << 16);
     assert_eq!(good_bases(&disk), [0, 8]);
     assert!(Log::open(disk, LogConfig::default()).is_err());
 }
@@ -112,10 +127,10 @@ fn a_confirmed_gap_is_no_hole_although_the_note_of_the_compaction_is_lost() {
 #[test]
 fn a_wrong_base_offset_does_not_explain_another_one_in_the_last_batch() {
     let (mut disk, size) = with_batches_at(&[0, 4, 8]);
-    TestDisk::flip(&mut disk, FIRST_LOG, size + 4, 4);
+    flip_base_offset(&mut disk, size, 1 << 26);
     assert_eq!(good_bases(&disk), [0, 8]);
 
-    TestDisk::flip(&mut disk, FIRST_LOG, 2 * size + 4, 16);
+    flip_base_offset(&mut disk, 2 * size, 1 << 28);
     assert_eq!(good_bases(&disk), [0]);
 }
 
@@ -123,6 +138,7 @@ fn a_wrong_base_offset_does_not_explain_another_one_in_the_last_batch() {
 fn a_log_that_ends_below_its_recovery_point_does_not_end_within_a_batch() {
     const LAST_OFFSET_DELTA: u64 = 26;
     let (mut disk, size) = with_batches_at(&[0, 4]);
+    // The last offset delta of the second batch changes from 3 to 0, so it seems to end at 5.
     TestDisk::flip(&mut disk, FIRST_LOG, size + LAST_OFFSET_DELTA, 3);
     let opened = Log::open(disk, LogConfig { recovery_point: Offset(8), ..LogConfig::default() });
     assert!(opened.ok().is_none_or(|(log, _)| log.leo() == Offset(4)));

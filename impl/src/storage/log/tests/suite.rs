@@ -15,6 +15,9 @@ use crate::storage::disk::Disk;
 use crate::storage::log::batch::{self, BatchError};
 use crate::storage::log::checkpoint::{self, START_FILE};
 
+/// Makes two tests of each generic function that it lists. The entry
+/// `truncation_works_at_every_offset` expands to a test of that name in the module `memory`, which
+/// calls the function with `MemDisk`, and to one in `directory`, which calls it with `FsDisk`.
 macro_rules! on_both_disks {
     ($($name:ident)*) => {
         mod memory {
@@ -95,6 +98,7 @@ fn a_read_ends_before_its_limit_and_holds_whole_batches<D: TestDisk>() {
         for upto in 0..=10 {
             let first = BOUNDS.into_iter().rposition(|bound| bound <= from).unwrap();
             let end = BOUNDS.into_iter().rposition(|bound| bound <= upto).unwrap();
+            // A batch of one record takes 69 bytes, so these limits lie around one and two batches.
             for max in [0, 1, 68, 69, 70, 139, 140, 141, 200, 1000] {
                 // The expected result has the first batch, and as many more as fit in `max` bytes.
                 let mut last = first;
@@ -124,6 +128,7 @@ fn a_follower_appends_the_leaders_bytes_unchanged<D: TestDisk>() {
     assert_eq!(follower.epochs(), leader.epochs());
     assert_eq!(contents(follower.disk()), contents(leader.disk()));
 
+    // A follower that fetches in small pieces ends with the same files.
     let (disk, _guard) = D::fresh();
     let (mut slow, _) = open(disk, SMALL);
     while slow.leo() < leader.leo() {
@@ -137,9 +142,11 @@ fn a_rejected_batch_writes_nothing<D: TestDisk>() {
     let (mut log, _guard) = filled::<D>();
     let before = contents(log.disk());
     let mut rejected = |bytes: &[u8]| log.append_follower(bytes).unwrap_err();
+    // The log ends at offset 8 in epoch 2, so this batch would continue it.
     let good = replicated(8, 2, &[9]);
     let after_good = |second: &[u8]| [good.as_slice(), second].concat();
 
+    // A batch must not begin below the LEO, or overlap the batch before it.
     for base in [0, 7] {
         let error = rejected(&replicated(base, 2, &[9]));
         assert!(
@@ -149,6 +156,7 @@ fn a_rejected_batch_writes_nothing<D: TestDisk>() {
     let overlap = rejected(&after_good(&replicated(8, 2, &[9])));
     assert!(matches!(overlap, LogError::NotNext { expected: Offset(9), .. }));
 
+    // Its epoch must not be older, or missing. A good batch before it is not written either.
     for older in [1, -1] {
         let error = rejected(&replicated(8, older, &[9]));
         assert!(matches!(error, LogError::EpochWentBack { .. }), "{error}");
@@ -156,6 +164,8 @@ fn a_rejected_batch_writes_nothing<D: TestDisk>() {
         assert!(matches!(error, LogError::EpochWentBack { .. }), "{error}");
     }
 
+    // It must be intact and complete. Its first 16 bytes are left alone, because the checksum does
+    // not cover them.
     for byte in 16..good.len() {
         let mut bad = after_good(&replicated(9, 2, &[9]));
         bad[good.len() + byte] ^= 0x10;
@@ -167,6 +177,7 @@ fn a_rejected_batch_writes_nothing<D: TestDisk>() {
         assert!(matches!(rejected(&good[..cut]), LogError::BadBatch { position: 0, .. }));
     }
 
+    // A leader appends exactly one batch, at the LEO, and in no older epoch.
     let leo = log.leo();
     let epoch = Epoch(2);
     let mut produce = |bytes: &[u8], base| log.append_leader(bytes, base, epoch).unwrap_err();
@@ -177,6 +188,7 @@ fn a_rejected_batch_writes_nothing<D: TestDisk>() {
     let error = log.append_leader(&good, leo, Epoch(1)).unwrap_err();
     assert!(matches!(error, LogError::EpochWentBack { .. }));
 
+    // No file has changed, and the log still accepts a batch.
     assert_eq!(contents(log.disk()), before);
     put(&mut log, 2, &[9]);
 }
@@ -259,12 +271,13 @@ fn epochs_are_stored_before_records_and_truncated_with_them<D: TestDisk>() {
     assert_eq!(recovery.stale_epochs, epochs(&[(4, 1)]));
     assert_eq!(log.epochs(), epochs(&[(2, 0)]));
 
+    // A follower's append adds the epochs of its batches. Epoch 8 gets no record.
     log.append_follower(&[replicated(1, 3, &[2]), replicated(2, 5, &[3])].concat()).unwrap();
     assert_eq!(log.epochs(), epochs(&[(2, 0), (3, 1), (5, 2)]));
     log.store_epochs(&epochs(&[(2, 0), (3, 1), (5, 2), (8, 3)])).unwrap();
 
     let mut disk = log.into_disk();
-    // Without the file, the epochs are rebuilt from the batches, including epoch 0 (bug B21).
+    // Without the file, the epochs are rebuilt from the batches, and stored for the next start.
     disk.remove("leader-epoch-checkpoint").unwrap();
     let (log, recovery) = open(disk, SMALL);
     assert_eq!(recovery.found_epochs, epochs(&[(2, 0), (3, 1), (5, 2)]));
@@ -272,6 +285,7 @@ fn epochs_are_stored_before_records_and_truncated_with_them<D: TestDisk>() {
     assert_eq!(recovery, Recovery::default());
     assert_eq!(log.epochs(), epochs(&[(2, 0), (3, 1), (5, 2)]));
 
+    // Epoch 0 is rebuilt like any other (bug B21).
     let (disk, _guard) = D::fresh();
     let (mut zero, _) = open(disk, SMALL);
     put(&mut zero, 0, &[1]);
@@ -314,6 +328,7 @@ fn a_deleted_record_is_not_read_again<D: TestDisk>() {
         let (mut log, _guard) = filled::<D>();
         let all = values(&log, 0);
         log.advance_start(Offset(start)).unwrap();
+        // The first round checks the open log, and the second checks it after a restart.
         for _ in 0..2 {
             assert_eq!((log.start(), log.leo()), (Offset(start), Offset(8)));
             assert!(matches!(
@@ -345,6 +360,7 @@ fn a_log_that_ends_below_its_start_is_recovered_empty<D: TestDisk>() {
     }
     log.advance_start(Offset(2)).unwrap();
 
+    // Cut the files back to offset 1, as a power loss could.
     let kept = log.bytes_below(Offset(1)).unwrap();
     let mut disk = log.into_disk();
     for (name, bytes) in kept {
@@ -413,12 +429,15 @@ fn segments_and_indexes_have_kafkas_format<D: TestDisk>() {
 }
 
 fn recovery_skips_segments_below_the_recovery_point<D: TestDisk>() {
+    // The value follows the batch's header and six one-byte fields of the record.
+    const FIRST_VALUE_AT: u64 = batch::HEADER_BYTES as u64 + 6;
+
     for recovery_point in (0..=8).map(Offset) {
         let (log, _guard) = filled::<D>();
         let all = values(&log, 0);
         let mut disk = log.into_disk();
         // Corrupt the first record's value, which only the checksum can detect.
-        disk.flip(FIRST_LOG, 67, 1);
+        disk.flip(FIRST_LOG, FIRST_VALUE_AT, 1);
 
         let config = LogConfig { recovery_point, ..SMALL };
         let opened = Log::open(&mut disk, config);
@@ -428,12 +447,13 @@ fn recovery_skips_segments_below_the_recovery_point<D: TestDisk>() {
         } else {
             let (log, recovery) = opened.unwrap();
             assert_eq!((recovery, log.leo()), (Recovery::default(), Offset(8)));
+            // The last segment begins at offset 6, and the closed ones count as flushed.
             assert_eq!(log.flushed(), recovery_point.max(Offset(6)));
             assert_eq!(values(&log, 3), all[3..]);
         }
 
         // An intact log opens with any recovery point.
-        disk.flip(FIRST_LOG, 67, 1);
+        disk.flip(FIRST_LOG, FIRST_VALUE_AT, 1);
         let (log, recovery) = open(disk, config);
         assert_eq!(recovery, Recovery::default());
         assert_eq!(values(&log, 0), all);
@@ -469,6 +489,7 @@ fn left_over_files_are_removed_and_others_are_kept<D: TestDisk>() {
 
 #[test]
 fn a_big_batch_has_a_segment_of_its_own_and_any_setting_works() {
+    // A batch of one record takes 69 bytes, so the settings lie around one and two batches.
     for segment_bytes in [0, 1, 69, 70, 138, 139, 140, 141, 1000, u32::MAX] {
         for index_interval_bytes in [0, 1, 69, 70, 71, 150, u32::MAX] {
             let config =
@@ -496,6 +517,7 @@ fn a_segment_never_spans_more_offsets_than_its_index_can_hold() {
     // A compacted batch of one record may cover 2^31 offsets.
     let wide = |base: u64| {
         let mut bytes = replicated(base, 0, &[1]);
+        // Set the last offset delta, and then the checksum, which covers the bytes after it.
         bytes[23..27].copy_from_slice(&i32::MAX.to_be_bytes());
         let crc = crc_fast::crc32_iscsi(&bytes[21..]);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());

@@ -211,7 +211,8 @@ impl LogDirs {
         for folder in &mut dirs.folders {
             let marker =
                 folder.survey(options, program, trusted_run, &mut surveyed, &mut started)?;
-            // A broker compares its logs with the metadata, and so notices any that were in there.
+            // A new folder has no marker, which a broker overlooks. If the folder replaces one that
+            // had logs, the broker notices that when it compares its logs with the metadata.
             if program == Starter::Tool || !folder.is_new()? {
                 markers.push(marker);
             }
@@ -238,7 +239,7 @@ impl LogDirs {
         }
 
         // No log has been changed so far, and the markers must go before one is (KAFKA-10471).
-        // A broker whose logs are whole changes none until it has registered.
+        // After a clean shutdown a broker changes no log until it has registered, so it keeps them.
         let kept_marker = started.clean_shutdown.filter(|_| program != Starter::Tool);
         for folder in &mut dirs.folders {
             match kept_marker {
@@ -252,7 +253,8 @@ impl LogDirs {
         if let Some(folder_list) = folder_list {
             folder_list.record()?;
         }
-        // A standalone node keeps its marker in the log's own directory.
+        // A standalone node, which runs one partition without a data folder, keeps its marker in
+        // the log's own directory.
         for log in surveyed.values_mut() {
             checkpoint::take_clean_shutdown(&mut log.disk)?;
         }

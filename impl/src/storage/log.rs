@@ -69,8 +69,8 @@ pub struct Log<D> {
     flushes: Vec<(u64, Offset)>,
     /// The last sequence number that a background flush or a roll was given.
     flush_count: u64,
-    /// Set if a broker does the flushes of rolls and deletions. The segments below this offset have
-    /// been removed.
+    /// `None` in a standalone log. In a broker's log, which leaves the flushes of rolls and
+    /// deletions to the broker, it is the offset below which the segments have been removed.
     swept: Option<Offset>,
     /// Whether the log start waits for the data folder's checkpoint.
     has_unstored_start: bool,
@@ -506,8 +506,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Whether these are the log's epochs from its start on. Recovery trims the stored ones in
-    /// the same way.
+    /// Whether `epochs` is what remains of the log's epochs without the offsets below its start.
+    /// Recovery trims the stored ones in the same way, so such a change need not be stored.
     fn is_trimmed_to(&self, epochs: &[EpochStart]) -> bool {
         let above_start = self.epochs.partition_point(|entry| entry.start <= self.start);
         let (below, above) = self.epochs.split_at(above_start);
@@ -1136,6 +1136,8 @@ impl<D: Disk> Log<D> {
 
         // The segment with this index becomes the last one.
         let keep = self.segment_of(offset);
+        // The first removed batch begins below `offset` if it straddles it, and above it after a
+        // gap. The new LEO is the lower of the two.
         let Boundary { position, offset: first_removed } = self.boundary(keep, offset)?;
         let leo = first_removed.min(offset);
         self.note_truncation(leo)?;
@@ -1148,6 +1150,7 @@ impl<D: Disk> Log<D> {
             self.segments.truncate(keep + 1);
         }
 
+        // Shorten the new last segment and its index.
         let Self { disk, segments, .. } = self;
         let segment = &mut segments[keep];
         disk.truncate(&segment.log_name, position)?;

@@ -84,6 +84,7 @@ impl Reserves {
         let Ok([total, usable]) = self.files.space(&reserve.folder) else { return 0 };
         let bytes = piece_bytes(total);
 
+        // An empty file takes no room, so it counts as missing.
         let is_missing =
             |path: &PathBuf| !matches!(self.files.entry(path), Ok(Some(Entry::File(1..))));
         let missing: Vec<_> =
@@ -178,18 +179,20 @@ impl Files for Protected {
         self.reserves.retry(path, || self.inner.lock(path))
     }
 
-    /// Deletes as many pieces as it takes for `bytes` to fit, but none if too few may be lent.
+    /// Deletes as many pieces as it takes for `bytes` to fit, and returns whether they do. It
+    /// deletes none if that would use up all the pieces that may be lent.
     fn make_room(&self, directory: &Path, bytes: u64) -> bool {
         let Ok([total, usable]) = self.inner.space(directory) else { return true };
-        let pieces = bytes.saturating_sub(usable).div_ceil(piece_bytes(total).max(1));
-        let used = |reserve: &Reserve| reserve.used.load(Ordering::SeqCst);
-        let spare = LENDABLE_PIECES
-            .saturating_sub(self.reserves.containing(directory).map_or(PIECES, used));
-        if pieces >= spare.into() {
+        let needed_pieces = bytes.saturating_sub(usable).div_ceil(piece_bytes(total).max(1));
+        let spare_pieces = match self.reserves.containing(directory) {
+            Some(reserve) => LENDABLE_PIECES.saturating_sub(reserve.used.load(Ordering::SeqCst)),
+            None => 0,
+        };
+        if needed_pieces >= spare_pieces.into() {
             return false;
         }
 
-        for _ in 0..pieces {
+        for _ in 0..needed_pieces {
             if !self.reserves.release(directory) {
                 return false;
             }
@@ -197,6 +200,7 @@ impl Files for Protected {
         self.inner.make_room(directory, bytes)
     }
 
+    /// A folder has enough room while its reserve is complete, and none once half of that is gone.
     fn room(&self, directory: &Path) -> Room {
         let used = |reserve: &Reserve| reserve.used.load(Ordering::Relaxed);
         if self.reserves.folders.iter().all(|reserve| used(reserve) == 0) {
@@ -341,6 +345,8 @@ mod tests {
 
     #[test]
     fn a_deletion_on_a_full_disk_writes_a_snapshot_only_if_it_frees_a_segment() {
+        // A log start of 1 lies within the first segment, while 2 frees it. `needs_closing` says
+        // whether the log asks for the background step that writes the snapshot.
         for (start, is_full, is_due) in [(1, true, false), (2, true, true), (1, false, true)] {
             let folder = tempfile::tempdir().unwrap();
             let (mut log, reserves) = full_log(folder.path());
@@ -356,6 +362,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let disk = full_log(folder.path()).0.disk().clone();
         std::fs::write(folder.path().join(format!("{:020}.log", 2)), "damage").unwrap();
+        // Each step allows deletion below an offset. It gives whether a segment goes, and how many
+        // are left. The last segment always stays.
         for (deletable, frees, left) in [(1, false, 3), (3, true, 2), (3, false, 2), (9, true, 1)] {
             assert_eq!(remove_deleted(disk.clone(), Offset(deletable)).unwrap(), frees);
             assert_eq!(disk.list().unwrap().iter().filter(|name| is_segment(name)).count(), left);

@@ -30,13 +30,13 @@ use crate::storage::log::{Log, LogError};
 use crate::types::BrokerEpoch;
 use format::{BLOCK, Header, Place, Words};
 
-/// The open files, which all shards write to.
+/// The open files. All of the broker's threads that host partitions write to them.
 #[derive(Debug)]
 pub struct Acknowledged {
     root: FsDisk,
     /// The file on the disk, which exists once it has a header.
     file: OnceLock<Arc<dyn File>>,
-    /// Without this file, no log is intact after a crash.
+    /// The entries file, if it could be created. Without it, no log is intact after a crash.
     entries: Option<Arc<dyn File>>,
     blocks: Mutex<Blocks>,
 }
@@ -134,7 +134,7 @@ impl Acknowledged {
         (!has_header).then_some("is full, or its files have been emptied")
     }
 
-    /// Gives a log a block: the one that it had before, or else a free one, or else a new one.
+    /// Gives a log the block for its entry.
     pub fn slot(
         self: &Arc<Self>,
         name: &TopicPartition,
@@ -142,11 +142,16 @@ impl Acknowledged {
     ) -> Result<Slot, DiskError> {
         let place = Place::of(name, log.disk())?;
         let mut blocks = self.blocks();
-        let (inherited, written) = blocks.inherited.remove(name).unzip();
-        let block = inherited
-            .or_else(|| blocks.free.remove(&place))
-            .or_else(|| blocks.free.pop_last().map(|(_, block)| block))
-            .unwrap_or(blocks.last + 1);
+        let (block, written) = if let Some((block, entry)) = blocks.inherited.remove(name) {
+            // The log was intact at startup, so its entry is written already.
+            (block, Some(entry))
+        } else if let Some(former_block) = blocks.free.remove(&place) {
+            (former_block, None)
+        } else if let Some((_, block_of_removed_log)) = blocks.free.pop_last() {
+            (block_of_removed_log, None)
+        } else {
+            (blocks.last + 1, None)
+        };
 
         blocks.last = blocks.last.max(block);
         Ok(Slot { file: self.clone(), block, place, written, is_settled: false })
@@ -154,7 +159,8 @@ impl Acknowledged {
 
     /// Invalidates the file, so that the next startup assumes that every log may have lost records.
     /// After a failed write or flush, the page cache may hold data that will never reach the disk.
-    /// Any one of the three steps is enough.
+    /// It empties the entries, zeroes the header on the disk, and removes that file. Any one of
+    /// these is enough, so errors are ignored.
     pub fn revoke(&self) {
         if let Some(entries) = &self.entries {
             entries.truncate(0).ok();

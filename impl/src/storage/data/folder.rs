@@ -5,7 +5,9 @@
 //! `Started::damaged`, to be repaired later from other replicas.
 //!
 //! A *provisional copy* is a `-stray` directory with records that were truncated from a log, and
-//! that the broker keeps for a while (`provisional.rs`).
+//! that the broker keeps for a while (`provisional.rs`). A log's *summary file* is a cache that
+//! lets a broker skip validating the log below its recovery point. `notes` are lines for the
+//! operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -175,6 +177,8 @@ impl Folder {
         for name in &names {
             let path = self.root.path(name);
             let Some((partition, Purpose::Current)) = parse_directory(name) else {
+                // This is no log to serve. It is reported, unless it is the quorum's directory, or
+                // a provisional copy that a broker takes charge of.
                 if name != layout::QUORUM_DIRECTORY
                     && (starter == Starter::Tool || !self.adopt_copy(name)?)
                 {
@@ -233,10 +237,6 @@ impl Folder {
             }
         }
 
-        // In klog's first storage layout each partition directory has its own clean shutdown
-        // marker. Those count if they all agree.
-        let inner = inner_markers.first().copied().flatten();
-        let inner = inner.filter(|_| inner_markers.iter().all(|other| *other == inner));
         let (marker, log_ends) = checkpoint::read_clean_shutdown_at(&self.root)?.unzip();
 
         // The marker lists where each log ended, so it is stale if one ends elsewhere now.
@@ -250,7 +250,8 @@ impl Folder {
         // file. Both can exist if a backup of a running broker was restored over this folder.
         let has_run = self.root.len(layout::ACKNOWLEDGED_FILE)?.is_some();
         let is_stale = has_moved_end || !gone.is_empty() || has_run;
-        let marker = if is_stale { None } else { marker.or(inner) };
+        // In klog's first storage layout the folder has no marker, but each log has its own.
+        let marker = if is_stale { None } else { marker.or(common_epoch(&inner_markers)) };
 
         let is_shorter =
             |log: &Surveyed| log.survey.damage.is_some() || !log.survey.losses.is_empty();
@@ -464,6 +465,7 @@ impl Surveyed {
             survey = Survey::of(&disk, &options.log, checkpoints, no_visitor)?;
         }
 
+        // A power loss explains a torn tail or an unwritten sector, but only in unflushed data.
         let recovery_point = survey.checkpoints.recovery_point;
         let is_unflushed =
             (survey.torn.is_some() || survey.is_hole) && survey.leo >= recovery_point;
@@ -489,6 +491,12 @@ impl Surveyed {
         notes.extend(survey.losses.iter().cloned());
         Ok(Self { disk: disk.clone(), topic_id, survey })
     }
+}
+
+/// The broker epoch in these clean shutdown markers, if none is missing and all agree.
+fn common_epoch(markers: &[Option<BrokerEpoch>]) -> Option<BrokerEpoch> {
+    let first = *markers.first()?;
+    if markers.iter().all(|marker| *marker == first) { first } else { None }
 }
 
 /// The LEO of a log with these offsets, and the epoch of its last record.

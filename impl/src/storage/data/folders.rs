@@ -2,7 +2,7 @@
 //! not mounted, or that was taken out of the settings.
 //!
 //! Each folder gets a number, and has a file `klog-folders` with its own number and the numbers and
-//! paths of all folders.
+//! paths of all folders. A folder's *list* is the content of that file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,7 +87,8 @@ impl Folders {
             return Ok(());
         }
 
-        // A folder gets its number before any other names it, in case of a crash in between.
+        // First, each new folder gets the next unused number, counted from 1, and is created if it
+        // is missing. It stores that number before any other folder names it, in case of a crash.
         let mut next = folders.iter().map(|folder| folder.list.next).max().unwrap_or(0).max(1);
         for Folder { root, list } in
             folders.iter_mut().filter(|folder| folder.list.own_number.is_none())
@@ -98,6 +99,7 @@ impl Folders {
             write(root, list)?;
         }
 
+        // Then every folder gets the full list, unless it has that already.
         let numbered = |folder: &Folder| Some((folder.list.own_number?, path_text(&folder.root)));
         let paths: BTreeMap<_, _> = folders.iter().filter_map(numbered).collect();
         for Folder { root, list } in &mut folders {

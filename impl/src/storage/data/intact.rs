@@ -21,6 +21,7 @@ const SHORTER: &str = "records are gone";
 /// last process left in memory, or the reason why no entry can be trusted.
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
+    /// The broker epoch of the process that wrote the entries, if they can be trusted.
     epoch: Option<BrokerEpoch>,
     logs: BTreeMap<TopicPartition, Result<Entry, &'static str>>,
 }
@@ -32,6 +33,7 @@ pub struct Intact {
     pub epoch: Option<BrokerEpoch>,
     /// The logs that may have lost records, grouped by reason.
     pub doubted: BTreeMap<&'static str, Vec<TopicPartition>>,
+    /// The intact logs.
     logs: BTreeSet<TopicPartition>,
 }
 
@@ -75,20 +77,27 @@ impl Intact {
 
 impl LogDirs {
     /// Determines which recovered logs still have every acknowledged record, and notes that for the
-    /// next startup, in case the broker stops before it has registered.
+    /// next startup, in case the broker stops before it has registered. Returns the findings, and
+    /// the new file of entries, which this process goes on to update.
     pub(crate) fn vouch(
         &self,
         started: &Started,
     ) -> Result<(Intact, Arc<Acknowledged>), DiskError> {
         let Started { clean_shutdown, evidence, .. } = started;
+
+        // Only an intact log gets an entry in the new file. After a clean shutdown that entry
+        // describes the whole log. After a crash it is the old one, if the log still matches it.
         let mut entries = BTreeMap::new();
         let mut doubted = BTreeMap::<_, Vec<_>>::new();
         for (name, opened) in &started.logs {
             let entry = match evidence.logs[name] {
                 _ if clean_shutdown.is_some() => Entry::whole(name, &opened.log),
                 Ok(entry) if entry.is_in(&opened.log) => Some(entry),
-                other => {
-                    let reason = other.err().unwrap_or(SHORTER);
+                Ok(_) => {
+                    doubted.entry(SHORTER).or_default().push(name.clone());
+                    None
+                }
+                Err(reason) => {
                     doubted.entry(reason).or_default().push(name.clone());
                     None
                 }
@@ -98,8 +107,12 @@ impl LogDirs {
             }
         }
 
-        // The broker epoch of the previous incarnation is reported only along with an intact log.
-        let epoch = clean_shutdown.or(evidence.epoch.filter(|_| !entries.is_empty()));
+        // After a crash, the previous broker epoch is reported only along with an intact log.
+        let epoch = match *clean_shutdown {
+            Some(epoch) => Some(epoch),
+            None if entries.is_empty() => None,
+            None => evidence.epoch,
+        };
         let logs = match clean_shutdown {
             Some(_) => started.logs.keys().cloned().collect(),
             None => entries.keys().cloned().collect(),
@@ -107,7 +120,8 @@ impl LogDirs {
         let intact = Intact { epoch, doubted, logs };
 
         let acknowledged = Acknowledged::create(&self.folders[0].root, entries)?;
-        // After a clean shutdown its marker is still there, and says more.
+        // The entries count only once `begin` has named their broker epoch. After a clean shutdown
+        // that is not needed yet, because its marker is still there, and covers every log.
         if clean_shutdown.is_none()
             && let Some(epoch) = epoch
         {

@@ -19,6 +19,7 @@ const MARKER: &str = "klog-provisional";
 /// A copy that is needed only if the truncation was stale, and every other copy is lost.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Provisional {
+    /// The copy's directory, and the offsets of its records.
     pub stray: Stray,
     /// The leader epoch of the first truncated record.
     pub first_epoch: Option<Epoch>,

@@ -78,7 +78,9 @@ impl Rebuild {
             && checkpoint::reset_damaged(&mut damaged, &error)?.is_some()
         {}
 
+        // Small files in the log's own directory can override the data folder's checkpoints.
         let known = outer.as_amended_in(&damaged).unwrap_or_default();
+        // The salvage is `None` if the damaged log is not believed.
         let salvage = Salvage::of(&damaged).ok().filter(|_| layout::is_of_topic(&damaged, id));
         let damaged_start =
             salvage.as_ref().map_or(Offset(0), |salvage| salvage.first_base().max(known.start));
@@ -183,7 +185,8 @@ impl Rebuild {
             epoch.is_some() && (agrees_after_hole || epoch == epoch_at(own_epochs, last))
         };
 
-        // Take the batches up to the first one that reaches past the hole.
+        // Take the matching batches that end within the hole. If a matching one reaches past it,
+        // the other replica has nothing more for the hole, so the cursor moves to its end.
         let mut length = 0;
         let mut is_filled = false;
         while let Some(header) = batch::verify(&bytes[length..]).ok().filter(has_same_records) {
@@ -302,7 +305,8 @@ impl Rebuild {
             }
         }
 
-        // The data folder's checkpoints still describe the damaged log.
+        // The data folder's checkpoints still describe the damaged log. So the new log gets a file
+        // that keeps them from applying above `committed`, and a high watermark of its own.
         let committed = if is_believed { high_watermark.min(leo) } else { Offset(0) };
         checkpoint::write_truncation(disk, committed)?;
         stray::note_committed(disk, &self.name, committed)?;

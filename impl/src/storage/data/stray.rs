@@ -132,15 +132,16 @@ pub(super) fn folder_of(log: &FsDisk) -> FsDisk {
 }
 
 /// The names of a copy while it is made, and while it is deleted. The checksum keeps them unique if
-/// another shard is copying a topic with the same shortened name.
+/// another thread is copying a topic with the same shortened name.
 pub(super) fn scratch_names(partition: &TopicPartition) -> [String; 2] {
     let (topic, _) = partition;
+    // Each checksum gets two numbers of its own, an even one and the odd one after it.
     let number = 2 * u64::from(crc_fast::crc32_iscsi(topic.as_bytes()));
     [number, number + 1].map(|number| name(partition, number, "delete"))
 }
 
-/// Whether a directory was being deleted, or has one of the [`scratch_names`]. Kafka's names have
-/// 32 digits there.
+/// Whether a directory was being deleted, or has one of the [`scratch_names`]. Those have a number
+/// of at most 10 digits, where the names of Kafka's own `-delete` directories have 32.
 pub(super) fn is_scratch(name: &str) -> bool {
     let number = name.strip_suffix("-delete").and_then(|front| front.rsplit_once('.'));
     name.ends_with(DELETED)
@@ -179,7 +180,7 @@ pub(super) fn rename(
 
     let renamed = system.rename(&from, &to);
     if renamed.is_err() && system.exists(&to) && system.exists(&from) {
-        // Another shard has just taken the name.
+        // Another thread has just taken the name.
         return rename(root, directory, partition);
     }
     let renamed = renamed.and_then(|()| system.sync_directory(root.root()));

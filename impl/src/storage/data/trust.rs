@@ -31,6 +31,8 @@ pub fn is_trusted(root: &FsDisk, Directory { disk, checkpoints, .. }: &Directory
         segments.pop();
     }
 
-    let latest = changed_at(root, checkpoint::RECOVERY_POINT_FILE).max(Some(summary_time));
+    // A missing file has the time `None`, which is less than any other.
+    let checkpoint_time = changed_at(root, checkpoint::RECOVERY_POINT_FILE);
+    let latest = checkpoint_time.max(Some(summary_time));
     segments.iter().all(|name| changed_at(disk, name) <= latest)
 }

@@ -99,6 +99,8 @@ impl Cleaning {
         policy: &Policy,
         mut kept: impl FnMut(&BatchHeader, Offset),
     ) -> Result<Cleaned, LogError> {
+        // The first pass finds the latest offset of each key, up to the offset `clean`. The second
+        // passes each batch through the sieve, which removes the records that have a later one.
         let (latest, clean) = self.map_keys(from, policy)?;
         let epoch_starts = self.epoch_starts(from, policy)?;
         let mut sieve =
@@ -141,6 +143,7 @@ impl Cleaning {
                 })?;
             }
 
+            // A merge of segments is a change, even if every batch stays as it is.
             if group.len() > 1 {
                 replacement.is_changed = true;
             }
@@ -391,7 +394,8 @@ impl Replacement {
 impl<D: Disk> Log<D> {
     /// Selects the closed segments that end at or below `upto`, which must be committed. Only
     /// flushed segments count, so a power loss cannot lose a key's new value after its old value
-    /// was removed.
+    /// was removed. The log is known to be clean below `clean`. Returns `None` if there is nothing
+    /// to select, or if a deletion or an earlier cleaning is unfinished.
     pub(crate) fn plan_cleaning(&self, clean: Offset, upto: Offset) -> Option<Cleaning> {
         let count = self.segment_of(upto.min(self.closed_end()));
         let segments = self.segments[..count].to_vec();

@@ -56,7 +56,8 @@ impl Log<FsDisk> {
         base: Offset,
     ) -> Result<bool, LogError> {
         const LINK: &str = "link.tmp";
-        // Only an empty log can begin again at another offset.
+
+        // The segment must begin at the LEO. Only an empty log can begin again at another offset.
         if base != self.leo && self.start < self.leo {
             return Ok(false);
         }
@@ -87,6 +88,7 @@ impl Log<FsDisk> {
                 let active = self.active();
                 return Err(active.corrupt(damaged, active.bytes, expected, "others".to_owned()));
             };
+            // These are the steps of an append, without the write: validate, store epochs, index.
             let batches = self.admit(&bytes, BatchHeader::decode)?;
             self.assign_epochs_of(&batches)?;
             self.index_run(&batches)?;

@@ -6,7 +6,8 @@
 //! The survey says where the valid batches end, and why. A *torn tail* is an incomplete write at
 //! the end of the log, and *damage* is any other invalid data. An *intent* is the stored target of
 //! a truncation that a crash interrupted, which recovery finishes. The survey's `outer` offsets are
-//! the log's entries in the checkpoints of its data folder, and are all 0 if it has none.
+//! the log's entries in the checkpoints of its data folder, and are all 0 if it has none. Its
+//! `checkpoints` are the same offsets, corrected for later truncations and deletions.
 
 use std::ops::ControlFlow;
 
@@ -83,6 +84,8 @@ impl<D: Disk> Log<D> {
         config: LogConfig,
         mut survey: Survey,
     ) -> Result<(Self, Recovery), LogError> {
+        // Repair the files: remove leftovers, cut the segments to their valid batches, and rebuild
+        // wrong indexes.
         let mut recovery =
             Recovery { cut: survey.torn.clone(), finished: survey.intent, ..Recovery::default() };
         tidy(&mut disk, &mut survey, &mut recovery)?;
@@ -99,6 +102,16 @@ impl<D: Disk> Log<D> {
             None => active_base,
         };
 
+        // The log must know how far its stored recovery point and high watermark reach, so that it
+        // can override them if it is truncated below that.
+        let checkpointed_end = if survey.outer == Checkpoints::default() {
+            Offset(0)
+        } else {
+            checkpoints.recovery_point.max(checkpoints.high_watermark)
+        };
+
+        // The log begins with no background work, and does its own flushes until a broker takes
+        // them over. `rolled` lists the closed segments that have a marker.
         let mut log = Self {
             disk,
             config,
@@ -115,11 +128,7 @@ impl<D: Disk> Log<D> {
             epochs: survey.epochs.clone(),
             has_unstored_epochs: false,
             checkpointed_start: survey.outer.start,
-            checkpointed_end: if survey.outer == Checkpoints::default() {
-                Offset(0)
-            } else {
-                checkpoints.recovery_point.max(checkpoints.high_watermark)
-            },
+            checkpointed_end,
             companions: std::mem::take(&mut survey.files.companions),
             health: Health::Healthy,
         };
@@ -138,6 +147,7 @@ impl<D: Disk> Log<D> {
             log.note_truncation(leo)?;
         }
 
+        // A power loss can leave a log that ends below its start.
         if leo < start {
             log.resume_at_start()?;
         }
@@ -146,9 +156,11 @@ impl<D: Disk> Log<D> {
             log.truncate_companions()?;
         }
         if let Some(Intent::StartAt(_)) = survey.intent {
+            // The old log start must not apply after a full truncation.
             log.note_restart(start)?;
         }
 
+        // The intent is removed last, so that a crash during recovery repeats the truncation.
         log.repair_epochs(&survey, &mut recovery)?;
         if survey.intent.is_some()
             && checkpoint::remove_if_there(&mut log.disk, checkpoint::INTENT_FILE)?
@@ -270,6 +282,7 @@ fn repair<D: Disk>(
             disk.truncate(&segment.log_name, scan.bytes)?;
         }
 
+        // Flush a segment that was shortened, and the one at which a truncation ends the log.
         let is_last = segments.len() + 1 == survey.files.segments.len();
         let has_become_last = segments.len() + 1 == kept_count && !is_last;
         if has_invalid_tail || has_become_last || (is_last && survey.intent.is_some()) {

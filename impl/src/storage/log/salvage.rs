@@ -60,7 +60,8 @@ struct ReadState {
     next: Offset,
     /// Whether records may be missing since `next`.
     is_broken: bool,
-    /// Whether the last batch overlaps the next one. Either of them may have the wrong offset.
+    /// Whether the previous batch overlaps the one that is read next. Either of them may have the
+    /// wrong offset.
     is_overlapped: bool,
     /// Where the segment's batches so far would end if they had no gaps, going by the number of
     /// offsets in each. The checksums cover those numbers, so this is known until one fails.
@@ -223,6 +224,8 @@ impl<'a, D: Disk> Salvage<'a, D> {
         position: u64,
         state: &mut ReadState,
     ) -> Result<Option<BatchHeader>, DiskError> {
+        // Both values describe the batch at this position, and hold for no later one. If the
+        // checksum is right, the count goes on with this batch's number of offsets.
         let is_overlapped = std::mem::take(&mut state.is_overlapped);
         let counted_base = state.counted_end.take();
         let Ok(header) = reader.verified(position)? else { return Ok(None) };
@@ -230,6 +233,8 @@ impl<'a, D: Disk> Salvage<'a, D> {
         let next = header.next_offset();
         state.counted_end = counted_base.map(|counted| Offset(counted.0 + (next.0 - base.0)));
 
+        // A batch is bad if it overlaps the last good one or has the wrong epoch, and good if it
+        // directly follows that one. A batch with magic 0 or 1 has no epoch to check.
         let is_legacy = batch::is_legacy(reader.bytes(position, header.bytes)?);
         let epoch = epoch_at(&self.epochs, Offset(next.0 - 1));
         let has_wrong_epoch = !is_legacy && epoch.is_some() && epoch != header.leader_epoch;
@@ -254,7 +259,8 @@ impl<'a, D: Disk> Salvage<'a, D> {
             return Ok(Some(header));
         }
         if following.is_some_and(|following| following < next) {
-            // Without compaction, the gap before this batch shows that it is the wrong one.
+            // This batch overlaps the next, so it is not good. If damage or compaction explains the
+            // gap before it, the next one may be the wrong one instead, and is suspect too.
             let may_be_right = state.is_broken || self.is_compacted_below(base);
             state.is_overlapped = may_be_right && !is_last_in_segment;
             return Ok(None);

@@ -24,6 +24,7 @@ pub type Entry = [i64; 8];
 /// Decodes a snapshot: a version, a CRC-32C of the rest, a count, and the entries. The error
 /// describes what was expected.
 pub fn decode(bytes: &[u8]) -> Result<Vec<Entry>, &'static str> {
+    // The version has 2 bytes, and the checksum and the count have 4 each.
     let (head, entries) = bytes.split_at_checked(10).ok_or("a header of 10 bytes")?;
     let (version, checksum) = head[..6].split_at(VERSION.len());
     if version != VERSION || checksum != crc_fast::crc32_iscsi(&bytes[6..]).to_be_bytes() {
@@ -69,8 +70,9 @@ impl<D: Disk> Log<D> {
 
         // Segments below the log start may still exist, and the replay can begin in them.
         let mut replay_from = self.segments[0].base;
-        for (number, successor) in self.segments[1..=self.segment_of(self.start)].iter().enumerate()
-        {
+        for number in 0..self.segment_of(self.start) {
+            // A complete segment has a batch that reaches up to the next segment.
+            let successor = &self.segments[number + 1];
             let (_, last_batch) = self.locate(number, Offset(successor.base.0 - 1))?;
             // A power loss has shortened this deleted segment, so any earlier state is outdated.
             if last_batch.is_none() {
@@ -79,6 +81,7 @@ impl<D: Disk> Log<D> {
             }
         }
 
+        // Those at or above the log start come first, and within each kind the nearest.
         snapshots.sort_by_key(|(offset, _)| {
             let is_below_start = *offset < self.start;
             (is_below_start, offset.0.abs_diff(self.start.0))

@@ -35,6 +35,8 @@ impl<D: Disk> Log<D> {
         }
         let epoch = self.epochs.iter().rfind(|entry| entry.start < end)?.epoch;
 
+        // List the segments that have records from the log start up to `end`. The last one counts
+        // only with its bytes below `end`.
         let last = self.segment_of(Offset(end.0 - 1));
         let mut segments: Vec<_> =
             self.segments[..=last].iter().map(|segment| (segment.base, segment.bytes)).collect();

@@ -387,6 +387,16 @@ impl Gaps {
         Self { cleaned, compacted, explained, suspect: None, is_unconfirmed: false }
     }
 
+    /// Whether the `compacted` file allows a gap before the batch at `base`. `is_last` says whether
+    /// that is the last batch of the log.
+    fn is_expected_before(&self, base: Offset, is_last: bool) -> bool {
+        match self.compacted {
+            None => false,
+            Some(checkpoint::COMPACTED_ANYWHERE) if is_last => false,
+            Some(compacted) => base <= compacted,
+        }
+    }
+
     /// Notes a gap that begins at `from`. Only the first unexplained gap is kept.
     fn note_gap(&mut self, gap: impl FnOnce() -> Defect, from: Offset) {
         if from >= self.explained && self.suspect.is_none() {
@@ -524,6 +534,8 @@ impl<D: Disk> Scanner<'_, D> {
                 found,
                 remedy,
             };
+            // The batch must be intact, must not overlap the one before, and must have the right
+            // epoch. One that an interrupted truncation would have removed ends the scan.
             let header = match reader.verified(position)? {
                 Ok(header) if header.next_offset() > self.end => break,
                 Ok(header) => header,
@@ -548,27 +560,27 @@ impl<D: Disk> Scanner<'_, D> {
                 break;
             }
 
-            // Where a `compacted` file exists, it alone says how far the log is compacted.
-            let is_thinned =
-                header.records <= header.last_offset_delta && self.gaps.compacted.is_none();
-            if self.gaps.is_unconfirmed || is_thinned {
-                // This batch is evidence of compaction. Either it confirms the gap before the
-                // previous batch, or it has fewer records than offsets. Accept all gaps in this
-                // segment, because the cleaner compacts only whole segments.
+            // A valid batch can be evidence of compaction in two ways. It confirms the offset of a
+            // previous batch that came after a gap, or it has fewer records than offsets. The
+            // latter counts only without a `compacted` file, which alone says how far klog has
+            // compacted.
+            let confirms_gap = self.gaps.is_unconfirmed;
+            let has_lost_records = header.records <= header.last_offset_delta;
+            if confirms_gap || (has_lost_records && self.gaps.compacted.is_none()) {
+                // The cleaner compacts only whole segments, so all gaps in this one are accepted.
+                // In the last segment, only those before this batch are.
                 self.gaps.explain_up_to(segment_limit.unwrap_or(base));
             }
 
             // An unexpected gap before this batch may be a corrupt base offset. It stays suspect
             // until the next batch confirms the offset.
             let is_last = segment_limit.is_none() && position + header.bytes == segment.bytes;
-            let is_unbounded =
-                is_last && self.gaps.compacted == Some(checkpoint::COMPACTED_ANYWHERE);
-            self.gaps.is_unconfirmed =
-                base > next && (Some(base) > self.gaps.compacted || is_unbounded);
+            self.gaps.is_unconfirmed = base > next && !self.gaps.is_expected_before(base, is_last);
             if self.gaps.is_unconfirmed && base > self.start {
                 self.gaps.note_gap(|| defect_here(wrong_offset(), Some(GAP)), next);
             }
 
+            // The batch is valid, so it extends the valid part and its index.
             next = header.next_offset();
             valid.index.extend(valid.entry_for(position, next, self.config.index_interval_bytes));
             valid.bytes += header.bytes;

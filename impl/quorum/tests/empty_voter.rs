@@ -13,8 +13,11 @@ use std::array;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-const SAFE: [&str; 2] = ["one leader per term", "a leader has every committed entry"];
-const LIVE: &str = "every disk is replaced, and the last term commits";
+// The names of the two invariants.
+const ONE_LEADER: &str = "one leader per term";
+const LEADER_COMPLETENESS: &str = "a leader has every committed entry";
+/// The name of a state that must be reachable, so that the invariants do not hold vacuously.
+const PROGRESS: &str = "every disk is replaced, and the last term commits";
 
 /// What a voter does after it has lost its disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,11 +44,14 @@ enum Role {
     Follower,
     Candidate,
     Leader,
-    /// An empty voter in a round. It has the highest values and the number of empty voters so far.
+    /// An empty voter in a round.
     Asking {
         is_first_round: bool,
+        /// Whether a voter has another folder than in the round before.
         has_seen_change: bool,
+        /// The highest term and log among the responses of this round.
         bound: Position,
+        /// How many voters of this round are empty, including this one.
         empty: u8,
     },
     /// An empty voter that acts as if it had voted in this term and acknowledged this log.
@@ -77,23 +83,40 @@ struct State<const N: usize> {
     /// The terms whose leaders have committed their entries, and so their whole logs.
     committed: Log,
     has_two_leaders: bool,
+    /// How many disks have been lost so far.
     wipes: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Action {
+    /// A voter becomes a candidate in its next term.
     Stand(usize),
-    Vote { candidate: usize, voter: usize },
+    Vote {
+        candidate: usize,
+        voter: usize,
+    },
     Win(usize),
-    Append { term: u8, voter: usize },
+    /// A voter receives the log of this term's leader.
+    Append {
+        term: u8,
+        voter: usize,
+    },
+    /// A voter loses its disk.
     Wipe(usize),
-    Ask { empty: usize, other: usize },
+    Ask {
+        empty: usize,
+        other: usize,
+    },
+    /// An empty voter that has reached its bound takes part again.
     Admit(usize),
 }
 
+/// The model, for `N` voters.
 struct Quorum<const N: usize> {
     rule: Rule,
+    /// The highest term.
     terms: u8,
+    /// How many disks may be lost.
     wipes: u8,
 }
 
@@ -226,6 +249,8 @@ impl<const N: usize> State<N> {
     /// Sorts the voters. They are interchangeable, so this merges states that differ only in ids.
     fn sorted(self) -> Self {
         let mut order: [usize; N] = array::from_fn(|id| id);
+        // A voter's key includes what the others know of it, in their current order. The second
+        // pass sorts by the keys that result from the first.
         for _ in 0..2 {
             let before = order;
             order.sort_by_key(|&id| (self.voters[id], before.map(|other| self.knows[other][id])));
@@ -264,6 +289,7 @@ impl<const N: usize> Model for Quorum<N> {
 
     fn actions(&self, state: &State<N>, actions: &mut Vec<Action>) {
         for (id, voter) in state.voters.iter().enumerate() {
+            // First, the steps of the voter's role.
             let unasked =
                 (0..N).filter(|&other| other != id && !state.knows[id][other].has_responded);
             match voter.role {
@@ -288,6 +314,7 @@ impl<const N: usize> Model for Quorum<N> {
                 Role::Behind(_) | Role::Follower | Role::Leader => {}
             }
 
+            // In any role it may start an election, unless it is empty, or lose its disk.
             if !voter.is_empty() && voter.position.term < self.terms {
                 actions.push(Action::Stand(id));
             }
@@ -295,6 +322,7 @@ impl<const N: usize> Model for Quorum<N> {
                 actions.push(Action::Wipe(id));
             }
 
+            // It may receive the log of any leader from its own term on, unless it is still asking.
             let Some(promised) = voter.promised() else { continue };
             let terms = (promised.term..=self.terms).filter(|&term| {
                 let log = state.leaders[term as usize];
@@ -329,9 +357,11 @@ impl<const N: usize> Model for Quorum<N> {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::<Self>::always(SAFE[0], |_, state| !state.has_two_leaders),
-            Property::<Self>::always(SAFE[1], |_, state| state.leaders_have_the_committed()),
-            Property::<Self>::sometimes(LIVE, |model, state| {
+            Property::<Self>::always(ONE_LEADER, |_, state| !state.has_two_leaders),
+            Property::<Self>::always(LEADER_COMPLETENESS, |_, state| {
+                state.leaders_have_the_committed()
+            }),
+            Property::<Self>::sometimes(PROGRESS, |model, state| {
                 state.wipes == model.wipes
                     && state.committed >> model.terms != 0
                     && !state.voters.iter().any(|voter| voter.is_empty())
@@ -340,7 +370,8 @@ impl<const N: usize> Model for Quorum<N> {
     }
 }
 
-/// Visits every state within the bounds, and returns their number.
+/// Visits every state of `N` voters with up to `terms` terms and `wipes` lost disks. Checks the
+/// properties, and returns the number of states.
 fn exhaust<const N: usize>(terms: u8, wipes: u8) -> usize {
     let model = Quorum::<N> { rule: Rule::TwoRounds, terms, wipes };
     let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
@@ -363,7 +394,7 @@ fn three_voters_survive_an_empty_voter() {
 
 #[test]
 fn without_a_rule_one_empty_voter_breaks_both_properties() {
-    for property in SAFE {
+    for property in [ONE_LEADER, LEADER_COMPLETENESS] {
         refute::<3>(Rule::Nothing, 1, property);
     }
 }
@@ -383,5 +414,5 @@ fn five_voters_survive_two_empty_voters() {
 #[test]
 #[ignore = "slow"]
 fn with_one_round_five_voters_lose_a_committed_entry() {
-    refute::<5>(Rule::OneRound, 2, SAFE[1]);
+    refute::<5>(Rule::OneRound, 2, LEADER_COMPLETENESS);
 }

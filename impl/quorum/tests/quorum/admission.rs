@@ -5,13 +5,16 @@
 //! removes what it has noted in the machine's memory, and `running.clear()` kills all voters. A
 //! voter's `awaited` says what it waits for. The file `folder-ids` holds *marks*: the term and the
 //! number of entries that each voter has reported for each of its folders.
+//!
+//! In most tests the `whole` voter has every committed command, the `stale` one has missed the
+//! last, and the third has forgotten it. The latter two are a majority, and must elect nobody.
 
 use std::fs;
 use std::time::Duration;
 
 use klog_host::os::block_on;
 
-use crate::cluster::{Cluster, LONG, List, NEVER, Voter, until};
+use crate::cluster::{Cluster, FOLDER_IDS_JSON_AT, LONG, List, NEVER, Voter, until};
 use crate::sessions::DEFAULT_TIMEOUT;
 
 /// Checks that this voter reports what it waits for, and that no leader is elected within four
@@ -49,6 +52,7 @@ fn an_empty_voter_does_not_elect_a_stale_one_also_after_a_restart() {
     cluster.propose(whole, "b");
     cluster.kill(whole);
 
+    // The voter loses its folder. It must still know that after another restart.
     cluster.wipe(empty);
     cluster.start(empty);
     cluster.kill(empty);
@@ -80,6 +84,8 @@ fn the_folder_of_another_cluster_is_kept_out() {
     theirs.running.clear();
     ours.running.clear();
 
+    // Our voter 3 starts on their folder. It notices that the majority is foreign, and gets nothing
+    // from it.
     ours.configs.get_mut(&3).unwrap().folder.clone_from(&theirs.configs[&3].folder);
     (1..=3).for_each(|id| ours.start(id));
     let found = until("the refusal", || ours.voter(3).quorum.foreign_majority());
@@ -89,6 +95,7 @@ fn the_folder_of_another_cluster_is_kept_out() {
     ours.kill(3);
     ours.assert_all_have(&["a"]);
 
+    // If its settings name our cluster, it does not even start.
     ours.configs.get_mut(&3).unwrap().cluster = Some("ours".into());
     let why = Voter::start(&ours.configs[&3], &List::default(), Duration::ZERO).unwrap_err();
     assert!(why.to_string().contains("it belongs to cluster \"theirs\""), "{why}");
@@ -99,8 +106,9 @@ fn the_folder_of_another_cluster_is_kept_out() {
 fn await_mark(cluster: &Cluster, [id, other]: [u64; 2], folders: usize, index: u64) {
     until("the mark", || {
         let file = fs::read(cluster.file(id, "folder-ids")).ok()?;
-        // The JSON follows the file's first line and the record's header.
-        let stored: serde_json::Value = serde_json::from_slice(&file[30..]).unwrap();
+
+        let stored: serde_json::Value =
+            serde_json::from_slice(&file[FOLDER_IDS_JSON_AT..]).unwrap();
         let entries = stored["others"][other.to_string()][folders - 1]["entries"].as_u64()?;
         (entries > index).then_some(())
     });
@@ -113,11 +121,13 @@ fn a_voter_whose_disk_was_rolled_back_does_not_elect_a_stale_one() {
     let files = ["log", "folder-ids"].map(|name| cluster.file(restored, name));
     let earlier = files.map(|path| (fs::read(&path).unwrap(), path));
 
+    // The stale voter learns that the other has "b", and then misses "c".
     let index = cluster.voter(whole).propose("b".into(), LONG).unwrap().index;
     await_mark(&cluster, [stale, restored], 1, index);
     cluster.kill(stale);
     cluster.propose(whole, "c");
 
+    // The disk goes back to before "b". After the reboot, only the stale voter's mark shows that.
     cluster.running.clear();
     for (bytes, path) in earlier {
         fs::write(path, bytes).unwrap();
@@ -159,12 +169,14 @@ fn a_folder_that_returns_after_its_replacement_is_recognised() {
     let [whole, replaced, other] = cluster.roles();
     await_mark(&cluster, [other, replaced], 1, 0);
 
+    // The voter runs on a second folder for a while, which the other voter records.
     cluster.kill(replaced);
     let first = cluster.configs[&replaced].clone();
     cluster.configs.get_mut(&replaced).unwrap().folder.set_file_name("second");
     cluster.start(replaced);
     await_mark(&cluster, [other, replaced], 2, 0);
 
+    // Back on its first folder, it must wait for the whole voter.
     cluster.running.clear();
     cluster.configs.insert(replaced, first);
     cluster.start(replaced);
@@ -175,6 +187,7 @@ fn a_folder_that_returns_after_its_replacement_is_recognised() {
 #[test]
 fn copied_folders_wait_for_each_other_and_go_on_with_the_latest() {
     let mut cluster = with_a_command(3);
+    // Copies a voter's folder as it is now. The voter uses the copy from its next start on.
     let move_to_copy = |cluster: &mut Cluster, id| {
         let folder = &mut cluster.configs.get_mut(&id).unwrap().folder;
         let files = fs::read_dir(&folder).unwrap();
@@ -185,6 +198,7 @@ fn copied_folders_wait_for_each_other_and_go_on_with_the_latest() {
         }
     };
 
+    // The copy lacks "b", which the running voter goes on to acknowledge in the original.
     let [whole, restored, stale] = cluster.roles();
     cluster.kill(stale);
     move_to_copy(&mut cluster, restored);
@@ -195,6 +209,7 @@ fn copied_folders_wait_for_each_other_and_go_on_with_the_latest() {
     cluster.start(stale);
     assert_waits(&cluster, restored, "copied or restored");
 
+    // Even if all three run on copies, they continue with the longest log.
     cluster.kill(stale);
     for id in [stale, whole] {
         move_to_copy(&mut cluster, id);
@@ -207,12 +222,15 @@ fn copied_folders_wait_for_each_other_and_go_on_with_the_latest() {
 fn a_majority_that_is_restored_in_place_waits_for_the_voter_that_knows_more() {
     let mut cluster = with_a_command(3);
     let [whole, one, other] = cluster.roles();
+
+    // Back up the folders of the two followers.
     cluster.running.clear();
     let files =
         [one, other].into_iter().flat_map(|id| fs::read_dir(&cluster.configs[&id].folder).unwrap());
     let backup: Vec<_> =
         files.flatten().map(|file| (file.path(), fs::read(file.path()).unwrap())).collect();
 
+    // All three commit "b" after the backup.
     for id in [whole, one, other] {
         cluster.start(id);
     }
@@ -220,6 +238,7 @@ fn a_majority_that_is_restored_in_place_waits_for_the_voter_that_knows_more() {
     cluster.assert_all_have(&["a", "b"]);
     cluster.running.clear();
 
+    // The restored two are a majority, but must not go on without the voter that has "b".
     for (path, bytes) in backup {
         fs::write(path, bytes).unwrap();
     }
@@ -234,6 +253,7 @@ fn a_majority_that_is_restored_in_place_waits_for_the_voter_that_knows_more() {
 #[test]
 fn a_restore_is_reported_until_the_caller_has_acted_on_it() {
     let mut cluster = with_a_command(1);
+    // Restarts the only voter, and returns whether it reports its folder as restored.
     let restart = |cluster: &mut Cluster| {
         cluster.kill(1);
         cluster.start(1);
@@ -242,10 +262,13 @@ fn a_restore_is_reported_until_the_caller_has_acted_on_it() {
     };
     assert!(!restart(&mut cluster));
 
+    // The file `origin` only shows that `folder-ids` has existed. Writing it again means nothing.
     let origin = cluster.file(1, "origin");
     fs::write(&origin, fs::read(&origin).unwrap()).unwrap();
     assert!(!restart(&mut cluster), "a change time is no evidence");
 
+    // A lost `folder-ids` counts as a restore, and is reported at every start until it is
+    // forgotten.
     fs::remove_file(cluster.file(1, "folder-ids")).unwrap();
     assert!(restart(&mut cluster) && restart(&mut cluster));
     block_on(cluster.voter(1).quorum.forget_restore());

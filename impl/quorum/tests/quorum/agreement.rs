@@ -17,6 +17,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(2);
 #[test]
 fn three_voters_agree_on_the_commands_of_many_threads() {
     let cluster = Cluster::started(3, TIMEOUT);
+    // Each of 120 threads proposes its own number, and the voters take turns in receiving them.
     let propose = |number: u64| {
         let committed = cluster.voter(number % 3 + 1).propose(number.to_string().into(), LONG);
         let committed = committed.unwrap();
@@ -30,6 +31,7 @@ fn three_voters_agree_on_the_commands_of_many_threads() {
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
 
+    // In the order of their log indexes, each command has made the list one longer.
     results.sort();
     assert!(results.iter().map(|&(_, list_length, _)| list_length).eq(1..=120));
     cluster.assert_all_have(&results.iter().map(|(_, _, command)| command).collect::<Vec<_>>());
@@ -113,16 +115,19 @@ fn a_leader_that_is_cut_off_commits_nothing_and_loses_its_tail() {
     cluster.propose(1, "a");
     let [old, follower, _] = cluster.roles();
 
+    // The old leader appends a command that it cannot commit, and stops counting as confirmed.
     cuts[&old].store(true, SeqCst);
     assert!(cluster.voter(old).propose("lost".into(), SHORT).is_err());
     until("the lease's end", || cluster.voter(old).heard().is_none().then_some(()));
     assert!(cluster.voter(old).heartbeat(SHORT).is_err());
 
+    // The others elect a new leader, which knows that the old one has not closed its port.
     let heard = until("a leader", || cluster.running.values().find_map(|(voter, _)| voter.heard()));
     assert!(!heard[&old].is_refused, "silence is no refusal");
     cluster.voter(follower).heartbeat(LONG).unwrap();
     cluster.propose(follower, "b");
 
+    // Once it is reachable again, the old leader replaces "lost" with "b".
     cuts[&old].store(false, SeqCst);
     cluster.assert_all_have(&["a", "b"]);
 
@@ -153,7 +158,9 @@ fn all_voters_restart_from_their_logs_at_other_addresses() {
 fn a_voter_with_an_empty_folder_catches_up() {
     let mut cluster = Cluster::started(3, TIMEOUT);
     cluster.propose(1, "a");
-    for role in [1, 0] {
+    // These are positions in the result of `roles`.
+    let [leader, follower] = [0, 1];
+    for role in [follower, leader] {
         cluster.assert_all_have(&["a"]);
         let id = cluster.roles()[role];
         cluster.wipe(id);
@@ -168,6 +175,7 @@ fn a_lagging_voter_gets_a_snapshot_and_all_restart_from_theirs() {
     let [leader, _, lagging] = cluster.roles();
     cluster.kill(lagging);
 
+    // These are 2,050 commands, and a voter takes a snapshot after 2,000 entries.
     thread::scope(|scope| {
         for thread in 0..50 {
             let cluster = &cluster;
@@ -177,17 +185,18 @@ fn a_lagging_voter_gets_a_snapshot_and_all_restart_from_theirs() {
         }
     });
 
-    // So many commands make the leader take a snapshot and purge its log.
+    // The leader then purges its log, whose file becomes small again.
     let commands = cluster.commands(leader);
     let log = cluster.file(leader, "log");
     until("the purge", || (fs::metadata(&log).unwrap().len() < 40_000).then_some(()));
 
+    // The entries that the lagging voter lacks are gone, so it gets the snapshot.
     cluster.start(lagging);
     cluster.assert_all_have(&commands);
-    assert!(cluster.was_restored(lagging) && !cluster.was_restored(leader));
+    assert!(cluster.has_read_snapshot(lagging) && !cluster.has_read_snapshot(leader));
 
     cluster.running.clear();
     (1..=3).for_each(|id| cluster.start(id));
-    assert!((1..=3).all(|id| cluster.was_restored(id)));
+    assert!((1..=3).all(|id| cluster.has_read_snapshot(id)));
     cluster.assert_all_have(&commands);
 }

@@ -25,10 +25,24 @@ pub const SHORT: Duration = Duration::from_millis(200);
 /// An election timeout longer than any test, so that the timer never starts an election.
 pub const NEVER: Duration = Duration::from_secs(3600);
 
+/// Where the JSON of the file `folder-ids` begins: after its first line of 14 bytes, and the 16
+/// bytes of its record's header.
+pub const FOLDER_IDS_JSON_AT: usize = 14 + 16;
+/// The largest command that the quorum accepts. It makes the log so large that a snapshot replaces
+/// it at once.
+pub const MAX_COMMAND_BYTES: usize = 32 << 20;
+
+/// Returns a command of exactly `bytes` bytes, which the state machine lists as "a".
+pub fn padded_a(bytes: usize) -> String {
+    let first_line = "a\n";
+    format!("{first_line}{}", "x".repeat(bytes - first_line.len()))
+}
+
 /// The state machine. Some commands, such as "panic" and "version 1", have a special effect.
 #[derive(Clone, Default)]
 pub struct List {
     pub commands: Arc<Mutex<Vec<String>>>,
+    /// Whether the list was read from a snapshot.
     pub was_restored: Arc<AtomicBool>,
 }
 
@@ -228,7 +242,8 @@ impl Cluster {
         }
     }
 
-    /// Starts three voters behind relays, and returns the cluster and their [roles](Self::roles).
+    /// Starts three voters behind relays, and commits the command "a". Returns the cluster and
+    /// their [roles](Self::roles).
     pub fn relayed(election_timeout: Duration) -> (Self, [u64; 3]) {
         let mut cluster = Self::new(3, election_timeout);
         cluster.add_relays();
@@ -261,7 +276,8 @@ impl Cluster {
         list.commands.lock().unwrap().clone()
     }
 
-    pub fn was_restored(&self, id: u64) -> bool {
+    /// Whether this voter's state machine has been restored from a snapshot since it started.
+    pub fn has_read_snapshot(&self, id: u64) -> bool {
         let (_, list) = &self.running[&id];
         list.was_restored.load(SeqCst)
     }

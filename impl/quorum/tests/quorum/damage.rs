@@ -3,14 +3,35 @@
 //! Each test has three roles. The *whole* voter and the *victim* have committed a command, and the
 //! *stale* one has missed it. The victim's file is then damaged. If the victim may have lost the
 //! command, it must wait for the whole voter, and not form a majority with the stale one.
+//!
+//! A voter's folder has these files:
+//!
+//! | file | content |
+//! |---|---|
+//! | `log`, `snapshot` | Raft's vote and entries, and the state that replaces the oldest entries |
+//! | `folder-ids` | the folder's id, and the *marks*: how far this and the other voters have come |
+//! | `origin` | nothing; it shows that `folder-ids` has existed |
+//! | `catching-up` | a marker that exists until an empty or restored voter has caught up |
+//! | `cluster` | the cluster id |
+//! | `lock` | nothing; it keeps a second process out |
+//!
+//! The state machine lists the first line of each command. `running.clear()` kills all voters, and
+//! a voter's `awaited` says what it waits for, if that is more than a majority.
 
 use std::fs;
 use std::path::Path;
 
 use klog_host::os::block_on;
 
-use crate::cluster::{Cluster, LONG, NEVER, SHORT, until};
+use crate::cluster::{
+    Cluster, FOLDER_IDS_JSON_AT, LONG, MAX_COMMAND_BYTES, NEVER, SHORT, padded_a, until,
+};
 use crate::sessions::DEFAULT_TIMEOUT;
+
+/// The position of the version in the log's first line, "klog-quorum 1".
+const VERSION_BYTE: usize = 12;
+/// A position in the body of the log's first record, which begins at byte 30.
+const FIRST_RECORD_BYTE: usize = 40;
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -33,9 +54,9 @@ impl Damage {
     }
 }
 
-/// Commits a command on the leader and the victim alone, and stops all voters. The election timeout
-/// is too long for any voter to store how far the others are, so the victim must notice damage by
-/// itself.
+/// Commits a command on the leader and the victim alone, and stops all voters. Returns the cluster,
+/// and the ids of the whole, the victim and the stale voter. The election timeout is too long for
+/// any voter to store how far the others are, so the victim must notice damage by itself.
 fn stopped_after(command: &str) -> (Cluster, [u64; 3]) {
     let mut cluster = Cluster::started(3, NEVER);
     let roles @ [whole, victim, stale] = cluster.roles();
@@ -43,7 +64,7 @@ fn stopped_after(command: &str) -> (Cluster, [u64; 3]) {
 
     cluster.kill(stale);
     cluster.propose(whole, command);
-    if command.len() > 30 << 20 {
+    if command.len() == MAX_COMMAND_BYTES {
         // A command this large is replaced by a snapshot.
         let log = cluster.file(victim, "log");
         let is_purged = || fs::metadata(&log).unwrap().len() < 1000;
@@ -56,7 +77,7 @@ fn stopped_after(command: &str) -> (Cluster, [u64; 3]) {
 
 /// Lets the victim and the stale voter try to go on alone, and checks that the command "a"
 /// survives. Returns whether the victim has waited for the third voter.
-fn survives(cluster: &mut Cluster, [whole, victim, stale]: [u64; 3]) -> bool {
+fn victim_waits(cluster: &mut Cluster, [whole, victim, stale]: [u64; 3]) -> bool {
     cluster.start(victim);
     cluster.start(stale);
     let waits = cluster.voter(victim).quorum.awaited().is_some();
@@ -75,9 +96,10 @@ fn survives(cluster: &mut Cluster, [whole, victim, stale]: [u64; 3]) -> bool {
 fn no_single_file_loses_a_committed_command() {
     // Each case has a file, its damage, and whether the victim must wait for the whole voter.
     let cases = [
+        // One flipped bit in a short last record is repaired.
         ("log", Damage::FlipLast, false),
-        ("log", Damage::Flip(12), true),
-        ("log", Damage::Flip(40), true),
+        ("log", Damage::Flip(VERSION_BYTE), true),
+        ("log", Damage::Flip(FIRST_RECORD_BYTE), true),
         ("log", Damage::Remove, true),
         ("folder-ids", Damage::FlipLast, true),
         ("folder-ids", Damage::Remove, true),
@@ -87,31 +109,32 @@ fn no_single_file_loses_a_committed_command() {
         ("lock", Damage::Remove, false),
     ];
     for (name, damage, waits) in cases {
-        let (mut cluster, roles) = stopped_after("a");
-        damage.inflict(&cluster.file(roles[1], name));
-        assert_eq!(survives(&mut cluster, roles), waits, "{name}: {damage:?}");
+        let (mut cluster, roles @ [_, victim, _]) = stopped_after("a");
+        damage.inflict(&cluster.file(victim, name));
+        assert_eq!(victim_waits(&mut cluster, roles), waits, "{name}: {damage:?}");
     }
 }
 
 #[test]
 fn a_flipped_bit_in_a_long_last_record_sets_the_log_aside() {
-    let (mut cluster, roles) = stopped_after(&format!("a\n{}", "x".repeat(5000)));
-    let log = cluster.file(roles[1], "log");
+    // A flipped bit is repaired only in a record of up to 4 KiB.
+    let (mut cluster, roles @ [_, victim, _]) = stopped_after(&format!("a\n{}", "x".repeat(5000)));
+    let log = cluster.file(victim, "log");
     Damage::FlipLast.inflict(&log);
     let damaged = fs::read(&log).unwrap();
 
-    assert!(survives(&mut cluster, roles));
-    assert_eq!(fs::read(cluster.file(roles[1], "log.damaged")).unwrap(), damaged);
-    assert!(cluster.voter(roles[1]).quorum.damage()[0].contains("is set aside"));
+    assert!(victim_waits(&mut cluster, roles));
+    assert_eq!(fs::read(cluster.file(victim, "log.damaged")).unwrap(), damaged);
+    assert!(cluster.voter(victim).quorum.damage()[0].contains("is set aside"));
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_damaged_or_missing_snapshot_is_replaced() {
     for damage in [Damage::Remove, Damage::FlipLast] {
-        let (mut cluster, roles) = stopped_after(&format!("a\n{}", "x".repeat((32 << 20) - 2)));
-        damage.inflict(&cluster.file(roles[1], "snapshot"));
-        assert!(survives(&mut cluster, roles));
+        let (mut cluster, roles @ [_, victim, _]) = stopped_after(&padded_a(MAX_COMMAND_BYTES));
+        damage.inflict(&cluster.file(victim, "snapshot"));
+        assert!(victim_waits(&mut cluster, roles));
     }
 }
 
@@ -123,16 +146,16 @@ fn an_empty_voter_stays_empty_without_its_marker() {
         cluster.start(victim);
         cluster.kill(victim);
         damage.inflict(&cluster.file(victim, "catching-up"));
-        assert!(survives(&mut cluster, roles));
+        assert!(victim_waits(&mut cluster, roles));
     }
 }
 
 #[test]
 fn a_torn_tail_needs_no_third_voter() {
-    let (mut cluster, roles) = stopped_after("a");
-    let log = cluster.file(roles[1], "log");
+    let (mut cluster, roles @ [_, victim, _]) = stopped_after("a");
+    let log = cluster.file(victim, "log");
     fs::write(&log, [fs::read(&log).unwrap(), vec![0; 100]].concat()).unwrap();
-    assert!(!survives(&mut cluster, roles));
+    assert!(!victim_waits(&mut cluster, roles));
 }
 
 #[test]
@@ -143,11 +166,14 @@ fn a_log_that_has_lost_its_end_is_noticed_without_another_voter() {
 
     until("its own mark", || {
         let file = fs::read(cluster.file(1, "folder-ids")).unwrap();
-        // The JSON follows the file's first line and the record's header.
-        let stored: serde_json::Value = serde_json::from_slice(&file[30..]).unwrap();
+
+        let stored: serde_json::Value =
+            serde_json::from_slice(&file[FOLDER_IDS_JSON_AT..]).unwrap();
         (stored["own"]["entries"].as_u64()? > index).then_some(())
     });
 
+    // The log goes back. The reboot erases what the voter has noted in the machine's memory, so
+    // only its own mark can show that.
     cluster.running.clear();
     fs::write(cluster.file(1, "log"), earlier).unwrap();
     cluster.reboot(1);

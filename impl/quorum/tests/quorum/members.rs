@@ -69,13 +69,14 @@ fn the_voters_are_all_exchanged_and_survive_a_snapshot_and_an_outage_with_a_lost
         change(&cluster, id, Promote).unwrap();
     }
 
+    // The first voter leaves. It must become an observer before it can be removed.
     assert!(change(&cluster, 1, Forget).unwrap_err().contains("is a voter"));
     change(&cluster, 1, Demote).unwrap();
     assert_ne!(cluster.leader(), 1);
     cluster.kill(1);
     change(&cluster, 1, Forget).unwrap();
 
-    // So many commands make every voter take a snapshot and purge its log.
+    // After these 2,000 commands, every voter takes a snapshot and purges its log.
     std::thread::scope(|scope| {
         for _ in 0..25 {
             scope.spawn(|| (0..80).for_each(|_| cluster.propose(2, "a")));
@@ -84,6 +85,8 @@ fn the_voters_are_all_exchanged_and_survive_a_snapshot_and_an_outage_with_a_lost
     let is_purged = |id| cluster.file(id, "log").metadata().unwrap().len() < 40_000;
     until("the purge", || (2..=4).all(is_purged).then_some(()));
 
+    // All stop, and voter 4 loses its folder. It must learn from voter 2 that voter 3 exists, and
+    // wait for it.
     cluster.wipe(4);
     cluster.running.clear();
     // The settings of member 4 name a voter that was removed, and omit a current one.
@@ -111,6 +114,7 @@ fn a_voter_that_has_missed_the_changes_follows_a_leader_that_it_never_knew() {
         change(&cluster, old, Demote).unwrap();
     }
 
+    // Only the two new voters keep running.
     cluster.running.retain(|id, _| *id > 3);
     cluster.start(3);
     cluster.propose(3, "a");
@@ -120,6 +124,8 @@ fn a_voter_that_has_missed_the_changes_follows_a_leader_that_it_never_knew() {
 #[test]
 fn a_change_that_was_cut_short_is_completed_after_a_restart() {
     let mut cluster = Cluster::started(1, DEFAULT_TIMEOUT);
+    // Member 2 writes so slowly that its promotion outlasts the request. Raft first logs a *joint*
+    // entry, which has both the old and the new voters.
     cluster.flushes.insert(2, SHORT);
     join(&mut cluster, 2);
     until("the joint entry", || {
@@ -148,6 +154,7 @@ fn nobody_joins_at_version_1_or_in_the_place_of_one_that_runs() {
     cluster.propose(1, "version 2");
     cluster.await_admissions();
 
+    // Member 2 keeps running, outside the cluster's list, while a second one starts with its id.
     let first = cluster.running.remove(&2);
     cluster.add_observer(2);
     cluster.configs.get_mut(&2).unwrap().folder.set_file_name("twin");
@@ -166,6 +173,7 @@ fn added_voters_move_with_the_settings_unless_those_name_an_address_that_was_lef
     }
 
     cluster.running.clear();
+    // All three restart at new addresses, which only their settings name.
     let addresses = [1, 2, 3].map(|id| (id, cluster.reserve_address()));
     for config in cluster.configs.values_mut() {
         config.voters = addresses.clone().into();
@@ -199,17 +207,20 @@ fn a_retired_member_rejoins_unless_its_id_was_reused() {
         change(cluster, 2, Forget).unwrap();
     };
 
+    // A removed member joins again on its old folder.
     retire(&mut cluster);
     cluster.start(2);
     cluster.voter(2).heartbeat(LONG).unwrap();
     retire(&mut cluster);
 
+    // Another member takes its id, with a new folder and address.
     cluster.add_observer(2);
     cluster.configs.get_mut(&2).unwrap().folder.set_file_name("successor");
     cluster.start(2);
     cluster.await_admissions();
     cluster.kill(2);
 
+    // Now the removed member is rejected, although its successor is down.
     cluster.configs.insert(2, retired);
     cluster.start(2);
     let why = until("the rejection", || cluster.voter(2).quorum.rejection());

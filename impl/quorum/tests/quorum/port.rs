@@ -41,6 +41,8 @@ fn garbage_closes_its_connection_and_harms_nothing() {
         stream
     };
 
+    // Garbage closes its connection, both in place of the hello and after it. It is another
+    // protocol, a huge frame, an empty frame, broken JSON, and JSON of the wrong shape.
     let hello = format!(r#"{{"version":1,"from":{follower},"to":{leader},"voters":[1,2,3]}}"#);
     let hello = frame(&hello);
     let garbage: [&[u8]; 5] =
@@ -50,11 +52,14 @@ fn garbage_closes_its_connection_and_harms_nothing() {
         read_until_closed(&send(&[&hello, bytes].concat()));
     }
 
-    // Unfinished messages block nobody. The oldest connections without a hello are closed.
+    // Unfinished messages block nobody: `half` stops within a request, and the `idle` ones within
+    // their hello. The voter keeps at most 64 connections without a hello, and closes the oldest.
     let half = send(&[&hello, &frame(r#""Propose""#)[..15]].concat());
     let idle: Vec<_> = (0..100).map(|_| send(&hello[..9])).collect();
     cluster.propose(follower, "a");
     assert_eq!(read_until_closed(&idle[0]), "");
+
+    // The unfinished request gets no response, so the one to the hello is the last.
     half.shutdown(Shutdown::Write).unwrap();
     assert!(read_until_closed(&half).ends_with(r#"{"Ok":null}"#));
 
@@ -65,6 +70,7 @@ fn garbage_closes_its_connection_and_harms_nothing() {
 #[test]
 fn voters_that_disagree_on_who_is_who_do_not_talk() {
     let mut cluster = Cluster::new(3, TIMEOUT);
+    // Voter 1 takes voter 2's address for that of voter 3 too, and voter 2 knows of no voter 3.
     let second = cluster.configs[&2].listen.clone();
     cluster.configs.get_mut(&1).unwrap().voters.insert(3, second);
     cluster.configs.get_mut(&2).unwrap().voters.remove(&3);

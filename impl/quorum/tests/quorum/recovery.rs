@@ -5,6 +5,10 @@
 //! member's state is the list of its commands, and the state machine adds the command "fork" where
 //! a new history begins. `wipe` kills a member and removes its folder, and `chunk_limits` of 0
 //! drops all traffic to a member.
+//!
+//! `with_a_command(n)` starts `n` voters that all have the command "a", and `join` adds an
+//! observer. `assert_waits` checks that a voter gives this reason for waiting, and that no leader
+//! is elected. An empty voter has the marker file `catching-up`.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::{fs, thread};
@@ -59,6 +63,7 @@ fn the_voters_continue_from_an_observer_only_once_the_loss_is_accepted() {
     assert!(recover(&cluster, true).unwrap_err().contains("all voters must run"));
 
     cluster.start(2);
+    // Unless the loss is accepted, the request only reports what each member holds.
     let plan = recover(&cluster, false).unwrap();
     let states: Vec<_> = plan.members.values().map(|holding| holding.state).collect();
     assert_eq!(states, [State::Empty, State::Empty, State::Whole, State::Whole]);
@@ -67,6 +72,7 @@ fn the_voters_continue_from_an_observer_only_once_the_loss_is_accepted() {
 
     assert!(recover(&cluster, true).unwrap().is_done);
     assert_continues_from(&cluster, &["a", "b"]);
+    // A second request finds nothing to recover, and the new history survives a restart.
     assert_eq!(recover(&cluster, true).unwrap().source, None);
 
     cluster.running.clear();
@@ -111,6 +117,7 @@ fn observers_that_were_out_of_reach_give_up_the_lost_history() {
     cluster.propose(1, "lost");
     cluster.assert_all_have(&["a", "lost"]);
 
+    // Both observers have "lost", but are out of reach during the recovery.
     for id in [4, 5] {
         cluster.chunk_limits[&id].store(0, SeqCst);
     }

@@ -1,7 +1,8 @@
 //! The messages that the releases `159bd1e` and `0f2bed2` send and expect, as literal JSON.
 //!
 //! The test plays voter 2 against a real voter 1. A frame is its length in 4 bytes, the length of
-//! the message in 8 bytes, the message, and a payload.
+//! the message in 8 bytes, the message, and a payload. The field names are those of openraft, where
+//! an entry's `leader_id` is its term, and a vote is `committed` once its candidate has won.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -37,9 +38,13 @@ fn a_voter_speaks_as_the_releases_do() {
     let stream = TcpStream::connect(&cluster.configs[&1].listen).unwrap();
     stream.set_read_timeout(Some(LONG)).unwrap();
     let ask = |message: Value| exchange(&stream, &message, &[]);
+
+    // A connection begins with a hello.
     let hello = json!({"version": 1, "from": 2, "to": 1, "voters": [1, 2, 3]});
     assert_eq!(ask(hello), json!({"Ok": null}));
 
+    // As the leader of term 50, send a snapshot up to entry 60. Its membership is from entry 40,
+    // and its payload is the state machine's list of commands.
     let nodes = json!({"1": {"address": "", "has_joined": false}, "2": {}, "3": {}});
     let members =
         json!({"log_id": entry(50, 40), "membership": {"configs": [[1, 2, 3]], "nodes": nodes}});
@@ -48,6 +53,7 @@ fn a_voter_speaks_as_the_releases_do() {
     assert_eq!(installed, json!({"Snapshot": {"vote": vote(50, true)}}));
     assert_eq!(cluster.commands(1), ["a"]);
 
+    // An append succeeds after that entry, conflicts after a later one, and fails in an older term.
     let append = |term, previous| {
         ask(json!({"Append": {"vote": vote(term, true), "previous": previous, "committed": null}}))
     };
@@ -55,6 +61,7 @@ fn a_voter_speaks_as_the_releases_do() {
     assert_eq!(append(50, entry(50, 61)), json!({"Append": "Conflict"}));
     assert_eq!(append(49, entry(49, 61)), json!({"Append": {"HigherVote": vote(50, true)}}));
 
+    // Announce a transfer of the leadership, and then get a vote for the next term.
     let transfer = json!({"from_leader": vote(50, true), "to_node_id": 3, "last_log_id": null});
     assert_eq!(ask(json!({"Transfer": transfer})), json!({"Transfer": {"Ok": null}}));
     let last = entry(50, 60);
@@ -63,6 +70,7 @@ fn a_voter_speaks_as_the_releases_do() {
     let granted = json!({"vote": vote(51, false), "vote_granted": true, "last_log_id": last});
     assert_eq!(ask(json!({"Vote": request})), json!({"Vote": granted}));
 
+    // The snapshot's file has the membership in the same form as the message.
     let stored = std::fs::read(cluster.file(1, "snapshot")).unwrap();
     let start =
         r#"{"log_id":{"leader_id":50,"index":40},"membership":{"configs":[[1,2,3]],"nodes""#;

@@ -4,6 +4,9 @@
 //! a disk that went back. A reboot erases the note. The voter then waits briefly for all others,
 //! and makes do with a majority. A *strict* voter needs a majority of the *other* voters instead.
 //! `assert_waits` checks that a voter gives this reason for waiting, and that no leader is elected.
+//!
+//! `with_a_command(n)` starts `n` voters that all have the command "a". `running.clear()` kills all
+//! voters, and `running.retain` kills some. `DEFAULT_TIMEOUT` is the election timeout.
 
 use std::fs;
 use std::sync::atomic::Ordering::SeqCst;
@@ -12,6 +15,7 @@ use crate::admission::{assert_waits, with_a_command};
 use crate::cluster::{Cluster, until};
 use crate::sessions::DEFAULT_TIMEOUT;
 
+/// What a strict voter says while it waits for more voters.
 const REMEDY: &str = "without klog.quorum.strict";
 
 fn stopped(count: u64) -> Cluster {
@@ -103,10 +107,13 @@ fn a_strict_voter_does_not_follow_the_leader_that_it_has_deposed() {
     cluster.propose(1, "a");
     let [deposed, wrong, whole] = cluster.roles();
 
+    // The leader is cut off, and the other two elect a new one and commit "b". Then one of them
+    // forgets both, because its disk goes back.
     cuts[&deposed].store(true, SeqCst);
     cluster.running.retain(|&id, _| id == deposed);
     commit_and_roll_back(&mut cluster, &[wrong, whole]);
 
+    // The old leader is back, and must not get a majority with the voter that has forgotten.
     cuts[&deposed].store(false, SeqCst);
     start_after_a_reboot(&mut cluster, &[wrong]);
     assert!(cluster.voter(deposed).propose("stale".into(), 6 * DEFAULT_TIMEOUT).is_err());
@@ -145,6 +152,7 @@ fn a_reboot_of_all_voters_needs_no_operator_and_is_no_restore() {
         assert!(ids.iter().all(|&id| !cluster.voter(id).quorum.was_restored()));
 
         cluster.running.clear();
+        // The voters have notes again, so after a restart without a reboot any majority will do.
         ids[..=ids.len() / 2].iter().for_each(|&id| cluster.start(id));
         cluster.assert_all_have(&["a"]);
     }
@@ -167,11 +175,13 @@ fn an_operator_goes_on_with_a_bare_majority_by_dropping_the_setting() {
 fn rebooted_voters_stop_waiting_for_an_uncommitted_entry_that_is_gone() {
     let mut cluster = strict(with_a_command(3));
     let [holder, one, other] = cluster.roles();
+    // Only the leader runs, so only it gets the next entry.
     cluster.running.retain(|&id, _| id == holder);
     assert!(cluster.voter(holder).propose("uncommitted".into(), DEFAULT_TIMEOUT).is_err());
     cluster.kill(holder);
 
-    // The holder responds, but reaches nobody, and so is not elected.
+    // The holder responds, so the others wait to get its entry. But it reaches nobody, and so is
+    // not elected.
     let config = cluster.configs[&holder].clone();
     let nowhere = cluster.reserve_address();
     for address in cluster.configs.get_mut(&holder).unwrap().voters.values_mut() {
@@ -182,6 +192,7 @@ fn rebooted_voters_stop_waiting_for_an_uncommitted_entry_that_is_gone() {
         assert_waits(&cluster, id, "waits for a leader");
     }
 
+    // Now nobody has that entry any more, and the others must give it up.
     cluster.wipe(holder);
     cluster.configs.insert(holder, config);
     cluster.start(holder);

@@ -29,6 +29,8 @@ fn serve(mut stream: TcpStream, asked: &AtomicU64) -> io::Result<()> {
         let mut request = vec![0; u32::from_be_bytes(length) as usize];
         stream.read_exact(&mut request)?;
 
+        // The message follows its 8-byte length. The response to a pre-vote has the voter's term
+        // and last entry, and its payload has the folder id: 1, 2, and so on up to `FOLDERS`.
         let response = if request[8..].starts_with(br#"{"PreVote""#) {
             let status =
                 json!({"version": 2, "folder": FOLDERS.min(asked.fetch_add(1, SeqCst) + 1)});
@@ -63,6 +65,8 @@ fn an_empty_voter_asks_until_two_rounds_show_the_same_folders() {
     });
 
     cluster.start(1);
+    // Voter 1 waits for a leader once it has stopped asking. That takes a round for each folder,
+    // and one more that repeats the last.
     let awaited = || cluster.voter(1).quorum.awaited();
     until("the end of its rounds", || awaited().filter(|what| what.contains("waits for a leader")));
     assert!(asked.load(SeqCst) > FOLDERS, "it has asked {asked:?} times");

@@ -39,8 +39,9 @@ fn a_closed_port_is_refused_until_its_voter_is_back() {
     until("the refusal", || (refused(&cluster) == [follower]).then_some(()));
     cluster.start(follower);
     cluster.voter(follower).heartbeat(LONG).unwrap();
-    assert_eq!(refused(&cluster), [0; 0]);
+    assert_eq!(refused(&cluster), Vec::<u64>::new());
 
+    // The next leader notices the closed port too, and counts every silence from its own election.
     let killed = Instant::now();
     cluster.kill(leader);
     assert_eq!(refused(&cluster), [leader]);
@@ -61,6 +62,7 @@ fn heartbeats_do_not_count_behind(chunk_limit: usize, expected: &str) {
         cluster.voter(behind).heartbeat(SHORT).err().filter(|error| error.0.contains(&why))
     });
 
+    // While its heartbeats are rejected, its silence grows. That of the other follower does not.
     let refused_at = Instant::now();
     assert!(cluster.voter(behind).heartbeat(3 * DEFAULT_TIMEOUT).is_err());
     cluster.voter(other).heartbeat(LONG).unwrap();
@@ -68,6 +70,7 @@ fn heartbeats_do_not_count_behind(chunk_limit: usize, expected: &str) {
     let heard = until("the sessions", || cluster.voter(leader).heard());
     assert!(heard[&behind].silence >= waited && heard[&other].silence < waited, "{heard:?}");
 
+    // Once the entries get through, its heartbeats count again.
     cluster.chunk_limits[&behind].store(usize::MAX, SeqCst);
     cluster.voter(behind).heartbeat(LONG).unwrap();
     cluster.assert_all_have(&["a", "b"]);

@@ -104,6 +104,7 @@ fn a_slow_follower_of_a_busy_leader_keeps_its_session() {
     let mut cluster = started(&[0; 3], DEFAULT_TIMEOUT);
     let [leader, _, slow] = cluster.roles();
     cluster.kill(slow);
+    // Each of its flushes takes longer than the election timeout of 500 ms.
     cluster.flushes.insert(slow, Duration::from_millis(550));
     cluster.start(slow);
 
@@ -118,6 +119,7 @@ fn a_slow_follower_of_a_busy_leader_keeps_its_session() {
             }
         });
 
+        // The follower always trails the leader now, but its heartbeat must still be accepted.
         until("some load", || (cluster.commands(leader).len() > 30).then_some(()));
         let heartbeat = cluster.voter(slow).heartbeat(10 * DEFAULT_TIMEOUT);
         is_done.store(true, SeqCst);

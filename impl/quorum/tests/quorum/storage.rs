@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use klog_quorum::Config;
 
-use crate::cluster::{Cluster, LONG, List, NEVER, Voter, until};
+use crate::cluster::{Cluster, LONG, List, MAX_COMMAND_BYTES, NEVER, Voter, padded_a, until};
 
 /// Returns the one line with which a voter refuses to start.
 fn refusal(config: &Config) -> String {
@@ -36,6 +36,8 @@ fn stopped() -> (Cluster, Vec<u8>, [usize; 2]) {
 #[test]
 fn a_torn_tail_is_cut() {
     let (mut cluster, log, [_, start_of_b]) = stopped();
+    // The last record is cut after its first byte or before its last, or has zeros in place of its
+    // header or of its end.
     let without_header = [&log[..start_of_b], &[0; 16], &log[start_of_b + 16..]].concat();
     let without_end = [&log[..log.len() - 4], &[0; 4]].concat();
 
@@ -45,6 +47,8 @@ fn a_torn_tail_is_cut() {
         assert!(
             cluster.voter(1).quorum.damage()[0].ends_with(&format!("write at byte {start_of_b}"))
         );
+
+        // The voter has dropped "b", and what it appends in its place survives a restart.
         cluster.propose(1, "c");
         cluster.kill(1);
         cluster.start(1);
@@ -99,12 +103,13 @@ fn damage_to_any_byte_before_the_last_record_is_refused() {
 #[test]
 fn a_large_command_is_replaced_by_a_snapshot_that_must_stay_whole() {
     let mut cluster = Cluster::started(1, NEVER);
-    let command = format!("a\n{}", "x".repeat((32 << 20) - 2));
+    let command = padded_a(MAX_COMMAND_BYTES);
     cluster.propose(1, &command);
     let why = cluster.voter(1).propose((command + "x").into(), LONG).unwrap_err().0;
     assert!(why.contains("above the quorum's limit"), "{why}");
 
     let log = cluster.file(1, "log");
+    // The log becomes small again, so the restart gets the command from the snapshot.
     let snapshot = cluster.file(1, "snapshot");
     until("the purge", || (fs::metadata(&log).unwrap().len() < 1000).then_some(()));
     cluster.kill(1);
@@ -112,6 +117,7 @@ fn a_large_command_is_replaced_by_a_snapshot_that_must_stay_whole() {
     assert_eq!(cluster.commands(1), ["a"]);
     cluster.kill(1);
 
+    // The voter does not start with a shortened snapshot, without the snapshot, or without the log.
     let config = &cluster.configs[&1];
     let whole = fs::read(&snapshot).unwrap();
     fs::write(&snapshot, &whole[..whole.len() - 1]).unwrap();
@@ -143,6 +149,8 @@ fn a_wrong_start_is_refused() {
 
 #[test]
 fn an_error_of_the_disk_or_the_machine_stops_the_voter() {
+    // The first command meets a missing log file. The state machine fails on the second, and panics
+    // on the third. Each is entry 2, after the initial voters and the leader's blank entry.
     let cases: [(&[u8], _); 3] = [
         (b"a", "quorum/log: "),
         (b"\xff", "cannot apply command 2: not text"),
@@ -158,6 +166,7 @@ fn an_error_of_the_disk_or_the_machine_stops_the_voter() {
         assert!(why.contains(expected), "{why}");
         assert_eq!((voter.failure(), voter.heard()), (Some(why), None));
         assert!(cluster.commands(1).is_empty());
+        // The stopped voter has freed its port.
         until("its port", || std::net::TcpListener::bind(&cluster.configs[&1].listen).ok());
     }
 }

@@ -17,13 +17,24 @@ use crate::cluster::{Cluster, LONG, List, NEVER, Voter};
 /// The log is unreadable from this byte on, once its pages are evicted.
 const READABLE: u64 = 4096;
 
-/// Implements methods by calling those of the field `real`.
+/// Linux's and macOS's error number for a sector that cannot be read.
+const EIO: i32 = 5;
+/// The size of a command whose record reaches well into the unreadable part.
+const LARGE: usize = 9000;
+
+/// Implements methods by calling those of the field `real`. The entry `fn truncate(length: u64) ->
+/// io::Result<()>;` expands to:
+///
+/// ```text
+/// fn truncate(&self, length: u64) -> io::Result<()> { self.real.truncate(length) }
+/// ```
 macro_rules! delegate {
     ($(fn $name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
         $(fn $name(&self, $($argument: $kind),*) -> $result { self.real.$name($($argument),*) })*
     };
 }
 
+/// The real file system, except that it opens the log as [`Unreadable`] once that is evicted.
 #[derive(Debug)]
 struct Disk {
     real: Arc<dyn Files>,
@@ -69,7 +80,7 @@ impl Files for Disk {
 impl File for Unreadable {
     fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()> {
         if position + bytes.len() as u64 > READABLE {
-            return Err(io::Error::from_raw_os_error(5));
+            return Err(io::Error::from_raw_os_error(EIO));
         }
         self.real.read_at(bytes, position)
     }
@@ -85,7 +96,8 @@ impl File for Unreadable {
     }
 }
 
-/// Writes these commands, and restarts the only voter on the failed disk.
+/// Writes these commands, and restarts the only voter on the failed disk. Returns the cluster,
+/// which keeps the folder alive, the list of the commands that the voter applies, and the voter.
 fn restart_after(commands: &[&str]) -> (Cluster, List, io::Result<Voter>) {
     let mut cluster = Cluster::started(1, NEVER);
     for command in commands {
@@ -100,14 +112,14 @@ fn restart_after(commands: &[&str]) -> (Cluster, List, io::Result<Voter>) {
 
 #[test]
 fn a_last_record_that_only_the_cache_holds_is_cut() {
-    let (_cluster, list, voter) = restart_after(&["a", &"b".repeat(9000)]);
+    let (_cluster, list, voter) = restart_after(&["a", &"b".repeat(LARGE)]);
     voter.unwrap().propose("c".into(), LONG).unwrap();
     assert_eq!(*list.commands.lock().unwrap(), ["a", "c"]);
 }
 
 #[test]
 fn an_unreadable_earlier_record_is_damage() {
-    let (_, _, voter) = restart_after(&[&"a".repeat(9000), "b"]);
+    let (_, _, voter) = restart_after(&[&"a".repeat(LARGE), "b"]);
     let why = voter.unwrap_err().to_string();
     assert!(why.contains("log: unreadable from byte 4096, and this is the only voter"), "{why}");
 }

@@ -216,6 +216,7 @@ impl Admission {
 
         let bound = self.bound();
         let is_safe = match request {
+            // A leader below the bound may have been deposed with this member's forgotten vote.
             Request::Append { vote, .. } | Request::Snapshot(vote, _) => {
                 bound.is_some_and(|bound| vote.choice.term >= bound.term)
             }
@@ -223,10 +224,13 @@ impl Admission {
             Request::PreVote(candidacy) if candidacy.last.is_none() => true,
             // A vote for an id that no member has only raises the term.
             Request::Vote(candidacy) if candidacy.vote.choice.voted_for == NOBODY => true,
+            // This is Raft's rule for granting a vote, applied to the bound.
             Request::PreVote(candidacy) | Request::Vote(candidacy) => bound.is_some_and(|bound| {
                 candidacy.vote.choice.term > bound.term && candidacy.last >= bound.last
             }),
+            // A leadership transfer would make this member a candidate.
             Request::Transfer { .. } => false,
+            // The other requests cast no vote, and acknowledge no entry of a leader.
             Request::Propose
             | Request::Heartbeat
             | Request::Ping

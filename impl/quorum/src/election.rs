@@ -7,7 +7,12 @@
 //! To *stand* is to become a candidate. Voters stand in the order of their ids, one `TURN` of 15 ms
 //! apart, which avoids split votes. A voter that *refuses* connections is known to have no running
 //! process. In openraft a vote is *committed* once its candidate has won, so a committed vote names
-//! the leader.
+//! the leader. A follower grants no vote during the *lease* that each heartbeat of its leader
+//! renews.
+//!
+//! A voter's `admission` says whether it has caught up on what its folder may have lost. Its
+//! `truce` is a backoff after it has voted, and `precedence` makes it let another candidate go
+//! first.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -45,8 +50,9 @@ pub async fn stand_early(voter: Arc<Voter>) -> Result<(), Fatal<Types>> {
     }
 }
 
-/// Campaigns until there is a leader, doubling the wait after each election. Gives up once the wait
-/// exceeds half an election timeout.
+/// Stands for election until there is a leader, but only while `is_due` returns true. After each
+/// attempt it waits for a winner, twice as long as the time before. It leaves the rest to
+/// openraft's timer once that wait would exceed half an election timeout.
 async fn campaign(voter: &Voter, is_due: impl Fn() -> bool) -> Result<(), Fatal<Types>> {
     let mut patience = 10 * TURN;
     let mut last_contact = contact(voter).await?;
@@ -173,6 +179,8 @@ pub async fn resign_if_unreachable(voter: Arc<Voter>) {
     loop {
         sleep(period).await;
 
+        // Count the other voters that this one reaches. They have responded to its replication
+        // requests in this period, so the count is 0 unless this voter leads.
         let mut peers = voter.network.peers.all();
         let voters = voter.voters();
         peers.retain(|id, _| voters.contains(id));
@@ -181,12 +189,16 @@ pub async fn resign_if_unreachable(voter: Arc<Voter>) {
             |id: u64| voter.progress(id).answered.is_some_and(|time| time.elapsed() < period);
         let follower_count = peers.keys().filter(|&&id| has_answered(id)).count();
 
+        // The callers are the voters that have reached this one in this period. The leader is
+        // unreached if its followers are a majority without it, and its callers are none even with
+        // it.
         let mut callers = peers;
         callers.retain(|_, peer| peer.has_called.swap(false, Relaxed));
         let is_unreached = is_majority(follower_count) && !is_majority(callers.len() + 1);
         unreached = if is_unreached { unreached + 1 } else { 0 };
 
-        // A voter that does get through is behind the same cut, and would hand the lead back.
+        // No caller may be the successor. It is on this voter's side of the broken link, and would
+        // hand the lead back.
         if unreached >= UNREACHED {
             hand_over_among(&voter, |id| has_answered(id) && !callers.contains_key(&id)).await;
         }
@@ -202,6 +214,7 @@ pub async fn hand_over(voter: &Voter) {
 /// Like [`hand_over`], but only to a follower that `may_succeed` accepts.
 async fn hand_over_among(voter: &Voter, may_succeed: impl Fn(u64) -> bool) {
     let metrics = voter.metrics.borrow_watched().clone();
+    // Only a leader has these: each follower's last entry, and when it last responded.
     let (Some(matched), Some(answered)) = (metrics.replication, metrics.heartbeat) else {
         return;
     };

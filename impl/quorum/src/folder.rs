@@ -24,7 +24,8 @@ pub const CLUSTER: &str = "cluster";
 pub const CATCHING_UP: &str = "catching-up";
 /// The file that holds this folder's id and the terms and entry counts that other members reported.
 pub const IDS: &str = "folder-ids";
-/// An empty file that tells a lost `folder-ids` from a folder of the first release, which had none.
+/// An empty file that shows that `folder-ids` has existed. A folder of the first release has
+/// neither file, which is no loss.
 pub const ORIGIN: &str = "origin";
 /// The content of the file `catching-up` in a folder that was restored from a copy.
 pub const RESTORED: &[u8] = b"restored";
@@ -105,6 +106,8 @@ impl Folder {
             return Err(self.damage(name, "damaged at byte 0 (not a quorum file)"));
         }
 
+        // Read valid records up to the first flaw. The loop goes round again only after it has
+        // repaired a flipped bit, to read the repaired record.
         let mut position = FORMAT.len();
         loop {
             while let Some(body) = record::body_at(&bytes, position) {

@@ -84,6 +84,8 @@ async fn join(voter: &Voter) {
     let peers = &voter.network.peers;
     let period = voter.network.election_timeout;
     let request = Request::Change(voter.id, Change::Observe(peers.caller.config.address.clone()));
+    // If this member's log names it, the request says since when. With that, the leader can tell
+    // whether the id has been given to another broker meanwhile.
     let since = voter.members().get_node(&voter.id).map(|node| node.since.to_be_bytes());
     if since.is_some() {
         // The log names this member already, so a leader may make contact by itself.
@@ -92,6 +94,7 @@ async fn join(voter: &Voter) {
 
     while !voter.is_in_touch() {
         for peer in peers.all().into_values() {
+            // The leader may be a voter that this member does not know yet, so learn the peer's.
             let reported = ask(voter.id, &peer).await.and_then(|report| report.status.voters);
             for (&id, node) in reported.iter().flatten() {
                 if peers.get(id).is_none() {
@@ -105,6 +108,7 @@ async fn join(voter: &Voter) {
             match timeout(patience, peer.call(&request, payload)).await {
                 Ok(Ok((Response::Changed(Ok(entry)), _))) => {
                     *lock(&voter.rejection) = None;
+                    // The observer must catch up to the entry that has added it.
                     let bound = Position { term: entry.term, last: Some(entry) };
                     voter.network.admission.set_bound(bound);
                     return;
@@ -124,6 +128,7 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
     let admission = &voter.network.admission;
     let log = &admission.log;
     loop {
+        // openraft's election timer may run only while this member has caught up.
         voter.raft.runtime_config().elect(admission.is_admitted());
         if admission.is_admitted() {
             admission.doubted.notified().await;
@@ -179,9 +184,11 @@ pub async fn drop_lost_bounds(voter: Arc<Voter>) {
 async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
     let admission = &voter.network.admission;
     let began = Instant::now();
+    // A round collects responses over several attempts, until it has one from every voter. It then
+    // becomes the earlier round, which the next one must confirm.
     let mut earlier = Survey::default();
     let mut round = Survey::default();
-    let mut has_majority_since = None;
+    let mut majority_since = None;
     loop {
         let has_listened = began.elapsed() >= LISTENING;
         // Asking a machine that is off takes until a timeout, which counts as waiting for it.
@@ -192,10 +199,11 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
         }
 
         if let Some(silence) = round.silence(voter) {
-            // Some voter has not responded. Only an unverified member can do without it.
+            // Some voter has not responded, and `silence` says why. Only an unverified member can
+            // do without it, and only with a majority of voters whose folders are not in doubt.
             admission.wait_for(describe_awaited_voters(voter, &silence));
             if admission.is_unverified() && round.is_majority(&round.undoubted()) {
-                let waited = has_majority_since.get_or_insert(asked_at).elapsed();
+                let waited = majority_since.get_or_insert(asked_at).elapsed();
                 let bound = if voter.is_strict() {
                     majority::ask(voter, &round, began.elapsed()).await
                 } else if waited >= voter.network.election_timeout * GRACE {
@@ -209,9 +217,13 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
                 }
             }
         } else {
-            // All voters have responded. If most of them have not caught up either, an observer
-            // must have had time to call (see `LISTENING`).
+            // All voters have responded. The round counts if it shows the same folders as the one
+            // before. If most voters have not caught up either, an observer must also have had time
+            // to call (see `LISTENING`).
             if round.confirms(&earlier) && (has_listened || !round.is_majority(&round.waiting())) {
+                // It gives the bound, unless the voters belong to different clusters, or a
+                // committed entry may be lost. `wait_for` only records the reason, for the
+                // operator.
                 match round.check_cluster(voter) {
                     Ok(()) if !round.is_lost() => return Some(round.highest()),
                     Ok(()) => admission.wait_for(await_operator(voter, &round).await),

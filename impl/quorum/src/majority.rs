@@ -27,41 +27,47 @@ use crate::truce;
 use crate::types::Vote;
 use crate::voter::Voter;
 
-/// Returns the position to catch up to, if a majority settles it. The member has run for `waited`,
-/// and has seen the `earlier` responses.
+/// Returns the term and entry that this member must catch up to, or `None` if it must ask again
+/// later. The member has been asking for `waited`, and has seen the `earlier` responses.
 pub async fn ask(voter: &Voter, earlier: &Survey, waited: Duration) -> Option<Position> {
+    // This is the timeout of a vote request. After it, no candidate counts a forgotten vote.
     let has_timed_out = waited > truce::LONGEST.max(voter.network.election_timeout);
     // Returns the other voters that have responded, if they are a majority and no silent voter can
     // still be counting a vote.
     let majority_in = |survey: &Survey| {
         let mut others = survey.undoubted();
         others.retain(|&id| id != voter.id);
-        let is_quiet = has_timed_out || survey.silent().all(|id| voter.is_refused(id));
-        (is_quiet && survey.is_majority(&others)).then_some(others)
+        let no_vote_counts = has_timed_out || survey.silent().all(|id| voter.is_refused(id));
+        (no_vote_counts && survey.is_majority(&others)).then_some(others)
     };
     majority_in(earlier)?;
 
+    // The earlier responses may be old, so only a fresh survey decides. Its responders must all
+    // belong to one cluster.
     let mut survey = Survey::default();
     survey.extend(voter).await;
     survey.check_cluster(voter).ok()?;
     let responders = majority_in(&survey)?;
 
-    // The lowest term in which a responder supports no silent voter.
+    // Returns the lowest term in which a responder supports no silent voter. That is its current
+    // term, unless its vote there went to a voter that has not responded.
     let safe_term = |id| {
         let report = &survey.reports[id];
-        let is_known = |id| responders.contains(&id) || [voter.id, NOBODY].contains(&id);
+        let is_not_silent = |id| responders.contains(&id) || [voter.id, NOBODY].contains(&id);
         let term = report.position.term;
-        if report.voted_for.is_some_and(is_known) { term } else { term + 1 }
+        if report.voted_for.is_some_and(is_not_silent) { term } else { term + 1 }
     };
+
+    // The highest of those terms is safe for all. It is enough that a majority is in it.
     let term = responders.iter().map(safe_term).max()?;
-    let (settled, behind): (Vec<_>, Vec<_>) =
+    let (in_term, behind): (Vec<_>, Vec<_>) =
         responders.iter().copied().partition(|id| survey.reports[id].position.term == term);
-    if survey.is_majority(&settled) {
+    if survey.is_majority(&in_term) {
         return Some(survey.highest());
     }
 
-    // A vote for an id that no member has only raises the term. A voter that still hears from its
-    // leader rejects this request.
+    // Ask the others to enter that term, for the next attempt. A vote for `NOBODY`, an id that no
+    // member has, only raises the term. A voter that still hears from its leader rejects it.
     let vote = VoteRequest::new(Vote::new(term, NOBODY), survey.highest().last.map(Into::into));
     let request = Request::Vote(vote.into());
     let peers: Vec<_> = behind.into_iter().filter_map(|id| voter.network.peers.get(id)).collect();

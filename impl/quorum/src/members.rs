@@ -3,6 +3,12 @@
 //! A member is a voter or an observer, which openraft calls a learner. Observers join
 //! automatically. The operator requests all other changes, and the leader rejects any that would
 //! leave the quorum without a majority.
+//!
+//! A [`Node`] is a member's entry in the replicated membership. It has the member's address, the
+//! `former` addresses that it has left, and `since`, the number of committed entries when its id
+//! was added. A *peer* is this member's connection to another. The leader is *confirmed* while a
+//! majority has acknowledged it within the election timeout. A [`Step`] is a change as openraft
+//! takes it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,8 +33,8 @@ const FIRST_VERSION: u32 = 2;
 /// The first version at which every member records [`Node::former`].
 const FORMER_ADDRESSES_VERSION: u32 = 3;
 
-/// The end of the one reason for rejecting a change that passes by itself. Every release sends
-/// these words.
+/// The last words of the reason for rejecting a new voter that is down or behind. Unlike the other
+/// reasons, this one can go away without the operator. Every release sends these words.
 pub const NOT_CAUGHT_UP: &str = "is down or has not caught up; try again when it serves";
 
 type Step = ChangeMembers<u64, Node>;
@@ -119,6 +125,8 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
         ));
     }
 
+    // A change of an observer is settled here. The other two yield a new set of voters. The address
+    // is `None` if the id is no member.
     let mut voters: BTreeSet<_> = before.voter_ids().collect();
     let node = before.membership().get_node(&id);
     let address = node.map(|node| voter.network.peers.address(id, node));
@@ -136,6 +144,7 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
         (Change::Demote, _) => voters.remove(&id),
     };
 
+    // A new voter must be running and caught up, and so must a majority of the new set.
     let ready = join_all(voters.iter().map(|&id| is_ready(voter, id))).await;
     let absent: Vec<_> =
         voters.iter().zip(ready).filter(|(_, is_ready)| !is_ready).map(|(&id, _)| id).collect();
@@ -206,7 +215,8 @@ async fn is_ready(voter: &Voter, id: u64) -> bool {
     caught_up.await.is_ok()
 }
 
-/// Whether an earlier release has added a member, and has left the cluster since.
+/// Whether a member's entry has no list of former addresses, although every member would now keep
+/// one. An earlier release has written such an entry.
 fn lacks_former_addresses(voter: &Voter, members: &Members) -> bool {
     voter.machine.version() >= FORMER_ADDRESSES_VERSION
         && members.nodes().any(|(_, node)| node.has_joined && node.former.is_none())
@@ -217,7 +227,7 @@ fn lacks_former_addresses(voter: &Voter, members: &Members) -> bool {
 pub async fn follow(voter: Arc<Voter>) {
     let mut changes = voter.raft.server_metrics();
     let peers = &voter.network.peers;
-    let mut known = None;
+    let mut last_seen_entry = None;
     loop {
         let members = changes.borrow_watched().membership_config.clone();
         // Entry 0 holds the initial voters. After a change, members stop comparing those when they
@@ -226,8 +236,9 @@ pub async fn follow(voter: Arc<Voter>) {
             peers.caller.is_dynamic.store(true, Relaxed);
         }
 
-        let is_new = known != Some(*members.log_id());
-        known = Some(*members.log_id());
+        // A membership is identified by the log entry that holds it.
+        let is_new = last_seen_entry != Some(*members.log_id());
+        last_seen_entry = Some(*members.log_id());
         if is_new {
             for (&id, node) in members.nodes() {
                 peers.learn(id, node);
@@ -247,6 +258,8 @@ pub async fn follow(voter: Arc<Voter>) {
             }
         }
 
+        // The leader finishes what is left to do, but not on the pass in which it first sees a
+        // membership. A joint membership lists the old voters first, and the new ones last.
         if !is_new && voter.confirmed_term().is_some() {
             if is_joint(&members) {
                 let target = members.get_joint_config().last().cloned().unwrap_or_default();
@@ -258,6 +271,8 @@ pub async fn follow(voter: Arc<Voter>) {
             }
         }
 
+        // Look again after the next change, or after an election timeout. An error means that
+        // openraft has stopped.
         let later = async {
             sleep(voter.network.election_timeout).await;
             Ok(())

@@ -55,6 +55,7 @@ pub enum Request {
     Vote(Candidacy),
     /// The payload is the serialized state.
     Snapshot(Ballot, SnapshotHead),
+    /// The leader hands its leadership to the voter `to_node_id`.
     Transfer {
         from_leader: Ballot,
         to_node_id: u64,
@@ -62,11 +63,16 @@ pub enum Request {
     },
     /// The payload is the command.
     Propose,
+    /// Tells the leader that the sender is alive. It is not Raft's heartbeat, which is an `Append`.
     Heartbeat,
+    /// Asks any member for its [`Status`].
     Ping,
+    /// Asks the leader for a [`Description`].
     Describe,
     /// For [`Change::Observe`], the payload is the sender's [`Node::since`], if its log has one.
     Change(u64, Change),
+    /// Asks what survives of the quorum, and with `accepts_loss` for a new history. `is_forwarded`
+    /// says that a member has passed the request on to the voter that coordinates that.
     Recover {
         accepts_loss: bool,
         is_forwarded: bool,
@@ -267,8 +273,11 @@ pub struct Member {
 pub struct Status {
     /// The highest version of the state machine's command format that the member supports.
     pub version: u32,
+    /// The id of the member's folder.
     pub folder: u128,
+    /// How far that folder has durably come. The receiver remembers this mark.
     pub durable: Option<Mark>,
+    /// Why the folder may lack votes or entries, until the member has caught up.
     pub doubt: Option<Doubt>,
     /// The voters in the member's log. Sent only in response to a pre-vote.
     pub voters: Option<BTreeMap<u64, Node>>,
@@ -300,7 +309,9 @@ impl Status {
 /// The reason why a folder may lack votes or acknowledged entries.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Doubt {
+    /// The folder began empty.
     Empty,
+    /// The folder is a copy, or has gone back to an older state.
     Restored,
 }
 

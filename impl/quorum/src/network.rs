@@ -206,11 +206,12 @@ impl RaftNetworkV2<Types> for Link {
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let sent = Instant::now();
-        let recent = self.network.election_timeout;
-        let mut response = self.ask_for_vote(Request::PreVote(request.into()), recent * 3).await?;
+        let election_timeout = self.network.election_timeout;
+        let request = Request::PreVote(request.into());
+        let mut response = self.ask_for_vote(request, election_timeout * 3).await?;
 
         // A late grant says nothing about the present, and could interrupt a slow election.
-        let is_late = sent.elapsed() >= recent;
+        let is_late = sent.elapsed() >= election_timeout;
         let may_stand = !self.network.precedence.is_given() && self.network.truce.may_stand();
         if is_late || !may_stand {
             response.vote_granted = false;

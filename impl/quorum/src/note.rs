@@ -27,8 +27,11 @@ const BYTES: usize = HEADER + 9 * 8;
 /// How a folder compares with its member's note.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Comparison {
+    /// The folder has everything that was noted, so it has forgotten nothing.
     Reached,
+    /// The folder has gone back.
     Behind,
+    /// There is no note for this folder from this boot, or it does not count.
     Unknown,
 }
 
@@ -36,13 +39,17 @@ pub struct Note {
     files: Arc<dyn Files>,
     /// `None` if the system has no files in memory.
     path: Option<PathBuf>,
+    /// The open note, or `None` while it does not exist.
     file: Option<Arc<dyn File>>,
+    /// The id of the machine's current boot, or 0 if the system has none.
     boot: u128,
+    /// The id of the mount that the folder is on, or zeros if the system has none.
     mount: [u64; 2],
     /// Whether a note counts only if the folder is still on the same mount.
     is_strict: bool,
     /// The folder's id, while the member has caught up.
     folder: Option<u128>,
+    /// The term and the last entry that are on the disk.
     durable: Position,
 }
 
@@ -82,7 +89,9 @@ impl Note {
     pub fn set(&mut self, durable: Position) -> io::Result<()> {
         self.durable = durable;
         let Some(folder) = self.folder else { return Ok(()) };
-        self.file = self.file.take().or_else(|| self.create());
+        if self.file.is_none() {
+            self.file = self.create();
+        }
         let Some(file) = &self.file else { return Ok(()) };
 
         let mut body = self.heading(folder);

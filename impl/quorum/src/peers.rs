@@ -55,10 +55,14 @@ impl Peers {
     /// one. The settings take precedence, so that all voters can move at once, unless they may name
     /// an address that the member has left.
     pub fn address(&self, id: u64, node: &Node) -> String {
-        let is_current = |configured: &&String| {
-            !node.has_joined || node.former.as_ref().is_some_and(|left| !left.contains(configured))
+        let Some(configured) = self.caller.config.voters.get(&id) else {
+            return node.address.clone();
         };
-        self.caller.config.voters.get(&id).filter(is_current).unwrap_or(&node.address).clone()
+
+        // An earlier release kept no list of former addresses, so any address may have been left.
+        let may_have_left = node.has_joined
+            && node.former.as_ref().is_none_or(|former| former.contains(configured));
+        if may_have_left { node.address.clone() } else { configured.clone() }
     }
 
     /// Returns the members, each with its [address](Self::address).
@@ -69,8 +73,9 @@ impl Peers {
             .collect()
     }
 
-    /// Returns a member at `address`. Its logged and its configured address count as left, if they
-    /// differ from that.
+    /// Returns the member's node with a new `address`. The address in `node` and the one in the
+    /// settings are added to its former addresses, unless they equal the new one. Only the most
+    /// recent former addresses are kept.
     pub fn moved(&self, id: u64, node: &Node, address: String) -> Node {
         let mut former = node.former.clone().unwrap_or_default();
         let configured = self.caller.config.voters.get(&id);

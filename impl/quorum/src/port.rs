@@ -3,7 +3,8 @@
 //! A connection begins with a [`Hello`], and the response is `Ok` or the reason for rejecting it.
 //! The `Hello` carries *marks*: a mark is the id of a member's folder with the term and entry count
 //! that it has reached. Members remember each other's marks, and so notice a folder that was
-//! restored from an older copy.
+//! restored from an older copy. A member's `admission` knows whether its own folder may have lost
+//! votes or entries.
 
 use std::collections::VecDeque;
 use std::io;
@@ -60,6 +61,8 @@ async fn greet(
     let mut stream = stream::accept(socket, tls.as_ref(), &voter.network.peers.addresses()).await?;
     let (hello, cluster): (Hello, _) = wire::receive(&mut stream, wire::HELLO_BYTES).await?;
 
+    // The limit leaves room for the strangers, which have not sent a `Hello` yet, and for each
+    // other member. That needs a connection for every proposal that it forwards, and some more.
     let per_member = 4 * Limit::ForwardedProposals.value();
     let max_connections =
         Limit::Strangers.value() + per_member * voter.network.peers.all().len().max(1);
@@ -114,9 +117,12 @@ fn check(voter: &Voter, hello: &Hello, cluster: &[u8]) -> Result<(), String> {
 /// side's term and entry count are compared with the values that it reported earlier.
 fn compare_folders(voter: &Voter, hello: &Hello) -> Result<(), String> {
     let admission = &voter.network.admission;
+    // If the caller remembers a later state of this folder, this member must catch up again.
     if admission.mark().is_some_and(|own| own.is_outdated(&hello.remembered)) {
         admission.doubt_folder().map_err(|error| error.to_string())?;
     }
+
+    // A voter that has gone back is rejected. It learns that from this member's own `Hello`.
     if hello.mark.is_some_and(|mark| mark.is_outdated(&admission.memory.marks_of(hello.from)))
         && voter.voters().contains(&hello.from)
     {

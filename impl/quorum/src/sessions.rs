@@ -62,7 +62,8 @@ pub struct Progress {
 }
 
 impl Session {
-    /// Fails with the reason if the follower is more than `lag` behind.
+    /// Fails with the reason if the follower has not responded for the time `lag`, or has not
+    /// reached its goal.
     pub fn check(&mut self, progress: &Progress, lag: Duration) -> Result<(), String> {
         let &Progress { answered, matched, committed } = progress;
         if answered.is_none_or(|at| at.elapsed() > lag) {
@@ -71,6 +72,7 @@ impl Session {
             );
         }
 
+        // Once the goal is older than `lag`, the entries that are committed now become the new one.
         self.goal.take_if(|(_, since)| since.elapsed() > lag);
         let (goal, _) = *self.goal.get_or_insert((committed, Instant::now()));
         if matched < goal {

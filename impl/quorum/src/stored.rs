@@ -55,6 +55,7 @@ pub fn open(config: &Config) -> io::Result<(Folder, Stored)> {
     let mut warnings = Vec::new();
     let cluster = read_cluster(&folder, config.cluster.clone(), &mut warnings)?;
 
+    // The image is the snapshot. If it or the log is damaged, the member starts without both.
     let (log, image) = match read_raft(&folder, config, &mut warnings) {
         Err(damage) if is_damage(&damage) => {
             warnings.push(set_aside(&folder, config, &damage)?);
@@ -70,11 +71,14 @@ pub fn open(config: &Config) -> io::Result<(Folder, Stored)> {
     let mut position = log.position();
     // A snapshot that was just installed can be ahead of the log.
     position.last = position.last.max(image.as_ref().map(|image| image.last.into()));
+    // Only a verified member keeps its note. Any other erases it, until it has caught up.
     let mut note = Note::open(files, config, position)?;
     let memory = read_memory(&folder, position, &note, &mut warnings)?;
     let is_verified = note.compare(memory.folder()) == Comparison::Reached;
     note.keep_for(is_verified.then(|| memory.folder()))?;
 
+    // If `folder-ids` says that the folder is in doubt, only the operator can have removed the
+    // marker.
     let accepts_loss = memory.doubt().is_some() && !folder.has(CATCHING_UP)?;
     let has_history = folder.has(CLUSTER)?;
     let stored = Stored {
@@ -175,6 +179,8 @@ fn read_memory(
     note: &Note,
     warnings: &mut Vec<String>,
 ) -> io::Result<Memory> {
+    // The folder is an older copy if it is behind the position in `folder-ids`, or behind the note.
+    // It also counts as one if it has lost that file.
     let had_origin = folder.has(ORIGIN)?;
     let stored = read_small(folder, IDS, warnings)?;
     let memory = Memory::read(stored.as_deref())?;
@@ -184,18 +190,24 @@ fn read_memory(
         None => had_origin || folder.has(IDS)?,
     };
 
-    let reason = read_small(folder, CATCHING_UP, warnings)?;
-    let stored_doubt =
-        reason.map(|body| if body == RESTORED { Doubt::Restored } else { Doubt::Empty });
+    // A doubt from an earlier start stays. It is taken from the marker's content, or else from
+    // `folder-ids`. An unreadable marker still shows that the member has not caught up.
+    let marker_body = read_small(folder, CATCHING_UP, warnings)?;
     let has_marker = folder.has(CATCHING_UP)?;
-    // An unreadable marker file still shows that the member has not caught up.
-    let mut doubt = stored_doubt.or(memory.doubt()).or(has_marker.then_some(Doubt::Empty));
+    let mut doubt = match (marker_body, memory.doubt()) {
+        (Some(body), _) if body == RESTORED => Some(Doubt::Restored),
+        (Some(_), _) => Some(Doubt::Empty),
+        (None, Some(remembered)) => Some(remembered),
+        (None, None) if has_marker => Some(Doubt::Empty),
+        (None, None) => None,
+    };
     if doubt.is_none() && is_copy {
         folder.replace(CATCHING_UP, RESTORED)?;
         doubt = Some(Doubt::Restored);
     }
 
-    // A new id at each such start ensures that an id never outlives the state that it stood for.
+    // A folder in doubt gets a new id at each start, so that no id outlives the state that it stood
+    // for. A folder without `folder-ids` gets its first id.
     if doubt.is_some() || stored.is_none() {
         memory.renew(doubt)?;
         folder.replace(IDS, &memory.to_bytes())?;

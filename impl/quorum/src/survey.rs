@@ -46,6 +46,8 @@ pub struct Survey {
 }
 
 impl Report {
+    /// Whether the quorum is known not to be new: the member has voted, has an entry of a leader,
+    /// or has seen such a sign elsewhere.
     fn shows_history(&self) -> bool {
         self.position.term > 0 || self.position.entries() > 1 || self.status.has_history
     }
@@ -78,7 +80,9 @@ impl Survey {
             .into_iter()
             .map(|(id, peer)| async move { Some((id, ask(voter.id, &peer).await?)) });
         self.reports.extend(join_all(asked).await.into_iter().flatten());
+        // What a member of another cluster holds does not count.
         self.reports.retain(|&id, _| !is_stranger(voter, id));
+        // Remember any sign that the quorum is not new, even if its source goes away later.
         if self.reports.values().any(Report::shows_history) {
             voter.network.admission.has_history.store(true, Relaxed);
         }

@@ -51,12 +51,15 @@ impl Truce {
     pub fn begin(&self, flush: Duration) {
         let mut state = lock(&self.state);
         let votes = state.as_ref().map_or(0, |state| state.votes);
+
+        // The election takes up to two more flushes after this one.
         let backoff = (flush * 2).min(self.first).saturating_mul(2_u32.saturating_pow(votes));
         let nearest = lock(&self.round_trips).values().min().copied().unwrap_or_default();
         // The winner may need a new connection to announce itself.
         let backoff = backoff.saturating_add(nearest * 3).min(LONGEST);
 
         let grants_from = Instant::now() + backoff;
+        // The jitter is a random part of the backoff, in steps of 1/1024.
         let jitter = backoff * (Chance.next_u32() % 1024) / 1024;
         let stands_from = grants_from + jitter;
         *state = Some(State { votes: votes.saturating_add(1), grants_from, stands_from });

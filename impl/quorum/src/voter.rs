@@ -2,6 +2,11 @@
 //!
 //! Despite its name, [`Voter`] serves observers too. Entry 0 of the log holds the initial
 //! membership.
+//!
+//! A request that fails with `Failed::Undone` had no effect, so its sender may repeat it. After
+//! `Failed::Unknown` it may have had one. A *peer* is this member's connection to another. The
+//! leader keeps a *session* for each member, with the time of its last accepted heartbeat. The
+//! `admission` says whether this member has caught up on what its folder may have lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -28,8 +33,10 @@ const LAG: u32 = 2;
 
 pub struct Voter {
     pub id: u64,
+    /// The caller's state machine, to which committed commands are applied.
     pub machine: Machine,
     pub cluster: ClusterId,
+    /// The queue of writes to this member's folder.
     pub writer: Writer,
     pub raft: Arc<Raft>,
     pub metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
@@ -153,6 +160,7 @@ impl Voter {
         let session = session
             .ok_or_else(|| unknown(format!("{from} is no member; restart it to join again")))?;
 
+        // The leader is no peer of itself, so its own heartbeat needs no check.
         if let Some(peer) = self.network.peers.get(from) {
             let lag = self.network.election_timeout * LAG;
             session.check(&self.progress(from), lag).map_err(|why| {

@@ -167,6 +167,7 @@ pub fn compare(paths: &[PathBuf], export: Option<&mut Export>) -> Result<Compari
         }
     }
 
+    // Compute each cut, and then read all logs side by side.
     let cuts: Vec<Vec<Offset>> = replicas
         .iter()
         .map(|follower| replicas.iter().map(|leader| follower.cut_to_follow(leader)).collect())
@@ -472,7 +473,7 @@ impl Merge<'_> {
     }
 
     /// Checks whether any replica lacks this record and, if so, adds the record to the report.
-    /// `heads` holds each replica's record at the same offset.
+    /// `heads` holds each replica's record at the same offset, and at least one is this record.
     fn compare_record(
         &mut self,
         entry: Entry,
@@ -483,16 +484,19 @@ impl Merge<'_> {
         // A replica does not count as lacking a record that retention or compaction removed. If the
         // replica has no record at this offset, such a removal is assumed below its log start, and
         // below the offset where the logs diverge.
-        let lacks = |replica: usize| match heads[replica] {
-            Some(other) => other != entry,
-            None => {
-                entry.offset
-                    >= self.replicas[replica].survey.start.max(self.cuts[holders[0]][replica])
+        let lacks = |replica: usize| {
+            if let Some(other) = heads[replica] {
+                return other != entry;
             }
+            let log_start = self.replicas[replica].survey.start;
+            let diverges_at = self.cuts[holders[0]][replica];
+            entry.offset >= log_start.max(diverges_at)
         };
         if !(0..heads.len()).any(lacks) {
             return Ok(());
         }
+
+        // The record's batch, and the outcome of its transaction, are read from its first holder.
         let leader_lacks = lacks(self.leader);
         let holder = &mut self.cursors[holders[0]];
         let Some(header) = holder.header else { return Ok(()) };

@@ -36,6 +36,8 @@ pub fn run(root: &Path, settings: Settings) -> Result<Report, DemoError> {
     let Settings { min_isr, now_ms, .. } = settings;
     let mut claims = Claims::default();
 
+    // The scenarios that get `main` continue each other on that cluster: the follower fetches,
+    // drops out of the ISR, and then the leader takes records alone. The others have their own.
     let mut main = Cluster::open(root, &[1, 2], min_isr, now_ms)?;
     let rounds = scenarios::rounds(&mut main, settings, &mut claims)?;
     let lag = scenarios::lag(&root.join("lag-test"), settings, &mut claims)?;
@@ -140,6 +142,7 @@ impl Claims {
 mod tests {
 
     use super::*;
+    use crate::types::ErrorCode;
 
     const DEFAULTS: Settings = Settings { rounds: 4, min_isr: 2, now_ms: 1_700_000_000_000 };
 
@@ -171,6 +174,7 @@ mod tests {
 
     #[test]
     fn other_settings_keep_every_claim() {
+        // The last clock is the final millisecond of the year 9999.
         for (rounds, min_isr, now_ms) in
             [(1, 2, 0), (1, 1, 0), (2, 1, 5), (9, 2, 253_402_300_799_999)]
         {
@@ -178,7 +182,9 @@ mod tests {
             let report = run_in_temporary(settings).unwrap();
             assert_eq!(report.rounds.len(), rounds as usize);
             assert_eq!(report.shrink.under_min_isr, min_isr == 2);
-            assert_eq!(report.acks_all.error, if min_isr == 2 { 19 } else { 0 });
+            // The leader is alone in the ISR by then.
+            let error = if min_isr == 2 { ErrorCode::NotEnoughReplicas } else { ErrorCode::None };
+            assert_eq!(report.acks_all.error, error.code());
             assert!(report.checked > 40, "{}", report.checked);
             human(&report);
         }
@@ -188,6 +194,7 @@ mod tests {
     fn the_segments_hold_record_batches() {
         let dir = tempfile::tempdir().unwrap();
         run(dir.path(), DEFAULTS).unwrap();
+        // Both brokers have the record of each round. The leader also has one with acks=1.
         for (broker, records) in [("broker-1", 5), ("broker-2", 4)] {
             let segment = dir.path().join(broker).join("orders-0").join("00000000000000000000.log");
             let bytes = fs::read(segment).unwrap();

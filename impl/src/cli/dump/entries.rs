@@ -54,11 +54,13 @@ pub fn read(name: &str, bytes: &[u8]) -> Result<Table, &'static str> {
         ".index" => (&["offset", "position"], read_index(&[4, 4], 0)?),
         ".timeindex" => (&["timestamp", "offset"], read_index(&[8, 4], 1)?),
         ".txnindex" => {
-            // This only checks that the file has whole entries.
+            // An entry is a version and four numbers. `split` only checks that all are whole, and
+            // `aborted` decodes them without the version.
             split(bytes, &[2, 8, 8, 8, 8])?;
             let fields = &["producer_id", "first_offset", "last_offset", "last_stable_offset"];
             (fields, aborted(bytes).map(Vec::from).collect())
         }
+        // The only other kind is `.snapshot`.
         _ => (PRODUCER_FIELDS, snapshot::decode(bytes)?.into_iter().map(Vec::from).collect()),
     };
     Ok(Table { fields, rows })

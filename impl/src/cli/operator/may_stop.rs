@@ -89,11 +89,13 @@ impl Arguments {
             OperatorError::Unavailable(format!("{unreachable}; see `klog describe brokers`"))
         })?;
 
-        // Skip the quorum check if Kafka has dedicated controllers, whose state is unknown.
+        // The quorum must keep a majority. That check needs the voters to be brokers, so it is
+        // skipped if neither set contains the other. Kafka then has dedicated controllers, whose
+        // state is unknown.
         let staying_voters = voters.intersection(&staying).count();
-        let are_known = registered.is_subset(&voters) || voters.is_subset(&registered);
+        let voters_are_brokers = registered.is_subset(&voters) || voters.is_subset(&registered);
         let mut obstacles = Vec::new();
-        if voters.contains(&id) && are_known && staying_voters * 2 <= voters.len() {
+        if voters.contains(&id) && voters_are_brokers && staying_voters * 2 <= voters.len() {
             let voter_count = voters.len();
             obstacles.push(format!(
                 "the quorum has {staying_voters} of {voter_count} voters, which is not a majority"

@@ -1,4 +1,8 @@
 //! The command `klog produce`: an idempotent producer with acks=all, for lines of text.
+//!
+//! The input is sent in *chunks*: the lines that can be read without waiting. Each chunk becomes
+//! one batch for each partition that it has lines for. `Leaders` finds the leaders of the topic's
+//! partitions, and keeps connections to them.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read};
@@ -95,6 +99,7 @@ impl Arguments {
                     let why = format!("line {number} lacks the separator; give it a key");
                     return Err(OperatorError::Refused(why));
                 };
+                // Java's producer clears the sign bit of the hash, and takes the remainder.
                 let choice = match key {
                     Some(key) => (murmur2(key, KAFKA_SEED) & 0x7fff_ffff) as usize,
                     None => turn,
@@ -158,6 +163,7 @@ fn read_lines(
             (1, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) => {
                 return Err(refused("is in UTF-16; convert it with `iconv -f UTF-16`"));
             }
+            // That of UTF-8 is dropped.
             (1, [0xef, 0xbb, 0xbf, ..]) => drop(line.drain(..3)),
             _ => {}
         }

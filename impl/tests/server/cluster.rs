@@ -1,4 +1,9 @@
 //! `klog cluster`, as a user runs it: kill -9, SIGSTOP, Ctrl-C and a second start.
+//!
+//! `klog cluster` runs each broker as a child process, with the data folder `klog-data/broker-ID`.
+//! A broker's *index* is its id minus 1. `line` waits for words in a process's output, and
+//! `interrupt` sends Ctrl-C and returns the exit code. `klog` runs the program, and returns its
+//! exit code, standard output and standard error.
 
 use std::path::Path;
 
@@ -6,7 +11,10 @@ use klog::types::ErrorCode;
 use rustix::process::Signal;
 use tempfile::tempdir;
 
-use crate::support::{Client, Process, TOPIC, eventually, klog, signal, suspend, thread_states};
+use crate::support::{
+    ACKS_ALL, Client, EXIT_UNAVAILABLE, EXIT_USAGE, Process, TOPIC, eventually, klog, signal,
+    suspend, thread_states,
+};
 
 /// A running broker.
 #[derive(Clone, Default)]
@@ -30,21 +38,26 @@ pub fn start(dir: &Path, settings: &[&str]) -> (Process, Vec<BrokerHandle>) {
     let mut cluster = Process::start(dir, &arguments);
     let brokers = [1, 2, 3].map(|id| {
         let line = cluster.line(&format!("broker {id} on "));
+
+        // The line begins with "broker 1 on ADDRESS, pid PID,".
         let words: Vec<_> = line.split([' ', ',']).collect();
         BrokerHandle { address: words[3].to_owned(), pid: words[6].parse().unwrap() }
     });
     let addresses = brokers.clone().map(|broker| broker.address).join(",");
     assert_eq!(cluster.line("bootstrap"), format!("bootstrap.servers={addresses}"));
 
-    // Exit code 69 means that the quorum was unavailable. After a restart the topic already exists.
+    // Retry while the quorum is unavailable. Any other failure is accepted, because the topic
+    // already exists after a restart.
     let create = || klog(dir, &["topic", "create", TOPIC, "--bootstrap-server", &addresses]).0;
-    eventually("the topic is created", || (create() != 69).then_some(()));
+    eventually("the topic is created", || (create() != EXIT_UNAVAILABLE).then_some(()));
     (cluster, brokers.into())
 }
 
 /// Waits for a broker to exit, and restarts it with the command that the cluster prints.
 pub fn restart(dir: &Path, cluster: &mut Process) -> Process {
     let line = cluster.line("exited");
+
+    // The command is between backticks, and its first word is the program.
     let command = line.split('`').nth(1).unwrap();
     let arguments: Vec<_> = command.split(' ').skip(1).collect();
     Process::start(dir, &arguments)
@@ -91,11 +104,14 @@ fn records_survive_a_killed_leader_and_a_restart_of_all() {
     let dir = tempdir().unwrap();
     // The session never expires, so only a refused connection can reveal the kill.
     let (mut cluster, mut brokers) = start(dir.path(), &["broker.session.timeout.ms=900000"]);
+
+    // Kill the leader. Another broker takes over.
     let leader = produce(&brokers, "one");
     let killed = brokers.remove(leader);
     signal(killed.pid, Signal::KILL);
     produce(&brokers, "two");
 
+    // The killed broker returns on its old address, and catches up.
     let mut restarted = restart(dir.path(), &mut cluster);
     assert_eq!(
         restarted.line("serves"),
@@ -108,8 +124,14 @@ fn records_survive_a_killed_leader_and_a_restart_of_all() {
         (segment(1) == segment(2) && segment(2) == segment(3)).then_some(())
     });
 
+    // A second cluster cannot use the same folder.
     let (code, _, second) = klog(dir.path(), &["cluster", "--port", "0"]);
-    assert_eq!((code, &*second), (2, "klog: a cluster is using klog-data; name another --dir\n"));
+    assert_eq!(
+        (code, &*second),
+        (EXIT_USAGE, "klog: a cluster is using klog-data; name another --dir\n")
+    );
+
+    // Ctrl-C shuts every broker down cleanly.
     assert_eq!(restarted.interrupt(), Some(0));
     assert_eq!(cluster.interrupt(), Some(0));
     for id in 1..=3 {
@@ -119,6 +141,7 @@ fn records_survive_a_killed_leader_and_a_restart_of_all() {
         );
     }
 
+    // The records survive the restart. If the cluster's process is killed, its brokers exit too.
     let (mut cluster, brokers) = start(dir.path(), &[]);
     assert_eq!(consume(&brokers, 2), ["one", "two"]);
     cluster.child.kill().unwrap();
@@ -134,9 +157,11 @@ fn a_produce_times_out_until_the_lag_check_drops_a_stopped_follower() {
     let mut client = Client::to(&brokers[leader].address);
     let follower = brokers[(leader + 1) % 3].pid;
 
+    // The paused follower holds up both produces. The first times out after 50 ms. The second
+    // outlasts the 1.5 s after which the follower leaves the ISR, and gets offset 2.
     suspend(follower);
-    client.send_produce(-1, 50, &[0], "two");
-    client.send_produce(-1, 50_000, &[0], "three");
+    client.send_produce(ACKS_ALL, 50, &[0], "two");
+    client.send_produce(ACKS_ALL, 50_000, &[0], "three");
     let first = client.produced();
     let second = client.produced();
     signal(follower, Signal::CONT);
@@ -153,11 +178,12 @@ fn a_stopped_leader_loses_its_session_and_rejoins() {
     let stopped = brokers.remove(produce(&brokers, "one"));
     let stopped_pid = stopped.pid;
     suspend(stopped_pid);
-    let next = produce(&brokers, "two");
+    let new_leader = produce(&brokers, "two");
     signal(stopped_pid, Signal::CONT);
 
-    // With min ISR 2, the next produce succeeds only if the paused broker has rejoined the ISR.
-    let follower_pid = brokers.remove(1 - next).pid;
+    // Kill the new leader's follower, which is the other of the two brokers in the list. With min
+    // ISR 2, the next produce succeeds only if the paused broker has rejoined the ISR.
+    let follower_pid = brokers.remove(1 - new_leader).pid;
     signal(follower_pid, Signal::KILL);
     brokers.push(stopped);
     produce(&brokers, "three");

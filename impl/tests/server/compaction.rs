@@ -1,5 +1,9 @@
 //! Tests compacted topics in a cluster. Each replica compacts its own log, and a follower can
 //! replicate a log that has offset gaps.
+//!
+//! `start` runs `klog cluster` with three brokers and the topic `orders`, and `brokers[2]` is
+//! broker 3. `restart` waits for a broker to exit, and starts it again. `broker` starts a single
+//! broker in this process.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,8 +19,11 @@ use tempfile::tempdir;
 
 use crate::cluster::{BrokerHandle, restart, start};
 use crate::operating::{await_partition, run};
-use crate::support::{Client, Process, broker, eventually, klog, signal};
+use crate::support::{
+    ACKS_ALL, Client, FETCH_VERSION, Process, TIMEOUT_MS, broker, eventually, klog, signal,
+};
 
+/// With these settings, segments are small and the cleaner compacts each one soon after it closes.
 const COMPACTED: [&str; 4] = [
     "log.cleanup.policy=compact",
     "log.segment.bytes=1024",
@@ -38,7 +45,7 @@ fn put(brokers: &[BrokerHandle], sent: &mut Records, key: &str, value: Option<St
 
     let produce_to = |broker: &BrokerHandle| {
         let mut client = Client::to(&broker.address);
-        client.send_batch(-1, 30_000, &[0], &batch);
+        client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &batch);
         client.produced()[0].ok()
     };
     let offset = eventually("a leader acknowledges", || brokers.iter().find_map(produce_to));
@@ -88,11 +95,14 @@ fn a_follower_that_was_away_gets_the_gaps_and_misses_no_tombstone() {
     let settings = [&COMPACTED[..], &["log.cleaner.delete.retention.ms=0"]].concat();
     let (mut cluster, brokers) = start(dir.path(), &settings);
 
+    // Broker 3 gets the old value of the key `deleted`, and is down when its tombstone is written.
     put(&brokers, &mut sent, "deleted", Some("old".into()));
     put(&brokers, &mut sent, "kept", Some("only".into()));
     signal(brokers[2].pid, Signal::KILL);
     put(&brokers[..2], &mut sent, "deleted", None);
 
+    // Whether a broker's log has a record of that key with this value, where `None` is the
+    // tombstone. The result is `None` if the dump failed.
     let has_deleted_key_with = |id, value: Option<&str>| {
         let wanted = ("deleted".to_owned(), value.map(str::to_owned));
         stored(dir.path(), id).map(|records| records.values().any(|record| *record == wanted))
@@ -103,17 +113,20 @@ fn a_follower_that_was_away_gets_the_gaps_and_misses_no_tombstone() {
     for _ in 0..3 {
         let before = *sent.last_key_value().unwrap().0;
         overwrite(&brokers[..2], &mut sent);
+
+        // The round's first record is overwritten, so it is gone once the cleaner has run.
         let is_clean =
             |id| stored(dir.path(), id).is_some_and(|log| !log.contains_key(&(before + 1)));
         eventually("both have cleaned", || (is_clean(1) && is_clean(2)).then_some(()));
     }
     for id in [1, 2] {
-        let found = eventually("a dump", || {
+        let (has_old_value, has_tombstone) = eventually("a dump", || {
             has_deleted_key_with(id, Some("old")).zip(has_deleted_key_with(id, None))
         });
-        assert_eq!(found, (false, true), "broker {id}");
+        assert_eq!((has_old_value, has_tombstone), (false, true), "broker {id}");
     }
 
+    // Once broker 3 is back and has compacted too, the tombstone can go.
     let mut restarted = restart(dir.path(), &mut cluster);
     restarted.line("serves");
     eventually("with a full ISR the tombstone goes, and no value comes back", || {
@@ -125,6 +138,7 @@ fn a_follower_that_was_away_gets_the_gaps_and_misses_no_tombstone() {
         (1..=3).all(is_gone).then_some(())
     });
 
+    // Every replica ends with the latest value of each key.
     for id in 1..=3 {
         let is_whole = |log: &Records| latest(log) == latest(&sent);
         let kept = eventually("the latest of each", || stored(dir.path(), id).filter(is_whole));
@@ -156,6 +170,7 @@ fn a_tombstone_stays_while_a_member_of_the_isr_has_an_older_value() {
     restarted.line("serves");
     await_partition(&brokers[0], &json!({"isr": [1, 2, 3]}));
 
+    // Write a value and its tombstone, and let brokers 1 and 2 compact several times.
     put(&brokers[..2], &mut sent, "key", Some("old".into()));
     put(&brokers[..2], &mut sent, "key", None);
     for _ in 0..5 {
@@ -165,6 +180,7 @@ fn a_tombstone_stays_while_a_member_of_the_isr_has_an_older_value() {
         eventually("both have cleaned", || (is_clean(1) && is_clean(2)).then_some(()));
     }
 
+    // Broker 3 still has the old value, so the others have kept the tombstone.
     let values = |id| -> Vec<_> {
         let records = eventually("a dump", || stored(dir.path(), id));
         records.into_values().filter(|(key, _)| key == "key").map(|(_, value)| value).collect()
@@ -188,6 +204,7 @@ fn a_replica_that_was_removed_and_put_back_while_it_was_down_brings_no_key_back(
     let log_without_key =
         |id| stored(dir.path(), id).filter(|log| log.values().all(|(key, _)| key != "key"));
 
+    // Broker 3 goes down with the old value. It is no replica any more, so the tombstone goes.
     put(&brokers, &mut sent, "key", Some("old".into()));
     signal(brokers[2].pid, Signal::KILL);
     reassign("1,2");
@@ -197,6 +214,7 @@ fn a_replica_that_was_removed_and_put_back_while_it_was_down_brings_no_key_back(
         log_without_key(1).and(log_without_key(2))
     });
 
+    // When broker 3 is a replica again, it must not keep its old value.
     reassign("1,2,3");
     let mut restarted = restart(dir.path(), &mut cluster);
     restarted.line("serves");
@@ -223,27 +241,33 @@ fn a_consumer_gets_a_record_from_every_offset_and_no_empty_batch() {
     let settings = COMPACTED.join("\n") + "\nlog.roll.ms=1";
     let (broker, mut client) = broker(dir.path(), &settings, sync_file);
 
+    // Batch `n` has the offsets `2 * n` and `2 * n + 1`, and the keys `a` and `b`. Only batches 9
+    // and 29 have a unique first key. So four records survive compaction: offsets 18 and 58, and
+    // the last batch at 78 and 79.
     for n in 0..40 {
-        let value = (2 * n).to_string();
-        let keys = [if n % 20 == 9 { &value } else { "a" }, "b"];
+        let unique_key = (2 * n).to_string();
+        let keys = [if n % 20 == 9 { &unique_key } else { "a" }, "b"];
         let records = keys.map(|key| NewRecord {
             key: Some(key.as_bytes()),
             value: Some(b"v"),
             ..NewRecord::default()
         });
         let mut batch = batch::build(&records).unwrap();
-        batch::sign(&mut batch, (100 + n, 0), 0);
-        client.send_batch(-1, 30_000, &[0], &batch);
+        let producer_id = 100 + n;
+        batch::sign(&mut batch, (producer_id, 0), 0);
+        client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &batch);
         client.produced()[0].unwrap();
     }
     eventually("it is compacted", || {
         (client.run("consume orders").lines().count() == 4).then_some(())
     });
 
+    // Fetch from each offset, with room for one batch and for all. The response begins with the
+    // next batch that has a record, and has no empty one.
     let connection = &mut client.connection();
     for (from, max_bytes) in (0..79).flat_map(|from| [(from, 1), (from, 9999)]) {
         let response: wire::FetchByNameResponse<'_> =
-            connection.call(11, &client.fetch_of(&[from], [0, max_bytes, 0])).unwrap();
+            connection.call(FETCH_VERSION, &client.fetch_of(&[from], [0, max_bytes, 0])).unwrap();
         let mut remaining = response.topics[0].partitions[0].records.unwrap();
         let first_surviving = [18, 58, 78].into_iter().find(|&base| base >= from);
         assert_eq!(Some(batch::verify(remaining).unwrap().base_offset.0), first_surviving);
@@ -253,6 +277,7 @@ fn a_consumer_gets_a_record_from_every_offset_and_no_empty_batch() {
         }
     }
 
+    // DeleteRecords is refused for a compacted topic. Offset -1 stands for the high watermark.
     assert_eq!(
         crate::retention::delete_records(connection, -1, 0),
         Err(ErrorCode::PolicyViolation)
@@ -264,6 +289,9 @@ fn a_consumer_gets_a_record_from_every_offset_and_no_empty_batch() {
 #[ignore = "a day passes, in nine seconds"]
 fn the_tombstone_at_the_end_of_a_log_stays() {
     let dir = tempdir().unwrap();
+
+    // The broker's clock runs 10,000 times as fast, so the default `delete.retention.ms` of one day
+    // soon passes.
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
     let settings = format!("{}\nklog.fast.clock=10000@{now}", COMPACTED.join("\n"));
     let (broker, client) = broker(dir.path(), &settings, sync_file);
@@ -272,6 +300,7 @@ fn the_tombstone_at_the_end_of_a_log_stays() {
         put(&brokers, &mut Records::new(), key, None);
     }
 
+    // Close the segment, so that it is compacted. Only the last of the two tombstones stays.
     client.run("topic alter orders --config segment.ms=1");
     let left = || {
         Some(client.run("consume orders --key-separator =")).filter(|output| !output.contains('a'))

@@ -17,9 +17,21 @@ use tempfile::{TempDir, tempdir};
 use crate::cluster::{BrokerHandle, produce};
 use crate::operating::run;
 use crate::strays::{await_line, serve};
-use crate::support::{Client, Process, eventually, single_broker_settings};
+use crate::support::{
+    ACKS_ALL, Client, EXIT_IO, Process, TIMEOUT_MS, eventually, single_broker_settings,
+};
 
 const NOTES: &str = "data/.klog_acknowledged";
+
+/// Notes consist of blocks of this size, which end in a checksum of four bytes. Both files begin
+/// with a header block. In memory, an entry for each log follows.
+const BLOCK_BYTES: usize = 128;
+const CHECKSUM_AT: usize = BLOCK_BYTES - 4;
+/// The position of the boot id in the header.
+const BOOT_ID_AT: usize = 16;
+
+/// What [`Fixture::start`] returns if no log is intact.
+const NO_PARTITION: [i32; 0] = [];
 
 /// A single broker with two partitions of one record each.
 struct Fixture {
@@ -59,10 +71,15 @@ impl Fixture {
         produce(std::slice::from_ref(&self.broker), "precious");
     }
 
+    /// Kills the broker if it runs, as a crash would.
+    fn kill(&mut self) {
+        self.process = None;
+    }
+
     /// Starts the broker, after killing it if necessary. Returns the partitions that the broker
     /// reports as intact, meaning that they have lost no acknowledged record.
     fn start(&mut self) -> Vec<i32> {
-        self.process = None;
+        self.kill();
         let mut process = Process::start(self.folder.path(), &["serve", "--config", "one"]);
         self.broker.address = process.address();
         self.process = Some(process);
@@ -70,16 +87,21 @@ impl Fixture {
         // The broker's report is in its registration, which is the last one in the metadata log.
         let log = fs::read(self.folder.path().join("data/__klog_quorum/log")).unwrap();
         let log = String::from_utf8_lossy(&log);
-        let last = |field: &str| -> Value {
+        let last_value_of = |field: &str| -> Value {
             let (_, after_field) = log.rsplit_once(&format!("\"{field}\":")).unwrap();
             serde_json::Deserializer::from_str(after_field).into_iter().next().unwrap().unwrap()
         };
-        let epoch = last("clean_shutdown");
-        let doubted = last("not_intact");
+
+        // The broker vouches for the logs of its run in one broker epoch, except for a list of
+        // pairs of topic and partition.
+        let vouched_epoch = last_value_of("clean_shutdown");
+        let doubted = last_value_of("not_intact");
 
         let is_doubted =
             |index| doubted.as_array().unwrap().iter().any(|partition| partition[1] == index);
-        let names_previous_epoch = epoch == log.matches("clean_shutdown").count() - 1;
+        // Broker epochs count the registrations, and each registration has that field once.
+        let registrations = log.matches("clean_shutdown").count();
+        let names_previous_epoch = vouched_epoch == registrations - 1;
         (0..2).filter(|index| names_previous_epoch && !is_doubted(*index)).collect()
     }
 
@@ -99,20 +121,20 @@ impl Fixture {
     /// Kills the broker, and flips a bit at position `byte` of the file `notes`. The affected block
     /// gets a new checksum, as if the broker had just written the block.
     fn kill_and_flip(&mut self, notes: &str, byte: usize) {
-        self.process = None;
+        self.kill();
         let path = self.folder.path().join(notes);
         let mut bytes = fs::read(&path).unwrap();
         bytes[byte] ^= 1;
 
-        let block = &mut bytes[byte / 128 * 128..][..128];
-        let checksum = crc_fast::crc32_iscsi(&block[..124]);
-        block[124..].copy_from_slice(&checksum.to_be_bytes());
+        let block = &mut bytes[byte / BLOCK_BYTES * BLOCK_BYTES..][..BLOCK_BYTES];
+        let checksum = crc_fast::crc32_iscsi(&block[..CHECKSUM_AT]);
+        block[CHECKSUM_AT..].copy_from_slice(&checksum.to_be_bytes());
         fs::write(&path, &bytes).unwrap();
     }
 
     /// Simulates a reboot by changing the boot id in `.klog_acknowledged`.
     fn reboot(&mut self) {
-        self.kill_and_flip(NOTES, 16);
+        self.kill_and_flip(NOTES, BOOT_ID_AT);
     }
 
     /// The file in memory that says how far each log was acknowledged.
@@ -132,16 +154,20 @@ fn a_crash_leaves_every_log_intact_and_a_reboot_does_not() {
     assert_eq!(fixture.start(), [0, 1]);
 
     // A remount changes nothing. Release 0.4 has the mount id at this place in the first entry.
-    fixture.kill_and_flip(&fixture.notes_in_memory(), 128 + 32);
+    fixture.kill_and_flip(&fixture.notes_in_memory(), BLOCK_BYTES + 32);
     assert_eq!(fixture.start(), [0, 1]);
 
+    // No log is intact after a reboot. The next crash is within the same boot again.
     fixture.reboot();
-    assert_eq!(fixture.start(), [0; 0]);
+    assert_eq!(fixture.start(), NO_PARTITION);
     assert_eq!(fixture.start(), [0, 1]);
 }
 
 #[test]
 fn a_log_that_lacks_a_record_is_not_intact_however_it_is_restored() {
+    // Each case is a script that runs while the broker is down, and the partitions that are intact
+    // afterwards. `copy` is a backup of `data` that lacks the last record of partition 0. The two
+    // scripts that leave both intact do not use it.
     let restores: [(&str, &[i32]); 10] = [
         ("mv data/__klog_quorum copy; rm -r data; mv copy data", &[]),
         ("cp -a copy/. data", &[1]),
@@ -160,7 +186,7 @@ fn a_log_that_lacks_a_record_is_not_intact_however_it_is_restored() {
         // If the metadata went back too, no log would be intact.
         fixture.shell("cp -a data copy; rm -r copy/__klog_quorum");
         fixture.write();
-        fixture.process = None;
+        fixture.kill();
         fixture.shell(restore);
         assert_eq!(fixture.start(), intact, "{restore}");
     }
@@ -173,16 +199,18 @@ fn a_copy_that_is_restored_over_a_clean_shutdown_voids_its_marker() {
     fixture.write();
     assert_eq!(fixture.process.take().unwrap().interrupt(), Some(0));
     fixture.shell("cp -a copy/. data");
-    assert_eq!(fixture.start(), [0; 0]);
+    assert_eq!(fixture.start(), NO_PARTITION);
 }
 
 #[test]
 fn a_log_without_its_first_segment_is_not_intact() {
     let mut fixture = Fixture::new("log.segment.bytes=1048576");
+
+    // Two such records do not fit in one segment. The script removes the first segment's files.
     for _ in 0..2 {
         Client::to(&fixture.broker.address).produce(0, &"x".repeat(600_000)).unwrap();
     }
-    fixture.process = None;
+    fixture.kill();
     fixture.shell("rm data/${LOG%log}*");
     assert_eq!(fixture.start(), [1]);
 }
@@ -191,18 +219,24 @@ fn a_log_without_its_first_segment_is_not_intact() {
 fn after_a_reboot_even_a_flushed_log_is_not_intact_because_its_disk_may_have_gone_back() {
     let mut fixture = Fixture::new("log.flush.interval.messages=1");
     fixture.reboot();
-    assert_eq!(fixture.start(), [0; 0]);
+    assert_eq!(fixture.start(), NO_PARTITION);
 }
 
 #[test]
 fn what_was_acknowledged_is_kept_off_the_disk_until_a_clean_shutdown() {
     let mut fixture = Fixture::new("");
+
+    // An acknowledgement does not change the notes on the disk.
     fixture.shell("cp data/.klog_acknowledged before");
     fixture.write();
     fixture.shell("cmp data/.klog_acknowledged before");
-    fixture.process = None;
+
+    // So without the notes in memory, no log is intact after a crash.
+    fixture.kill();
     fs::remove_file(fixture.notes_in_memory()).unwrap();
-    assert_eq!(fixture.start(), [0; 0]);
+    assert_eq!(fixture.start(), NO_PARTITION);
+
+    // A clean shutdown removes the notes in memory.
     assert_eq!(fixture.process.take().unwrap().interrupt(), Some(0));
     assert!(!fs::exists(fixture.notes_in_memory()).unwrap());
 }
@@ -210,7 +244,7 @@ fn what_was_acknowledged_is_kept_off_the_disk_until_a_clean_shutdown() {
 #[test]
 fn a_broker_whose_notes_are_cleaned_away_warns_once_and_serves() {
     let mut fixture = Fixture::new("");
-    fixture.process = None;
+    fixture.kill();
     let mut broker = serve(fixture.folder.path(), "one");
     fixture.broker.address = broker.address();
 
@@ -231,9 +265,9 @@ fn no_log_is_intact_after_a_failed_write() {
     let mut client = Client::to(&fixture.broker.address);
     let large = "x".repeat(600_000);
     client.produce(0, &large).unwrap();
-    client.send_produce(-1, 30_000, &[0], &large);
-    assert_eq!(fixture.process.take().unwrap().wait(), Some(74));
+    client.send_produce(ACKS_ALL, TIMEOUT_MS, &[0], &large);
+    assert_eq!(fixture.process.take().unwrap().wait(), Some(EXIT_IO));
 
     fixture.shell("rmdir data/orders-0/00000000000000000002.log");
-    assert_eq!(fixture.start(), [0; 0]);
+    assert_eq!(fixture.start(), NO_PARTITION);
 }

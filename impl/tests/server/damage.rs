@@ -3,6 +3,10 @@
 //! The cluster has three brokers and the topic `orders`. A broker's *index* is its id minus 1.
 //! `serve` starts a broker again from its settings file, and `await_line` waits for words in what
 //! it logs.
+//!
+//! `await_partition` waits until `klog describe` shows these fields for the partition. `klog` runs
+//! the program, and returns its exit code, standard output and standard error. Dropping a process
+//! kills it, so a name such as `_back` keeps a broker running.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
@@ -15,12 +19,16 @@ use tempfile::tempdir;
 use crate::cluster::{BrokerHandle, consume, produce, start};
 use crate::operating::{await_metrics, await_partition, run};
 use crate::strays::{await_line, partition_dir, serve, serve_with_a_record, settings_file};
-use crate::support::{Client, Process, eventually, klog, signal, single_broker_settings};
+use crate::support::{
+    Client, EXIT_USAGE, Process, eventually, klog, signal, single_broker_settings,
+};
 
 const VALUES: [&str; 4] = ["a", "b", "c", "d"];
 
-/// The size of a batch with one of [`VALUES`]. The next constants are byte positions in it.
+/// The size of a batch with one of [`VALUES`].
 const BATCH: u64 = 69;
+
+// The position in such a batch of one byte of its base offset, length, leader epoch and value.
 const OFFSET: u64 = 7;
 const LENGTH: u64 = 10;
 const EPOCH: u64 = 15;
@@ -82,6 +90,7 @@ fn a_leader_that_finds_damage_hands_over_and_repairs_it() {
         let front = &sound[..(position / BATCH * BATCH) as usize];
         fs::write(segment(dir, &partition_dir(follower)), front).unwrap();
 
+        // The follower's fetch reveals the damage, and the leader gets its bytes back.
         let _back = serve(dir, &settings_file(follower));
         await_healed(dir, &sound);
         await_partition(&brokers[follower], &json!({"isr": [1, 2, 3]}));
@@ -92,6 +101,8 @@ fn a_leader_that_finds_damage_hands_over_and_repairs_it() {
 #[test]
 fn a_follower_that_starts_on_a_damaged_file_loses_nothing() {
     let log = format!("{:020}.log", 0);
+
+    // Each case is a file, the position of the flipped bit, and what the broker then logs.
     for (file, position, words) in [
         (&*log, VALUE, "orders-0 is repaired, with offsets 0 up to 4"),
         ("partition.metadata", 30, "orders-0 is repaired, with offsets 0 up to 4"),
@@ -103,6 +114,7 @@ fn a_follower_that_starts_on_a_damaged_file_loses_nothing() {
         kill(&mut cluster, &brokers[follower]);
         let sound = fs::read(segment(dir, &partition_dir(follower))).unwrap();
         flip(&dir.join(partition_dir(follower)).join(file), position);
+
         let _back = serve(dir, &settings_file(follower));
         await_line(dir, &settings_file(follower), words);
         await_healed(dir, &sound);
@@ -126,6 +138,9 @@ fn an_epoch_checkpoint_that_contradicts_the_batches_deposes_nobody() {
 
     let sound = fs::read(segment(dir, &partition_dir(leader))).unwrap();
     let checkpoint = dir.join(partition_dir(follower)).join("leader-epoch-checkpoint");
+
+    // After the version and the count, this says that epoch 0 starts at offset 0, and epoch 99 at
+    // 2.
     fs::write(checkpoint, "0\n2\n0 0\n99 2\n").unwrap();
 
     let _back = serve(dir, &settings_file(follower));
@@ -173,16 +188,20 @@ fn a_broker_does_not_start_without_a_folder_that_another_names() {
     configure("first,second", "").unwrap();
     assert_eq!(serve_with_a_record(dir).interrupt(), Some(0));
 
+    // Each data folder has a file that names the others. So the broker misses `second`, whether or
+    // not the settings still have it, and gives that folder's number.
     fs::rename(dir.join("second"), dir.join("moved")).unwrap();
     for folders in ["first,second", "first"] {
         configure(folders, "").unwrap();
         let (code, _, why) = klog(dir, &["serve", "--config", "one"]);
-        assert_eq!(code, 2, "{why}");
+        assert_eq!(code, EXIT_USAGE, "{why}");
         assert!(why.contains("second is empty or not in the settings"), "{why}");
         assert!(why.contains("start with klog.lost.folders=2"), "{why}");
         assert!(!dir.join("second").exists());
     }
 
+    // It starts with the folder's new path, or when told that the folder is lost. It remembers the
+    // loss, so the last start needs no such setting.
     for (folders, more) in [("first,moved", ""), ("first", "klog.lost.folders=2"), ("first", "")] {
         configure(folders, more).unwrap();
         let mut broker = serve(dir, "one");
@@ -205,7 +224,7 @@ fn the_metadata_folder_and_a_data_folder_name_each_other() {
     for name in ["data", "metadata"] {
         fs::rename(dir.join(name), dir.join("unmounted")).unwrap();
         let (code, _, why) = klog(dir, &["serve", "--config", "one"]);
-        assert!(code == 2 && why.contains(&format!("{name} is empty or not in")), "{why}");
+        assert!(code == EXIT_USAGE && why.contains(&format!("{name} is empty or not in")), "{why}");
         fs::rename(dir.join("unmounted"), dir.join(name)).unwrap();
     }
     serve(dir, "one").line("serves");
@@ -218,9 +237,13 @@ fn an_only_copy_is_served_up_to_the_damage_and_left_untouched_by_a_start() {
     let (mut cluster, brokers, [only, other, _]) = cluster_with_values(dir);
     let reassign =
         |to| run(&brokers[other], &format!("topic reassign orders --partition 0 --replicas {to}"));
+
+    // Leave the leader with the only copy.
     reassign(format!("{}", only + 1));
     eventually("it is moved", || (!dir.join(partition_dir(other)).exists()).then_some(()));
 
+    // Damage its second batch, and add a follower, whose fetch reveals that. The leader stays up,
+    // and serves the first batch.
     let path = segment(dir, &partition_dir(only));
     let damaged = flip(&path, BATCH + EPOCH);
     kill(&mut cluster, &brokers[other]);
@@ -231,6 +254,7 @@ fn an_only_copy_is_served_up_to_the_damage_and_left_untouched_by_a_start() {
     await_broker_metrics(dir, only, &[("damaged_partitions", 1), ("shutting_down", 0)]);
     assert_eq!(Client::to(&brokers[only].address).consume().unwrap(), VALUES[..1]);
 
+    // After a restart the partition is offline, and its file is unchanged.
     signal(brokers[only].pid, Signal::TERM);
     cluster.line("exited");
     let mut back = serve(dir, &settings_file(only));
@@ -240,6 +264,7 @@ fn an_only_copy_is_served_up_to_the_damage_and_left_untouched_by_a_start() {
     assert!(Client::to(&brokers[only].address).consume().is_err());
     assert_eq!(fs::read(&path).unwrap(), damaged);
 
+    // Deleting the topic removes the damaged log, and keeps no copy of its records.
     run(&brokers[other], "topic delete orders");
     await_broker_metrics(dir, only, &[("damaged_partitions", 0), ("set_aside_records_total", 0)]);
     assert!(!path.exists());
@@ -251,15 +276,17 @@ fn an_acknowledged_last_batch_is_no_torn_tail_and_waits_for_the_operator() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
     fs::write(dir.join("one"), single_broker_settings(&dir.join("data"), "")).unwrap();
-    drop(serve_with_a_record(dir));
+    serve_with_a_record(dir).kill();
     let path = segment(dir, "data/orders-0");
     let damaged = flip(&path, VALUE);
 
+    // Neither the start after the crash nor the one after that cuts the damaged batch off.
     for _ in 0..2 {
         serve(dir, "one").line("serves");
         assert_eq!(fs::read(&path).unwrap(), damaged);
     }
 
+    // The operator gives the batch up. Its bytes are kept in a `.cut` file.
     klog(dir, &["recover", "--accept-loss", "data"]);
     // The log is empty now, so it is elected only by an operator.
     let mut broker = serve(dir, "one");

@@ -15,24 +15,35 @@ use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
 use crate::groups::{commit, committed, connect};
-use crate::support::{Client, PATIENCE, Process, TOPIC, eventually, klog};
+use crate::support::{
+    ACKS_ALL, Client, EXIT_USAGE, PATIENCE, PRODUCE_VERSION, Process, TOPIC, eventually, klog,
+};
 
+/// The `klog` program that was built with these tests.
 pub const CURRENT: &str = env!("CARGO_BIN_EXE_klog");
 
+/// The default of [`Fleet::base`].
 const REPLICATED: &str =
     "default.replication.factor=3\nmin.insync.replicas=2\noffsets.topic.num.partitions=1";
 
+/// Up to five brokers in one temporary folder. Broker 1 has the settings file `1.properties` and
+/// the data folder `data-1`, and so on.
 pub struct Fleet {
+    /// The running brokers, by id. Dropping a process kills it.
     pub running: BTreeMap<u64, Process>,
     /// The client address and the quorum address of each of the brokers 1 to 5.
     pub addresses: BTreeMap<u64, [String; 2]>,
-    /// A change to this field or the next three applies to brokers that start afterwards.
+    /// The voters of the metadata quorum. Any other broker is an observer. A change to this field
+    /// or the next three applies to brokers that start afterwards.
     pub voters: Vec<u64>,
-    /// These two are lines of settings that every broker gets. `more` comes last, so it prevails.
+    /// Lines of settings that every broker gets.
     pub base: &'static str,
+    /// Further lines of settings. They come last, so they prevail.
     pub more: &'static str,
+    /// The `klog` program that brokers start from.
     pub program: PathBuf,
     pub dir: TempDir,
+    /// Keeps the ports of `addresses` reserved.
     _ports: [[ReservedPort; 2]; 5],
 }
 
@@ -81,6 +92,7 @@ impl Fleet {
         name
     }
 
+    /// Starts these brokers together, and waits until each serves.
     pub fn start(&mut self, ids: &[u64]) {
         for &id in ids {
             let arguments = ["serve", "--config", &self.configure(id)];
@@ -103,10 +115,28 @@ impl Fleet {
         assert_eq!(self.running.remove(&id).unwrap().interrupt(), Some(0));
     }
 
-    fn serving(&self) -> Vec<&str> {
-        self.running.keys().map(|id| &*self.addresses[id][0]).collect()
+    /// Kills a broker without a clean shutdown, as a crash would.
+    pub fn kill(&mut self, id: u64) {
+        self.running.remove(&id);
     }
 
+    /// Kills all brokers, in the order of their ids.
+    pub fn kill_all(&mut self) {
+        self.running.clear();
+    }
+
+    /// Returns the address on which a broker serves clients.
+    pub fn address(&self, id: u64) -> &str {
+        &self.addresses[&id][0]
+    }
+
+    /// Returns the client address of each running broker.
+    fn serving(&self) -> Vec<&str> {
+        self.running.keys().map(|&id| self.address(id)).collect()
+    }
+
+    /// Runs a `klog` command against the running brokers. Returns its exit code, standard output
+    /// and standard error.
     pub fn run(&self, command: &str) -> (i32, String, String) {
         let line = format!("{command} --bootstrap-server {}", self.serving().join(","));
         klog(self.dir.path(), &line.split(' ').collect::<Vec<_>>())
@@ -118,10 +148,10 @@ impl Fleet {
         out
     }
 
-    /// Asserts that a command exits with code 2, and that its error has these words.
+    /// Asserts that a command exits with [`EXIT_USAGE`], and that its error has these words.
     pub fn refuse(&self, command: &str, words: &str) {
         let (code, _, error) = self.run(command);
-        assert!(code == 2 && error.contains(words), "{command}: {code}: {error}");
+        assert!(code == EXIT_USAGE && error.contains(words), "{command}: {code}: {error}");
     }
 
     pub fn json(&self, command: &str) -> Value {
@@ -137,6 +167,9 @@ impl Fleet {
     }
 }
 
+/// A [`Load`] commits this many records for group `g0`, as many for `g1`, and so on.
+const RECORDS_PER_GROUP: usize = 50;
+
 /// Produces with acks=all, and commits the offset of each record for a group.
 pub struct Load {
     /// The acknowledged offsets and values. The thread exits when this is dropped.
@@ -144,20 +177,23 @@ pub struct Load {
     thread: thread::JoinHandle<()>,
 }
 
+/// Produces one record to partition 0. Returns its offset, or `None` if this broker fails to
+/// acknowledge it.
 fn produce(address: &str, value: &str) -> Option<u64> {
     let record = NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() };
     let batch = batch::build(&[record]).unwrap();
     let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&batch) }];
     let topics = vec![wire::ProduceTopic { name: TOPIC, partitions }];
     let request =
-        wire::ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 5000, topics };
+        wire::ProduceRequest { transactional_id: None, acks: ACKS_ALL, timeout_ms: 5000, topics };
 
     let mut connection = Connection::open(address, PATIENCE).ok()?;
-    let response: wire::ProduceResponse<'_> = connection.call(9, &request).ok()?;
+    let response: wire::ProduceResponse<'_> = connection.call(PRODUCE_VERSION, &request).ok()?;
     Some(response.topics[0].partitions[0].base_offset?.0)
 }
 
 impl Load {
+    /// Starts the workload in a thread, and waits for its first records.
     pub fn on(fleet: &Fleet) -> Self {
         let brokers: Vec<_> =
             fleet.addresses.values().map(|[clients, _]| clients.clone()).collect();
@@ -173,7 +209,7 @@ impl Load {
 
                 // Change the group regularly, so that later commits cannot hide the loss of an
                 // earlier one.
-                let group = format!("g{}", number / 50);
+                let group = format!("g{}", number / RECORDS_PER_GROUP);
                 let offsets = offset as i64..=offset as i64;
                 let commit_via = |address: &String| {
                     commit(&mut connect(address, &group)?, &group, offsets.clone())
@@ -206,7 +242,8 @@ impl Load {
         let serving = fleet.serving();
         let &(last, _) = values.last().unwrap();
         let mut log = Vec::new();
-        // A fetch response covers at most one segment.
+        // Read the whole log. A fetch response covers at most one segment, so this can take several
+        // fetches, each from the next offset and without waiting.
         while log.len() as u64 <= last {
             let fetch_more = |address: &&str| {
                 let mut client = Client::to(address);
@@ -220,10 +257,17 @@ impl Load {
         for (offset, value) in &values {
             assert_eq!(log[*offset as usize], *value, "at {offset}");
         }
-        // Each group commits 50 records, and keeps the offset of the last.
-        for (group, (offset, _)) in values.iter().skip(49).step_by(50).enumerate() {
+
+        // Each group that is complete keeps the offset of its last record.
+        let last_of_each_group =
+            values.iter().skip(RECORDS_PER_GROUP - 1).step_by(RECORDS_PER_GROUP);
+        for (group, (offset, _)) in last_of_each_group.enumerate() {
             assert_eq!(committed(serving[0], &format!("g{group}")), *offset as i64);
         }
-        println!("{} records and {} groups are whole", values.len(), values.len() / 50);
+        println!(
+            "{} records and {} groups are whole",
+            values.len(),
+            values.len() / RECORDS_PER_GROUP
+        );
     }
 }

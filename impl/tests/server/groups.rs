@@ -1,4 +1,7 @@
 //! Committed offsets survive a kill of the coordinator and compaction of the offsets topic.
+//!
+//! `start` runs `klog cluster` with three brokers, and `broker` starts a single one in this
+//! process. The first argument of `Connection::call` is the API version.
 
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 use std::thread;
@@ -21,11 +24,13 @@ fn coordinator(address: &str, group: &str) -> Option<String> {
     (found.error == ErrorCode::None).then(|| format!("{}:{}", found.host, found.port))
 }
 
+/// Connects to a group's coordinator, which it finds through the broker at `address`.
 pub fn connect(address: &str, group: &str) -> Option<Connection> {
     Connection::open(&coordinator(address, group)?, PATIENCE).ok()
 }
 
-/// Commits these offsets of partition 0, in one request.
+/// Commits each of these offsets of partition 0 in turn, in one request. Returns `None` if the
+/// commit fails.
 pub fn commit(
     connection: &mut Connection,
     group_id: &str,
@@ -46,6 +51,7 @@ pub fn commit(
     (response.topics[0].partitions[0].error == ErrorCode::None).then_some(())
 }
 
+/// Returns a group's committed offset of partition 0, once its coordinator responds.
 pub fn committed(address: &str, group_id: &str) -> i64 {
     let topics = Some(vec![wire::OffsetFetchTopic { name: TOPIC, partitions: vec![0] }]);
     let request =
@@ -67,6 +73,7 @@ fn no_acknowledged_commit_is_lost_with_its_coordinator() {
     let mut connection = Connection::open(&address, PATIENCE).unwrap();
     eventually("it takes a commit", || commit(&mut connection, "g", 0..1));
 
+    // Commit one offset after another, until the coordinator is killed in their midst.
     let acknowledged = AtomicI64::new(0);
     thread::scope(|scope| {
         scope.spawn(|| {
@@ -95,6 +102,8 @@ fn a_commit_is_neither_acknowledged_nor_told_before_the_isr_has_it() {
     let [mut writer, mut reader] = [0; 2].map(|_| Connection::open(&address, PATIENCE).unwrap());
     eventually("it takes a commit", || commit(&mut writer, "g", 1..2));
 
+    // While a follower in the ISR is paused, commit offset 2, and ask for the group's offset. Both
+    // requests give up after 300 ms.
     let follower = brokers.iter().find(|broker| broker.address != address).unwrap().pid;
     suspend(follower);
     for connection in [&mut writer, &mut reader] {
@@ -111,6 +120,7 @@ fn a_commit_is_neither_acknowledged_nor_told_before_the_isr_has_it() {
     let fetched = response.map(|response| format!("{response:?}"));
     signal(follower, Signal::CONT);
 
+    // The commit was neither acknowledged nor visible. It takes effect once the follower is back.
     assert_eq!(acknowledged, None);
     assert!(!fetched.as_ref().is_some_and(|text| text.contains("offset: 2")), "{fetched:?}");
     eventually("it is committed", || (committed(&address, "g") == 2).then_some(()));
@@ -124,11 +134,13 @@ fn the_log_of_offsets_stays_short_and_keeps_the_latest_of_each() {
                     log.cleaner.backoff.ms=10";
     let (first, client) = broker(dir.path(), settings, sync_file);
     let address = client.address();
+
+    // One group commits offset 7, and never again.
     let mut connection = eventually("a coordinator", || connect(&address, "idle"));
     commit(&mut connection, "idle", 7..8).unwrap();
 
     let mut next = 0;
-    // This writes about 900 kB.
+    // Another group's commits write about 900 kB, most of which compaction removes.
     for _ in 0..100 {
         commit(&mut connection, "busy", next..next + 200).unwrap();
         next += 200;
@@ -140,6 +152,7 @@ fn the_log_of_offsets_stays_short_and_keeps_the_latest_of_each() {
         (bytes < 200_000).then_some(())
     });
 
+    // The topic cannot be deleted.
     let (code, _, said) = klog(
         dir.path(),
         &["topic", "delete", "__consumer_offsets", "--bootstrap-server", &address],
@@ -147,6 +160,7 @@ fn the_log_of_offsets_stays_short_and_keeps_the_latest_of_each() {
     assert!(code != 0 && said.contains("the brokers' own"), "{said}");
     first.shut_down().unwrap();
 
+    // After a restart, each group has its last commit.
     let (second, client) = broker(dir.path(), settings, sync_file);
     let address = client.address();
     assert_eq!([committed(&address, "idle"), committed(&address, "busy")], [7, next - 1]);

@@ -6,9 +6,15 @@ use std::time::Duration;
 use klog::wire::{ProduceRequest, ProduceTopic};
 use tempfile::tempdir;
 
-use crate::support::{Client, Process, TOPIC, eventually, klog, single_broker_settings};
+use crate::support::{
+    Client, PRODUCE_VERSION, Process, TOPIC, eventually, klog, single_broker_settings,
+};
 
 const MIB: usize = 1 << 20;
+
+// API keys.
+const PRODUCE: u8 = 0;
+const METADATA: u8 = 3;
 
 /// Starts a broker process, and returns it with its address.
 fn serve(dir: &std::path::Path, more: &str) -> (Process, String) {
@@ -26,7 +32,7 @@ fn peak_mib(broker: &Process) -> usize {
     line.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() / 1024
 }
 
-/// Returns the beginning of a frame of this length and API key.
+/// Returns the beginning of a frame of this length and API key, with API version 9.
 fn head(length: usize, key: u8) -> Vec<u8> {
     [&(length as u32).to_be_bytes()[..], &[0, key, 0, 9]].concat()
 }
@@ -41,6 +47,7 @@ fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
     let mut client = Client::to(&address);
     let at_start = peak_mib(&broker);
 
+    // Open a thousand connections, each of which fetches once and then stays idle.
     let mut idle: Vec<_> = (0..1000).map(|_| Client::to(&address)).collect();
     assert!(idle.iter_mut().all(|client| client.consume().is_ok()));
     let with_idle = peak_mib(&broker);
@@ -52,9 +59,14 @@ fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
         seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
         (seed >> 24) as u8
     };
-    let mut refused =
-        vec![head(i32::MAX as usize, 0), head(u32::MAX as usize, 0), head(50 * MIB, 3)];
+    let mut refused = vec![
+        head(i32::MAX as usize, PRODUCE),
+        head(u32::MAX as usize, PRODUCE),
+        head(50 * MIB, METADATA),
+    ];
     refused.extend([vec![0; 4], b"GET / HTTP/1.1\r\n\r\n".to_vec()]);
+
+    // These have the API keys 0 to 3. Their length counts the key, the version and the noise.
     refused.extend(
         (0..200)
             .map(|key| head(304, key % 4).into_iter().chain((0..300).map(&mut noise)).collect()),
@@ -72,12 +84,14 @@ fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
     for nth in 0..212 {
         let mut half = Client::to(&address).stream;
         half.set_write_timeout(Some(Duration::from_millis(50))).unwrap();
-        half.write_all(&head(100 * MIB, 0)).unwrap();
+        half.write_all(&head(100 * MIB, PRODUCE)).unwrap();
         let body_mib = if nth < 200 { 0 } else { 60 };
         (0..body_mib).try_for_each(|_| half.write_all(&filler)).ok();
         halves.push(half);
     }
 
+    // Other clients are still served. The idle connections have cost less than 200 MiB, and all the
+    // bad frames less than 256 MiB.
     assert_eq!(client.produce(0, "small"), Ok(0));
     assert_eq!(client.produce(0, &"x".repeat(1_000_000)), Ok(1));
     assert_eq!(idle[999].consume().unwrap().len(), 2);
@@ -97,7 +111,10 @@ fn megabytes_of_topic_names_close_only_that_connection() {
     let name = "x".repeat(30_000);
     let topics = vec![ProduceTopic { name: &name, partitions: Vec::new() }; 200];
     let mut sender = Client::to(&address);
-    sender.send(9, &ProduceRequest { transactional_id: None, acks: 1, timeout_ms: 0, topics });
+    sender.send(
+        PRODUCE_VERSION,
+        &ProduceRequest { transactional_id: None, acks: 1, timeout_ms: 0, topics },
+    );
     assert!(sender.is_closed());
     assert_eq!(Client::to(&address).produce(0, "small"), Ok(0));
 }
@@ -107,6 +124,8 @@ fn connections_are_limited_in_number_and_idle_time() {
     let dir = tempdir().unwrap();
     let (_broker, address) = serve(dir.path(), "max.connections=3\nconnections.max.idle.ms=3000");
     let mut clients: Vec<_> = (0..4).map(|_| Client::to(&address)).collect();
+
+    // The fourth connection must be closed before the idle time could explain it.
     clients[3].stream.set_read_timeout(Some(Duration::from_millis(2500))).unwrap();
     assert!(clients[3].is_closed(), "one too many");
     assert!(clients[0].is_closed(), "idle");

@@ -1,4 +1,7 @@
 //! Tests how a topic's settings affect a produced batch, and the `produce` and `consume` commands.
+//!
+//! `broker` starts a broker in this process, with the topic `orders`. `run` and `pipe` run a `klog`
+//! command against it, the latter with this input, and return the output.
 
 use std::fs;
 use std::path::Path;
@@ -9,8 +12,9 @@ use klog::types::ErrorCode;
 use klog::wire;
 use tempfile::tempdir;
 
-use crate::support::{broker, eventually, with_checksum};
+use crate::support::{ACKS_ALL, PRODUCE_VERSION, TIMEOUT_MS, broker, eventually, with_checksum};
 
+/// Returns the header of the first batch in the log of a topic's partition 0.
 fn first_stored(dir: &Path, topic: &str) -> Option<BatchHeader> {
     batch::verify(&fs::read(dir.join(format!("{topic}-0/{:020}.log", 0))).ok()?).ok()
 }
@@ -18,10 +22,11 @@ fn first_stored(dir: &Path, topic: &str) -> Option<BatchHeader> {
 /// Builds a batch whose records are compressed with zstd at this level.
 pub fn in_zstd(records: &[NewRecord<'_>], level: i32) -> Vec<u8> {
     let plain = batch::build(records).unwrap();
-    let (header, body) = plain.split_at(61);
+    let (header, body) = plain.split_at(batch::HEADER_BYTES);
     let mut packed = [header, &zstd::bulk::compress(body, level).unwrap()].concat();
 
-    // The header gets the new length, and zstd's number in its attributes.
+    // The header gets the new length, which does not count the 12 bytes up to its own end. The low
+    // byte of the attributes gets the number of zstd.
     let length = packed.len() as u32 - 12;
     packed[8..12].copy_from_slice(&length.to_be_bytes());
     packed[22] = 4;
@@ -32,6 +37,9 @@ pub fn in_zstd(records: &[NewRecord<'_>], level: i32) -> Vec<u8> {
 fn lines_come_back_from_a_topic_of_each_codec() {
     let dir = tempdir().unwrap();
     let (broker, client) = broker(dir.path(), "", sync_file);
+
+    // The codecs are in the order of their numbers. The input has a byte order mark, a Windows line
+    // end, an empty line and no final line end.
     for (number, codec) in (0..).zip(["uncompressed", "gzip", "snappy", "lz4", "zstd"]) {
         client.run(&format!("topic create {codec} --config compression.type={codec}"));
         client.pipe(&format!("produce {codec}"), "\u{feff}one\r\n\ntwo");
@@ -52,18 +60,23 @@ fn a_retry_is_told_the_append_time_of_its_first_copy() {
     let dir = tempdir().unwrap();
     let (broker, mut client) = broker(dir.path(), "", sync_file);
     let mut batch = batch::build(&[NewRecord::default()]).unwrap();
-    batch::sign(&mut batch, (99, 0), 0);
+    let producer_id = 99;
+    batch::sign(&mut batch, (producer_id, 0), 0);
+
+    // The test's records have timestamp 0, which this limit rejects.
     client.run("topic alter orders --config message.timestamp.before.max.ms=1000");
     assert_eq!(client.produce(0, "of 1970"), Err(ErrorCode::InvalidTimestamp));
 
+    // With LogAppendTime the limit does not apply. The second round is a retry, and gets the same
+    // time as the first.
     for _ in 0..2 {
         client.run("topic alter orders --config message.timestamp.type=LogAppendTime");
-        client.send_batch(-1, 30_000, &[0], &batch);
+        client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &batch);
         let frame = client.receive();
 
         let stored = first_stored(dir.path(), "orders").unwrap();
         let response: wire::ProduceResponse<'_> =
-            wire::decode_versioned_response(&frame, 9).unwrap().1;
+            wire::decode_versioned_response(&frame, PRODUCE_VERSION).unwrap().1;
         assert!(stored.has_append_time() && stored.max_timestamp > 0);
         assert_eq!(response.topics[0].partitions[0].log_append_time_ms, Some(stored.max_timestamp));
     }
@@ -75,6 +88,9 @@ fn the_cleaner_does_not_inflate_a_batch_of_a_high_level() {
     let dir = tempdir().unwrap();
     let settings = "log.cleanup.policy=compact\nlog.cleaner.backoff.ms=10\nlog.roll.ms=1";
     let (broker, mut client) = broker(dir.path(), settings, sync_file);
+
+    // Only the first two keys are equal, so the cleaner removes one record and compresses the rest
+    // again.
     let keys: Vec<_> = (0..2000).map(|n: u64| format!("customer {}", n.max(1).pow(2))).collect();
     let records = keys.iter().map(|key| NewRecord {
         key: Some(key.as_bytes()),
@@ -82,14 +98,21 @@ fn the_cleaner_does_not_inflate_a_batch_of_a_high_level() {
         ..NewRecord::default()
     });
     let records: Vec<_> = records.collect();
-    let batch = in_zstd(&records, 19);
-    let usual = in_zstd(&records[1..], 3);
+    let high_level = 19;
+    let default_level = 3;
+    let batch = in_zstd(&records, high_level);
+    let rest_at_default_level = in_zstd(&records[1..], default_level);
 
-    client.send_batch(-1, 30_000, &[0], &batch);
+    client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &batch);
     let cleaned = eventually("it is cleaned", || {
         first_stored(dir.path(), "orders").filter(|header| header.records < 2000)
     });
-    let most = batch.len() + batch.len() / 50;
-    assert!(cleaned.bytes as usize <= most && most < usual.len(), "{cleaned:?}, {most}");
+
+    // The batch may grow by 2 %. At zstd's default level it would grow by more.
+    let max_bytes = batch.len() + batch.len() / 50;
+    assert!(
+        cleaned.bytes as usize <= max_bytes && max_bytes < rest_at_default_level.len(),
+        "{cleaned:?}, {max_bytes}"
+    );
     broker.shut_down().unwrap();
 }

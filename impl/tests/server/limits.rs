@@ -1,4 +1,8 @@
 //! A broker keeps serving when it runs out of files, connections or memory for requests.
+//!
+//! A `Fleet` is a set of `klog serve` processes, and `broker` starts a single broker in this
+//! process. `is_closed` waits for the broker to close a client's connection, and `another` opens
+//! one more.
 
 use std::io::Write as _;
 use std::process::Stdio;
@@ -13,7 +17,10 @@ use tempfile::tempdir;
 
 use crate::fleet::{CURRENT, Fleet};
 use crate::intake::in_zstd;
-use crate::support::{Client, Process, TOPIC, broker, eventually, single_broker_settings};
+use crate::support::{
+    ACKS_ALL, ACKS_NONE, Client, Process, TIMEOUT_MS, TOPIC, broker, eventually,
+    single_broker_settings,
+};
 
 #[test]
 fn it_has_more_partitions_and_clients_than_files() {
@@ -25,6 +32,8 @@ fn it_has_more_partitions_and_clients_than_files() {
     .unwrap();
     let lines = (0..3000).map(|n| format!("{n}:v")).collect::<Vec<_>>().join("\n");
 
+    // The broker has 300 partitions, and may open 100 files. In the second round it starts on the
+    // logs of the first.
     for round in 1..=2 {
         let arguments = ["-c", "ulimit -n 100; exec \"$0\" serve --config one", CURRENT];
         let mut broker = Process::of("sh".as_ref(), dir.path(), &arguments, Stdio::inherit());
@@ -32,6 +41,7 @@ fn it_has_more_partitions_and_clients_than_files() {
         client.pipe("produce orders --key-separator :", &lines);
         assert_eq!(client.run("consume orders").matches('v').count(), round * 3000);
 
+        // Surplus connections are closed, and the first client is still served.
         let mut idle: Vec<_> = (0..110).map(|_| client.another()).collect();
         assert!(idle[109].is_closed() && client.produce(0, "x").is_ok());
         assert_eq!(broker.interrupt(), Some(0));
@@ -46,14 +56,17 @@ fn a_follower_gets_in_while_clients_have_every_connection() {
     fleet.succeed("topic create orders --partitions 3");
     fleet.stop(1);
 
+    // Take all 12 connections of the other brokers. Two more are closed: the one that fetches as a
+    // consumer, and the one that stays silent.
     let mut kept_open = Vec::new();
     for id in [2, 3] {
-        let mut idle: Vec<_> = (0..14).map(|_| Client::to(&fleet.addresses[&id][0])).collect();
+        let mut idle: Vec<_> = (0..14).map(|_| Client::to(fleet.address(id))).collect();
         idle[12].send_fetch(&[0], 0, 1, 0);
         assert!(idle[12].is_closed() && idle[13].is_closed());
         kept_open.push(idle);
     }
 
+    // Broker 1 can still fetch from them, so each ISR gets its third member back.
     fleet.start(&[1]);
     eventually("it is in sync", || {
         let described = fleet.json("topic describe orders");
@@ -62,6 +75,7 @@ fn a_follower_gets_in_while_clients_have_every_connection() {
     });
 }
 
+/// A request may have 6.25 MiB, and all requests together 16 MiB.
 #[test]
 fn large_requests_take_turns_and_unpacking_counts() {
     let dir = tempdir().unwrap();
@@ -69,15 +83,20 @@ fn large_requests_take_turns_and_unpacking_counts() {
                     message.max.bytes=2147483647";
     let (broker, mut client) = broker(dir.path(), settings, sync_file);
 
+    // Build a produce of 5 MiB, which gets no response.
     let value = vec![0; 5 << 20];
     let record = NewRecord { value: Some(&value), ..NewRecord::default() };
     let batch = batch::build(&[record]).unwrap();
     let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&batch) }];
     let topics = vec![wire::ProduceTopic { name: TOPIC, partitions }];
-    let request = wire::ProduceRequest { transactional_id: None, acks: 0, timeout_ms: 0, topics };
+    let request =
+        wire::ProduceRequest { transactional_id: None, acks: ACKS_NONE, timeout_ms: 0, topics };
     let mut frame = Vec::new();
     wire::encode_request(&mut frame, wire::CorrelationId(0), None, &request);
 
+    // Two clients each send 3 MiB of it before either sends the rest. Neither may block the other
+    // for good, so a small produce of each is acknowledged afterwards. The log then has four
+    // records.
     let halfway = Barrier::new(2);
     let send = || {
         let mut sender = client.another();
@@ -92,8 +111,9 @@ fn large_requests_take_turns_and_unpacking_counts() {
         }
     });
 
+    // A compressed batch may unpack to half of the 16 MiB. One such record fits, and two do not.
     for (count, outcome) in [(1, Ok(4)), (2, Err(ErrorCode::MessageTooLarge))] {
-        client.send_batch(-1, 30_000, &[0], &in_zstd(&vec![record; count], 1));
+        client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &in_zstd(&vec![record; count], 1));
         assert_eq!(client.produced(), [outcome]);
     }
     broker.shut_down().unwrap();

@@ -1,4 +1,8 @@
 //! SASL/SCRAM without TLS, so that no certificates are needed. `tests/clients` covers it with TLS.
+//!
+//! The file `users` has one line for each user, which `user_line` or `klog scram-user` derives from
+//! a name and a password. `klog` runs the program, and returns its exit code, standard output and
+//! standard error.
 
 use std::fs;
 use std::io::Write as _;
@@ -14,8 +18,11 @@ use klog::types::{BrokerId, ErrorCode};
 use klog::wire::FetchByNameResponse;
 use tempfile::tempdir;
 
-use crate::support::{Client, PATIENCE, klog, reserved_address, single_broker_settings};
+use crate::support::{
+    Client, FETCH_VERSION, PATIENCE, klog, reserved_address, single_broker_settings,
+};
 
+/// Returns the settings of a broker whose listener needs a login. Its own user is `app`.
 fn settings(dir: &Path) -> Settings {
     let more = format!(
         "klog.sasl.users.file={}/users\nsasl.username=app\nsasl.password=first\n\
@@ -50,6 +57,7 @@ fn only_a_user_with_its_password_is_served() {
     let address = settings.listeners[0].bound.to_string();
     let broker = Broker::start(settings, sync_file).unwrap();
 
+    // A wrong password and an unknown user get the same error.
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
         assert_eq!(log_in(dir, &address, mechanism, ("app", "first")), "");
         for wrong in [("app", "First"), ("nobody", "first")] {
@@ -58,12 +66,14 @@ fn only_a_user_with_its_password_is_served() {
         }
     }
 
+    // A client that does not log in is disconnected.
     let mut stranger = Client::to(&address);
     stranger.send_fetch(&[0], 0, 1, 0);
     assert!(stranger.is_closed());
     let (_, _, said) = klog(dir, &["topic", "list", "--bootstrap-server", &address]);
     assert!(said.ends_with("if its listener has SASL, add --command-config\n"), "{said}");
 
+    // A later line for the same user replaces the password, without a restart.
     let mut command = Command::new(env!("CARGO_BIN_EXE_klog"));
     let appended = fs::OpenOptions::new().append(true).open(dir.join("users")).unwrap();
     command.args(["scram-user", "app"]).stdin(Stdio::piped()).stdout(appended);
@@ -73,9 +83,12 @@ fn only_a_user_with_its_password_is_served() {
     assert_ne!(log_in(dir, &address, "SCRAM-SHA-512", ("app", "first")), "");
     assert_eq!(log_in(dir, &address, "SCRAM-SHA-512", ("app", "a second one")), "");
 
+    // An invalid line for another user does not affect `app`.
     let users = fs::read_to_string(dir.join("users")).unwrap();
     fs::write(dir.join("users"), format!("{users}another=mistake\n")).unwrap();
     assert_eq!(log_in(dir, &address, "SCRAM-SHA-512", ("app", "a second one")), "");
+
+    // An invalid line for `app` locks it out, and so does the removal of the file.
     fs::write(dir.join("users"), format!("{users}app=mistake\n")).unwrap();
     assert_ne!(log_in(dir, &address, "SCRAM-SHA-512", ("app", "a second one")), "");
     fs::remove_file(dir.join("users")).unwrap();
@@ -99,6 +112,7 @@ fn only_a_broker_s_user_on_its_listener_may_fetch_as_that_broker() {
     let users = ["app", "guest"].map(|user| user_line(user, "first").unwrap());
     fs::write(dir.join("users"), users.join("\n")).unwrap();
 
+    // The first listener is the one between brokers. Add a second one, for clients.
     let mut settings = settings(dir);
     let inter_broker = settings.listeners[0].clone();
     let inner = inter_broker.bound.to_string();
@@ -106,6 +120,7 @@ fn only_a_broker_s_user_on_its_listener_may_fetch_as_that_broker() {
     settings.listeners.push(Listener { name: "CLIENTS".into(), bound, ..inter_broker });
     let broker = Broker::start(settings, sync_file).unwrap();
 
+    // `client` only builds the request, which is a fetch in the name of broker 1.
     let mut client = Client::to(&inner);
     client.replica = Some(BrokerId(1));
     for (address, user, is_refused) in
@@ -116,7 +131,7 @@ fn only_a_broker_s_user_on_its_listener_may_fetch_as_that_broker() {
         let dialer = Dialer::read(&dir.join("client")).unwrap();
         let mut connection = Connection::dial(address, PATIENCE, &dialer).unwrap();
         let response: FetchByNameResponse<'_> =
-            connection.call(11, &client.fetch_of(&[0], [0; 3])).unwrap();
+            connection.call(FETCH_VERSION, &client.fetch_of(&[0], [0; 3])).unwrap();
         assert_eq!(
             response.topics[0].partitions[0].error == ErrorCode::ClusterAuthorizationFailed,
             is_refused

@@ -1,7 +1,7 @@
 //! `klog quorum`: a cluster grows, shrinks and replaces a voter under load, and recovers from
 //! the loss of most voters.
 //!
-//! A `Fleet` is a set of `klog serve` processes, and removing one from `running` kills it.
+//! A `Fleet` is a set of `klog serve` processes. `Fleet::started` begins with the voters 1 to 3.
 //! `succeed` and `refuse` run a `klog` command, and assert its outcome. `members` returns the
 //! voters and the observers. A `Load` produces and commits all the time, and `verify` checks that
 //! nothing acknowledged is lost.
@@ -15,7 +15,13 @@ use serde_json::json;
 
 use crate::fleet::{CURRENT, Fleet, Load};
 use crate::groups::connect;
-use crate::support::{Process, TOPIC, eventually, klog, reserved_address};
+use crate::support::{
+    EXIT_NO, EXIT_UNAVAILABLE, Process, TOPIC, eventually, klog, reserved_address,
+};
+
+// Kafka's error codes.
+const REQUEST_TIMED_OUT: u8 = 7;
+const INVALID_REQUEST: u8 = 42;
 
 #[test]
 fn three_brokers_grow_to_five_and_shrink_to_three() {
@@ -23,6 +29,7 @@ fn three_brokers_grow_to_five_and_shrink_to_three() {
     let load = Load::on(&fleet);
     fleet.refuse("quorum add-voter 4", "has not joined");
 
+    // Grow. New brokers join as observers, and then become voters.
     fleet.start(&[4, 5]);
     assert_eq!(fleet.members(), [vec![1, 2, 3], vec![4, 5]]);
     for id in [4, 5] {
@@ -34,6 +41,7 @@ fn three_brokers_grow_to_five_and_shrink_to_three() {
     fleet.refuse("quorum add-voter 4", "is a voter already");
     fleet.refuse("quorum unregister 1", "remove-voter 1");
 
+    // Shrink. Before a broker is unregistered, it must give up its vote and then its replicas.
     for id in [1, 2] {
         fleet.succeed(&format!("quorum remove-voter {id}"));
         load.goes_on();
@@ -47,6 +55,7 @@ fn three_brokers_grow_to_five_and_shrink_to_three() {
         });
     }
 
+    // It must also be stopped. Afterwards it no longer counts as a broker.
     fleet.refuse("quorum unregister 1", "stop it first");
     for id in [1, 2] {
         fleet.stop(id);
@@ -61,7 +70,9 @@ fn three_brokers_grow_to_five_and_shrink_to_three() {
 
     // Kill the last original broker, to verify that the new brokers have all the data.
     fleet.succeed("may-stop 3 --wait 60");
-    fleet.running.remove(&3);
+    fleet.kill(3);
+
+    // With one voter down, `may-stop` objects to stopping another.
     assert!(fleet.run("may-stop 4").1.contains("1 of 3 voters"));
     load.verify(&fleet);
 }
@@ -79,11 +90,13 @@ fn a_voter_restarts_with_fewer_voters_than_replicas() {
 
 #[test]
 fn the_offsets_have_replicas_on_observers_too() {
+    // With an explicit replication factor, the offsets topic is not created until there are enough
+    // brokers. In both cases it gets three replicas, although there is only one voter.
     for (setting, waits) in [("offsets.topic.replication.factor=3", true), ("", false)] {
         let mut fleet = Fleet::new(CURRENT);
         fleet.voters = vec![1];
         fleet.more = setting;
-        let first = fleet.addresses[&1][0].clone();
+        let first = fleet.address(1).to_owned();
         fleet.start(&[1]);
         if waits {
             assert!(connect(&first, "group").is_none());
@@ -105,10 +118,12 @@ fn replicas(fleet: &Fleet, topic: &str) -> usize {
 fn a_dead_voter_is_replaced_at_another_address() {
     let mut fleet = Fleet::started(CURRENT);
     let load = Load::on(&fleet);
-    fleet.running.remove(&3);
+    fleet.kill(3);
     fs::remove_dir_all(fleet.dir.path().join("data-3")).unwrap();
     fleet.refuse("quorum remove-voter 2", "would have no majority");
     fleet.succeed("quorum remove-voter 3");
+
+    // The new broker 3 has an empty disk and another quorum address.
     fleet.addresses.get_mut(&3).unwrap()[1] = reserved_address();
     fleet.start(&[3]);
     fleet.succeed("quorum add-voter 3");
@@ -123,10 +138,12 @@ fn adding_a_voter_that_is_behind_may_be_retried() {
     fleet.voters = vec![1];
     fleet.base = "";
     fleet.start(&[1, 2]);
-    fleet.running.remove(&2);
+    fleet.kill(2);
     fleet.refuse("quorum add-voter 2", "has not caught up");
-    assert_eq!(add_raft_voter(&fleet, 2), 7, "REQUEST_TIMED_OUT");
-    assert_eq!(add_raft_voter(&fleet, 3), 42, "INVALID_REQUEST");
+
+    // Broker 2 is behind, which is a retriable error. Broker 3 has never joined, which is not.
+    assert_eq!(add_raft_voter(&fleet, 2), REQUEST_TIMED_OUT, "REQUEST_TIMED_OUT");
+    assert_eq!(add_raft_voter(&fleet, 3), INVALID_REQUEST, "INVALID_REQUEST");
 }
 
 /// Sends AddRaftVoter to broker 1, and returns the error code.
@@ -135,7 +152,7 @@ fn add_raft_voter(fleet: &Fleet, id: u8) -> u8 {
     let header = [0, 80, 0, 0, 0, 0, 0, 1, 0, 0, 0];
     // No cluster id, a timeout, the voter, no folder id and no listeners.
     let request = [&header[..], &[0], &[0, 0, 20, 0], &[0, 0, 0, id], &[0; 16], &[1, 0]].concat();
-    let mut stream = TcpStream::connect(&fleet.addresses[&1][0]).unwrap();
+    let mut stream = TcpStream::connect(fleet.address(1)).unwrap();
     stream.write_all(&[&(request.len() as u32).to_be_bytes()[..], &request].concat()).unwrap();
 
     // The error code is the last two of these bytes, and its high byte is 0.
@@ -152,33 +169,39 @@ fn most_voters_are_lost_and_one_command_recovers_from_an_observer() {
     assert!(fleet.succeed(recover).contains("nothing to recover"));
 
     // Voter 3 misses a topic that the observer learns of.
-    fleet.running.remove(&3);
+    fleet.kill(3);
     fleet.succeed("topic create later --replication-factor 1");
     let has_later = |fleet: &Fleet, id: u64| {
-        let command = ["topic", "list", "--bootstrap-server", &fleet.addresses[&id][0]];
+        let command = ["topic", "list", "--bootstrap-server", fleet.address(id)];
         klog(fleet.dir.path(), &command).1.contains("later").then_some(())
     };
     eventually("the observer has the topic", || has_later(&fleet, 4));
 
-    fleet.running.clear();
+    // While all brokers are down, the command has nobody to ask.
+    fleet.kill_all();
     let (code, _, error) = klog(fleet.dir.path(), &recover.split(' ').collect::<Vec<_>>());
-    assert!(code == 69 && error.contains("no voter responds"), "{code}: {error}");
+    assert!(code == EXIT_UNAVAILABLE && error.contains("no voter responds"), "{code}: {error}");
 
     // Voters 1 and 2 return with empty disks, so only the observer still has that topic.
     for id in 1..=4 {
         if id <= 2 {
             fs::remove_dir_all(fleet.dir.path().join(format!("data-{id}"))).unwrap();
         }
+
+        // `Fleet::start` would wait for the broker to serve, which needs the recovery first.
         let arguments = ["serve", "--config", &fleet.configure(id)];
         let process = Process::of(&fleet.program, fleet.dir.path(), &arguments, Stdio::inherit());
         fleet.running.insert(id, process);
     }
 
+    // Without `--accept-loss`, the command only prints its plan.
     let plan = eventually("all respond", || {
         let (code, out, _) = fleet.run(recover);
-        (code == 1 && !out.contains("no response")).then_some(out)
+        (code == EXIT_NO && !out.contains("no response")).then_some(out)
     });
     assert!(plan.contains("metadata of broker 4.") && plan.contains("Nothing has been"), "{plan}");
+
+    // With it, every broker gets the observer's metadata.
     let done = fleet.json(&format!("{recover} --accept-loss"));
     assert_eq!((&done["source"], &done["recovered"]), (&json!(4), &json!(true)));
     for id in 1..=4 {

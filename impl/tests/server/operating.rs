@@ -1,4 +1,8 @@
 //! What an operator sees and does: `describe`, `may-stop`, metrics, logs, and moving partitions.
+//!
+//! `start` runs `klog cluster` with three brokers and the topic `orders`, which has one partition.
+//! `brokers[0]` is broker 1. `produce` returns the index of the broker that acknowledged the
+//! record, and `restart` starts a broker again once it has exited.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -10,7 +14,10 @@ use tempfile::tempdir;
 
 use crate::cluster::{BrokerHandle, consume, produce, restart, start};
 use crate::groups::{commit, connect};
-use crate::support::{Process, TOPIC, eventually, klog, signal, single_broker_settings, suspend};
+use crate::support::{
+    ACKS_LEADER, EXIT_NO, EXIT_USAGE, Process, TIMEOUT_MS, TOPIC, eventually, klog, signal,
+    single_broker_settings, suspend,
+};
 
 /// Runs a `klog` command against a broker. Returns its exit code and all its output.
 pub fn run(broker: &BrokerHandle, command: &str) -> (i32, String) {
@@ -30,6 +37,7 @@ pub fn await_partition(broker: &BrokerHandle, fields: &Value) {
     });
 }
 
+/// Sends an HTTP GET, and returns the whole response.
 fn get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: klog\r\n\r\n").unwrap();
@@ -67,22 +75,25 @@ fn describe_may_stop_and_the_metrics_follow_a_broker_that_lags_dies_and_returns(
     let listeners = metrics_listeners(&mut cluster);
     assert!(get(&listeners[0], "/").starts_with("HTTP/1.1 404"));
 
+    // All is well, and broker 1 leads. It may stop, and there is no broker 4 to ask about.
     assert_eq!(produce(&brokers, "one"), 0);
     await_partition(
         &brokers[1],
         &json!({"high_watermark": 1, "log_ends": [1, 1, 1], "lags": [0, 0, 0]}),
     );
-    let healthy = [("under_replicated_partitions", 0), ("preferred_replica_imbalance", 0)];
+    let fully_replicated = ("under_replicated_partitions", 0);
+    let balanced = ("preferred_replica_imbalance", 0);
     await_metrics(
         &listeners,
-        &[("leaders", 1), ("partitions", 3), ("records_in_total", 1), healthy[0]],
+        &[("leaders", 1), ("partitions", 3), ("records_in_total", 1), fully_replicated],
     );
     assert_eq!(run(&brokers[1], "may-stop 1").0, 0);
-    assert_eq!(run(&brokers[1], "may-stop 4").0, 2);
+    assert_eq!(run(&brokers[1], "may-stop 4").0, EXIT_USAGE);
 
+    // Broker 3 lags by one record, and holds the high watermark back until it resumes.
     suspend(brokers[2].pid);
     let mut client = crate::support::Client::to(&brokers[0].address);
-    client.send_produce(1, 30_000, &[0], "two");
+    client.send_produce(ACKS_LEADER, TIMEOUT_MS, &[0], "two");
     assert_eq!(client.produced(), [Ok(1)]);
     let lag = "follower_lag{topic=\"orders\",partition=\"0\",follower=\"3\"}";
     let mark = "high_watermark{topic=\"orders\",partition=\"0\"}";
@@ -90,26 +101,32 @@ fn describe_may_stop_and_the_metrics_follow_a_broker_that_lags_dies_and_returns(
     signal(brokers[2].pid, Signal::CONT);
     await_partition(&brokers[1], &json!({"high_watermark": 2}));
 
+    // Broker 1 dies, and broker 2 takes over.
     signal(brokers[0].pid, Signal::KILL);
     await_partition(&brokers[1], &json!({"leader": 2, "isr": [2, 3], "log_ends": [null, 2, 2]}));
     let degraded = ["under_replicated_partitions", "at_min_isr_partitions", "fenced_brokers"];
     await_metrics(&listeners[1..], &degraded.map(|name| (name, 1)));
     await_metrics(&listeners[1..], &[("active_controller", 1), ("offline_partitions", 0)]);
 
+    // Now no other broker may stop.
     let no = "No. Without broker 2:\n  the quorum has 1 of 3 voters, which is not a majority\n  \
               orders-0 has the ISR {3}, and min ISR 2\n";
-    assert_eq!(run(&brokers[2], "may-stop 2"), (1, no.into()));
+    assert_eq!(run(&brokers[2], "may-stop 2"), (EXIT_NO, no.into()));
 
+    // Broker 1 has the first row after the title and the column names. It has one replica and leads
+    // none. It is the preferred leader of one partition, and out of sync in one.
     let table = run(&brokers[2], "describe brokers").1;
     let row: Vec<_> = table.lines().nth(2).unwrap().split_whitespace().collect();
     assert_eq!(row, ["1", &brokers[0].address, "fenced", "1", "0", "1", "1"], "{table}");
 
+    // Broker 1 returns, rejoins the ISR, and leads again as the preferred replica.
     let mut back = restart(dir.path(), &mut cluster);
     back.line("serves");
     assert_eq!(run(&brokers[2], "may-stop 2 --wait 60").0, 0);
     await_partition(&brokers[1], &json!({"leader": 1, "isr": [1, 2, 3]}));
-    await_metrics(&listeners, &[healthy[0], healthy[1], ("isr_expands_total", 1)]);
+    await_metrics(&listeners, &[fully_replicated, balanced, ("isr_expands_total", 1)]);
 
+    // A group that commits offset 1 lags by one of the two records.
     eventually("a commit", || {
         commit(&mut connect(&brokers[0].address, "billing")?, "billing", 1..2)
     });
@@ -127,6 +144,8 @@ fn no_replica_is_removed_in_favour_of_one_that_is_silent() {
     produce(&brokers, "precious");
     await_partition(&brokers[0], &json!({"isr": [1, 2, 3], "log_ends": [1, 1, 1]}));
 
+    // Broker 2 is paused, and still has its session. It cannot become the only replica until it
+    // responds again.
     let reassign =
         || run(&brokers[0], &format!("topic reassign {TOPIC} --partition 0 --replicas 2"));
     suspend(brokers[1].pid);
@@ -150,7 +169,7 @@ fn a_partition_moves_with_its_records_and_a_move_can_be_cancelled() {
         |to: &str| run(&brokers[0], &format!("topic reassign {TOPIC} --partition 0 {to}"));
     for wrong in ["--replicas 2,2", "--replicas 9", "--cancel"] {
         let (code, said) = reassign(wrong);
-        assert!(code == 2 && said.lines().count() == 1, "{wrong}: {said}");
+        assert!(code == EXIT_USAGE && said.lines().count() == 1, "{wrong}: {said}");
     }
 
     // The new replica cannot catch up, so the old one stays.
@@ -161,6 +180,7 @@ fn a_partition_moves_with_its_records_and_a_move_can_be_cancelled() {
     assert_eq!(reassign("--cancel").0, 0);
     await_partition(&brokers[0], &json!({"replicas": [1]}));
 
+    // Move the partition to broker 2, which then acknowledges the records.
     assert_eq!(reassign("--replicas 2").0, 0);
     await_partition(&brokers[0], &json!({"leader": 2, "replicas": [2], "isr": [2]}));
     assert_eq!(produce(&brokers[..2], "three"), 1);
@@ -168,6 +188,7 @@ fn a_partition_moves_with_its_records_and_a_move_can_be_cancelled() {
     let old = dir.path().join("klog-data/broker-1/orders-0");
     eventually("the old replica is deleted", || (!old.exists()).then_some(()));
 
+    // Move it back. Broker 1 copies all three records.
     assert_eq!(reassign("--replicas 1").0, 0);
     await_partition(&brokers[0], &json!({"leader": 1, "replicas": [1], "log_ends": [3]}));
     assert_eq!(consume(&brokers[..1], 3), ["one", "two", "three"]);
@@ -184,8 +205,11 @@ fn each_line_of_the_log_can_be_json() {
 
     let handle = BrokerHandle::at(broker.address());
     assert_eq!(run(&handle, &format!("topic create {TOPIC}")).0, 0);
+
+    // Provoke a warning with bytes that are no Kafka request.
     TcpStream::connect(&handle.address).unwrap().write_all(b"GET /\n\"no\" HTTP/1.1\r\n").unwrap();
 
+    // Skip the last line if the broker is still writing it.
     let events = || -> Vec<Value> {
         let log = std::fs::read_to_string(dir.path().join("log")).unwrap();
         let whole = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));

@@ -1,8 +1,13 @@
 //! All brokers die at once, and some restart with part of their data missing.
 //!
-//! A broker's *index* is its id minus 1. A `Fleet` is a set of `klog serve` processes, and removing
-//! one from `running` kills it. A broker without its file `.klog_acknowledged` cannot tell what it
-//! has lost, as after a power loss. A *stray* directory holds records that a broker has set aside.
+//! A broker's *index* is its id minus 1. A `Fleet` is a set of `klog serve` processes. A broker
+//! without its file `.klog_acknowledged` cannot tell what it has lost, as after a power loss. A
+//! *stray* directory holds records that a broker has set aside.
+//!
+//! `await_partition` waits until `klog describe` shows these fields, of which `awaited` lists the
+//! brokers whose logs the controller needs for an election. `run` runs a `klog` command, and
+//! returns its exit code and output. `klog elect --accept-loss` *forces* an election among the logs
+//! that are there.
 
 use std::fs;
 use std::path::Path;
@@ -17,10 +22,13 @@ use crate::fleet::{CURRENT, Fleet};
 use crate::operating::{await_metrics, await_partition, metrics_listeners, run};
 use crate::retention::delete_records;
 use crate::strays::{await_line, partition_dir, serve, settings_file};
-use crate::support::{Client, Process, eventually, klog, signal, suspend};
+use crate::support::{
+    ACKS_LEADER, Client, EXIT_NO, EXIT_USAGE, Process, TIMEOUT_MS, eventually, klog, signal,
+    suspend,
+};
 
 /// Starts three brokers, produces two records and kills all the brokers. Returns the brokers and
-/// their metrics addresses.
+/// their metrics addresses. The file `shorter` is a copy of the segment with only the first record.
 fn outage(dir: &Path) -> (Vec<BrokerHandle>, Vec<String>) {
     let (mut cluster, brokers) =
         start(dir, &["replica.high.watermark.checkpoint.interval.ms=900000"]);
@@ -60,6 +68,7 @@ fn one_copy_is_enough_wherever_it_is() {
         let dir = folder.path();
         let (brokers, _) = outage(dir);
 
+        // One broker keeps both records, one loses the second, and one loses its whole data folder.
         replace_with_copy(dir, survivor);
         fs::copy(dir.join("shorter"), dir.join(segment((survivor + 1) % 3))).unwrap();
         fs::remove_dir_all(dir.join(partition_dir((survivor + 2) % 3)).parent().unwrap()).unwrap();
@@ -82,6 +91,8 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
     let folder = tempdir().unwrap();
     let dir = folder.path();
     let (brokers, metrics) = outage(dir);
+
+    // Broker 1 loses its log, and broker 2 its second record. Broker 3 stays down.
     fs::remove_dir_all(dir.join(partition_dir(0))).unwrap();
     fs::copy(dir.join("shorter"), dir.join(segment(1))).unwrap();
 
@@ -93,12 +104,17 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
     );
     await_metrics(&metrics[..2], &[("waiting_partitions{for=\"3\"}", 1)]);
 
+    // Without `--accept-loss`, the command only says what each broker has. There is no partition 1.
     let (code, said) = run(&brokers[0], "elect");
     let holdings = "broker 1 nothing, broker 2 up to offset 1, broker 3 unknown";
-    assert!(code == 1 && said.contains(holdings) && said.contains("Nothing was changed"), "{said}");
+    assert!(
+        code == EXIT_NO && said.contains(holdings) && said.contains("Nothing was changed"),
+        "{said}"
+    );
     assert!(said.contains("was in sync to the end"), "{said}");
-    assert_eq!(run(&brokers[0], "elect orders --partition 1").0, 2);
+    assert_eq!(run(&brokers[0], "elect orders --partition 1").0, EXIT_USAGE);
 
+    // With it, the longer log wins. When broker 3 returns, it sets the second record aside.
     let (code, said) = run(&brokers[0], "elect orders --accept-loss");
     assert!(code == 0 && said.ends_with("orders-0: broker 2 leads\n"), "{said}");
     assert_eq!(consume(&brokers[..2], 1), ["first"]);
@@ -112,6 +128,8 @@ fn a_new_leader_sets_aside_what_a_forced_election_has_given_up() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
     let (brokers, _) = outage(dir);
+
+    // Force an election without broker 3, which alone has the second record.
     for index in [0, 1] {
         fs::copy(dir.join("shorter"), dir.join(segment(index))).unwrap();
     }
@@ -121,6 +139,8 @@ fn a_new_leader_sets_aside_what_a_forced_election_has_given_up() {
     assert_eq!(consume(&brokers[..2], 1), ["first"]);
     drop(two);
 
+    // Brokers 1 and 2 were killed, and now lose their logs. Broker 3 has the only log left, and
+    // still sets aside the record that was given up.
     for index in [0, 1] {
         fs::remove_dir_all(dir.join(partition_dir(index))).unwrap();
     }
@@ -131,10 +151,13 @@ fn a_new_leader_sets_aside_what_a_forced_election_has_given_up() {
 #[test]
 fn a_backup_that_ends_in_a_truncated_record_does_not_replace_the_good_logs() {
     let mut fleet = Fleet::new(CURRENT);
+
+    // Broker 4 is the only voter, and the replicas are moved to the other three. So the controller
+    // outlives them.
     fleet.voters = vec![4];
     fleet.more = "replica.high.watermark.checkpoint.interval.ms=900000";
     let dir = fleet.dir.path().to_owned();
-    let voter = fleet.addresses[&4][0].clone();
+    let voter = fleet.address(4).to_owned();
     let shell = |script: &str| {
         let status = Command::new("sh").args(["-ec", script]).current_dir(&dir).status();
         assert!(status.unwrap().success(), "{script}");
@@ -157,14 +180,16 @@ fn a_backup_that_ends_in_a_truncated_record_does_not_replace_the_good_logs() {
     fleet.shut_down(3);
     fleet.shut_down(2);
     await_isr(&fleet, &[1]);
-    let mut client = Client::to(&fleet.addresses[&1][0]);
+    let mut client = Client::to(fleet.address(1));
     eventually("broker 1 leads", || {
-        client.send_produce(1, 30_000, &[0], "uncommitted");
+        client.send_produce(ACKS_LEADER, TIMEOUT_MS, &[0], "uncommitted");
         client.produced()[0].ok()
     });
-    fleet.running.remove(&1);
+    fleet.kill(1);
     await_isr(&fleet, &[]);
     shell("cp -a data-1 backup");
+
+    // Brokers 2 and 3 go on without that record, and put "late" at its offset.
     fleet.start(&[2, 3]);
     await_isr(&fleet, &[2, 3]);
     fleet.start(&[1]);
@@ -173,9 +198,11 @@ fn a_backup_that_ends_in_a_truncated_record_does_not_replace_the_good_logs() {
 
     // All three lose power, and broker 1 is the last leader.
     for (id, isr) in [(3, &[1, 2][..]), (2, &[1]), (1, &[])] {
-        fleet.running.remove(&id);
+        fleet.kill(id);
         await_isr(&fleet, isr);
     }
+
+    // Broker 1 returns from the backup. Its log is as long as the others, and must not win.
     shell("rm -r data-1; cp -a backup data-1; rm data-[123]/.klog_acknowledged");
     fleet.start(&[1, 2, 3]);
     await_isr(&fleet, &[1, 2, 3]);
@@ -191,7 +218,8 @@ fn the_forced_elections_of_one_request_are_committed_together() {
     fleet.succeed(&format!("topic create t --partitions {PARTITIONS}"));
     fleet.succeed("may-stop 1 --wait 60");
 
-    fleet.running.clear();
+    // All brokers die. Brokers 1 and 2 return as after a power loss, and report their log ends.
+    fleet.kill_all();
     for id in [1, 2] {
         fs::remove_file(fleet.dir.path().join(format!("data-{id}/.klog_acknowledged"))).unwrap();
     }
@@ -205,6 +233,7 @@ fn the_forced_elections_of_one_request_are_committed_together() {
         described["partitions"].as_array()?.iter().all(waits).then_some(())
     });
 
+    // One command elects all leaders, with fewer entries in the metadata log than partitions.
     let entries = || fleet.json("quorum describe")["high_watermark"].as_u64().unwrap() as usize;
     let before = entries();
     assert_eq!(fleet.succeed("elect --accept-loss").matches(" leads\n").count(), PARTITIONS);
@@ -217,11 +246,14 @@ fn after_a_forced_election_a_replica_fetches_the_offsets_that_it_had_deleted() {
     let dir = folder.path();
     let (mut cluster, brokers) = start(dir, &["min.insync.replicas=1"]);
     let leader = produce(&brokers, "old");
+
+    // Delete offset 0, so that every log starts at offset 1.
     assert_eq!(
-        delete_records(&mut Client::to(&brokers[leader].address).connection(), 1, 30_000),
+        delete_records(&mut Client::to(&brokers[leader].address).connection(), 1, TIMEOUT_MS),
         Ok(1)
     );
 
+    // Brokers 1 and 2 lose their logs, and one is elected by force. It writes offset 0 again.
     kill_all(&mut cluster, &brokers);
     for index in [0, 1] {
         fs::remove_dir_all(dir.join(partition_dir(index))).unwrap();
@@ -233,6 +265,7 @@ fn after_a_forced_election_a_replica_fetches_the_offsets_that_it_had_deleted() {
     });
     produce(&brokers[..2], "acknowledged-later");
 
+    // Broker 3 must copy that record, although it is below its own log start.
     let _third = start_brokers(dir, [2]);
     await_partition(&brokers[0], &json!({"isr": [1, 2, 3]}));
     let (_, records, _) = klog(dir, &["dump-log", &partition_dir(2), "--records"]);
@@ -248,6 +281,7 @@ fn a_damaged_last_copy_is_not_given_up_for_a_leader_that_is_dead() {
     let (mut cluster, brokers) = start(dir, &[]);
     produce(&brokers, "first");
 
+    // Pause broker 3. Kill the others, and damage their logs by overwriting the topic id.
     suspend(brokers[2].pid);
     let id_file = |index| dir.join(partition_dir(index)).join("partition.metadata");
     let id = fs::read(id_file(0)).unwrap();
@@ -257,6 +291,8 @@ fn a_damaged_last_copy_is_not_given_up_for_a_leader_that_is_dead() {
         fs::write(id_file(index), "junk").unwrap();
     }
 
+    // They restart while broker 3 seems alive. Then it dies and loses its log, so the damaged logs
+    // are the last copies.
     let two = start_brokers(dir, [0, 1]);
     signal(brokers[2].pid, Signal::KILL);
     cluster.wait();
@@ -265,6 +301,7 @@ fn a_damaged_last_copy_is_not_given_up_for_a_leader_that_is_dead() {
     await_partition(&brokers[2], &json!({"leader": null, "awaited": [1, 2]}));
     assert!(run(&brokers[2], "elect").1.contains("broker 1 a damaged log"));
 
+    // Kill them, and undo the damage. They have kept the record.
     drop(two);
     for index in [0, 1] {
         fs::write(id_file(index), &id).unwrap();

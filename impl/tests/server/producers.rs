@@ -1,5 +1,9 @@
 //! Retries of an idempotent producer: to the same leader, after a failover, and after a full
 //! restart.
+//!
+//! `start` runs `klog cluster` with three brokers and the topic `orders`, and `brokers[0]` is
+//! broker 1. `broker` starts a single broker in this process. A batch is named by the pair of its
+//! producer id and its sequence number.
 
 use klog::client::Connection;
 use klog::server::metadata::{Command, Placement};
@@ -13,8 +17,11 @@ use tempfile::tempdir;
 use crate::cluster::{BrokerHandle, consume, kill_all, start};
 use crate::outage::{replace_with_copy, start_brokers};
 use crate::strays::{serve, settings_file};
-use crate::support::{Client, PATIENCE, TOPIC, broker, eventually, signal, suspend};
+use crate::support::{
+    ACKS_ALL, Client, PATIENCE, TIMEOUT_MS, TOPIC, broker, eventually, signal, suspend,
+};
 
+/// Asks this broker for a new producer id.
 fn producer_id(address: &str) -> i64 {
     let request = wire::InitProducerIdRequest {
         transactional_id: None,
@@ -29,14 +36,15 @@ fn producer_id(address: &str) -> i64 {
     })
 }
 
-/// Produces one record as an idempotent producer, with its sequence number as the value.
+/// Produces one record as an idempotent producer, with its sequence number as the value. Returns
+/// its offset.
 fn send(address: &str, (id, sequence): (i64, i32), timeout_ms: i32) -> Result<u64, ErrorCode> {
     let value = sequence.to_string();
     let record = NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() };
     let mut batch = batch::build(&[record]).unwrap();
     batch::sign(&mut batch, (id, 0), sequence);
     let mut client = Client::to(address);
-    client.send_batch(-1, timeout_ms, &[0], &batch);
+    client.send_batch(ACKS_ALL, timeout_ms, &[0], &batch);
     client.produced()[0]
 }
 
@@ -46,7 +54,7 @@ fn send_until_acknowledged(brokers: &[BrokerHandle], batch: (i64, i32)) -> (usiz
     let mut turns = brokers.iter().enumerate().cycle();
     eventually("a leader acknowledges", || {
         let (index, broker) = turns.next()?;
-        Some((index, send(&broker.address, batch, 30_000).ok()?))
+        Some((index, send(&broker.address, batch, TIMEOUT_MS).ok()?))
     })
 }
 
@@ -56,17 +64,22 @@ fn a_retry_is_appended_once_and_acknowledged_only_when_committed() {
     let (cluster, mut brokers) = start(dir.path(), &["broker.session.timeout.ms=900000"]);
     let mut ids: Vec<_> = brokers.iter().map(|broker| producer_id(&broker.address)).collect();
     let id = ids[0];
+
+    // After sequence 0, sequence 2 leaves a gap.
     let (position, _) = send_until_acknowledged(&brokers, (id, 0));
     let BrokerHandle { address: leader, pid: leader_pid } = brokers.remove(position);
-    assert_eq!(send(&leader, (id, 2), 30_000), Err(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!(send(&leader, (id, 2), TIMEOUT_MS), Err(ErrorCode::OutOfOrderSequenceNumber));
 
+    // While a follower is paused, neither a batch nor its retry is acknowledged. Afterwards a third
+    // attempt gets the offset of the first.
     let follower_pid = brokers[0].pid;
     suspend(follower_pid);
     let attempts = [0; 2].map(|_| send(&leader, (id, 1), 50));
     signal(follower_pid, Signal::CONT);
     assert_eq!(attempts, [Err(ErrorCode::RequestTimedOut); 2]);
-    assert_eq!(send(&leader, (id, 1), 30_000), Ok(1));
+    assert_eq!(send(&leader, (id, 1), TIMEOUT_MS), Ok(1));
 
+    // The next leader recognises sequences 0 and 1 as retries, and appends 2.
     signal(leader_pid, Signal::KILL);
     assert_eq!(
         [0, 1, 2].map(|sequence| send_until_acknowledged(&brokers, (id, sequence)).1),
@@ -74,9 +87,12 @@ fn a_retry_is_appended_once_and_acknowledged_only_when_committed() {
     );
     cluster.interrupt();
 
+    // After a restart of all brokers, sequence 2 is a retry, and 3 is new.
     let (cluster, brokers) = start(dir.path(), &[]);
     assert_eq!([2, 3].map(|sequence| send_until_acknowledged(&brokers, (id, sequence)).1), [2, 3]);
     assert_eq!(consume(&brokers, 4), ["0", "1", "2", "3"]);
+
+    // Each of the three brokers has given out an id before and after the restart, and all differ.
     ids.extend(brokers.iter().map(|broker| producer_id(&broker.address)));
     assert_eq!(ids.iter().collect::<std::collections::BTreeSet<_>>().len(), 6);
     cluster.interrupt();
@@ -89,20 +105,24 @@ fn a_snapshot_knows_a_producer_whose_records_are_deleted() {
     let address = client.address();
     let id = producer_id(&address);
     for sequence in 0..7 {
-        assert_eq!(send(&address, (id, sequence), 30_000), Ok(sequence as u64));
+        assert_eq!(send(&address, (id, sequence), TIMEOUT_MS), Ok(sequence as u64));
     }
 
+    // A large record at offset 7 rolls the segment. Delete all eight records.
     client.produce(0, &"x".repeat(900)).unwrap();
     let mut connection = Connection::open(&address, PATIENCE).unwrap();
-    assert_eq!(crate::retention::delete_records(&mut connection, 8, 30_000), Ok(8));
+    assert_eq!(crate::retention::delete_records(&mut connection, 8, TIMEOUT_MS), Ok(8));
     first.shut_down().unwrap();
     assert!(!dir.path().join(format!("orders-0/{:020}.log", 0)).exists());
 
     let (second, client) = broker(dir.path(), "log.segment.bytes=1024", sync_file);
     let address = client.address();
-    eventually("it leads", || send(&address, (id, 6), 30_000).ok());
+    eventually("it leads", || send(&address, (id, 6), TIMEOUT_MS).ok());
+
+    // The broker remembers the last five batches, which are sequences 2 to 6. So 1 is too old, 2
+    // and 6 are retries, 8 leaves a gap, and 7 is appended at offset 8.
     let out_of_order = Err(ErrorCode::OutOfOrderSequenceNumber);
-    let sent = [1, 2, 6, 8, 7].map(|sequence| send(&address, (id, sequence), 30_000));
+    let sent = [1, 2, 6, 8, 7].map(|sequence| send(&address, (id, sequence), TIMEOUT_MS));
     assert_eq!(sent, [out_of_order, Ok(2), Ok(6), out_of_order, Ok(8)]);
     second.shut_down().unwrap();
 }
@@ -113,7 +133,7 @@ fn a_producer_goes_on_in_a_topic_that_is_recreated_and_a_new_one_begins_at_0() {
     let (broker, client) = broker(dir.path(), "", sync_file);
     let address = client.address();
     let old = producer_id(&address);
-    assert_eq!(send(&address, (old, 0), 30_000), Ok(0));
+    assert_eq!(send(&address, (old, 0), TIMEOUT_MS), Ok(0));
 
     let topic = broker.metadata().topic_named(TOPIC).unwrap().clone();
     broker.propose(Command::DeleteTopic { topic: topic.id }).unwrap();
@@ -123,7 +143,9 @@ fn a_producer_goes_on_in_a_topic_that_is_recreated_and_a_new_one_begins_at_0() {
         .propose(Command::CreateTopic { name: TOPIC.into(), placement, config: topic.config })
         .unwrap();
 
-    let sent = [old, new].map(|id| send(&address, (id, 1), 30_000));
+    // Both send sequence 1. Only the producer from before the deletion can have lost its first
+    // batch with the old topic.
+    let sent = [old, new].map(|id| send(&address, (id, 1), TIMEOUT_MS));
     assert_eq!(sent, [Ok(0), Err(ErrorCode::OutOfOrderSequenceNumber)]);
     broker.shut_down().unwrap();
 }
@@ -138,13 +160,18 @@ fn a_second_batch_does_not_overtake_the_first_after_a_topic_was_deleted() {
         client.run(&format!("topic create {deleted}"));
         let id = producer_id(&address);
         client.run(&format!("topic delete {deleted}"));
-        // The producer of a namesake may go on, unless its first batch has been seen.
+        // A producer from before the deletion of a topic with the same name may start at any
+        // sequence, unless the broker has seen its first batch. So show the broker that batch.
         if deleted == TOPIC {
-            assert_eq!(send(&address, (id, 0), 30_000), Err(ErrorCode::UnknownTopicOrPartition));
+            assert_eq!(
+                send(&address, (id, 0), TIMEOUT_MS),
+                Err(ErrorCode::UnknownTopicOrPartition)
+            );
         }
 
+        // Sequence 1 is refused until sequence 0 has been appended.
         client.run("topic create orders");
-        let sent = [1, 0, 1].map(|sequence| send(&address, (id, sequence), 30_000));
+        let sent = [1, 0, 1].map(|sequence| send(&address, (id, sequence), TIMEOUT_MS));
         assert_eq!(sent, [Err(ErrorCode::OutOfOrderSequenceNumber), Ok(0), Ok(1)], "{deleted}");
         broker.shut_down().unwrap();
     }
@@ -159,18 +186,21 @@ fn after_an_unclean_election_an_unknown_producer_goes_on() {
     client.run("topic alter orders --config unclean.leader.election.enable=true");
     let id = producer_id(&brokers[2].address);
 
+    // Only broker 1 gets the producer's first batch, and then it stops too.
     signal(brokers[1].pid, Signal::TERM);
     cluster.line("exited");
-    eventually("it is written", || send(&brokers[0].address, (id, 0), 30_000).ok());
+    eventually("it is written", || send(&brokers[0].address, (id, 0), TIMEOUT_MS).ok());
     signal(brokers[0].pid, Signal::TERM);
     cluster.line("exited");
 
+    // Broker 2 is elected uncleanly, and accepts sequence 1 at offset 0. A producer that got its id
+    // after the election must still begin at 0.
     let mut back = serve(dir.path(), &settings_file(1));
     back.line("serves");
-    assert_eq!(eventually("it goes on", || send(&brokers[1].address, (id, 1), 30_000).ok()), 0);
+    assert_eq!(eventually("it goes on", || send(&brokers[1].address, (id, 1), TIMEOUT_MS).ok()), 0);
     let later = producer_id(&brokers[1].address);
     assert_eq!(
-        send(&brokers[1].address, (later, 1), 30_000),
+        send(&brokers[1].address, (later, 1), TIMEOUT_MS),
         Err(ErrorCode::OutOfOrderSequenceNumber)
     );
 }
@@ -184,11 +214,12 @@ fn after_an_election_by_logs_an_unknown_producer_begins_at_zero() {
     let [known, unknown] = [(); 2].map(|()| producer_id(&brokers[0].address));
     send_until_acknowledged(&brokers, (known, 0));
 
+    // A broker cannot vouch for a folder that was replaced, so the controller compares the logs.
     kill_all(&mut cluster, &brokers);
     (0..3).for_each(|index| replace_with_copy(dir.path(), index));
     let _all = start_brokers(dir.path(), [0, 1, 2]);
 
     let (position, _) = send_until_acknowledged(&brokers, (known, 1));
     let leader = &brokers[position].address;
-    assert_eq!(send(leader, (unknown, 1), 30_000), Err(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!(send(leader, (unknown, 1), TIMEOUT_MS), Err(ErrorCode::OutOfOrderSequenceNumber));
 }

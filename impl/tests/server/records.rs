@@ -1,4 +1,13 @@
 //! Produces and fetches at one broker: pipelining, parked fetches, group commit, deleted topics.
+//!
+//! `broker` starts a broker in this process, with four partitions of `orders` and the given
+//! function for flushes. A *shard* is one of its `num.io.threads` threads, each of which has some
+//! of the partitions. A fetch is *parked* while it waits for more bytes.
+//!
+//! `send_produce(acks, timeout_ms, partitions, value)` and `send_fetch(offsets, min_bytes,
+//! max_bytes, max_wait_ms)` do not wait. A fetch has one offset for each of the partitions 0, 1 and
+//! so on. `produced` and `fetched` read the next response, and return each partition's offset or
+//! values.
 
 use std::io;
 use std::path::Path;
@@ -12,11 +21,14 @@ use klog::server::{Broker, ServerError, sync_file};
 use klog::types::ErrorCode;
 use tempfile::tempdir;
 
-use crate::support::{TOPIC, broker, eventually, single_broker_settings};
+use crate::support::{
+    ACKS_ALL, ACKS_LEADER, ACKS_NONE, TIMEOUT_MS, TOPIC, broker, eventually, single_broker_settings,
+};
 
 /// A max wait above the client's timeout, so a fetch that waits this long fails its test.
 const FOR_EVER: i32 = 500_000;
 
+/// Returns the number of records that each partition has in a fetch response.
 fn counts(fetched: Vec<Result<Vec<String>, ErrorCode>>) -> Vec<usize> {
     fetched.into_iter().map(|values| values.unwrap().len()).collect()
 }
@@ -26,18 +38,25 @@ fn pipelined_requests_are_appended_and_answered_in_order_across_shards() {
     let dir = tempdir().unwrap();
     let (broker, mut client) = broker(dir.path(), "num.io.threads=3", sync_file);
 
+    // Send all requests before reading any response. Partition 9 does not exist.
     for nth in 0..100 {
-        client.send_produce([-1, 1][nth % 2], 30_000, &[3, 0, 9, 1], &nth.to_string());
+        client.send_produce(
+            [ACKS_ALL, ACKS_LEADER][nth % 2],
+            TIMEOUT_MS,
+            &[3, 0, 9, 1],
+            &nth.to_string(),
+        );
     }
-    client.send_produce(0, 0, &[0], "100");
+    client.send_produce(ACKS_NONE, 0, &[0], "100");
     client.send_fetch(&[0], 1, i32::MAX, 0);
+
     for nth in 0..100 {
         let unknown = Err(ErrorCode::UnknownTopicOrPartition);
         assert_eq!(client.produced(), [Ok(nth), Ok(nth), unknown, Ok(nth)]);
     }
     assert_eq!(client.fetched(), [Ok((0..=100).map(|nth| nth.to_string()).collect())]);
 
-    client.send_produce(0, 0, &[9], "there is no response to refuse this in");
+    client.send_produce(ACKS_NONE, 0, &[9], "there is no response to refuse this in");
     assert!(client.is_closed());
     broker.shut_down().unwrap();
 }
@@ -47,17 +66,21 @@ fn a_fetch_waits_for_min_bytes_or_max_wait() {
     let dir = tempdir().unwrap();
     let (broker, mut producer) = broker(dir.path(), "num.io.threads=2", sync_file);
     let mut consumer = producer.another();
+
+    // A fetch of empty partitions waits for its 200 ms.
     let began = Instant::now();
     consumer.send_fetch(&[0, 0], 1, i32::MAX, 200);
     assert_eq!(counts(consumer.fetched()), [0, 0]);
     assert!(began.elapsed() >= Duration::from_millis(200));
 
+    // The third record of 1,000 bytes reaches `min_bytes`, which counts all partitions together.
     consumer.send_fetch(&[0, 0], 2500, i32::MAX, FOR_EVER);
     for partition in [0, 1, 0] {
         producer.produce(partition, &"x".repeat(1000)).unwrap();
     }
     assert_eq!(counts(consumer.fetched()), [2, 1]);
 
+    // An error in one partition ends the wait at once.
     consumer.send_fetch(&[2, 7], 1, i32::MAX, FOR_EVER);
     assert_eq!(consumer.fetched(), [Ok(Vec::new()), Err(ErrorCode::OffsetOutOfRange)]);
     broker.shut_down().unwrap();
@@ -69,10 +92,13 @@ fn only_the_first_batch_of_a_response_may_exceed_its_size() {
     let (broker, mut client) =
         broker(dir.path(), "num.io.threads=1\nlog.segment.bytes=4000", sync_file);
     for _ in 0..5 {
-        client.send_produce(-1, 30_000, &[0, 1], &"x".repeat(1000));
+        client.send_produce(ACKS_ALL, TIMEOUT_MS, &[0, 1], &"x".repeat(1000));
         client.produced();
     }
 
+    // Both partitions have five batches of 1,070 bytes, of which the first segment holds three.
+    // Each case has the two offsets, the limit, and the number of batches from each partition. A
+    // fetch does not read past the end of a segment.
     for (offsets, max_bytes, expected) in
         [([0, 0], 10, [1, 0]), ([5, 0], 10, [0, 1]), ([4, 0], 3500, [1, 2]), ([2, 3], 9000, [1, 2])]
     {
@@ -90,10 +116,12 @@ fn large_reads_are_whole_batches_between_the_other_partitions() {
     // Each batch has 1,070 bytes.
     let values: Vec<_> = (0..150).map(|nth| format!("{nth:1000}")).collect();
     for value in &values {
-        client.send_produce(-1, 30_000, &[0, 2, 3], value);
+        client.send_produce(ACKS_ALL, TIMEOUT_MS, &[0, 2, 3], value);
         client.produced();
     }
 
+    // Partition 0 gives 50 batches, partition 1 none, and partition 2 one. The limit leaves
+    // partition 3 room for `batches` more, and for `spare` bytes that are not enough for another.
     for batches in 60..70 {
         for spare in [0, 1069] {
             client.send_fetch(&[100, 0, 149, 7], 0, (51 + batches) * 1070 + spare, 0);
@@ -117,7 +145,7 @@ fn produces_that_wait_together_share_a_flush_and_none_is_acknowledged_before_it(
 
     // While the test holds this lock, no flush can end.
     let busy = DISK.lock().unwrap_or_else(PoisonError::into_inner);
-    (0..100).for_each(|_| client.send_produce(1, 30_000, &[0], "x"));
+    (0..100).for_each(|_| client.send_produce(ACKS_LEADER, TIMEOUT_MS, &[0], "x"));
     eventually("a flush begins", || (FLUSHES.load(Ordering::SeqCst) == 1).then_some(()));
 
     let patience = client.stream.read_timeout().unwrap();
@@ -187,17 +215,20 @@ fn a_torn_tail_below_the_high_watermark_is_cut_unless_it_was_flushed() {
     (0..3).for_each(|nth| assert_eq!(client.produce(0, "x"), Ok(nth)));
     first.shut_down().unwrap();
 
+    // Tear the last of the three records.
     let path = dir.path().join("orders-0/00000000000000000000.log");
     let segment = std::fs::File::options().write(true).open(path).unwrap();
     segment.set_len(segment.metadata().unwrap().len() - 1).unwrap();
     let length = segment.metadata().unwrap().len();
 
+    // The shutdown has flushed that record, so this is damage, and the file stays as it is.
     let settings = Settings::parse("test", &single_broker_settings(dir.path(), "")).unwrap();
     let offline = Broker::start(settings, sync_file).unwrap();
     assert!(offline.damage().unwrap().contains("below the recovery point 3"));
     offline.shut_down().unwrap();
     assert_eq!(segment.metadata().unwrap().len(), length);
 
+    // With an empty checkpoint nothing counts as flushed. The record is cut, and offset 2 is free.
     std::fs::write(dir.path().join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
     let (second, mut client) = broker(dir.path(), "", sync_file);
     assert_eq!(eventually("it leads", || client.produce(0, "y").ok()), 2);

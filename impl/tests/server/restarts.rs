@@ -1,4 +1,9 @@
 //! Stops and starts that happen while something else is away, or is still there.
+//!
+//! `start` runs `klog cluster` with three brokers, whose *indexes* are 0 to 2. `serve` and
+//! `start_brokers` start single ones again from their settings files, and `interrupt` shuts one
+//! down and returns its exit code. `broker` starts a broker in this process, which flushes with the
+//! given function.
 
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -27,16 +32,19 @@ fn a_clean_stop_needs_no_quorum_and_lasts_until_the_next_registration() {
     produce(&brokers, "precious");
     assert_eq!(cluster.interrupt(), Some(0));
 
+    // A broker that starts alone cannot register, so it keeps the marker of its clean shutdown.
     let waiting = serve(dir, &settings_file(0));
     await_line(dir, &settings_file(0), "waiting for a majority");
     assert_eq!(waiting.interrupt(), Some(0));
     assert!(is_marked_clean(dir, 0));
 
+    // With a majority it registers, and removes the marker.
     let [first, second] = start_brokers(dir, [0, 1]);
     assert!(!is_marked_clean(dir, 0));
     assert_eq!(consume(&brokers[..2], 1), ["precious"]);
 
-    drop(second);
+    // Without a majority again, it cannot hand its partitions over, and still stops cleanly.
+    second.kill();
     assert_eq!(first.interrupt(), Some(0));
     assert!(is_marked_clean(dir, 0));
     let said = fs::read_to_string(dir.join(settings_file(0) + ".log")).unwrap();
@@ -79,6 +87,7 @@ fn the_first_records_are_flushed_before_the_controller_hears_of_them() {
 fn a_voter_does_not_wait_for_the_recovery_of_its_logs() {
     static DISK: Mutex<()> = Mutex::new(());
     fn flush(path: &Path) -> io::Result<()> {
+        // A flush waits for as long as the test holds this lock.
         drop(DISK.lock());
         sync_file(path)
     }
@@ -94,6 +103,8 @@ fn a_voter_does_not_wait_for_the_recovery_of_its_logs() {
 
     let settings = Settings::parse("test", &single_broker_settings(dir, "")).unwrap();
     let port = settings.controller_listener.bound.to_string();
+
+    // The quorum's port opens while the start is still stuck in that flush.
     let stalled_disk = DISK.lock().unwrap();
     let second = thread::spawn(|| Broker::start(settings, flush));
     eventually("the voter listens", || TcpStream::connect(&port).ok());

@@ -1,4 +1,8 @@
 //! Deletion of records by age, by size and on request, and offset lookup by timestamp.
+//!
+//! `broker` starts a single broker in this process, with the topic `orders`. `start` runs `klog
+//! cluster` with three brokers, and `produce` returns the index of the leader among them. Its
+//! records have timestamp 0, so the default retention deletes them.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +18,9 @@ use tempfile::tempdir;
 
 use crate::cluster::{produce, start};
 use crate::operating::await_partition;
-use crate::support::{Client, TOPIC, broker, eventually, signal, suspend, with_checksum};
+use crate::support::{
+    ACKS_ALL, Client, TIMEOUT_MS, TOPIC, broker, eventually, signal, suspend, with_checksum,
+};
 
 /// With these settings, two batches from [`produce_at`] fill a segment.
 const SEGMENTS: &str = "log.segment.bytes=1024\nlog.retention.check.interval.ms=1";
@@ -29,10 +35,11 @@ fn produce_at(client: &mut Client, timestamps: &[i64]) {
     let mut batch = batch::build(&timestamps.iter().map(record).collect::<Vec<_>>()).unwrap();
     // These bytes are the max timestamp.
     batch[35..43].fill(0xff);
-    client.send_batch(-1, 30_000, &[0], &with_checksum(batch));
+    client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &with_checksum(batch));
     client.produced()[0].unwrap();
 }
 
+/// Sends ListOffsets for partition 0, and returns the offset that it finds for this timestamp.
 fn offset_at(connection: &mut Connection, timestamp: i64) -> Option<u64> {
     let partitions =
         vec![wire::ListPartition { partition: 0, current_leader_epoch: None, timestamp }];
@@ -45,6 +52,7 @@ fn offset_at(connection: &mut Connection, timestamp: i64) -> Option<u64> {
     response.topics[0].partitions[0].offset.map(|offset| offset.0)
 }
 
+/// Deletes the records of partition 0 below `offset`, and returns the new low watermark.
 pub fn delete_records(
     connection: &mut Connection,
     offset: i64,
@@ -77,12 +85,16 @@ fn a_lookup_finds_the_first_record_that_is_not_older_also_after_a_restart() {
         produce_at(&mut client, &batch);
     }
 
+    // Checks every lookup in a log that starts at offset `start`. A record's offset is its index in
+    // `timestamps`.
     let check = |connection: &mut Connection, start: usize| {
         let timestamps = batches.as_flattened();
         for ms in 0..100 {
             let expected = (start..timestamps.len()).find(|offset| timestamps[*offset] >= ms);
             assert_eq!(offset_at(connection, ms), expected.map(|offset| offset as u64), "at {ms}");
         }
+
+        // The largest timestamp is 90, at offsets 4 and 8. The first that is left counts.
         assert_eq!(
             offset_at(connection, wire::MAX_TIMESTAMP),
             Some(if start <= 4 { 4 } else { 8 })
@@ -91,6 +103,8 @@ fn a_lookup_finds_the_first_record_that_is_not_older_also_after_a_restart() {
 
     let connection = &mut client.connection();
     check(connection, 0);
+
+    // The log ends at offset 12. Offset 5 is in the middle of a batch.
     assert_eq!(
         (delete_records(connection, 13, 0), delete_records(connection, 5, 0)),
         (Err(ErrorCode::OffsetOutOfRange), Ok(5))
@@ -109,6 +123,9 @@ fn whole_segments_go_by_age_or_by_size() {
     let old = 1;
     let young = 1_600_000_000_000;
     let by_age = "log.retention.ms=1500000000000\nlog.roll.ms=9000000000000";
+
+    // Each case has a limit, the times of six batches, and the base offsets of the segments that
+    // stay. The segments begin at offsets 0, 2 and 4. If all of them go, an empty one begins at 6.
     for (limit, times, kept) in [
         (by_age, [old, old, old, young, old, old], vec![2, 4]),
         (by_age, [old; 6], vec![6]),
@@ -126,6 +143,7 @@ fn whole_segments_go_by_age_or_by_size() {
         }
         broker.shut_down().unwrap();
 
+        // The topic keeps its limit, and this broker checks it every millisecond.
         let (broker, client) = crate::support::broker(dir.path(), SEGMENTS, sync_file);
         eventually("segments go", || (segments(dir.path()) == kept).then_some(()));
         assert_eq!(offset_at(&mut client.connection(), wire::EARLIEST_TIMESTAMP), Some(kept[0]));
@@ -139,6 +157,8 @@ fn a_segment_is_rolled_by_the_times_of_its_records_or_when_it_is_idle() {
     let settings =
         format!("{SEGMENTS}\nlog.retention.ms=-1\nlog.roll.hours=1\nlog.segment.bytes=99999");
     let (broker, mut client) = broker(dir.path(), &settings, sync_file);
+
+    // Only the last record is more than an hour younger than the first, so it begins a segment.
     for ms in [1, 2, 3_600_001, 3_600_002] {
         produce_at(&mut client, &[ms]);
         // Give the retention check time to run.
@@ -166,10 +186,14 @@ fn followers_delete_too_and_nothing_above_the_high_watermark_goes() {
         let has = |id| segments(&dir.path().join(format!("klog-data/broker-{id}"))) == [start];
         eventually("all have deleted", || (1..=3).all(has).then_some(()));
     };
+
+    // Every replica deletes the committed record.
     await_single_segment_at(hw);
 
+    // A paused follower holds the high watermark back. The next record is as old, but neither
+    // retention nor DeleteRecords removes it until it is committed.
     suspend(follower);
-    client.send_produce(-1, 300, &[0], "of 1970 too");
+    client.send_produce(ACKS_ALL, 300, &[0], "of 1970 too");
     let produced = client.produced();
     let start = offset_at(connection, wire::EARLIEST_TIMESTAMP);
     let deleted = delete_records(connection, hw as i64 + 1, 0);
@@ -193,7 +217,7 @@ fn a_deletion_waits_for_the_isr() {
     let deleted = delete_records(connection, 1, 100);
     signal(follower, Signal::CONT);
     assert_eq!(
-        (deleted, delete_records(connection, 1, 30_000)),
+        (deleted, delete_records(connection, 1, TIMEOUT_MS)),
         (Err(ErrorCode::RequestTimedOut), Ok(1))
     );
     cluster.interrupt();
@@ -208,10 +232,11 @@ fn a_follower_whose_log_begins_within_a_batch_knows_its_time() {
     let connection = &mut client.connection();
     let late = brokers.remove(0);
 
+    // While a follower is down, the log start moves to the second record of a batch.
     signal(late.pid, Signal::KILL);
     produce_at(&mut client, &[10, 20, 30]);
     let start = offset_at(connection, 20).unwrap();
-    assert_eq!(delete_records(connection, start as i64, 30_000), Ok(start));
+    assert_eq!(delete_records(connection, start as i64, TIMEOUT_MS), Ok(start));
     let again = crate::cluster::restart(dir.path(), &mut cluster);
     await_partition(&leader, &json!({"isr": [1, 2, 3]}));
 

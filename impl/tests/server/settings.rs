@@ -1,4 +1,8 @@
 //! Settings files: encodings, synonyms, defaults, and one line of error for each wrong setting.
+//!
+//! `Settings::parse` takes a file's name and its text. An error begins with that name and the line,
+//! as in `s:8:`, which is the first line after `CLEAN`. A `Fleet` is a set of `klog serve`
+//! processes, and its field `more` has further settings for those that start next.
 
 use std::fs::File;
 
@@ -8,7 +12,7 @@ use serde_json::json;
 use tempfile::tempdir;
 
 use crate::fleet::{CURRENT, Fleet};
-use crate::support::{Process, broker, klog, reserved_address};
+use crate::support::{EXIT_USAGE, Process, broker, klog, reserved_address};
 
 const CLEAN: &str = "\
 # A comment
@@ -31,14 +35,20 @@ fn a_file_as_people_save_it_reads_like_the_clean_one() {
 
     let with_mark = format!("\u{feff}{}", CLEAN.replace('\n', "\r\n"));
     let copies: [Vec<u8>; 9] = [
+        // UTF-8 with a byte order mark and Windows line ends.
         with_mark.clone().into(),
+        // UTF-16 in both byte orders, with and without the mark.
         with_mark.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         CLEAN.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        // Latin-1.
         CLEAN.chars().map(|c| c as u8).collect(),
+        // Other line ends, blanks and separators.
         CLEAN.replace('\n', "\r").into(),
         CLEAN.replace('\n', "  \n\n\t").replace('=', " : ").into(),
+        // The continued lines and the escapes of Java's properties files.
         CLEAN.replace(',', ", \\\n    ").trim_end().into(),
         CLEAN.replace(':', "\\:").replace('ä', "\\u00E4").into(),
+        // Defaults that are spelled out.
         format!("{CLEAN}process.roles=broker,controller\ncontroller.listener.names=CONTROLLER")
             .into(),
     ];
@@ -64,12 +74,15 @@ klog: s:4: log.cleaner.enable=false: klog cannot disable the log cleaner; remove
 if that is acceptable
 klog: s: controller.quorum.voters is missing; add it, with a value like 1@localhost:9093
 ";
-    assert_eq!(klog(dir.path(), &["serve", "--config", "s"]), (2, String::new(), expected.into()));
+    assert_eq!(
+        klog(dir.path(), &["serve", "--config", "s"]),
+        (EXIT_USAGE, String::new(), expected.into())
+    );
 
     let (code, _, said) =
         klog(dir.path(), &["cluster", "--port", "0", "--set", "num.partitions=0"]);
     let expected = "klog: --set num.partitions=0: write a whole number from 1 to 10000\n";
-    assert_eq!((code, &*said), (2, expected));
+    assert_eq!((code, &*said), (EXIT_USAGE, expected));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1, "nothing was created");
 }
 
@@ -120,6 +133,7 @@ fn no_mistyped_secret_is_printed() {
 
 #[test]
 fn settings_that_do_not_fit_each_other_are_refused() {
+    // Each case replaces `from` with `to` in the clean file, and expects one error.
     for (from, to, expected) in [
         ("node.id=2", "node.id=3", "s:5: controller.quorum.voters: this node.id is missing"),
         ("b2.example:9092", "0.0.0.0:9092", "s:4: advertised.listeners: clients need a host"),
@@ -193,6 +207,7 @@ fn a_default_changes_once_all_brokers_have_it() {
     let retention =
         |fleet: &Fleet| fleet.json("topic describe")["topics"][0]["config"]["retention.ms"].take();
 
+    // A shorter retention applies only after the last broker has restarted with it.
     fleet.more = "log.retention.ms=5000";
     for id in [3, 2, 1] {
         assert_ne!(retention(&fleet), "5000");

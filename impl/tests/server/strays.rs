@@ -1,4 +1,9 @@
 //! When a broker drops records, it keeps them in a stray directory or at least logs the deletion.
+//!
+//! A *stray* directory, such as `orders-0.1-stray`, is next to the partition's own, and is not
+//! served. `start` runs `klog cluster` with three brokers, whose *indexes* are their ids minus 1.
+//! `produce` returns the index of the leader. `klog` runs the program, and returns its exit code,
+//! standard output and standard error.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -10,7 +15,7 @@ use tempfile::tempdir;
 use crate::cluster::{BrokerHandle, kill_all, produce, start};
 use crate::operating::{await_partition, run};
 use crate::support::{
-    Client, Process, TOPIC, eventually, klog, signal, single_broker_settings, suspend,
+    Client, EXIT_NO, Process, TOPIC, eventually, klog, signal, single_broker_settings, suspend,
 };
 
 /// Starts a broker with this settings file. It logs to `SETTINGS.log`.
@@ -52,12 +57,15 @@ fn what_an_unclean_election_truncates_is_kept_for_dump_log_and_compare() {
     let dir = folder.path();
     let rarely = "replica.high.watermark.checkpoint.interval.ms=900000";
     let (mut cluster, brokers) = start(dir, &["unclean.leader.election.enable=true", rarely]);
+
+    // Write two records, and keep a copy of the segment with only the first.
     let leader = produce(&brokers, "common");
     let segment = |index| dir.join(partition_dir(index)).join(format!("{:020}.log", 0));
     let shorter = fs::read(segment(leader)).unwrap();
     Client::to(&brokers[leader].address).produce(0, "precious").unwrap();
     kill_all(&mut cluster, &brokers);
 
+    // The followers restart without the second record, and one is elected uncleanly.
     let others = [1, 2].map(|step| (leader + step) % 3);
     let mut running = others.map(|index| {
         fs::write(segment(index), &shorter).unwrap();
@@ -68,14 +76,16 @@ fn what_an_unclean_election_truncates_is_kept_for_dump_log_and_compare() {
     }
     produce(&others.map(|index| brokers[index].clone()), "later");
 
+    // The old leader returns, and sets aside just the record that it truncates.
     let _back = serve(dir, &settings_file(leader));
     await_line(dir, &settings_file(leader), "orders-0.1-stray");
     let stray = format!("{}.1-stray", partition_dir(leader));
     let (code, out, err) = klog(dir, &["dump-log", "--records", &stray]);
     assert!(code == 0 && out.contains("precious") && !out.contains("common"), "{out}{err}");
 
+    // `klog compare` reports that record as lost, and exports it.
     let other = partition_dir((leader + 1) % 3);
-    assert_eq!(klog(dir, &["compare", &stray, &other, "--export", "lost.txt"]).0, 1);
+    assert_eq!(klog(dir, &["compare", &stray, &other, "--export", "lost.txt"]).0, EXIT_NO);
     assert!(fs::read_to_string(dir.join("lost.txt")).unwrap().ends_with("precious\n"));
 }
 
@@ -117,10 +127,15 @@ fn a_removed_replica_is_kept_if_its_leader_never_responds() {
     let dir = folder.path();
     let (cluster, brokers) = start(dir, &["broker.session.timeout.ms=600000"]);
     produce(&brokers, "precious");
+
+    // Broker 1 is removed from the partition while it is down.
     signal(brokers[0].pid, Signal::KILL);
     let reassign = || run(&brokers[2], "topic reassign orders --partition 0 --replicas 2").0;
     eventually("it is done", || (reassign() == 0).then_some(()));
     await_partition(&brokers[2], &json!({"leader": 2, "replicas": [2]}));
+
+    // When it returns, the leader is paused and then dies, so nobody confirms that it has the
+    // record.
     suspend(brokers[1].pid);
 
     let mut back = serve(dir, &settings_file(0));
@@ -142,6 +157,7 @@ fn the_log_of_a_topic_that_the_metadata_has_lost_is_kept() {
     let backup = fs::read(&metadata).unwrap();
     serve_with_a_record(dir).interrupt();
 
+    // Restore the metadata from before the topic's creation, and create the topic again.
     fs::write(&metadata, backup).unwrap();
     let _again = serve_with_a_record(dir);
     await_line(dir, "one", "no deletion is recorded");

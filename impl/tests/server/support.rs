@@ -24,6 +24,26 @@ use crate::wait::retry;
 
 pub const TOPIC: &str = "orders";
 
+pub const ACKS_ALL: i16 = -1;
+pub const ACKS_LEADER: i16 = 1;
+pub const ACKS_NONE: i16 = 0;
+
+/// The timeout of a request that the test expects to complete.
+pub const TIMEOUT_MS: i32 = 30_000;
+
+/// The exit code of `klog` for lost records, for a "no" from `may-stop`, or for a missing leader.
+pub const EXIT_NO: i32 = 1;
+/// The exit code for an invalid argument or setting, or for a request that a broker rejected.
+pub const EXIT_USAGE: i32 = 2;
+/// The exit code if no broker responded, or the quorum is unavailable.
+pub const EXIT_UNAVAILABLE: i32 = 69;
+/// The exit code after a disk has failed.
+pub const EXIT_IO: i32 = 74;
+
+// The API versions of the requests that a `Client` sends.
+pub const PRODUCE_VERSION: i16 = 9;
+pub const FETCH_VERSION: i16 = 11;
+
 /// Repeats `attempt` until it returns a value. Panics with `what` after [`PATIENCE`].
 #[track_caller]
 pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
@@ -39,7 +59,8 @@ pub fn reserved_address() -> String {
     address
 }
 
-/// Returns the settings of a broker that is the only voter of its controller quorum.
+/// Returns the settings of a broker that is the only voter of its controller quorum. `dir` is its
+/// data folder, and `more` has further lines of settings.
 pub fn single_broker_settings(dir: &Path, more: &str) -> String {
     let port = reserved_address();
     let quorum = reserved_address();
@@ -51,6 +72,8 @@ pub fn single_broker_settings(dir: &Path, more: &str) -> String {
 }
 
 /// Starts a single broker in this process, and creates [`TOPIC`] with four partitions.
+///
+/// The broker calls `sync` to flush a segment, so a test can count, delay or fail the flushes.
 pub fn broker(dir: &Path, more: &str, sync: fn(&Path) -> io::Result<()>) -> (Broker, Client) {
     let settings = Settings::parse("test", &single_broker_settings(dir, more)).unwrap();
     let address = settings.listeners[0].bound.to_string();
@@ -58,6 +81,8 @@ pub fn broker(dir: &Path, more: &str, sync: fn(&Path) -> io::Result<()>) -> (Bro
     let broker = Broker::start(settings, sync).unwrap();
 
     let placement = Placement::Spread { partitions: 4, replication_factor: 1 };
+
+    // This fails if the topic exists already, as it does after a restart.
     broker.propose(metadata::Command::CreateTopic { name: TOPIC.into(), placement, config }).ok();
     (broker, Client::to(&address))
 }
@@ -65,19 +90,24 @@ pub fn broker(dir: &Path, more: &str, sync: fn(&Path) -> io::Result<()>) -> (Bro
 /// A `klog` process that is killed on drop, together with any brokers that it has started.
 pub struct Process {
     pub child: Supervised,
+    /// The lines of its standard output.
     lines: Receiver<String>,
+    /// Whether this is `klog cluster`, whose children are brokers.
     is_cluster: bool,
 }
 
 impl Process {
+    /// Runs `klog` in `dir`, with the test's own standard error.
     pub fn start(dir: &Path, arguments: &[&str]) -> Self {
         Self::logging(dir, arguments, Stdio::inherit())
     }
 
+    /// Runs `klog` in `dir`, and sends its log to `stderr`.
     pub fn logging(dir: &Path, arguments: &[&str], stderr: Stdio) -> Self {
         Self::of(env!("CARGO_BIN_EXE_klog").as_ref(), dir, arguments, stderr)
     }
 
+    /// Runs any program in `dir`, such as an older `klog` or a shell that starts one.
     pub fn of(program: &Path, dir: &Path, arguments: &[&str], stderr: Stdio) -> Self {
         let mut command = Command::new(program);
         command.args(arguments).current_dir(dir).stdout(Stdio::piped()).stderr(stderr);
@@ -108,6 +138,11 @@ impl Process {
         self.wait()
     }
 
+    /// Kills the process without a clean shutdown, as a crash would.
+    pub fn kill(self) {
+        drop(self);
+    }
+
     /// Waits for the process to exit, and returns the exit code.
     pub fn wait(&mut self) -> Option<i32> {
         eventually("the process exits", || self.child.try_wait().unwrap()).code()
@@ -131,6 +166,7 @@ fn kill_children(parent: &Supervised) {
         return;
     };
 
+    // Each line has the pid of a process, and then that of its parent.
     let suffix = format!(" {}", parent.id());
     let child = |line: &str| Pid::from_raw(line.strip_suffix(&suffix)?.trim().parse().ok()?);
     for pid in String::from_utf8_lossy(&ps.stdout).lines().filter_map(child) {
@@ -170,10 +206,13 @@ pub fn klog(dir: &Path, arguments: &[&str]) -> (i32, String, String) {
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
+/// A connection to one broker, for produces and fetches of [`TOPIC`]. The `send` methods do not
+/// wait, and `produced` and `fetched` read the responses in the same order.
 pub struct Client {
     pub stream: TcpStream,
     /// The replica id in this client's fetch requests.
     pub replica: Option<BrokerId>,
+    /// The number of requests so far, which is also the last correlation id.
     sent: i32,
     /// The correlation ids of the requests that await a response.
     awaited: VecDeque<i32>,
@@ -197,6 +236,7 @@ impl Client {
         Connection::open(&self.address(), PATIENCE).unwrap()
     }
 
+    /// Opens a second client to the same broker.
     pub fn another(&self) -> Self {
         Self::to(&self.address())
     }
@@ -218,6 +258,7 @@ impl Client {
         String::from_utf8(output.stdout).unwrap()
     }
 
+    /// Like [`Self::pipe`], without input.
     pub fn run(&self, command: &str) -> String {
         self.pipe(command, "")
     }
@@ -239,6 +280,8 @@ impl Client {
     /// Reads the next response, and checks that it belongs to the oldest pending request.
     pub fn receive(&mut self) -> Vec<u8> {
         let frame = read_frame(&mut self.stream).unwrap();
+
+        // The correlation id follows the four bytes of the length.
         assert_eq!(frame[4..8], self.awaited.pop_front().unwrap().to_be_bytes(), "out of order");
         frame
     }
@@ -257,16 +300,17 @@ impl Client {
         self.send_batch(acks, timeout_ms, partitions, &batch::build(&[record]).unwrap());
     }
 
+    /// Sends the same batch to each of these partitions.
     pub fn send_batch(&mut self, acks: i16, timeout_ms: i32, partitions: &[i32], batch: &[u8]) {
         let part = |&partition| wire::ProducePartition { partition, records: Some(batch) };
         let topic =
             wire::ProduceTopic { name: TOPIC, partitions: partitions.iter().map(part).collect() };
         self.send(
-            9,
+            PRODUCE_VERSION,
             &wire::ProduceRequest { transactional_id: None, acks, timeout_ms, topics: vec![topic] },
         );
         // The broker sends no response to a produce with acks=0.
-        if acks == 0 {
+        if acks == ACKS_NONE {
             self.awaited.pop_back();
         }
     }
@@ -275,13 +319,14 @@ impl Client {
     pub fn produced(&mut self) -> Vec<Result<u64, ErrorCode>> {
         let frame = self.receive();
         let response: wire::ProduceResponse<'_> =
-            wire::decode_versioned_response(&frame, 9).unwrap().1;
+            wire::decode_versioned_response(&frame, PRODUCE_VERSION).unwrap().1;
         let parts = response.topics[0].partitions.iter();
         parts.map(|part| part.base_offset.map(|offset| offset.0).ok_or(part.error)).collect()
     }
 
+    /// Produces one record with acks=all, and returns its offset.
     pub fn produce(&mut self, partition: i32, value: &str) -> Result<u64, ErrorCode> {
-        self.send_produce(-1, 30_000, &[partition], value);
+        self.send_produce(ACKS_ALL, TIMEOUT_MS, &[partition], value);
         self.produced()[0]
     }
 
@@ -293,9 +338,10 @@ impl Client {
         max_bytes: i32,
         max_wait_ms: i32,
     ) {
-        self.send(11, &self.fetch_of(offsets, [min_bytes, max_bytes, max_wait_ms]));
+        self.send(FETCH_VERSION, &self.fetch_of(offsets, [min_bytes, max_bytes, max_wait_ms]));
     }
 
+    /// Builds the request that [`Self::send_fetch`] sends.
     pub fn fetch_of(
         &self,
         offsets: &[u64],
@@ -332,7 +378,7 @@ impl Client {
     pub fn fetched(&mut self) -> Vec<Result<Vec<String>, ErrorCode>> {
         let frame = self.receive();
         let response: wire::FetchByNameResponse<'_> =
-            wire::decode_versioned_response(&frame, 11).unwrap().1;
+            wire::decode_versioned_response(&frame, FETCH_VERSION).unwrap().1;
         let part = |fetched: &wire::FetchedPartition<'_>| match fetched.error {
             ErrorCode::None => Ok(values(fetched.records.unwrap())),
             error => Err(error),
@@ -359,11 +405,13 @@ pub fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
 
 /// Recomputes the checksum of a batch whose header was changed.
 pub fn with_checksum(mut batch: Vec<u8>) -> Vec<u8> {
+    // The checksum is in bytes 17 to 20, and covers everything after itself.
     let crc = crc_fast::crc32_iscsi(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
     batch
 }
 
+/// Returns the value of each record in these batches.
 fn values(mut bytes: &[u8]) -> Vec<String> {
     let mut values = Vec::new();
     while !bytes.is_empty() {

@@ -14,7 +14,7 @@ use klog::wire::*;
 use serde_json::{Value, json};
 
 use crate::fleet::{CURRENT, Fleet};
-use crate::support::{PATIENCE, eventually, klog};
+use crate::support::{EXIT_UNAVAILABLE, EXIT_USAGE, PATIENCE, eventually, klog};
 
 const NO_ID: TopicId = TopicId([0; 16]);
 
@@ -26,6 +26,15 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
+
+// The election types of ElectLeaders.
+const PREFERRED: i8 = 0;
+const UNCLEAN: i8 = 1;
+
+// The key types of FindCoordinator.
+const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
 
 /// Starts `size` voters with the default topic settings and short timers.
 fn start(size: u64, more: &'static str) -> Fleet {
@@ -40,10 +49,6 @@ fn start(size: u64, more: &'static str) -> Fleet {
 }
 
 impl Fleet {
-    fn address(&self, id: u64) -> &str {
-        &self.addresses[&id][0]
-    }
-
     fn connect(&self, id: u64) -> Connection {
         Connection::open(self.address(id), PATIENCE).unwrap()
     }
@@ -53,6 +58,7 @@ impl Fleet {
         topic(&format!("{words} --bootstrap-server {}", self.address(1)))
     }
 
+    /// Returns the JSON of `klog topic describe` for one topic.
     fn described(&self, name: &str) -> Value {
         self.json(&format!("topic describe {name}"))["topics"][0].take()
     }
@@ -70,6 +76,7 @@ fn by_name(name: &str) -> MetadataTopic<'_> {
     MetadataTopic { topic_id: NO_ID, name: Some(name) }
 }
 
+/// Asks for the metadata of these topics, or of all if `topics` is `None`.
 fn metadata<'a>(
     connection: &'a mut Connection,
     version: i16,
@@ -99,6 +106,7 @@ fn creatable(name: &str, num_partitions: i32, replication_factor: i16) -> Creata
     }
 }
 
+/// Returns a topic to create, with the index and the replicas of each partition.
 fn assigned<'a>(name: &'a str, partitions: &[(i32, &[i32])]) -> CreatableTopic<'a> {
     let assignments = partitions
         .iter()
@@ -107,6 +115,7 @@ fn assigned<'a>(name: &'a str, partitions: &[(i32, &[i32])]) -> CreatableTopic<'
     CreatableTopic { assignments, ..creatable(name, -1, -1) }
 }
 
+/// Sends CreateTopics, and returns each topic's error code. With `validate`, nothing is created.
 fn create(
     connection: &mut Connection,
     topics: Vec<CreatableTopic<'_>>,
@@ -118,7 +127,7 @@ fn create(
 }
 
 /// Asks for elections in these partitions of topic `t`, or in all partitions if `asked` is `None`.
-/// Election type 0 is for the preferred leader, and type 1 is unclean.
+/// Returns the error code of each partition in the response.
 fn elect(
     connection: &mut Connection,
     election_type: i8,
@@ -168,7 +177,7 @@ fn the_command_creates_lists_describes_and_deletes() {
         ("describe x", "cannot describe topic x: it does not exist"),
     ] {
         let (code, line) = cluster.topic(words);
-        assert!(code == 2 && line.contains(why), "{words}: {code} {line}");
+        assert!(code == EXIT_USAGE && line.contains(why), "{words}: {code} {line}");
     }
 
     let deleted = cluster.topic("delete orders --format json").1;
@@ -188,7 +197,7 @@ fn the_command_passes_over_what_is_no_broker() {
     });
 
     let (code, line) = topic(&format!("list --bootstrap-server {address}"));
-    assert!(code == 69 && line.contains("does not speak Kafka's protocol"), "{line}");
+    assert!(code == EXIT_UNAVAILABLE && line.contains("does not speak Kafka's protocol"), "{line}");
 
     let cluster = start(1, "");
     let both = format!("list --bootstrap-server {address},{}", cluster.address(1));
@@ -209,6 +218,8 @@ fn a_client_gives_up_on_a_silent_broker() {
 fn a_client_is_told_what_is_served_and_what_is_not() {
     let cluster = start(1, "");
     let connection = &mut cluster.connect(1);
+
+    // ApiVersions lists every API that klog knows, except two. One of them is AlterPartition.
     let hello = ApiVersionsRequest { client_software_name: "a", client_software_version: "1" };
     let served: ApiVersionsResponse = connection.call(4, &hello).unwrap();
     let range = |api: ApiId| {
@@ -218,6 +229,7 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
     assert_eq!((range(ApiId::Produce), range(ApiId::Fetch)), (Some(0..=12), Some(4..=18)));
     assert_eq!((range(ApiId::AlterPartition), served.apis.len()), (None, ApiId::ALL.len() - 2));
 
+    // A request with an unknown version gets the same list with an error, in version 0.
     let mut frame = Vec::new();
     encode_versioned_request(&mut frame, 4, CorrelationId(77), None, &hello);
     // This is the low byte of the API version, which follows the frame's length and the API key.
@@ -226,13 +238,17 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     stream.write_all(&frame).unwrap();
 
+    // The length, the correlation id, the error and the count take 14 bytes, and each API takes 6.
     let mut response = vec![0; 14 + 6 * served.apis.len()];
     stream.read_exact(&mut response).unwrap();
     let refused = ApiVersionsResponse { error: ErrorCode::UnsupportedVersion, ..served };
     assert_eq!(decode_versioned_response(&response, 0), Ok((CorrelationId(77), refused)));
 
+    // Only groups have a coordinator. A transaction gets a fatal error, whose code depends on the
+    // version of the request.
     let fatal = ErrorCode::TransactionalIdAuthorizationFailed;
-    for (key_type, error) in [(0, ErrorCode::None), (1, fatal), (2, ErrorCode::UnsupportedVersion)]
+    for (key_type, error) in
+        [(GROUP, ErrorCode::None), (TRANSACTION, fatal), (SHARE, ErrorCode::UnsupportedVersion)]
     {
         let request = FindCoordinatorRequest { key: "k", key_type, keys: vec!["k"] };
         let old: FindCoordinatorResponse<'_> = connection.call(2, &request).unwrap();
@@ -243,6 +259,7 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
         assert_eq!((new.coordinators[0].key, new.coordinators[0].error), ("k", error));
     }
 
+    // Only a producer without transactions gets an id.
     for (transactional_id, error) in [(None, ErrorCode::None), (Some("t"), fatal)] {
         let request = InitProducerIdRequest {
             transactional_id,
@@ -264,6 +281,7 @@ fn metadata_finds_topics_by_name_and_id_and_creates_them_where_allowed() {
     let response = metadata(connection, 12, Some(&asked), false).unwrap();
     assert_eq!(errors(&response), [UnknownTopicOrPartition, InvalidTopicException]);
 
+    // Four clients create the topic at once by asking for it, and all get its partitions.
     thread::scope(|scope| {
         for _ in 0..4 {
             let mut connection = cluster.connect(1);
@@ -299,6 +317,8 @@ fn metadata_finds_topics_by_name_and_id_and_creates_them_where_allowed() {
 fn a_request_that_names_too_much_costs_only_its_connection() {
     let cluster = start(1, "");
     let long = "x".repeat(32_767);
+
+    // A request may have 1 MiB, which is between 31 and 33 such names, and 10,000 topics.
     for (name, count, is_served) in
         [(long.as_str(), 31, true), (&long, 33, false), ("", 10_000, true), ("", 10_001, false)]
     {
@@ -345,6 +365,9 @@ fn each_new_topic_succeeds_or_fails_alone_and_validation_changes_nothing() {
 
     let topic_id =
         metadata(connection, 12, Some(&[by_name("b")]), false).unwrap().topics[0].topic_id;
+
+    // All three entries have the id of `b`. The first also has a name, which is invalid. The second
+    // deletes the topic, so the third does not find it.
     let topics = [Some("a"), None, None].map(|name| DeletableTopic { name, topic_id }).to_vec();
     let request = DeleteTopicsRequest { topics, topic_names: vec![], timeout_ms: 0 };
     let response: DeleteTopicsResponse<'_> = connection.call(6, &request).unwrap();
@@ -527,6 +550,8 @@ fn the_older_request_resets_the_settings_that_it_does_not_name() {
 #[test]
 fn a_stopped_broker_is_offline_and_leads_again_on_request() {
     let mut cluster = start(3, "min.insync.replicas=2");
+
+    // Broker 3 is the preferred leader of `t-0`, and the only replica of `u-0`.
     let topics = vec![assigned("t", &[(0, &[3, 1]), (1, &[1, 2])]), assigned("u", &[(0, &[3])])];
     assert_eq!(create(&mut cluster.connect(2), topics, false), [ErrorCode::None; 2]);
     // Another broker knows of the topic at once.
@@ -541,6 +566,7 @@ fn a_stopped_broker_is_offline_and_leads_again_on_request() {
         (metadata(connection, 12, None, false).unwrap().brokers.len() == 2).then_some(())
     });
 
+    // Now `u-0` has no leader, and broker 1 leads `t-0`.
     let response = metadata(connection, 12, None, false).unwrap();
     let alone = &response.topics[1].partitions[0];
     assert_eq!(response.controller_id, Some(BrokerId(1)));
@@ -556,6 +582,7 @@ fn a_stopped_broker_is_offline_and_leads_again_on_request() {
     });
     assert_eq!(cluster.described("t")["partitions"][0], expected);
 
+    // DescribeCluster lists broker 3 only on request.
     for (include_fenced_brokers, fenced) in
         [(false, &[false; 2][..]), (true, &[false, false, true])]
     {
@@ -569,17 +596,19 @@ fn a_stopped_broker_is_offline_and_leads_again_on_request() {
         assert_eq!(found, fenced);
     }
 
+    // No election succeeds without broker 3. The unclean one concerns only `u-0`.
     let expected = [
         (0, ErrorCode::PreferredLeaderNotAvailable),
         (1, ErrorCode::ElectionNotNeeded),
         (2, ErrorCode::UnknownTopicOrPartition),
     ];
-    assert_eq!(elect(connection, 0, Some(&[0, 1, 2])), expected);
-    assert_eq!(elect(connection, 1, None), [(0, ErrorCode::EligibleLeadersNotAvailable)]);
+    assert_eq!(elect(connection, PREFERRED, Some(&[0, 1, 2])), expected);
+    assert_eq!(elect(connection, UNCLEAN, None), [(0, ErrorCode::EligibleLeadersNotAvailable)]);
 
+    // Once broker 3 is back in sync, it is elected as the preferred leader.
     cluster.start(&[3]);
     eventually("3 is elected", || {
-        (elect(connection, 0, None) == [(0, ErrorCode::None)]).then_some(())
+        (elect(connection, PREFERRED, None) == [(0, ErrorCode::None)]).then_some(())
     });
     assert_eq!(cluster.described("t")["partitions"][0]["leader"], 3);
 }
@@ -589,6 +618,6 @@ fn without_a_majority_nothing_is_changed_and_the_command_says_so() {
     let mut cluster = start(2, "");
     cluster.shut_down(2);
     let (code, line) = cluster.topic("create t");
-    assert!(code == 69 && line.contains("not done, since the quorum"), "{line}");
+    assert!(code == EXIT_UNAVAILABLE && line.contains("not done, since the quorum"), "{line}");
     assert_eq!(cluster.topic("list"), (0, String::new()));
 }

@@ -13,7 +13,7 @@ use klog_host::os::block_on;
 use klog_quorum::{Config, Quorum, StateMachine, os_host};
 
 use crate::fleet::{CURRENT, Fleet, Load};
-use crate::support::{PATIENCE, broker, eventually, klog, reserved_address};
+use crate::support::{EXIT_USAGE, PATIENCE, broker, eventually, klog, reserved_address};
 
 #[test]
 fn a_new_cluster_is_at_version_5_when_it_serves() {
@@ -56,6 +56,9 @@ fn upgrade_one_broker_at_a_time(commit: &str, refusal: &str) {
     let old = &*release(commit);
     let mut fleet = Fleet::started(old);
     let load = Load::on(&fleet);
+
+    // Each step restarts one broker with this program. Broker 2 goes back once, and is the last to
+    // be upgraded.
     for (id, program) in [(1, CURRENT), (2, CURRENT), (2, old), (3, CURRENT), (2, CURRENT)] {
         fleet.stop(id);
         load.goes_on();
@@ -64,6 +67,7 @@ fn upgrade_one_broker_at_a_time(commit: &str, refusal: &str) {
         load.goes_on();
     }
 
+    // The cluster now has the new metadata version, which the old release cannot read.
     fleet.stop(3);
     let mut serve = Command::new(old);
     let ended = serve.args(["serve", "--config", "3.properties"]).current_dir(&fleet.dir).output();
@@ -115,7 +119,7 @@ fn a_grown_cluster_is_upgraded_and_then_moves() {
     fleet.succeed("quorum add-voter 2");
     fleet.succeed("topic create kept --replication-factor 2");
 
-    fleet.running.clear();
+    fleet.kill_all();
     fleet.voters = vec![1, 2];
     fleet.program = CURRENT.into();
     fleet.start(&[1, 2]);
@@ -126,7 +130,7 @@ fn a_grown_cluster_is_upgraded_and_then_moves() {
     });
 
     // Both voters move to new quorum addresses at once.
-    fleet.running.clear();
+    fleet.kill_all();
     fleet.addresses.values_mut().for_each(|addresses| addresses[1] = reserved_address());
     fleet.start(&[1, 2]);
     fleet.succeed("topic describe kept");
@@ -161,8 +165,10 @@ impl StateMachine for Later {
     }
 }
 
+/// A metadata command of a version that this release does not know.
 const OF_VERSION_6: &str = r#"{"metadata-version-6":"begin"}"#;
 
+/// Starts a member of the fleet's quorum in this process, which claims to support version 6.
 fn later_release(fleet: &Fleet, id: u64) -> Quorum {
     let address = |id: u64| fleet.addresses[&id][1].clone();
     let config = Config {
@@ -197,7 +203,12 @@ fn a_broker_that_meets_a_later_version_stops_alone() {
     fleet.voters = vec![1];
     let voter = later_release(&fleet, 1);
     block_on(voter.propose(OF_VERSION_6.into(), PATIENCE)).unwrap();
+
+    // A broker of this release exits when it reads that command, and the voter goes on.
     let (code, _, error) = klog(fleet.dir.path(), &["serve", "--config", &fleet.configure(2)]);
-    assert!(code == 2 && error.contains("applies up to 5; upgrade this broker"), "{error}");
+    assert!(
+        code == EXIT_USAGE && error.contains("applies up to 5; upgrade this broker"),
+        "{error}"
+    );
     block_on(voter.propose(OF_VERSION_6.into(), PATIENCE)).unwrap();
 }

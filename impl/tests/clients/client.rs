@@ -25,9 +25,11 @@ struct Record {
 pub struct Client {
     pub name: &'static str,
     pub driver: Process,
+    /// The records of the produce that is in flight.
     sending: Vec<Record>,
     /// The acknowledged records, by partition and offset.
     acknowledged: BTreeMap<(usize, u64), Record>,
+    /// The offset of the first record that the consumer has not read, for each partition.
     pub next_offsets: [u64; 3],
 }
 
@@ -109,6 +111,7 @@ impl Client {
     /// offset in `committed`.
     pub fn reads_on(&mut self, committed: [u64; 3]) {
         loop {
+            // Offsets begin at 0 and have no gaps, so this many records are unread.
             let count = self.acknowledged.len() as u64 - self.next_offsets.iter().sum::<u64>();
             if count == 0 {
                 return;
@@ -117,6 +120,8 @@ impl Client {
             let read: Vec<(u64, Record)> = self.driver.ask(&json!(["consume", self.name, count]));
             for (offset, record) in read {
                 let name = self.name;
+
+                // A record is either the next one, or a permitted redelivery.
                 let next = &mut self.next_offsets[record.partition];
                 assert!(
                     (committed[record.partition]..=*next).contains(&offset),

@@ -2,6 +2,11 @@
 //!
 //! `cargo test -p klog --test clients -- --ignored` needs kcat, openssl, Python, npm, a JDK and
 //! Maven, and installs the other clients in `target/clients`. `suites` runs clients' own tests.
+//!
+//! A `Client` wraps one client library. It has a topic of three partitions and a consumer group,
+//! both named after it. `send` starts a produce, `is_acknowledged` waits for it, and `reads_back`
+//! consumes the records and checks them. `Tools` runs Kafka's command line tools, with one method
+//! for each phase of the test.
 
 mod client;
 mod driver;
@@ -31,11 +36,12 @@ const CLIENTS: [&str; 6] =
 #[ignore = "installs and runs six clients"]
 fn clients_carry_on_when_a_leader_is_killed() {
     let folder = tempfile::tempdir().unwrap();
-    let (_cluster, servers, first) = cluster(folder.path());
+    let (_cluster, servers, broker_1_pid) = cluster(folder.path());
     // Create the offsets topic first, so that broker 1 leads it.
     let list = ["-L", "-b", &servers, "-t", "__consumer_offsets"];
     assert!(Command::new("kcat").args(list).output().unwrap().status.success());
 
+    // While all brokers run, each client produces, consumes and commits.
     let (mut clients, mut tools) = thread::scope(|scope| {
         let clients = CLIENTS.map(|name| scope.spawn(|| with_three_brokers(name, &servers)));
         let mut tools = Tools::start(&servers);
@@ -49,12 +55,12 @@ fn clients_carry_on_when_a_leader_is_killed() {
 
     // Broker 1 coordinates every group, and leads a partition of each topic. It is paused first, so
     // that requests are in flight when it dies.
-    kill_process(first, Signal::STOP).unwrap();
+    kill_process(broker_1_pid, Signal::STOP).unwrap();
     for client in &mut clients {
         client.send("gzip");
     }
     wait::pause(Duration::from_millis(300));
-    kill_process(first, Signal::KILL).unwrap();
+    kill_process(broker_1_pid, Signal::KILL).unwrap();
     thread::scope(|scope| {
         for client in &mut clients {
             scope.spawn(|| {
@@ -70,6 +76,7 @@ fn clients_carry_on_when_a_leader_is_killed() {
         tools.has_committed(client.name, client.next_offsets);
     }
 
+    // Broker 1 returns, and the tools make it the leader again.
     let mut serve = Command::new(KLOG);
     serve.args(["serve", "--config"]).arg(folder.path().join("broker-1.properties"));
     let _again = Process::start("broker 1", &mut serve);
@@ -113,6 +120,7 @@ fn cluster(folder: &Path) -> (Process, String, Pid) {
     (cluster, servers, first)
 }
 
+/// Starts a client, and has it produce with each of its codecs and read the records back.
 fn with_three_brokers(name: &'static str, servers: &str) -> Client {
     let mut client = Client::start(name, servers, None);
     // kcat has no admin calls, so its topic is created automatically.
@@ -128,6 +136,7 @@ fn with_three_brokers(name: &'static str, servers: &str) -> Client {
     client
 }
 
+/// Returns the codecs of the batches in a partition's folder.
 fn stored_codecs(partition: &Path) -> BTreeSet<String> {
     let dump = Command::new(KLOG).args(["dump-log", "--format", "json"]).arg(partition).output();
     let dump: Value = serde_json::from_slice(&dump.unwrap().stdout).unwrap();

@@ -1,4 +1,7 @@
 //! A rolling restart of a cluster with TLS and SCRAM, configured as in docs/operating.md.
+//!
+//! A `Client` wraps one client library. `send` starts a produce, `is_acknowledged` waits for it,
+//! and `reads_on` consumes the records and checks them.
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -32,11 +35,14 @@ fn clients_log_in_over_tls_and_have_no_error_in_a_rolling_restart() {
 
     let mut brokers = [1, 2, 3].map(|id| Some(serve(dir, id)));
     brokers.iter().flatten().for_each(until_it_serves);
-    strangers_are_refused(dir, &servers, [ports[3], ports[6]]);
+    let quorum_port = ports[3];
+    let certificate_port = ports[6];
+    strangers_are_refused(dir, &servers, [quorum_port, certificate_port]);
     for name in CLIENTS {
         operate(dir, &servers, "operator", &format!("topic create {name}"));
     }
 
+    // Every client works in rounds of producing and consuming, while each broker restarts in turn.
     let is_over = &AtomicBool::new(false);
     let rounds = CLIENTS.map(|_| AtomicUsize::new(0));
     let servers = &servers;
@@ -114,6 +120,8 @@ fn configure(dir: &Path, ports: [u16; 9]) {
         );
         driver::run(Command::new("openssl").args(request.split_whitespace()).current_dir(dir));
     };
+
+    // The CA signs the certificates of the brokers and of the client `app`. `other` signs itself.
     certify("ca", "-addext keyUsage=keyCertSign");
     certify("other", "");
     let leaf = "-addext subjectAltName=DNS:localhost -addext basicConstraints=CA:false";
@@ -126,6 +134,7 @@ fn configure(dir: &Path, ports: [u16; 9]) {
     let users = ["app", "broker"].map(|user| user_line(user, &format!("{user} secret")).unwrap());
     write("users", users.join("\n"));
 
+    // These are three files for `--command-config`. Only the first one works.
     let login = "security.protocol=SASL_SSL\nsasl.username=app\nsasl.password=app secret";
     write("operator", format!("{login}\nssl.truststore.location=ca.pem"));
     write("mistrustful", format!("{login}\nssl.truststore.location=other.pem"));
@@ -167,6 +176,8 @@ fn operate(dir: &Path, servers: &str, config: &str, command: &str) -> String {
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
+/// Checks that bad client settings and untrusted certificates are rejected. `ports` are the two
+/// ports of one broker that ask for a certificate, with the quorum's first.
 fn strangers_are_refused(dir: &Path, servers: &str, ports: [u16; 2]) {
     for (config, why) in [("mistrustful", "UnknownIssuer"), ("plain", "--command-config")] {
         let said = operate(dir, servers, config, "topic list");

@@ -1,4 +1,7 @@
 //! Kafka's own command line tools, with their default settings.
+//!
+//! The Java driver runs them. Its request `["tool", class, arguments, input]` returns what the tool
+//! prints. `ask` sends a request once, and `ask_until` repeats it until the output passes a test.
 
 use serde_json::json;
 
@@ -24,6 +27,8 @@ impl Tools {
         self.0.ask_until(&request, |printed: &String| printed.contains(text));
     }
 
+    /// Creates and configures the topic, and writes 1,002 records. The group `tools` reads the
+    /// first.
     pub fn with_three_brokers(&mut self) {
         let created = self.run("TopicCommand", "--create --replica-assignment 1:2:3", "");
         assert_eq!(created, "Created topic tools.\n");
@@ -64,6 +69,8 @@ impl Tools {
         });
     }
 
+    /// Checks that the tools work after broker 1 has died. The group goes on with the second
+    /// record.
     pub fn without_broker_1(&mut self) {
         self.until_it_prints("TopicCommand", "--describe", "Leader: 2\tReplicas: 1,2,3\tIsr: 2,3");
         self.run("ConsoleProducer", "", "three\n");
@@ -81,6 +88,8 @@ impl Tools {
         assert!(printed.contains(r#""version":4,"data":{"offset":"#), "{printed}");
     }
 
+    /// Makes broker 1 the leader again, and then deletes the group and the topic. The group and the
+    /// topic `java` belong to another client, and stay.
     pub fn with_broker_1_back(&mut self) {
         let listed =
             json!(["tool", "TopicCommand", "--describe --under-replicated-partitions", ""]);

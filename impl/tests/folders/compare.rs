@@ -4,6 +4,10 @@
 //! exit code, standard output and standard error. In the report, a *range* is a run of offsets that
 //! only some replicas have, with their indexes and what becomes of those records. A *cut* is the
 //! offset to which one replica would truncate if it followed another.
+//!
+//! The *fate* of a range is `lost` if it was committed and the leader lacks it, and `uncommitted`
+//! if it is above the high watermark. It is `unreplicated` if the leader has it and a follower does
+//! not. The replica with the latest epoch counts as the leader.
 
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
@@ -22,8 +26,8 @@ fn replicas(logs: &[(&[Vec<u8>], u64)]) -> TempDir {
     folder
 }
 
-/// Runs `klog compare`. Returns the exit code, each range as `[first, last, replicas, fate]`, and
-/// each truncation offset.
+/// Runs `klog compare` on the folders with these one-letter names. Returns the exit code, each
+/// range as `[first, last, replicas, fate]`, and the cut for each ordered pair of replicas.
 fn compared(folder: &TempDir, names: &str) -> (i32, Value, Value) {
     let paths: String =
         names.chars().flat_map(|name| [name.to_string(), "/orders-0 ".into()]).collect();
@@ -37,6 +41,8 @@ fn compared(folder: &TempDir, names: &str) -> (i32, Value, Value) {
     (code, list("ranges", range), list("cuts", |cut| cut["offset"].clone()))
 }
 
+/// The old leader `a` has offsets 0 to 5 in epoch 0, of which 0 to 4 are committed. The new leader
+/// `b` shares offsets 0 and 1, and has written 2 to 4 in epoch 2.
 fn after_an_unclean_election() -> TempDir {
     let old = [batch_at(0, 0, 2), batch_at(2, 0, 2), batch_at(4, 0, 2)];
     replicas(&[(&old, 5), (&[batch_at(0, 0, 2), batch_at(2, 2, 3)], 5)])
@@ -48,7 +54,7 @@ fn what_the_new_leader_lacks_is_lost_up_to_the_old_high_watermark() {
     let before = files(folder.path());
     let ranges =
         json!([[2, 4, [0], "lost"], [2, 4, [1], "unreplicated"], [5, 5, [0], "uncommitted"]]);
-    assert_eq!(compared(&folder, "ab"), (1, ranges, json!([2, 2])));
+    assert_eq!(compared(&folder, "ab"), (EXIT_LOSS, ranges, json!([2, 2])));
 
     let out = klog(folder.path(), "compare b/orders-0 a/orders-0").1;
     assert!(out.contains("#2 following #1 truncates 2..5, from its epoch 0 on"), "{out}");
@@ -59,6 +65,7 @@ fn what_the_new_leader_lacks_is_lost_up_to_the_old_high_watermark() {
 #[test]
 fn the_export_has_those_records_and_replaces_no_file() {
     let folder = after_an_unclean_election();
+    // Returns the exit code, standard error and the contents of the file.
     let export = |name: &str| {
         let (code, _, err) =
             klog(folder.path(), &format!("compare a/orders-0 b/orders-0 --export {name}"));
@@ -76,7 +83,7 @@ fn the_export_has_those_records_and_replaces_no_file() {
     assert_eq!(lines.lines().map(line).collect::<Value>(), expected);
 
     let (code, err, kept) = export("x.jsonl");
-    assert!(code == 2 && err.contains("it exists") && kept == lines.as_bytes(), "{err}");
+    assert!(code == EXIT_USAGE && err.contains("it exists") && kept == lines.as_bytes(), "{err}");
 }
 
 #[test]
@@ -86,7 +93,10 @@ fn a_record_that_no_line_can_hold_is_not_exported_as_one() {
     batch::stamp(&mut two_lines, Offset(0), Epoch(0));
     let folder = replicas(&[(&[two_lines], 1), (&[batch_at(0, 1, 1)], 1)]);
     let (code, _, err) = klog(folder.path(), "compare a/orders-0 b/orders-0 --export x.txt");
-    assert!(code == 2 && err.contains(".jsonl") && !folder.path().join("x.txt").exists(), "{err}");
+    assert!(
+        code == EXIT_USAGE && err.contains(".jsonl") && !folder.path().join("x.txt").exists(),
+        "{err}"
+    );
 }
 
 #[test]
@@ -110,15 +120,17 @@ fn epochs_that_alternate_are_cut_back_to_the_common_one() {
 
 #[test]
 fn other_bytes_in_the_same_epoch_are_found_although_no_follower_would_cut_them() {
+    // Change the last byte of the second record's value.
     let other = changed(batch_at(0, 0, 2), |batch| *batch.iter_mut().nth_back(1).unwrap() = b'x');
     let (code, ranges, cuts) =
         compared(&replicas(&[(&[batch_at(0, 0, 2)], 2), (&[other], 2)]), "ab");
-    assert_eq!((code, cuts), (1, json!([2, 2])));
+    assert_eq!((code, cuts), (EXIT_LOSS, json!([2, 2])));
     assert_eq!(ranges, json!([[1, 1, [0], "unreplicated"], [1, 1, [1], "lost"]]));
 }
 
 #[test]
 fn markers_and_aborted_records_are_not_lost() {
+    // Producer 1 aborts a transaction at offset 1, and commits another at offset 3.
     let old = [
         transactional(0, 0, 1),
         marker(1, 0, 1, false),
@@ -136,7 +148,7 @@ fn replicas_of_different_topics_are_refused() {
     let other = "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ";
     fs::write(folder.path().join("b/orders-0/partition.metadata"), other).unwrap();
     let (code, _, err) = klog(folder.path(), "compare a/orders-0 b/orders-0");
-    assert!(code == 2 && err.contains("a different topic id"), "{err}");
+    assert!(code == EXIT_USAGE && err.contains("a different topic id"), "{err}");
 }
 
 #[test]
@@ -171,16 +183,18 @@ fn slips_give_no_false_all_clear_and_harm_no_replica() {
         ("a/orders-0 b/orders-0 --export c/x.log", "there is no directory c"),
     ] {
         let (code, _, err) = klog(folder.path(), &format!("compare {arguments}"));
-        assert!(code == 2 && err.contains(words), "{err}");
+        assert!(code == EXIT_USAGE && err.contains(words), "{err}");
     }
     assert_eq!(files(folder.path()), before);
 
+    // A closed pipe, as after `| head`, does not hide the loss from the exit code.
     let mut into_head = Command::new(env!("CARGO_BIN_EXE_klog"));
     into_head.current_dir(folder.path()).args(["compare", "a/orders-0", "b/orders-0"]);
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    assert_eq!(into_head.stdout(writer).status().unwrap().code(), Some(1));
+    assert_eq!(into_head.stdout(writer).status().unwrap().code(), Some(EXIT_LOSS));
 
+    // Without a topic id, a folder's name shows that it belongs to another partition.
     write(&folder.path().join("other-0"), &files(&folder.path().join("b/orders-0")));
     fs::remove_file(folder.path().join("other-0/partition.metadata")).unwrap();
     assert!(klog(folder.path(), "compare a/orders-0 other-0").2.contains("not named like"));
@@ -189,6 +203,9 @@ fn slips_give_no_false_all_clear_and_harm_no_replica() {
 #[test]
 fn a_stray_directory_does_not_lead_and_what_is_not_exported_is_named() {
     let folder = tempdir().unwrap();
+
+    // The stray directory holds records that a broker has set aside, here offsets 0 to 5. The
+    // partition's own log has only offset 1, so the four offsets from 2 on are exported.
     for (name, batches, start) in [("orders-0.1-stray", 3, 0), ("orders-0", 1, 1)] {
         let disk = FsDisk::open(folder.path().join(name)).unwrap();
         let (mut log, _) = Log::open(disk, LogConfig::default()).unwrap();
@@ -197,7 +214,7 @@ fn a_stray_directory_does_not_lead_and_what_is_not_exported_is_named() {
     }
 
     let (code, out, err) = klog(folder.path(), "compare orders-0.1-stray orders-0 --export l.txt");
-    assert_eq!(code, 1, "{out}{err}");
+    assert_eq!(code, EXIT_LOSS, "{out}{err}");
     assert_eq!(fs::read_to_string(folder.path().join("l.txt")).unwrap().lines().count(), 4);
     assert!((out + &err).contains("below the leader's log start 1 are neither compared"));
 }

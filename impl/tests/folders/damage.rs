@@ -1,4 +1,8 @@
 //! A thousand seeded corruptions. Each is repaired or rejected, and none loses a record silently.
+//!
+//! `damage` truncates, flips, zeroes or removes one file of a data folder, and describes that.
+//! `Started` is what a start finds: the logs, its `notes` for the operator, and whether the
+//! shutdown was clean. `records` returns the offset and value of each record in a log.
 
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use tempfile::tempdir;
@@ -6,6 +10,7 @@ use tempfile::tempdir;
 use super::*;
 use crate::injury::{Files, damage};
 
+const LOG_START: u64 = 3;
 const HIGH_WATERMARK: u64 = 30;
 
 /// Builds a folder with three epochs and a log start inside a batch. Its last records are not
@@ -15,11 +20,14 @@ fn original(is_compacted: bool, is_clean: bool) -> Files {
     let (mut dirs, mut log) = create(folder.path());
     while log.leo().0 < 40 {
         let leo = log.leo().0;
+
+        // The first half of a compacted log has gaps of one to three offsets. An epoch lasts for 14
+        // offsets, and a batch has two records.
         let gap = if is_compacted && leo < 20 { leo % 3 + 1 } else { 0 };
         let base = leo + gap;
         log.append_follower(&batch_at(base, (base / 14) as i32, 2)).unwrap();
     }
-    log.advance_start(Offset(3)).unwrap();
+    log.advance_start(Offset(LOG_START)).unwrap();
 
     let logs = &mut [(&mut log, Offset(HIGH_WATERMARK))];
     if is_clean {
@@ -88,9 +96,9 @@ fn no_damage_loses_an_acknowledged_record_in_silence() {
             let is_deletion = what.contains("log-start") && what.contains("flipped");
             assert!(is_reported || !is_gone || is_deletion, "{what}: {:?}", started.notes);
             for record @ (offset, _) in &left {
-                // The original log starts at offset 3, so it has no earlier record.
+                // A record below the original log start has nothing to be compared with.
                 assert!(
-                    *offset < 3 || original_records.contains(record),
+                    *offset < LOG_START || original_records.contains(record),
                     "{what}: a record has changed"
                 );
             }
@@ -101,6 +109,7 @@ fn no_damage_loses_an_acknowledged_record_in_silence() {
         }
     }
 
+    // Each of the four outcomes must be common, or the test has missed a path.
     println!("{outcomes:?}");
     assert!(outcomes.len() == 4 && outcomes.values().all(|count| *count > 10), "{outcomes:?}");
 }

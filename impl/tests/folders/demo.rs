@@ -4,7 +4,7 @@ use std::fs;
 
 use tempfile::tempdir;
 
-use crate::{FIRST_LOG, klog};
+use crate::{EXIT_USAGE, FIRST_LOG, klog};
 
 const GOLDEN: &str = include_str!("../golden/replica-demo.txt");
 
@@ -29,7 +29,7 @@ fn a_directory_is_filled_once_and_never_overwritten() {
     let expected = "\
         klog: --dir new/logs: the directory is not empty; name one that is empty or does not \
          exist\n";
-    assert_eq!(second, (2, String::new(), expected.into()));
+    assert_eq!(second, (EXIT_USAGE, String::new(), expected.into()));
     assert_eq!(fs::read(&segment).unwrap(), before);
 }
 
@@ -38,7 +38,7 @@ fn a_path_that_is_not_a_directory_gives_one_line_with_a_remedy() {
     let root = tempdir().unwrap();
     fs::write(root.path().join("file"), "").unwrap();
     let (code, _, text) = klog(root.path(), "replica-demo --dir file");
-    assert_eq!((code, text.lines().count()), (2, 1));
+    assert_eq!((code, text.lines().count()), (EXIT_USAGE, 1));
     assert!(text.ends_with("; name a directory that can be created or written to\n"), "{text}");
 }
 
@@ -55,7 +55,7 @@ fn wrong_arguments_exit_with_2_and_say_what_is_right() {
     ];
     for (arguments, expected) in cases {
         let (code, out, error) = klog(".".as_ref(), arguments);
-        assert_eq!((code, &*out), (2, ""), "{arguments}");
+        assert_eq!((code, &*out), (EXIT_USAGE, ""), "{arguments}");
         assert!(error.contains(expected), "{arguments}: {error}");
     }
 }

@@ -9,6 +9,11 @@ use tempfile::tempdir;
 
 use super::*;
 
+// Bits of a batch's attributes, whose low byte is at position 22.
+const APPEND_TIME: u8 = 0x08;
+const TRANSACTIONAL: u8 = 0x10;
+const CONTROL: u8 = 0x20;
+
 /// Gives a batch this producer id with epoch 0, and sets these bits of its attributes.
 fn of_producer(bytes: Vec<u8>, id: u8, attributes: u8) -> Vec<u8> {
     changed(bytes, |batch| {
@@ -20,19 +25,22 @@ fn of_producer(bytes: Vec<u8>, id: u8, attributes: u8) -> Vec<u8> {
 }
 
 pub fn transactional(base: u64, epoch: i32, producer: u8) -> Vec<u8> {
-    of_producer(batch_at(base, epoch, 1), producer, 0x10)
+    of_producer(batch_at(base, epoch, 1), producer, TRANSACTIONAL)
 }
 
+/// Builds the control batch that commits or aborts a producer's transaction.
 pub fn marker(base: u64, epoch: i32, producer: u8, commits: bool) -> Vec<u8> {
     // After a version, the key has the marker's type, and the value has the coordinator epoch.
     let key = [0, 0, 0, commits.into()];
     let value = [0, 0, 0, 0, 0, 9];
     let record = NewRecord { key: Some(&key), value: Some(&value), ..NewRecord::default() };
-    let mut bytes = of_producer(batch::build(&[record]).unwrap(), producer, 0x30);
+    let mut bytes =
+        of_producer(batch::build(&[record]).unwrap(), producer, TRANSACTIONAL | CONTROL);
     batch::stamp(&mut bytes, Offset(base), Epoch(epoch));
     bytes
 }
 
+/// Runs `klog dump-log` in a folder that has only this file.
 fn dump(name: &str, bytes: &[u8], flags: &str) -> (i32, String, String) {
     let folder = tempdir().unwrap();
     fs::write(folder.path().join(name), bytes).unwrap();
@@ -43,6 +51,9 @@ fn dump(name: &str, bytes: &[u8], flags: &str) -> (i32, String, String) {
 fn each_batch_of_a_transaction_says_how_that_ends() {
     let data = |offset, producer| transactional(offset, 0, producer);
     let end = |offset, producer, commits| marker(offset, 0, producer, commits);
+
+    // Producer 1 aborts one transaction and commits the next. Producer 2 commits one, and leaves
+    // the next open.
     let log = [
         data(0, 1),
         data(1, 2),
@@ -76,8 +87,8 @@ fn a_record_has_the_append_time_and_its_bytes_stay_text() {
     let record =
         NewRecord { key: Some(b"\xff"), value: Some(b"\x1b[2J\n\""), timestamp: 5, headers: &[] };
     let mut bytes = changed(batch::build(&[record]).unwrap(), |batch| {
-        // These are the attribute LogAppendTime and the low byte of the max timestamp.
-        batch[22] = 0x08;
+        batch[22] = APPEND_TIME;
+        // This is the low byte of the max timestamp.
         batch[42] = 77;
     });
     batch::stamp(&mut bytes, Offset(0), Epoch(0));
@@ -97,6 +108,8 @@ fn a_record_has_the_append_time_and_its_bytes_stay_text() {
 #[test]
 fn a_preallocated_index_has_only_its_entries() {
     let name = "00000000000000000100.index";
+
+    // The entry has the relative offset 5 and the position 256.
     let entry = [0, 0, 0, 5, 0, 0, 1, 0];
     let (_, out, _) = dump(name, &[&entry[..], &[0; 800]].concat(), name);
     assert_eq!(out, "offset 105, position 256\n");
@@ -107,6 +120,8 @@ fn damage_ends_a_document_that_still_parses_and_spares_the_other_partitions() {
     let folder = tempdir().unwrap();
     let good = [0, 2, 4].map(|base| batch_at(base, 0, 2));
     let mut bad = good.concat();
+
+    // Flip a bit in the records of the second batch.
     bad[good[0].len() + 70] ^= 1;
     let logs = [("a-0", bad), ("b-0", good.concat())];
     write(
@@ -117,7 +132,7 @@ fn damage_ends_a_document_that_still_parses_and_spares_the_other_partitions() {
     let before = files(folder.path());
     let (code, out, err) = klog(folder.path(), "dump-log . --format json");
     let lines: Vec<Value> = out.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    assert_eq!((code, err.lines().count(), files(folder.path())), (2, 1, before), "{err}");
+    assert_eq!((code, err.lines().count(), files(folder.path())), (EXIT_USAGE, 1, before), "{err}");
     assert!(lines[0]["error"].is_string() && lines[0]["batches"].as_array().unwrap().len() == 1);
     assert_eq!(lines[1]["leo"], 6);
 }
@@ -133,7 +148,7 @@ fn what_a_start_would_refuse_or_miss_is_not_passed_over() {
     let bytes = fs::read(&segment).unwrap();
     fs::write(&segment, &bytes[..bytes.len() - 1]).unwrap();
     let (code, _, err) = klog(folder.path(), "dump-log orders-0");
-    assert!(code == 2 && err.contains("(below the recovery point 4)"), "{err}");
+    assert!(code == EXIT_USAGE && err.contains("(below the recovery point 4)"), "{err}");
 
     fs::rename(folder.path().join("orders-0"), folder.path().join("other-0")).unwrap();
     let (_, _, err) = klog(folder.path(), "dump-log .");
@@ -146,6 +161,6 @@ fn the_quorum_s_directory_is_not_reported_as_a_lost_partition() {
     for (name, words) in [("__klog_quorum/", "klog's metadata"), ("orders-0", "records are gone")] {
         fs::create_dir(folder.path().join(name)).unwrap();
         let (code, _, err) = klog(folder.path(), &format!("dump-log {name}"));
-        assert!(code == 2 && err.contains(words), "{err}");
+        assert!(code == EXIT_USAGE && err.contains(words), "{err}");
     }
 }

@@ -11,6 +11,7 @@ pub type Files = BTreeMap<PathBuf, Vec<u8>>;
 /// Truncates or removes one file, flips a bit in it, or zeroes a range. At least half of the calls
 /// choose a segment. Returns a description.
 pub fn damage(files: &mut Files, rng: &mut TestRng) -> String {
+    // Draws a number below `bound`, or 0 if the bound is 0.
     let mut below = |bound: usize| rng.next_u64() as usize % bound.max(1);
     let takes_any_file = below(2) == 0;
     let is_segment = |name: &PathBuf| name.extension().is_some_and(|extension| extension == "log");

@@ -23,7 +23,13 @@ use klog::types::{BrokerEpoch, Epoch, Offset};
 use klog::wire::TopicId;
 
 const FIRST_LOG: &str = "00000000000000000000.log";
+/// The broker epoch that a clean shutdown records.
 const EPOCH: BrokerEpoch = BrokerEpoch(42);
+
+/// The exit code of `klog` if records are lost, or the leader lacks some.
+const EXIT_LOSS: i32 = 1;
+/// The exit code for an invalid argument, or for a log that cannot be read.
+const EXIT_USAGE: i32 = 2;
 
 fn orders() -> TopicPartition {
     ("orders".to_owned(), 0)
@@ -35,10 +41,12 @@ fn options() -> Options {
     Options { log, ..Options::default() }
 }
 
+/// Opens a data folder, as a starting broker does.
 fn start(folder: &Path) -> Result<(LogDirs, Started), DataError> {
     LogDirs::open(&[folder.to_owned()], &options())
 }
 
+/// Opens a data folder, and creates the log `orders-0` in it.
 fn create(folder: &Path) -> (LogDirs, Log<FsDisk>) {
     let (mut dirs, _) = start(folder).unwrap();
     let log = dirs.create(&orders(), TopicId([7; 16])).unwrap();
@@ -65,6 +73,8 @@ fn append(log: &mut Log<FsDisk>, epoch: i32, batches: u64) {
 /// Applies `change` to a batch, and recomputes its checksum.
 fn changed(mut bytes: Vec<u8>, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     change(&mut bytes);
+
+    // The checksum is in bytes 17 to 20, and covers everything after itself.
     let crc = crc_fast::crc32_iscsi(&bytes[21..]);
     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     bytes
@@ -80,7 +90,7 @@ fn records(log: &Log<FsDisk>) -> Vec<(u64, Vec<u8>)> {
     all
 }
 
-/// Returns every file below a folder, by its relative path.
+/// Returns every file below a folder, by its relative path. The lock file is left out.
 fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {

@@ -4,6 +4,9 @@
 //! of two records, and `start` opens a folder as a broker does. `klog` runs the program, and
 //! returns its exit code, standard output and standard error. The *marker* is the file
 //! `.kafka_cleanshutdown`.
+//!
+//! `shut_down` and `checkpoint` take each log with its high watermark. Dropping `dirs` without
+//! `shut_down` is a crash. A start returns `notes`, which are its warnings for the operator.
 
 use klog::storage::data::layout::Identity;
 use tempfile::tempdir;
@@ -41,6 +44,7 @@ fn a_clean_shutdown_leaves_kafkas_layout_and_nothing_else() {
     log.advance_start(Offset(1)).unwrap();
     dirs.shut_down(&mut [(&mut log, Offset(3))], EPOCH).unwrap();
 
+    // Compare all files except the segments and their indexes, whose names are padded offsets.
     let mut all = files(folder.path());
     all.retain(|name, _| !name.to_str().unwrap().contains("0000"));
     // A checkpoint's checksum is in the blanks at its end.
@@ -66,11 +70,13 @@ fn a_clean_shutdown_leaves_kafkas_layout_and_nothing_else() {
         ]
     );
 
+    // The next start is clean, and restores the log start and the high watermark.
     let (dirs, started) = start(folder.path()).unwrap();
     let opened = &started.logs[&orders()];
     assert_eq!((started.clean_shutdown, &started.notes), (Some(EPOCH), &Vec::new()));
     assert_eq!((opened.log.start().0, opened.high_watermark.0), (1, 3));
 
+    // That start has removed the marker, so a crash is recognised.
     drop(dirs);
     let (_, restarted) = start(folder.path()).unwrap();
     assert_eq!(restarted.clean_shutdown, None, "that one has crashed");
@@ -83,9 +89,12 @@ fn a_released_folder_opens_whole_and_moves_its_checkpoints_to_the_root() {
     let expected: Vec<_> = (3..12).map(|at| (at, format!("v{at}").into_bytes())).collect();
     let folder = tempdir().unwrap();
     write(folder.path(), &released);
+
+    // The partition's directory can be opened alone, and has offsets 3 to 11.
     let alone = Log::open(FsDisk::open(folder.path().join("orders-0")).unwrap(), options().log);
     assert_eq!(records(&alone.unwrap().0), expected);
 
+    // `klog recover` moves the checkpoints out of that directory.
     write(folder.path(), &released);
     let (_, out, err) = klog(folder.path(), "recover .");
     let said = "orders-0: log start 3, LEO 12, high watermark 10\nthe shutdown was clean, in \
@@ -103,6 +112,8 @@ fn a_released_folder_opens_whole_and_moves_its_checkpoints_to_the_root() {
 #[test]
 fn evidence_of_a_loss_makes_a_start_unclean_in_spite_of_the_marker() {
     let last_batch = batch_at(8, 0, 2).len();
+
+    // Each damage comes with words of the warning that it causes.
     let damages: [(&str, Damage<'_>); 4] = [
         ("flushed records are gone", &|folder| shorten(&last_segment(folder), last_batch)),
         ("a torn tail", &|folder| {
@@ -120,6 +131,8 @@ fn evidence_of_a_loss_makes_a_start_unclean_in_spite_of_the_marker() {
         damage(folder.path());
 
         let (code, out, err) = klog(folder.path(), "recover .");
+
+        // The exit code is 1 if records are gone, and otherwise 0.
         assert_eq!(code, i32::from(err.contains(" gone")), "{err}");
         assert!(out.ends_with("was unclean\n") && err.contains(note), "{note}: {err}");
         assert!(!folder.path().join(".kafka_cleanshutdown").exists());
@@ -143,6 +156,8 @@ fn a_backup_under_a_later_marker_is_clean_only_if_it_has_the_same_log() {
         assert_eq!(is_noted, started.clean_shutdown.is_none(), "{:?}", started.notes);
         started.clean_shutdown.is_some()
     };
+
+    // Each pair is the epoch and the number of batches in the backup. The marker is from `(0, 5)`.
     assert_eq!([(0, 5), (0, 4), (0, 0), (1, 5)].map(starts_clean), [true, false, false, false]);
 }
 
@@ -158,13 +173,15 @@ fn a_start_refuses_to_cut_what_was_acknowledged_until_it_is_told_to() {
     let before = files(folder.path());
     let (code, _, err) = klog(folder.path(), "recover .");
     assert!(
-        code == 2 && err.contains("below the high watermark 10") && err.contains("--accept-loss")
+        code == EXIT_USAGE
+            && err.contains("below the high watermark 10")
+            && err.contains("--accept-loss")
     );
     assert_eq!((err.lines().count(), files(folder.path())), (1, before));
 
     let (code, out, err) = klog(folder.path(), "recover . --accept-loss");
     assert!(
-        code == 1 && out.contains("LEO 8,") && err.contains("from offset 8 on are lost"),
+        code == EXIT_LOSS && out.contains("LEO 8,") && err.contains("from offset 8 on are lost"),
         "{err}"
     );
     let kept = fs::read(last_segment(folder.path()).with_extension("log.cut")).unwrap();
@@ -188,6 +205,8 @@ fn what_a_log_does_between_two_checkpoints_survives_a_crash_and_is_no_loss() {
         log.advance_start(Offset(4)).and_then(|()| log.flush()).unwrap();
         dirs.checkpoint(&mut [(&mut log, Offset(10))]).unwrap();
 
+        // After the change, append two batches, and crash with the second one torn. The start keeps
+        // the two records of the first, and has one note, about the torn tail.
         change(&mut log);
         append(&mut log, 1, 2);
         drop(dirs);
@@ -237,7 +256,7 @@ fn folders_that_are_in_use_or_do_not_belong_together_are_refused() {
 
     let refusal = |arguments| {
         let (code, _, err) = klog(folder.path(), arguments);
-        assert_eq!((code, err.lines().count()), (2, 1), "{err}");
+        assert_eq!((code, err.lines().count()), (EXIT_USAGE, 1), "{err}");
         err
     };
     assert!(refusal("recover one two").contains("is also at"));
@@ -295,7 +314,7 @@ fn recover_leaves_alone_what_it_should_not_have_been_given() {
         [("home", "not a data folder"), ("x", "does not exist"), ("data data/", about_data)];
     for (arguments, words) in mistakes {
         let (code, _, err) = klog(folder.path(), &format!("recover {arguments}"));
-        assert!(code == 2 && err.contains(words), "{err}");
+        assert!(code == EXIT_USAGE && err.contains(words), "{err}");
     }
     assert_eq!(files(folder.path()), before);
 }
@@ -303,6 +322,9 @@ fn recover_leaves_alone_what_it_should_not_have_been_given() {
 #[test]
 fn a_broker_cuts_at_an_unflushed_hole_and_at_no_other_damage() {
     let options = Options { accept_power_loss: true, ..Options::default() };
+
+    // A power loss can leave zeros where nothing was flushed. Other bytes, or zeros in a flushed
+    // log, are damage. Each case overwrites one sector of 512 bytes with `filler`.
     for (is_flushed, filler) in [(false, 0), (false, 0xff), (true, 0)] {
         let folder = tempdir().unwrap();
         let open = || LogDirs::open(&[folder.path().into()], &options);
@@ -322,6 +344,8 @@ fn a_broker_cuts_at_an_unflushed_hole_and_at_no_other_damage() {
         bytes[1024..1536].fill(filler);
         fs::write(&file, &bytes).unwrap();
 
+        // Only the hole is cut off, and the other cases do not start. In no case is a byte
+        // discarded.
         let end = open().ok().map(|(_, started)| started.logs[&orders()].log.leo());
         let is_unflushed_hole = !is_flushed && filler == 0;
         assert_eq!(end, is_unflushed_hole.then_some(first_damaged.header.base_offset));

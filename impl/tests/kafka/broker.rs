@@ -1,5 +1,9 @@
 //! A klog broker serves folders that Kafka wrote, and Kafka's DumpLogSegments reads a live broker's
 //! files.
+//!
+//! `kafka.ask` sends a request to the Java program that runs Kafka. `difference` describes the
+//! first place where klog's JSON lacks or contradicts Kafka's. `klog` runs the program, and returns
+//! its exit code, standard output and standard error.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +16,9 @@ use serde_json::{Value, json};
 
 use crate::binary::{difference, list};
 use crate::java::{self, Kafka};
-use crate::support::{Client, Process, TOPIC, eventually, klog, signal, single_broker_settings};
+use crate::support::{
+    ACKS_ALL, Client, Process, TIMEOUT_MS, TOPIC, eventually, klog, signal, single_broker_settings,
+};
 use crate::{files, folders};
 
 const SERVE: [&str; 3] = ["serve", "--config", "settings"];
@@ -45,12 +51,17 @@ pub fn takes_over(kafka: &mut Kafka, written: &Path) {
     let (code, _, said) = klog(&dir, &SERVE);
     assert!(code != 0 && said.contains("has an aborted or open transaction"), "{said}");
 
+    // Kafka deletes the topics with transactions, and returns what it serves from the others.
     let served = kafka.ask(&json!(["drop transactions", data]));
+
+    // The first start takes the folder over from Kafka, and the second finds what klog has left.
     for start_number in 0..2 {
         let (broker, address) = serve(&dir);
         let read = kafka.ask(&json!(["consume", address]));
         assert_eq!(difference(&served, &read), None, "life {start_number}");
 
+        // Kafka's folder also has a group `kept` with offset 7, and a topic `compact` with a
+        // setting.
         let ask =
             |command: &[&str]| klog(&dir, &[command, &["--bootstrap-server", &address]].concat()).1;
         let group: Value = eventually("the group is loaded", || {
@@ -65,6 +76,8 @@ pub fn takes_over(kafka: &mut Kafka, written: &Path) {
     let records: usize =
         partitions.values().map(|partition| list(&partition["records"]).len()).sum();
     println!("klog serves {} partitions of Kafka's, with {records} records", partitions.len());
+
+    // The comparison must not have been vacuous.
     assert!(partitions.len() >= 20 && records > 5000);
 }
 
@@ -81,6 +94,7 @@ fn dump_log_segments_reads_a_broker_at_work_wherever_it_is_paused() {
     let (broker, address) = serve(&dir);
     klog(&dir, &["topic", "create", TOPIC, "--bootstrap-server", &address]);
 
+    // Copy the partition at 30 moments, while a producer, the cleaner and retention change it.
     let is_over = AtomicBool::new(false);
     let pid = broker.child.id();
     let moments: Vec<_> = (0..30).map(|n| dir.join(format!("moment-{n}"))).collect();
@@ -92,6 +106,9 @@ fn dump_log_segments_reads_a_broker_at_work_wherever_it_is_paused() {
         paused.unwrap();
     });
     broker.interrupt();
+
+    // Kafka's tool and `klog dump-log` must agree on each copy, and the copies must have these
+    // features between them.
     folders::both_read_the_same(
         &mut kafka,
         &moments,
@@ -128,9 +145,10 @@ fn produce(address: &str, is_over: &AtomicBool) {
         let mut batch = batch::build(&records).unwrap();
         // The first batch has its own producer id. Once retention deletes the batch, only a
         // producer snapshot records that id.
-        batch::sign(&mut batch, (i64::from(n > 0), 0), (n - 1).max(0) * 3);
+        let (producer_id, sequence) = if n == 0 { (0, 0) } else { (1, (n - 1) * 3) };
+        batch::sign(&mut batch, (producer_id, 0), sequence);
         eventually("it is acknowledged", || {
-            client.send_batch(-1, 30_000, &[0], &batch);
+            client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &batch);
             client.produced()[0].ok()
         });
     }

@@ -24,8 +24,11 @@ const HIGH_WATERMARK: u64 = 130;
 
 /// What `klog recover` did, and what a consumer could read afterwards.
 struct Recovered {
+    /// The error of the run without `--accept-loss`, if that failed.
     refusal: Option<String>,
+    /// The output of the last run.
     said: String,
+    /// The records that a consumer must read, in the format of Kafka's `serve` response.
     log: Value,
 }
 
@@ -74,6 +77,8 @@ fn damage_is_repaired_as_kafka_repairs_it_or_refused() {
     kafka.ask(&json!(["blank", data, DAMAGES]));
     fs::remove_file(data.join(".kafka_cleanshutdown")).unwrap();
     let sample = data.join("sample-0");
+
+    // This is the log without any damage.
     let whole = recover(&sample, &scratch).log;
 
     // Give each partition a damaged copy of the sample, and note what klog recovers from it.
@@ -105,6 +110,9 @@ fn damage_is_repaired_as_kafka_repairs_it_or_refused() {
     };
     for (name, what, Recovered { refusal, said, log }, is_unchecked) in cases {
         let has_remedy = |why: &str| why.contains(": at byte ") && why.contains("--accept-loss");
+
+        // The first part is klog's refusal, if any. The second says where klog's log differs from
+        // what Kafka serves, if it does.
         let outcome = match (refusal.as_deref(), difference(&served[&name], &log)) {
             (None, None) if committed(&log) == committed(&whole) => {
                 Ok("repaired as Kafka repairs it")

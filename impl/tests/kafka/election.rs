@@ -5,6 +5,10 @@
 //! the `old` and the `elected` leader, and what a consumer read `before` and `after`. The *sides*
 //! of a partition are its two folders in that order. A *cut* is the offset to which a follower
 //! truncates.
+//!
+//! In the report of `klog compare`, a *range* is a run of offsets that only some replicas have.
+//! `on` lists the indexes of those replicas, and the `fate` is `lost` if the records were committed
+//! and the leader lacks them. The command exits with 1 if any are lost.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,6 +30,8 @@ fn compare_names_the_records_that_an_unclean_election_took_from_consumers() {
     };
     let untouched = files::state(&sides("")[0]);
 
+    // A record is lost if a consumer read it before the election, and not after. The report and the
+    // exports must have exactly those records.
     let mut predicted = json!({});
     for (name, before) in story["before"].as_object().unwrap() {
         let still = list(&story["after"][name]["records"]);
@@ -39,11 +45,14 @@ fn compare_names_the_records_that_an_unclean_election_took_from_consumers() {
             check_exports(&mut kafka, &sides(name), &lost);
             check_lines(&kafka, &sides(name), &lost, name == "plain-0");
         }
+
+        // If nothing is lost, the old leader has nothing to truncate.
         assert!(!lost.is_empty() || cut.is_none_or(|cut| before["end"] == cut), "{name}: {cut:?}");
         println!("{name}: {} records lost, cut predicted at {cut:?}", lost.len());
     }
     assert!(untouched == files::state(&sides("")[0]), "changed by reading");
 
+    // Kafka restarts the old leader, which must truncate where klog has predicted.
     assert_eq!(kafka.ask(&json!(["bring back"])), predicted, "Kafka's cuts, and klog's");
     for name in story["before"].as_object().unwrap().keys() {
         let (status, report) = compare(&sides(name), &[]);
@@ -56,6 +65,7 @@ fn compare_names_the_records_that_an_unclean_election_took_from_consumers() {
     }
 }
 
+/// Runs `klog compare`, and returns its exit code and its report.
 fn compare([first, second]: &[PathBuf; 2], options: &[&str]) -> (Option<i32>, Value) {
     let output =
         binary::klog("compare", &[first, second], &[&["--format", "json"], options].concat());
@@ -68,6 +78,8 @@ fn compare([first, second]: &[PathBuf; 2], options: &[&str]) -> (Option<i32>, Va
 fn check_report(sides: &[PathBuf; 2], lost: &[Value]) -> Option<i64> {
     let offsets = lost.iter().map(|record| number(&record["offset"])).collect::<Vec<_>>();
     let reversed = [sides[1].clone(), sides[0].clone()];
+
+    // `old` and `elected` are the positions of the two leaders among the arguments.
     let cuts = [(sides, 0, 1), (&reversed, 1, 0)].map(|(folders, old, elected)| {
         let (status, report) = compare(folders, &[]);
         assert_eq!(report["leader"], elected, "{report}");

@@ -57,12 +57,15 @@ fn the_folders_of_the_latest_release_are_read_as_kafka_reads_them() {
     let [clean, killed, snapshotted] =
         ["clean", "killed", "snapshotted"].map(|name| vacant(java::LATEST, name));
 
+    // Kafka leaves three folders: after a clean shutdown, after kill -9, and with a snapshot of the
+    // metadata log.
     kafka.ask(&json!(["begin snapshots"]));
     kafka.ask(&json!(["write", clean, killed, true]));
     let mut tallies = vec![check(&mut kafka, &clean), check(&mut kafka, &killed)];
     kafka.ask(&json!(["end snapshots", snapshotted]));
     tallies.push(check(&mut kafka, &snapshotted));
 
+    // These folders must also have the old message formats.
     let mut more_kinds = Vec::new();
     for codec in ["none", "gzip", "snappy", "lz4"] {
         for magic in [0, 1] {
@@ -178,9 +181,13 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
+    /// Compares klog's dumps with what Kafka's tool prints and with what a Kafka broker serves,
+    /// also after `klog recover`. Every difference goes into the tally.
     fn run(&mut self) {
         let before = files::state(self.data);
         let name = self.data.file_name().unwrap().display();
+
+        // Kafka's broker runs on the first copy, and `klog recover` on the second.
         let [copy, recovered] = ["served", "recovered"]
             .map(|purpose| self.kafka.folder.join(format!("{name}-{purpose}")));
         files::copy(self.data, &copy);
@@ -202,6 +209,7 @@ impl Check<'_> {
             printed.insert(partition, files);
         }
 
+        // klog reads the original, which must be unchanged afterwards.
         let dumps = self.dump_each(self.data);
         for (partition, dump) in &dumps {
             self.partition(partition, dump, &printed[partition], &served);

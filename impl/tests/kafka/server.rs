@@ -52,7 +52,7 @@ impl Server {
         thread::spawn(move || {
             for (id, stream) in (0..).zip(listener.incoming()) {
                 let peer = Peer::Client(ClientId(id));
-                accepting.connect(&mut accepting.state(), peer, stream.unwrap());
+                accepting.adopt(&mut accepting.state(), peer, stream.unwrap());
             }
         });
         server
@@ -62,7 +62,8 @@ impl Server {
         self.0.lock().expect("the node has panicked")
     }
 
-    /// Runs one step of the node, and sends the resulting frames.
+    /// Runs one step of the node, and sends the resulting frames. `step` gets the state, the
+    /// milliseconds since the start, and a list for the frames to send.
     pub fn step(&self, step: impl FnOnce(&mut State, i64, &mut Vec<Outgoing>)) {
         let mut state = self.state();
         let mut out = Vec::new();
@@ -76,7 +77,7 @@ impl Server {
                 state.sent.insert(api(&bytes));
                 if !state.connections.contains_key(&to) {
                     let stream = TcpStream::connect(&state.addresses[&to]).unwrap();
-                    self.connect(&mut state, to, stream);
+                    self.adopt(&mut state, to, stream);
                 }
             }
             // Ignore a closed connection. The test then fails by timing out while it waits for
@@ -85,7 +86,8 @@ impl Server {
         }
     }
 
-    fn connect(&self, state: &mut State, peer: Peer, mut stream: TcpStream) {
+    /// Keeps an open connection to `peer`, and starts a thread that passes its frames to the node.
+    fn adopt(&self, state: &mut State, peer: Peer, mut stream: TcpStream) {
         stream.set_nodelay(true).unwrap();
         state.connections.insert(peer, stream.try_clone().unwrap());
         let server = self.clone();

@@ -1,4 +1,7 @@
 //! Compares klog's table of settings with the settings that Kafka defines.
+//!
+//! `kafka.ask` gets two maps from the Java program that runs Kafka: the default of each broker
+//! setting, and that of each topic setting. A setting without a default has null.
 
 use klog::server::settings::{Settings, TopicConfig};
 use serde_json::json;
@@ -13,6 +16,8 @@ fn every_setting_of_kafka_has_an_answer() {
     let defined = kafka.ask(&json!(["settings"]));
     let [of_broker, of_topic] = [0, 1].map(|index| defined[index].as_object().unwrap());
 
+    // klog must know each broker setting by name. If it accepts Kafka's default, its own defaults
+    // for topics must stay the same. It may refuse a value, and the refused defaults are collected.
     let required = single_broker_settings("data".as_ref(), "");
     let mut refused = Vec::new();
     for (name, default) in of_broker {
@@ -41,6 +46,7 @@ fn every_setting_of_kafka_has_an_answer() {
         ]
     );
 
+    // Each topic setting has the same default in klog.
     for (name, default) in of_topic {
         let mut config = TopicConfig::default();
         config.set(name, default.as_str().unwrap_or_default()).unwrap();

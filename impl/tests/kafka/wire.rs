@@ -3,6 +3,10 @@
 //!
 //! Reassignments move each topic from Kafka to klog and back. First klog follows, joins the ISR and
 //! is elected. Then Kafka drops its replica, and fetches the log again from klog.
+//!
+//! A `Node` is klog's replica of one partition, and `Server` connects it to sockets. `kafka.ask`
+//! sends a request to the Java program that runs Kafka. Its `lead` starts a broker with the test's
+//! topics, and `image` returns the controller's metadata for one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -26,6 +30,7 @@ use crate::server::Server;
 use crate::support::read_frame;
 use crate::wait::{PATIENCE, retry};
 
+/// The id of the Kafka broker.
 const KAFKA: i32 = 1;
 
 #[test]
@@ -45,6 +50,7 @@ fn klog_follows_a_kafka_leader_and_kafka_follows_a_klog_leader() {
         let copied_back = pair.kafka_follows(start);
         println!("{topic}: from offset {start}, klog copied {copied} batches, Kafka {copied_back}");
 
+        // A new follower asks for the leader's log start only if that is above 0, on either side.
         let state = pair.server.state();
         let asks_offsets = |apis: &BTreeSet<_>| apis.iter().any(has_api(ApiId::ListOffsets));
         assert_eq!(asks_offsets(&state.sent), start > 0, "{topic}: klog sent {:?}", state.sent);
@@ -53,6 +59,7 @@ fn klog_follows_a_kafka_leader_and_kafka_follows_a_klog_leader() {
         sent.extend(&state.sent);
     }
 
+    // Print which API versions the test has exercised.
     for api in
         [ApiId::Fetch, ApiId::ListOffsets, ApiId::OffsetForLeaderEpoch, ApiId::AlterPartition]
     {
@@ -108,6 +115,8 @@ struct Pair<'a> {
 }
 
 impl<'a> Pair<'a> {
+    /// Registers a broker with this id at Kafka's controller, and starts an empty klog node as that
+    /// broker. `cluster` is the response to `lead`.
     fn begin(kafka: &'a mut Kafka, cluster: &Value, id: i32, topic: &'a str) -> Self {
         let text = |name: &str| cluster[name].as_str().unwrap().to_owned();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

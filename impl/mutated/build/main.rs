@@ -14,8 +14,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The folder of each crate in `OUT_DIR`, of its sources in a checkout, and the variable that has
-/// that of a package. A relative path stays valid if the checkout is copied along with `target/`.
+/// Each entry has a crate's folder in `OUT_DIR`, the path of its sources in a checkout, and the
+/// environment variable that has that path if the crate comes from a package. A relative path stays
+/// valid if the checkout is copied along with `target/`.
 const CRATES: [(&str, &str, &str); 3] = [
     ("klog_core", "../core/src", "DEP_KLOG_CORE_SRC"),
     ("klog_quorum", "../quorum/src", "DEP_KLOG_QUORUM_SRC"),
@@ -50,6 +51,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         Err(message) => return fail(&message),
     };
 
+    // Write the sources for `src/lib.rs` to include, and the list of the mutants' names.
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     for (owner, (name, text)) in owners.into_iter().zip(texts) {
         let text = within_one_crate(owner, &text);

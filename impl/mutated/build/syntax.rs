@@ -64,6 +64,8 @@ fn display(tokens: &impl ToTokens) -> String {
 
 impl Mutator<'_> {
     /// Registers a mutant and returns the condition that is true while it is enabled.
+    ///
+    /// That condition is a call such as `crate::mutant::on(7)`, with the mutant's index in `names`.
     fn on(&mut self, description: &str) -> Expr {
         let number = self.names.len();
         self.names.push(format!("{}::{}: {description}", self.file, self.function));
@@ -123,6 +125,8 @@ impl Mutator<'_> {
     }
 
     /// Mutates the subexpressions, then the expression itself.
+    ///
+    /// For example, `a == b` becomes `(if on(7) { a != b } else { a == b })`.
     fn expression(&mut self, expression: &mut Expr) {
         let original = expression.clone();
         self.subexpressions(expression);
@@ -151,6 +155,8 @@ impl Mutator<'_> {
     }
 
     /// Negates a condition that has no operator; operators have their own mutants.
+    ///
+    /// For example, `is_full` becomes `(on(7) != is_full)`.
     fn condition(&mut self, condition: &mut Expr) {
         let original = condition.clone();
         self.expression(condition);
@@ -177,10 +183,12 @@ impl Mutator<'_> {
                 Some((_, guard)) if !has_let(guard) => {
                     self.condition(guard);
 
+                    // While this mutant is enabled, the guard is false.
                     let off = self.on(&description);
                     let current = guard.clone();
                     **guard = parse_quote!((!#off && #current));
 
+                    // While this one is, the guard is true.
                     let on = self.on("the arm without its guard");
                     let current = guard.clone();
                     **guard = parse_quote!((#on || #current));
@@ -194,6 +202,7 @@ impl Mutator<'_> {
         }
     }
 
+    /// Mutates each direct part of an expression. The kinds that are not listed are left unchanged.
     fn subexpressions(&mut self, expression: &mut Expr) {
         match expression {
             Expr::Binary(binary) => {
@@ -258,6 +267,7 @@ fn is_removable(expression: &Expr) -> bool {
     match expression {
         Expr::MethodCall(call) if SKIPPED_FUNCTIONS.iter().any(|name| call.method == name) => false,
         Expr::MethodCall(_) | Expr::Call(_) | Expr::Assign(_) => true,
+        // This is meant for `+=` and the like, for which `operators` has no replacement.
         Expr::Binary(binary) => operators(&binary.op).is_empty(),
         _ => false,
     }

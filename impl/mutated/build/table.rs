@@ -44,6 +44,24 @@ pub fn names(changes: &[Change]) -> Vec<&'static str> {
     names
 }
 
+/// Defines `CHANGES`, with one [`Change`] for each row. The four strings of a row are the mutant,
+/// the file, the original text and its replacement:
+///
+/// ```text
+/// "stale-log-start" "controller.rs"
+///     "safeguards.had_unclean_election = true;" => "safeguards.had_unclean_election = !$on;";
+/// ```
+///
+/// This row expands to:
+///
+/// ```text
+/// Change {
+///     mutant: "stale-log-start",
+///     file: "controller.rs",
+///     was: "safeguards.had_unclean_election = true;",
+///     becomes: "safeguards.had_unclean_election = !$on;",
+/// }
+/// ```
 macro_rules! rows {
     ($($mutant:literal $file:literal $was:literal => $becomes:literal;)*) => {
         pub const CHANGES: &[Change] = &[$(Change {

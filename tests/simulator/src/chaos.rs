@@ -8,7 +8,8 @@
 //! | `cluster.rs`, `process.rs` | the supervisor, and a broker as its child |
 //! | `proxy.rs`, `power.rs` | the network between brokers, and what a power loss does to a log |
 //!
-//! The clients and the judge of their responses are those of the simulator.
+//! The clients and the judge of their responses are those of the simulator. A *process log* has the
+//! steps of one broker process, which a second judge checks against the model.
 
 mod cluster;
 mod episodes;
@@ -80,6 +81,8 @@ pub struct Finding {
     pub text: String,
 }
 
+/// Defines the struct `Counts`, and `+=` for it. Each entry is a field with its doc comment. For
+/// example, `kills,` becomes the field `pub kills: u64`, and `self.kills += other.kills`.
 macro_rules! counts {
     ($($(#[$doc:meta])* $field:ident,)*) => {
         /// The event counts of one run, or their sum over many.

@@ -38,6 +38,9 @@ impl Episode {
     }
 }
 
+const ROLE_A: usize = 0;
+const ROLE_B: usize = 1;
+
 const EPISODES: [Episode; 21] = [
     Episode::new("deposed-leader", deposed_leader),
     Episode::new("fast-failovers", fast_failovers),
@@ -53,10 +56,10 @@ const EPISODES: [Episode; 21] = [
     Episode::new("pending-expansion", pending_expansion),
     Episode::new("stale-watermark", stale_watermark),
     Episode::new("rising-min-isr", rising_min_isr),
-    Episode::new("last-replica", last_replica).with_power_loss_of(0),
-    Episode::new("forgetful-follower", forgetful_follower).with_power_loss_of(1),
-    Episode::new("fetch-of-the-dead", fetch_of_the_dead).with_power_loss_of(1),
-    Episode::new("proposal-of-the-dead", proposal_of_the_dead).with_power_loss_of(1),
+    Episode::new("last-replica", last_replica).with_power_loss_of(ROLE_A),
+    Episode::new("forgetful-follower", forgetful_follower).with_power_loss_of(ROLE_B),
+    Episode::new("fetch-of-the-dead", fetch_of_the_dead).with_power_loss_of(ROLE_B),
+    Episode::new("proposal-of-the-dead", proposal_of_the_dead).with_power_loss_of(ROLE_B),
     Episode::new("bad-disk", bad_disk),
     Episode::new(STORM, storm),
     Episode::new("massacre", massacre),
@@ -66,6 +69,7 @@ const EPISODES: [Episode; 21] = [
 pub const STORM: &str = "storm";
 
 const EPISODES_A_RUN: usize = 3;
+/// Every broker that a cluster can have.
 const ALL: [Node; 5] = [1, 2, 3, 4, 5];
 const QUORUM: [Lane; 2] = [QuorumRequests, QuorumResponses];
 const LANES: [Lane; 4] = [Fetches, FetchResponses, QuorumRequests, QuorumResponses];
@@ -73,6 +77,9 @@ const HELD: Flow = Flow::HeldAfter(0);
 
 /// Enough milliseconds for a few produces, polls and fetches.
 const BEAT: u16 = 40;
+
+/// A number of batches that lets a power loss take everything unflushed.
+const WHOLE_TAIL: u16 = 1000;
 
 /// Generates a seed's schedule. Seven consecutive seeds, starting at a multiple of seven, cover
 /// every episode once.
@@ -100,6 +107,7 @@ pub fn generate_only(seed: u64, names: &[String]) -> Result<Schedule, String> {
     Ok(compose(seed, &episodes))
 }
 
+/// Draws the size of the cluster and each episode's roles, and joins the episodes' steps.
 fn compose(seed: u64, episodes: &[Episode]) -> Schedule {
     let mut rng = SplitMix64::new(seed);
     let brokers = [3, 3, 3, 3, 4, 5][rng.below(6)];
@@ -175,10 +183,11 @@ fn late_fetch(script: &mut Script, [a, b, c]: [Node; 3]) {
         _ => script,
     };
 
+    let producers_resume = between > 1;
     script.move_to(b).wait(BEAT).move_to(a).then(Step::Resume { broker: a }).wait(BEAT / 2);
     script
         .open(Fetches, b, &[a])
-        .then(Step::Producers { on: between > 1 })
+        .then(Step::Producers { on: producers_resume })
         .wait(BEAT)
         .then(Step::Release)
         .wait(BEAT / 2);
@@ -303,14 +312,14 @@ fn pending_expansion(script: &mut Script, [a, b, c]: [Node; 3]) {
 fn last_replica(script: &mut Script, [a, b, c]: [Node; 3]) {
     script.lead(a).hold(FetchResponses, a, &[b]).await_out_of_isr(b).wait(BEAT);
     script.isolate(&LANES, c, HELD).expire(c).await_out_of_isr(c);
-    script.power_loss(a, 1000).await_active(a).wait(BEAT * 2);
+    script.power_loss(a, WHOLE_TAIL).await_active(a).wait(BEAT * 2);
 }
 
 /// A caught-up follower loses power, and is asked to lead before it has refetched the lost records.
 fn forgetful_follower(script: &mut Script, [a, b, _]: [Node; 3]) {
     script.lead(a).wait(BEAT).stop_producers().wait(BEAT);
     script.hold(FetchResponses, a, &[b]).hold(Fetches, b, &[a]);
-    script.power_loss(b, 1000).await_active(b).wait(BEAT / 2);
+    script.power_loss(b, WHOLE_TAIL).await_active(b).wait(BEAT / 2);
     script.open(Fetches, b, &[a]).ambush(b).start_producers().wait(BEAT);
 }
 
@@ -327,7 +336,7 @@ fn fetch_of_the_dead(script: &mut Script, [a, b, c]: [Node; 3]) {
 
 /// A proposal to add a follower arrives, or is resent, after the follower lost power (KIP-903).
 fn proposal_of_the_dead(script: &mut Script, [a, b, _]: [Node; 3]) {
-    script.lead(a).delay_expansion(a, b).power_loss(b, 1000).await_active(b).wait(BEAT / 2);
+    script.lead(a).delay_expansion(a, b).power_loss(b, WHOLE_TAIL).await_active(b).wait(BEAT / 2);
     script.strand(QuorumRequests, a).link(&[QuorumRequests], &[a], &ALL, Flow::Open).ambush(b);
 }
 
@@ -371,11 +380,14 @@ fn storm(script: &mut Script, _: [Node; 3]) {
             7 => script.link(&LANES, &[broker], &[other], Flow::Cut),
             8 => script.isolate(&LANES, broker, Flow::Cut).isolate(&LANES, broker, Flow::Open),
             9 => script.link(&[lane], &[broker], &[other], HELD),
+            // Some requests arrive late, after their sender has reconnected.
             10 | 11 => {
                 let lane = [Fetches, QuorumRequests][script.rng.below(2)];
                 script.link(&[lane], &[broker], &ALL, HELD).wait(ms).strand(lane, broker);
                 script.link(&[lane], &[broker], &ALL, Flow::Open).wait(ms).then(Step::Release)
             }
+
+            // `other` serves only as a random number here.
             12 => script.min_isr(1 + other % 3),
             _ => script.move_to(broker),
         };
@@ -431,6 +443,7 @@ impl Script {
         self.link(lanes, &[broker], &ALL, flow).link(lanes, &ALL, &[broker], flow)
     }
 
+    /// Asks to make this broker the leader of each partition that it hosts.
     fn move_to(&mut self, to: Node) -> &mut Self {
         self.then(Step::MoveLeaders { to })
     }
@@ -440,6 +453,7 @@ impl Script {
         self.then(Step::Ambush { to, ms: LAG_MS })
     }
 
+    /// Like `move_to`, and then lets the new leader work for a moment.
     fn lead(&mut self, broker: Node) -> &mut Self {
         self.move_to(broker).wait(BEAT)
     }

@@ -10,6 +10,10 @@
 //! leader lacks committed records. It deposes the leader and opens a *dispute*, which such an
 //! election settles. A *start* is the offset at which a leader epoch began, as the controller
 //! recorded it. A partition is *safeguarded* from metadata version 3 on.
+//!
+//! The controller must allow each deletion of records in advance, and `deletable` is the offset
+//! below which it has. It forgets old starts, and a log is *outdated* if its last epoch is older
+//! than those that it still knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -11,6 +11,9 @@
 //! * A replica's *standing* says whether it was the last leader, was in the last known ELR, or is
 //!   an *outsider*. A *holding* is its standing with its log.
 //! * `History` is what the metadata says of the partition's past, from metadata version 3 on.
+//!
+//! A partition is *safeguarded* if it has that `History`. The model's logs have one record for each
+//! range between two *boundaries*, which are the offsets that matter in the election.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -136,6 +139,7 @@ impl Election {
         }
 
         // A dispute, and any election from metadata version 4 on, needs every replica's report.
+        // `begun` is set from that version on.
         let elected = match history {
             Some(history) if history.begun.is_some() || dispute.is_some() => {
                 let must_wait = !partition.elr.is_empty() || self.is_choice_pending(history);

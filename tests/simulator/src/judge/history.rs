@@ -19,7 +19,9 @@ pub struct History {
     pub unclean_epoch: Epoch,
     /// The controller has allowed the deletion of the records below this offset.
     pub deletable: Option<Offset>,
+    /// Whether a leader has reported that the partition has records.
     pub had_records: bool,
+    /// The objection that has deposed the last leader, until an election settles it.
     pub dispute: Option<Dispute>,
     /// The replica whose objection was refuted, and the leader epoch in which it must obey.
     pub must_follow: Option<(BrokerId, Epoch)>,
@@ -50,6 +52,8 @@ pub struct Dispute {
 impl History {
     /// Returns the checks that a broker must receive with this image.
     pub fn checks_of(&self, broker: BrokerId, partition: &PartitionImage) -> Checks {
+        // A candidate for a clean election defends its committed records of every epoch. Any other
+        // replica may have records that the last unclean election has given up.
         let is_candidate = partition.isr.contains(&broker) || partition.elr.contains(&broker);
         let mut checks = Checks::default();
         // A replica keeps its committed records if the last of them has at least the epoch
@@ -60,6 +64,8 @@ impl History {
         checks.deletable = self.deletable;
         checks.had_records = self.had_records;
 
+        // A new leader waits until the controller has recorded the offset at which its epoch
+        // starts.
         if let Some((begun, start)) = self.begun
             && partition.leader == Some(broker)
         {

@@ -49,10 +49,11 @@ struct Logged<'a> {
 
 #[derive(Default)]
 pub struct Partition {
-    /// The metadata log indexes of the controller's events in all logs. `judged` has the digests of
-    /// the events checked so far.
+    /// The metadata log indexes of the controller's events in all logs, in ascending order.
     indexes: Vec<u64>,
+    /// The digest of each of those events that has been checked so far.
     judged: Vec<u64>,
+    /// The indexes at which the partition got the rules of each later metadata version.
     upgrades: Upgrades,
     /// It is `None` until the partition is created.
     controller: Option<controller::State>,
@@ -64,15 +65,21 @@ pub struct Partition {
     /// The fetch response of each replica's last step, if the broker has yet to read its records
     /// from disk.
     to_read: BTreeMap<BrokerId, (FetchRequest, Effect)>,
+    /// The messages in flight.
     network: Network,
+    /// Which batches were produced and acknowledged.
     records: Records,
     elections: u64,
-    /// This field and the next two decide whether losing an acknowledged record is allowed.
+    /// The leader epochs that began with an unclean election. This field and the next two decide
+    /// whether losing an acknowledged record is allowed.
     unclean_epochs: BTreeSet<Epoch>,
+    /// The brokers that have lost records to a power loss or a disk failure.
     have_lost_records: BTreeSet<BrokerId>,
+    /// The fewest copies that a committed record was ever required to have.
     lowest_min_isr: Option<usize>,
     /// The brokers that have recovered a log which only an altered disk explains.
     have_altered_logs: BTreeSet<BrokerId>,
+    /// This field and the next are the partition's shares of the counts in [`Allowed`].
     inherited_compactions: u64,
     regained_fronts: u64,
 }
@@ -726,10 +733,10 @@ impl Partition {
         allowed.lost += acknowledged.lost;
 
         // The protocol promises nothing once as many brokers as the min ISR have lost records.
-        let is_outside_claim =
+        let is_outside_guarantee =
             self.lowest_min_isr.is_some_and(|min_isr| self.have_lost_records.len() >= min_isr);
         match acknowledged.first_loss {
-            Some(LostBatch { location, epoch, base: Offset(offset) }) if !is_outside_claim => {
+            Some(LostBatch { location, epoch, base: Offset(offset) }) if !is_outside_guarantee => {
                 Err((
                     location,
                     format!(

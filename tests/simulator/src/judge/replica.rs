@@ -92,12 +92,14 @@ impl Replica {
         self.check_effects(step, &effects)?;
         self.check_state(step, had_failed)?;
 
+        // The step is valid. Remember what a later recovery or report is checked against.
         self.disk.past.follow(&log_before, &self.state.log);
         if self.state.standing.role != Role::Failed {
             self.note_writes(step, log_before);
         }
         self.note_causes_of_reports();
 
+        // Each request that the step has sent may get one response.
         for effect in effects {
             match effect {
                 Effect::SendFetch { to, fetch } => self.fetches.push((to, fetch)),

@@ -48,18 +48,23 @@ pub struct Waiting {
 pub struct State {
     pub id: BrokerId,
     pub broker_epoch: BrokerEpoch,
+    /// `replica.lag.time.max.ms`.
     pub lag_max_ms: i64,
+    /// The replica's clock, as its last input showed it.
     pub now_ms: i64,
     pub log: Log,
     pub standing: Standing,
     pub followers: Vec<Follower>,
     /// The delayed produces, in offset order.
     pub waiting: VecDeque<Waiting>,
-    /// These two are the fields of the same name in the model's broker.
+    /// Whether the replica flushes each append, because a reassignment relies on its copy (rule
+    /// J11).
     pub flushes_appends: bool,
+    /// Whether no fetch has yet confirmed the log start after an unclean election (rule T11).
     pub doubts_log_start: bool,
     /// The checks of the last metadata image. The model sees them only in the steps that read them.
     pub checks: Option<Checks>,
+    /// Why the replica refuses to follow its leader, or to lead, if it does.
     pub objection: Option<Grounds>,
 }
 
@@ -67,8 +72,10 @@ pub struct State {
 /// and epochs to the real ones.
 pub struct Reaction {
     pub window: Window,
+    /// The model's rules and bounds.
     pub actor: NodeActor,
     pub view: BrokerView,
+    /// The model's id of this broker. `from` is that of the event's sender.
     pub me: Node,
     pub from: Node,
     pub event: Event,

@@ -74,6 +74,9 @@ pub struct Clients {
 impl Clients {
     /// Creates the topics and starts the clients, which keep running through all failures.
     /// `brokers` lists the addresses, starting with broker 1.
+    ///
+    /// `losses` is where the simulator lists the records whose last copy a failure has destroyed,
+    /// so that the judge does not report them.
     pub async fn start(
         host: Arc<dyn Host>,
         brokers: Vec<String>,
@@ -156,14 +159,15 @@ impl Clients {
 
     /// Checks liveness while only the brokers in `core` are healthy. Each partition and group with
     /// enough replicas among them must accept and serve an acks=all write, unless its leader is in
-    /// `excused`. A finding is also recorded for the final report.
+    /// `exempt_leaders`. A finding is also recorded for the final report.
     pub async fn serves(
         &self,
         core: &[u8],
-        excused: &[u8],
+        exempt_leaders: &[u8],
         patience: Duration,
     ) -> Result<(), Finding> {
-        let probes = self.probe(patience, |probe| probe.served_by(core.to_vec(), excused.to_vec()));
+        let probes =
+            self.probe(patience, |probe| probe.served_by(core.to_vec(), exempt_leaders.to_vec()));
         self.pausing_if_slow(Box::pin(probes)).await
     }
 

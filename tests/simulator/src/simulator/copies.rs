@@ -175,8 +175,9 @@ struct Partition {
     assignment_index: u64,
     /// The topic's name, which is empty until a failure hits the partition.
     topic: String,
-    /// What each broker has appended, and where its log ends and starts.
+    /// The epochs of the records that each broker has appended.
     written: BTreeMap<MachineId, Epochs>,
+    /// Each broker's log end offset and log start offset, as of its last step.
     ends: BTreeMap<MachineId, u64>,
     starts: BTreeMap<MachineId, u64>,
     /// The log start that a broker had before a failure took it from its disk.
@@ -240,6 +241,8 @@ impl Copies {
         let Some(partition_id) = event.partition() else { return };
         let partition = self.partitions.entry(partition_id).or_default();
         match event {
+            // Every broker logs the controller's steps, so ignore those from before the known
+            // assignment.
             Event::Reassigned(Reassigned { index, shows, .. })
             | Event::FlushConfirmed(FlushConfirmed { index, shows, .. })
             | Event::Line(
@@ -248,13 +251,19 @@ impl Copies {
                 let replicas = shows.image.partition.replicas.iter().map(|id| id.0 as MachineId);
                 partition.assign(*index, replicas.collect(), partition_id, disks);
             }
+
+            // No assignment counts after the partition's deletion.
             Event::Line(Line::Deleted { .. }) => {
                 partition.assignment_index = u64::MAX;
                 partition.replicas = Vec::new();
             }
+
+            // A broker has recovered its log from disk.
             Event::Line(Line::Restored(restored)) => {
                 partition.restore(broker, restored.log.start.0, self.forgetful.contains(&broker));
             }
+
+            // The controller may have allowed the current leader to delete records.
             Event::Checked(checked) => {
                 if let CheckInput::AllowDeletion { leader_epoch, below, .. } = checked.took
                     && leader_epoch == checked.shows.image.partition.leader_epoch
@@ -262,6 +271,8 @@ impl Copies {
                     partition.allow_deletion(checked.index, below.0);
                 }
             }
+
+            // This is a step of an election by logs. It has effects only if it elects a leader.
             Event::Recovering(recovering) => {
                 let epoch = recovering.shows.image.partition.leader_epoch;
                 if recovering.took == RecoveryInput::ElectAnyway {
@@ -327,6 +338,9 @@ impl Copies {
             let logs: BTreeMap<_, _> =
                 replicas.filter_map(|&broker| Some((broker, log_of(broker)?))).collect();
             let copies: Vec<_> = logs.values().copied().collect();
+
+            // The failure has taken the committed offsets between the log's new end and its old
+            // one.
             let end_after = log_after.map_or(0, |log| partition.matching_end(log));
             let taken = end_after..partition.matching_end(log_before);
 

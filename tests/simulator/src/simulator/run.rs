@@ -5,6 +5,9 @@
 //! committed record that still had a copy. The *judge* checks each broker's *process log*, which
 //! has its steps, against the model. The *story* is the run's timeline, and its *reach* says which
 //! kinds of failure really happened.
+//!
+//! A broker has *fixed limits*, such as the number of producers that a partition remembers. A plan
+//! may *lower* them, so that a short run reaches them.
 
 mod cluster;
 mod day;
@@ -154,6 +157,7 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     }
     report.findings.sort_by_key(|finding| finding.kind);
 
+    // Some failures wait for a disk call, so only the disk knows whether they have happened.
     let mut reach = std::mem::take(&mut state.reach);
     reach.planned.extend(plan.failures.iter().map(|failure| failure.what.kind()));
     for broker in cluster.brokers() {

@@ -111,6 +111,8 @@ impl Plan {
 
         let kinds = enabled_kinds(seed, names)?;
         let has_slow_disks = kinds.iter().any(|enabled| matches!(enabled.kind, Kind::SlowDisks));
+
+        // A run has at most one lasting cut. If both kinds are enabled, the later in `KINDS` wins.
         let lanes = kinds.iter().rev().find_map(|enabled| match enabled.kind {
             Kind::LastingCut(lanes) => Some(lanes),
             _ => None,
@@ -160,6 +162,8 @@ fn enabled_kinds(seed: u64, names: &[String]) -> Result<Vec<Enabled>, String> {
     check_names(names)?;
     let is_named = |wanted: &str| names.iter().any(|name| name == wanted);
     let seed_chooses = names.is_empty() || is_named(EVERYTHING);
+
+    // A run enables about this many quarters of the ordinary kinds.
     let quarters = stream(seed, "share of kinds", 0).one_of(&[1, 2, 2, 3]);
 
     let mut enabled = Vec::new();
@@ -212,6 +216,8 @@ fn settings(rng: &mut SplitMix64, has_slow_disks: bool) -> (BTreeMap<String, u32
         ("replica.high.watermark.checkpoint.interval.ms", spread(rng, 200, 8000)),
     ];
 
+    // These are the defaults. Slow disks keep the last two, and so does one in eight of the other
+    // runs.
     let mut timeouts = Timeouts { election: 500, lag: 30_000, session: 9000 };
     if has_slow_disks {
         timeouts.election = rng.one_of(&[500, 1000]);

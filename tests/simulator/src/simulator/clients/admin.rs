@@ -21,6 +21,12 @@ const TIMEOUT_MS: i32 = 30_000;
 /// How long a broker may wait for the quorum's leader during a change of voters.
 const QUORUM_TIME: Duration = Duration::from_secs(20);
 
+/// The operation of IncrementalAlterConfigs that sets a value.
+const SET: i8 = 0;
+
+/// The first version of DeleteTopics that can name a topic by its id.
+const DELETE_BY_ID_VERSION: i16 = 6;
+
 /// The values of `election_type` in ElectLeaders.
 const PREFERRED_ELECTION: i8 = 0;
 pub const UNCLEAN_ELECTION: i8 = 1;
@@ -71,7 +77,7 @@ impl Client {
         let topics = vec![wire::DeletableTopic { name: None, topic_id }];
         let message =
             wire::DeleteTopicsRequest { topics, topic_names: Vec::new(), timeout_ms: TIMEOUT_MS };
-        let reply = self.call(broker, Request::new(6, &message)).await?;
+        let reply = self.call(broker, Request::new(DELETE_BY_ID_VERSION, &message)).await?;
         Some(self.decode::<wire::DeleteTopicsResponse<'_>>(&reply)?.topics.first()?.error)
     }
 
@@ -85,7 +91,8 @@ impl Client {
     ) -> Option<ErrorCode> {
         let name = &Place::name(topic);
         let value = to.to_string();
-        let configs = vec![wire::AlterConfig { name: setting, operation: 0, value: Some(&value) }];
+        let configs =
+            vec![wire::AlterConfig { name: setting, operation: SET, value: Some(&value) }];
         let resource = wire::AlterResource { resource_type: wire::TOPIC_RESOURCE, name, configs };
         let message = wire::IncrementalAlterConfigsRequest {
             resources: vec![resource],
@@ -155,6 +162,7 @@ impl Client {
     /// Sends AddRaftVoter or RemoveRaftVoter, and returns whether `member` has the wanted role
     /// afterwards. `klog::wire` keeps these messages private, so they are written out here.
     pub async fn set_voter(&mut self, broker: u8, member: u8, is_voter: bool) -> bool {
+        // A compact string or array begins with its length plus 1, so 0 is null and 1 is empty.
         let no_cluster_id = [0];
         let member = i32::from(member).to_be_bytes();
         let any_folder = [0; 16];
@@ -201,6 +209,7 @@ impl Client {
         let message = wire::DeleteRecordsRequest { topics, timeout_ms: wait_ms as i32 };
         let request = Request::new(self.rng.version(ApiId::DeleteRecords.versions()), &message);
 
+        // Tell the judge before sending, because the request may take effect without a response.
         let number = self.scene.judge(|judge| {
             let (asked, verdict) = judge.asked(place);
             asked.begin_deletion(to, verdict)

@@ -3,6 +3,9 @@
 //! A `Place` is a partition of a topic, and its `Layout` is the metadata that the client has of it.
 //! A topic that is deleted and created again has several *incarnations*. The client shows every
 //! response to the *judge*, which looks for anomalies.
+//!
+//! `rng.size(n)` draws a number below 2^n, and favours small ones. `round` and `look_up` return
+//! `None` if they give up, and the next round then starts afresh.
 
 use std::collections::BTreeMap;
 
@@ -40,6 +43,7 @@ impl Consumer {
         let fetch = self.plan_fetch(place);
         let results = self.client.fetch(broker, &fetch).await?;
         for (Wanted { place, layout, offset, .. }, fetched) in fetch.parts.iter().zip(results) {
+            // A position that is out of range may have been deleted, so ask for the log start.
             let next = match fetched.error {
                 ErrorCode::None => fetched.polled.next,
                 ErrorCode::OffsetOutOfRange => {

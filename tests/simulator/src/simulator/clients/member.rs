@@ -14,6 +14,9 @@ use super::client::{Client, Request};
 use super::{Place, work};
 use crate::simulator::chance::Chance as _;
 
+/// The generation in a commit that comes from no member.
+const NO_GENERATION: i32 = -1;
+
 /// Returns the name of a group. Groups `n` and `n + 6` share a coordinator if `__consumer_offsets`
 /// has at most 3 partitions, because the hashes of their names differ by 6.
 pub fn group_name(number: usize) -> String {
@@ -92,7 +95,7 @@ impl Client {
         // A workload has at most 6 groups, and groups `n` and `n + 6` share a coordinator.
         let memberless = group_name(group + 6);
 
-        let mut error = self.commit(broker, &memberless, -1, "").await?;
+        let mut error = self.commit(broker, &memberless, NO_GENERATION, "").await?;
         for group_id in [&group_name(group), &memberless] {
             if error != ErrorCode::None {
                 break;
@@ -198,6 +201,9 @@ impl Member {
         let Some(generation) = self.generation else { return self.join(broker).await };
 
         let group = group_name(self.group);
+
+        // Of 40 rounds, 4 are audits, 16 are heartbeats, and the rest are commits. A member that
+        // churns uses two of those 4 to leave or to go silent.
         match self.client.rng.below(40) {
             0 if self.plan.churns => return self.leave(broker).await,
             // Go silent for about a session timeout, and then commit without rejoining.

@@ -94,9 +94,13 @@ impl Probe {
 
     /// Checks that a record can be written to the partition and read back. `core` lists the healthy
     /// brokers. The check is skipped if too few replicas are healthy, if no healthy replica is in
-    /// the ISR or the ELR, or if the leader is in `excused`.
-    pub async fn served_by(mut self, core: Vec<u8>, excused: Vec<u8>) -> Result<(), Finding> {
-        while let Err(why) = self.try_core(&core, &excused).await {
+    /// the ISR or the ELR, or if the leader is in `exempt_leaders`.
+    pub async fn served_by(
+        mut self,
+        core: Vec<u8>,
+        exempt_leaders: Vec<u8>,
+    ) -> Result<(), Finding> {
+        while let Err(why) = self.try_core(&core, &exempt_leaders).await {
             self.back_off("not-served", &format!("with {core:?} healthy, {why}")).await?;
         }
         Ok(())
@@ -135,9 +139,11 @@ impl Probe {
     }
 
     /// Makes one attempt for [`Self::served_by`].
-    async fn try_core(&mut self, core: &[u8], excused: &[u8]) -> Attempt {
+    async fn try_core(&mut self, core: &[u8], exempt_leaders: &[u8]) -> Attempt {
         let broker = self.client.rng.one_of(core);
         let work = &self.client.scene.work;
+
+        // The only topic outside the workload is `__consumer_offsets`.
         let min_isr = match work.topics.get(self.place.topic) {
             // Assume the highest value that the operator ever sets.
             Some(_) if work.does(Chore::ChangeMinIsr) => 3,
@@ -152,7 +158,7 @@ impl Probe {
         // known to have every committed record, so one of them must be healthy.
         if count_healthy(&layout.replicas) < layout.replicas.len().min(min_isr.into())
             || count_healthy(&layout.isr) + count_healthy(&layout.elr) == 0
-            || layout.leader.is_some_and(|leader| excused.contains(&leader))
+            || layout.leader.is_some_and(|leader| exempt_leaders.contains(&leader))
         {
             self.client.scene.note("probes not judged");
             return Ok(());

@@ -26,6 +26,9 @@ use crate::simulator::chance::Chance as _;
 /// more than a broker remembers for detecting duplicates.
 const KEPT: usize = 8;
 
+/// How often the oldest batch is retried after OUT_OF_ORDER_SEQUENCE_NUMBER.
+const MAX_REFUSALS: u8 = 3;
+
 /// The value of `acks` that waits for all in-sync replicas.
 pub const ACKS_ALL: i16 = -1;
 
@@ -336,6 +339,8 @@ impl Producer {
         self.client.build_batch(place, &drafts, codec, stamp)
     }
 
+    /// Draws the records of one batch. `room` is how many more bytes of records the batch may get,
+    /// and `size(n)` draws a number below 2^n.
     fn draft_records(&mut self, topic: work::Topic) -> Vec<Draft> {
         // Only occasionally allow a batch that is too large for a segment.
         let mut room = (topic.segment_bytes as usize / 2).min(48 << 10);
@@ -354,6 +359,7 @@ impl Producer {
             let timestamp = wall_ms - rng.size(8) as i64;
             drafts.push(Draft { key, bytes: (!is_tombstone).then_some(bytes), timestamp });
 
+            // Allow 24 bytes for the rest of the record.
             let Some(left) = room.checked_sub(bytes + 24) else { break };
             room = left;
         }
@@ -398,7 +404,9 @@ impl Producer {
             }
             // Retry, because the error may come from a deposed leader that lacks the preceding
             // batch.
-            Err(ErrorCode::OutOfOrderSequenceNumber) if is_oldest && stream.refusals < 3 => {
+            Err(ErrorCode::OutOfOrderSequenceNumber)
+                if is_oldest && stream.refusals < MAX_REFUSALS =>
+            {
                 stream.refusals += 1;
             }
             // Drop the unacknowledged batches, and bump the producer epoch (KIP-360).

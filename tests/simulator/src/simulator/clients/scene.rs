@@ -77,10 +77,14 @@ pub struct Scene {
     last_batches: Mutex<BTreeMap<(Place, usize), Batch>>,
     /// When the current liveness probe began, if one is running.
     pub probed_since: Mutex<Option<Duration>>,
+    /// While this is false, the producers pause.
     pub are_producing: AtomicBool,
+    /// While this is false, the operator pauses.
     pub has_chores: AtomicBool,
-    /// Whether a write that an idempotent producer gives up is a finding.
+    /// Whether this is a run without failures. A write that an idempotent producer gives up is then
+    /// a finding.
     pub is_ordinary: AtomicBool,
+    /// Once this is set, each client ends after its current round.
     pub is_over: AtomicBool,
 }
 

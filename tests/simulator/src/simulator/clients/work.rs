@@ -173,6 +173,9 @@ impl Work {
             compresses: false,
             has_fixed_keys: false,
         };
+
+        // A hasty client gives up after two ticks. A stubborn one stays with a former leader for
+        // about ten failed requests.
         let hasty = habits(1, 2, 1);
         let patient = habits(2, 64, 1);
         let stubborn = habits(2, 64, 10);
@@ -251,6 +254,8 @@ impl Work {
     pub fn broken_bound(&self, brokers: u8) -> Option<&'static str> {
         let topics = |holds: &dyn Fn(&Topic) -> bool| self.topics.iter().all(holds);
         let producers = |holds: &dyn Fn(&Producer) -> bool| self.producers.iter().all(holds);
+
+        // Each entry is a condition, and what to write if it does not hold.
         let bounds = [
             ((1..=100).contains(&self.topics.len()), "1 to 100 topics"),
             (!self.is_passing(0), "a first topic that is not passing"),

@@ -3,6 +3,10 @@
 //! A log is written as a string, with one digit per record for its leader epoch, and a dash for a
 //! deleted record. A *hole* is a batch that a failure has taken from before the end of a log, and a
 //! log's *front* is its oldest records.
+//!
+//! `Copies` is the simulator's count of which committed records still have a copy, and `hit`
+//! recounts after a failure. It *excuses* a loss for which no broker is at fault. An array of disks
+//! is indexed by broker id, so its first entry is empty. `Survival` has the totals.
 
 use klog::storage::log::batch::{self, NewRecord};
 use klog::types::Offset;
@@ -20,6 +24,7 @@ fn records(log: &str) -> impl Iterator<Item = (u64, Epoch)> {
         .filter_map(|(offset, digit)| Some((offset, Epoch(digit.to_digit(10)? as i32))))
 }
 
+/// Returns a disk with this log, in which each record is a batch of its own.
 fn disk(log: &str) -> Logs {
     let batches = records(log).map(|(offset, epoch)| {
         let mut bytes = batch::build(&[NewRecord::default()]).unwrap();
@@ -52,6 +57,8 @@ fn after_failure(before: &str, [a, b, c, d]: [&str; 4]) -> Copies {
 
 #[test]
 fn records_with_one_copy_and_with_none_are_counted() {
+    // A case has broker 1's log before the failure, the four logs after it, and the numbers of
+    // records that it leaves with one copy and with none.
     for (before, logs, expected) in [
         ("11333", ["", "1133", "1133", ""], (0, 0)),
         ("11333", ["1133", "", "", ""], (0, 0)),
@@ -69,6 +76,9 @@ fn records_with_one_copy_and_with_none_are_counted() {
 
 #[test]
 fn a_dropped_replica_excuses_a_damaged_batch_only_if_no_good_copy_remains() {
+    // Offset 1 is damaged on broker 1, broker 2 has a good copy, and broker 3 has none. The
+    // partition is then reassigned to `replicas`. The result has the number of batches that this
+    // puts at risk, the first destroyed offset, and the undestroyed records from offset 1 on.
     let excused = |replicas: &[MachineId], is_repaired: bool| {
         let mut copies = after_failure("1133", ["1133", "1133", "1", ""]);
         let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
@@ -88,6 +98,8 @@ fn a_dropped_replica_excuses_a_damaged_batch_only_if_no_good_copy_remains() {
 
 #[test]
 fn a_batch_that_was_damaged_before_its_commit_is_no_copy() {
+    // Offset 4 may be damaged on broker 2 before it is committed. Broker 1 then commits the log
+    // `committed`, and loses its disk. The result is the first offset without a good copy.
     let destroyed = |is_rotten, committed| {
         let mut copies = after_failure("1133", ["1133"; 4]);
         let mut disks = ["", "113333", "113333", "1", ""].map(disk);
@@ -108,6 +120,8 @@ fn a_batch_that_was_damaged_before_its_commit_is_no_copy() {
 
 #[test]
 fn a_destroyed_tail_that_a_leader_claims_is_excused_only_while_no_disk_has_it() {
+    // A failure leaves broker 1 with the log `left`. It then leads with a high watermark of 4,
+    // while its disk has `now`. The result is the first offset that counts as destroyed.
     let excused = |left, now| {
         let mut copies = after_failure("1133", [left, "11", "", ""]);
         let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
@@ -126,6 +140,7 @@ fn a_destroyed_tail_that_a_leader_claims_is_excused_only_while_no_disk_has_it() 
 
 #[test]
 fn outdated_logs_wait_for_an_operator_only_after_a_loss_or_an_earlier_choice() {
+    // The `bool` says whether the controller has forgotten the start of an old leader epoch.
     let intact = ["", "1133", "", ""];
     let lost = ["", "11", "", ""];
     assert!(after_failure("1133", lost).excuses_outdated_logs(PARTITION_ID, true));
@@ -143,6 +158,9 @@ fn a_leader_has_all_that_survived() {
     let mut partition =
         after_failure("1133", ["", "113", "", ""]).partitions.remove(&PARTITION_ID).unwrap();
     partition.deleted = 3;
+
+    // Offsets 0 to 2 have survived, and have been deleted since. A leader has them, or starts after
+    // them.
     let mut may_lead = |log: &str| {
         partition.written.insert(2, epochs(log));
         let offsets = log.matches('-').count() as u64..log.len() as u64;
@@ -168,6 +186,8 @@ fn a_log_start_from_before_a_loss_deletes_no_later_record() {
 
 #[test]
 fn a_deletion_outlasts_a_loss_only_for_the_records_that_return() {
+    // Offsets 0 to 2 are deleted, and then all from 1 on are lost. Broker 2 commits the log
+    // `returned`. The result is the offset below which its records count as deleted.
     let deleted = |returned| {
         let mut partition =
             after_failure("1133", ["1133"; 4]).partitions.remove(&PARTITION_ID).unwrap();
@@ -182,6 +202,7 @@ fn a_deletion_outlasts_a_loss_only_for_the_records_that_return() {
 
 #[test]
 fn a_deleted_batch_counts_as_destroyed_only_if_no_replica_knows_of_the_deletion() {
+    // The destroyed offset 3 has been deleted. `start` is the log start of broker 2.
     let destroyed = |start| {
         let mut partition =
             after_failure("1133", ["1133"; 4]).partitions.remove(&PARTITION_ID).unwrap();
@@ -195,6 +216,8 @@ fn a_deleted_batch_counts_as_destroyed_only_if_no_replica_knows_of_the_deletion(
 
 #[test]
 fn a_lower_log_start_is_excused_only_while_a_damaged_file_explains_it() {
+    // The log started at 5. A case says whether a failure has hit the file with that offset, which
+    // start the broker has recovered, and which it has now.
     let is_excused = |(is_hit, recovered, now)| {
         let mut partition = Partition { starts: [(1, 5)].into(), ..Partition::default() };
         partition.restore(1, recovered, is_hit);
@@ -207,6 +230,8 @@ fn a_lower_log_start_is_excused_only_while_a_damaged_file_explains_it() {
 
 #[test]
 fn a_lower_log_end_is_excused_only_if_reused_offsets_were_all_deleted_again() {
+    // The records from offset 2 on are lost. A case has the log start before that, and the
+    // committed end and the log start afterwards.
     let is_excused = |(deleted_before, end, deleted)| {
         let mut partition = Partition { end: 9, deleted: deleted_before, ..Partition::default() };
         partition.forget_from(Duration::ZERO, PARTITION_ID, 2);
@@ -220,6 +245,8 @@ fn a_lower_log_end_is_excused_only_if_reused_offsets_were_all_deleted_again() {
 
 #[test]
 fn a_leader_may_lack_a_front_only_if_a_failure_took_it_and_its_deletion_was_allowed() {
+    // A case has the log that a failure leaves on broker 1, and the offset below which the
+    // controller has allowed deletion.
     let may_lead_from_2 = |(left, allowed)| {
         let mut copies = after_failure("1133", [left, "1133", "1133", ""]);
         let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
@@ -241,6 +268,8 @@ fn a_deletion_that_was_allowed_before_a_loss_covers_no_later_record() {
     partition.forget_from(Duration::ZERO, PARTITION_ID, 1);
     partition.written.insert(2, epochs("1555"));
     partition.commit(2, Epoch(5), 4);
+
+    // A broker applies the same entry of the metadata log again, which allows nothing new.
     partition.allow_deletion(1, 3);
     partition.holes.insert(2, [Span { base: 0, next: 1 }, Span { base: 1, next: 2 }].into());
     partition.finish_deletion(2, 2);

@@ -5,6 +5,10 @@
 //! warning, election or fencing that the current `Cause` does not explain. A topic is named by its
 //! index in the workload, and an `Ending` says how its records go: by deletion of the topic, by
 //! retention or by compaction.
+//!
+//! `guest.write(topic, count, bytes)` writes that many records of this size to each partition, and
+//! waits until they are acknowledged. `note` adds a line to the run's timeline, and `note_tried`
+//! records that a kind of job has really happened.
 
 mod outages;
 
@@ -31,6 +35,9 @@ const ROOM: u64 = 2 << 20;
 const IDLE: Duration = Duration::from_secs(10);
 /// The same for a full cluster. It is longer than a follower may lag.
 const FULL: Duration = Duration::from_secs(50);
+
+/// The further time that a write may take while a broker with a full disk steps back.
+const STEP_BACK_MS: u32 = 4000;
 
 /// Gives the network and the disks the latencies of this day.
 pub fn prepare(cluster: &Cluster, day: &Day) {
@@ -168,6 +175,8 @@ impl Operator<'_> {
     async fn create(&self, guest: &mut Guest, topic: usize) -> Option<()> {
         self.in_time("a topic cannot be created", guest.create(topic)).await?;
         self.in_time("a write is not acknowledged", guest.write(topic, 3, 200)).await?;
+
+        // That is 200 partitions with three replicas each.
         if self.sizes(topic).len() >= 600 {
             self.cluster.note_tried("hundreds-of-partitions");
         }
@@ -263,8 +272,7 @@ impl Operator<'_> {
                 cluster.host.sleep(IDLE).await;
                 Some(())
             };
-            // The full broker may have to step back first.
-            self.timing_writes(4000, wait).await?;
+            self.timing_writes(STEP_BACK_MS, wait).await?;
         }
 
         // Once the records are gone, the brokers must have room and accept a write.
@@ -340,7 +348,7 @@ impl Operator<'_> {
     }
 
     /// Times writes to the first topic during `work`. The limit is the same for any number of
-    /// partitions.
+    /// partitions, and `more_ms` is added to it.
     async fn timing_writes(
         &self,
         more_ms: u32,

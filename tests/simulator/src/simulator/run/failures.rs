@@ -74,6 +74,7 @@ pub async fn inflict(cluster: &Cluster, clients: &Clients, failure: Failure, sta
         clients.clock_is_ahead(millis(ahead.unsigned_abs()));
     }
 
+    // `await_end` does not begin to sleep until it is awaited, after the failure is applied.
     let injection = Injection { cluster, what, time };
     injection.note_kinds(&brokers);
     let await_end = async {
@@ -284,6 +285,7 @@ struct Injection<'a> {
 }
 
 impl Injection<'_> {
+    /// Whether the failure holds its brokers down until it is undone.
     fn keeps_down(&self) -> bool {
         matches!(self.what, What::Die { at_call: None, .. } | What::ShutDown | What::ReplaceDisk)
     }

@@ -1,4 +1,8 @@
 //! Tests of simulated files, and of the data that survives each failure.
+//!
+//! `world.boot(1)` starts a process on machine 1, and `world.end` ends it by a crash or a power
+//! loss. A disk's contents are written as text: `a12` is a file `a` with some bytes of value 1,
+//! followed by some of value 2. A 0 stands for bytes that never reached the disk.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -42,6 +46,8 @@ fn found(world: &Arc<World>) -> io::Result<String> {
 
 /// Creates a durable file, runs `work` on it, and ends the process with `termination`. Repeats this
 /// for many seeds, and returns the distinct disk contents that result.
+///
+/// `work` gets the world, the process's file system, and that file.
 fn outcomes(
     termination: &Termination,
     work: fn(&World, &dyn Files, &dyn File) -> io::Result<()>,
@@ -71,6 +77,8 @@ fn a_crash_keeps_all_and_a_power_loss_only_what_was_flushed() {
 
 #[test]
 fn a_directory_that_a_dead_process_did_not_flush_is_flushed_by_the_next() {
+    // `/data` is created without a flush. Creating it or a directory below it again, durably, must
+    // flush it too.
     let survives = |seed, again: Option<&str>| {
         let world = World::new(seed);
         let process = world.boot(1);
@@ -110,6 +118,7 @@ fn a_power_loss_may_undo_truncations_and_changes_of_names() {
 #[test]
 fn a_process_that_dies_at_a_write_may_tear_it_and_writes_no_more() {
     let contents = outcomes(&Termination::PowerLoss, |world, _, file| {
+        // One more write succeeds, and the process crashes in the middle of the next.
         world.disk(1).fuse =
             Some(Fuse { calls: 1, skips_appends: false, termination: Termination::Crash });
         file.append(&[2])?;
@@ -122,6 +131,7 @@ fn a_process_that_dies_at_a_write_may_tear_it_and_writes_no_more() {
 #[test]
 fn a_full_disk_takes_a_part_and_a_failed_flush_makes_nothing_durable() {
     let contents = outcomes(&Termination::PowerLoss, |world, _, file| {
+        // The disk has room for one byte, and its next flush fails.
         world.disk(1).room = Some(1);
         assert_eq!(file.append(&[2, 3]).map_err(|error| error.kind()), Err(ErrorKind::StorageFull));
         world.disk(1).good_flushes = Some(0);
@@ -153,6 +163,8 @@ fn slow_flushes_hold_up_their_task_while_the_disk_is_slow() {
     for (until_ms, flushes) in [(1000, 2), (700, 1)] {
         let times = in_world(0, move |world, host| async move {
             world.disk(0).slow_flushes.push(Slowdown { flush: 1000 * MS, until: until_ms * MS });
+
+            // This makes two flushes. The clock moves only when the task then waits for them.
             durable(&*host.files()).expect("a file");
             let before = host.now();
             host.settle().await;

@@ -2,6 +2,9 @@
 //!
 //! Each run is a seed's simulated plan whose failures are replaced. It must have no finding, and
 //! lose no committed record.
+//!
+//! A `Failure` says `What` happens to `Who`. `Tamper` changes a broker's files while `stop` keeps
+//! it down. The outcome's `story` is the run's timeline.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +21,8 @@ fn plans() -> impl Iterator<Item = Plan> {
     every_plan.filter(|plan| plan.brokers() == 3 && plan.stage.work.keeps_replicas(3))
 }
 
-/// Returns the name of the file that was hit, or `None` if the broker has no `nth` file.
+/// Runs the plan with two failures at once: all brokers stop, and a bit flips in the `nth` file of
+/// `broker`. Returns that file's name without its digits, or `None` if there is no such file.
 fn flip(mut plan: Plan, broker: u8, nth: u32, stop: Stop) -> Option<String> {
     let failure = |what, who| Failure {
         at_ms: 2000,
@@ -29,6 +33,8 @@ fn flip(mut plan: Plan, broker: u8, nth: u32, stop: Stop) -> Option<String> {
         for_ms: 500,
         last_cue: None,
     };
+
+    // Scatter the bit's position. It counts modulo the size of the file.
     let bit = (nth + 1).wrapping_mul(0x9E37_79B9) >> broker;
     let how = Tamper::FlipBit { file: Pick { kind: None, nth }, bit };
     let flips = failure(What::Tamper { how, stop: Some(stop) }, Who::Broker(broker));

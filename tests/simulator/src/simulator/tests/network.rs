@@ -1,4 +1,8 @@
 //! Tests of simulated connections under failures.
+//!
+//! `in_world(seed, work)` runs `work` on the clients' machine of a new simulated world.
+//! `world.boot(1)` starts a process on broker 1's machine, and `world.end` ends it. A *cut* is a
+//! network fault, and the *caller* is the side that has connected.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -20,7 +24,8 @@ async fn connected(world: &Arc<World>, host: &dyn Host) -> (Arc<Machine>, [Arc<d
     (server, [caller, port.accept().await.expect("a connection")])
 }
 
-/// Reads one byte. Returns `None` on timeout.
+/// Reads one byte, and returns the number read, which is 0 at the end of the stream. Returns `None`
+/// on timeout.
 async fn read(host: &dyn Host, socket: &dyn Socket) -> Option<Result<usize, ErrorKind>> {
     let result = host.within(SECOND * 5, socket.read(&mut [0])).await?;
     Some(result.map_err(|error| error.kind()))
@@ -49,6 +54,8 @@ fn more_bytes_than_a_buffer_holds_arrive_in_order_and_then_the_end() {
 
 #[test]
 fn a_kill_is_noticed_at_once_and_a_power_loss_when_the_machine_is_back() {
+    // Ends the server, and returns what the client sees: its first read, the error of a new
+    // connection, and a read after it has written and the machine is back. `None` is a timeout.
     let after = |seed, termination| {
         in_world(seed, |world, host| async move {
             let (server, [caller, _called]) = connected(&world, &*host).await;
@@ -65,6 +72,8 @@ fn a_kill_is_noticed_at_once_and_a_power_loss_when_the_machine_is_back() {
 
     let reset = Some(Err(ErrorKind::ConnectionReset));
     let refused = ErrorKind::ConnectionRefused;
+
+    // After a kill the stream ends or is reset, depending on the seed.
     let killed: BTreeSet<_> = (0..20).map(|seed| after(seed, Termination::Crash)).collect();
     let expected = [Some(Ok(0)), reset].map(|first| (first, Some(Some(refused)), reset));
     assert_eq!(killed, expected.into());
@@ -73,6 +82,8 @@ fn a_kill_is_noticed_at_once_and_a_power_loss_when_the_machine_is_back() {
 
 #[test]
 fn a_cut_of_one_direction_leaves_the_other() {
+    // Each side sends a byte while the caller's direction is cut. Returns the caller's read, the
+    // server's read during the cut, and the server's next read after it.
     let across = |effect| {
         in_world(0, |world, host| async move {
             let (_server, [caller, accepted]) = connected(&world, &*host).await;
@@ -97,6 +108,8 @@ fn a_cut_of_one_direction_leaves_the_other() {
 
 #[test]
 fn a_lost_packet_holds_up_its_own_connection_for_a_while() {
+    // The first byte is lost and sent again, and the second must wait behind it. The other
+    // direction is not held up.
     let reads = in_world(0, |world, host| async move {
         let (_server, [caller, accepted]) = connected(&world, &*host).await;
         let cut =

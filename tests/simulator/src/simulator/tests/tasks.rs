@@ -1,4 +1,7 @@
 //! Tests of task scheduling and simulated time.
+//!
+//! `in_world(seed, work)` runs `work` on the clients' machine of a new simulated world, whose clock
+//! is `host`. `world.boot(1)` starts a process on machine 1, and `spawn` gives it a task.
 
 use std::collections::BTreeSet;
 use std::future::{pending, poll_fn};
@@ -37,6 +40,7 @@ fn order(seed: u64, wakes: [usize; 3]) -> Vec<usize> {
 
 #[test]
 fn the_seed_orders_the_tasks_and_their_wakes_do_not() {
+    // The seeds reach all six orders of three tasks.
     assert_eq!((0..60).map(|seed| order(seed, [0, 1, 2])).collect::<BTreeSet<_>>().len(), 6);
     assert!((0..60).all(|seed| order(seed, [0, 1, 2]) == order(seed, [2, 0, 1])));
 }
@@ -64,10 +68,14 @@ fn a_paused_process_goes_on_later_and_a_killed_one_is_dropped() {
             *lock(&woke_in_task) = Some(process_in_task.now());
             pending::<()>().await;
         });
+
+        // The task is due after one second, but its process is paused for five.
         for is_paused in [true, false] {
             world.executor.pause(&process.life, is_paused);
             host.sleep(SECOND * 5).await;
         }
+
+        // The task holds the second reference, so the count shows when it is dropped.
         let before = Arc::strong_count(&woke);
         world.end(&process, Termination::Crash);
         (*lock(&woke), before, Arc::strong_count(&woke))

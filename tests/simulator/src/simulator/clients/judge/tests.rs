@@ -3,6 +3,9 @@
 //! Each test plays a short history of one partition to the judge of the clients' responses. Batches
 //! are numbered from 0 in the order in which they are sent. An expected finding is its kind with
 //! the label that begins its text.
+//!
+//! Most tests use `assert_only_bad_is_found(topic, [good, bad], finding, steps)`. It plays `steps`
+//! twice: with the value `good` there must be no finding, and with `bad` exactly that one.
 
 use std::time::Duration;
 
@@ -40,12 +43,14 @@ struct History {
 }
 
 impl History {
+    /// Lets a second pass, and returns the new time.
     fn now(&mut self) -> Duration {
         self.judge.verdict.now += Duration::from_secs(1);
         self.judge.verdict.wall_ms += 1000;
         self.judge.verdict.now
     }
 
+    /// Lets a second pass, and returns the checks of the partition's current log.
     fn ledger(&mut self) -> Ledger<'_> {
         self.now();
         self.judge.ledger(PLACE, self.judge.latest_incarnation(0))
@@ -70,6 +75,7 @@ impl History {
         number
     }
 
+    /// Sends a batch with these keys, which is acknowledged at offset `base`.
     fn write(&mut self, keys: &[i8], base: u64) {
         let batch = self.send(keys, None);
         self.ledger().acknowledged(batch, base);
@@ -90,11 +96,14 @@ impl History {
         records::read(&batches.iter().flat_map(stamped).collect::<Vec<_>>()).unwrap()
     }
 
+    /// A consumer fetches from offset `from`, and gets these pairs of batch number and base offset.
     fn poll(&mut self, from: u64, batches: &[(usize, u64)]) {
         let polled = self.log(batches);
         self.ledger().polled(from, &polled, u64::MAX);
     }
 
+    /// Sends DeleteRecords up to `to`, or up to the high watermark if that is `None`. The response
+    /// has an error code and a low watermark, and is `None` if it never arrives.
     fn delete(&mut self, to: Option<u64>, response: Option<(ErrorCode, Option<u64>)>) {
         self.now();
         let (asked, verdict) = self.judge.asked(PLACE);
@@ -104,6 +113,7 @@ impl History {
         }
     }
 
+    /// The leader of `epoch` says that its log starts at `start`.
     fn starts_at(&mut self, epoch: i32, start: u64) {
         let sent = self.now();
         self.ledger().check_log_start(Some(epoch), start, sent);
@@ -134,6 +144,7 @@ impl History {
         }
     }
 
+    /// Group `g` commits its next offset, counted from 0, and gets this response.
     fn commit(&mut self, generation: i32, error: ErrorCode) {
         self.now();
         let offset = self.judge.begin_commit("g", generation, 0);
@@ -141,6 +152,7 @@ impl History {
     }
 }
 
+/// Plays `steps`, and asserts that the judge has exactly the `expected` findings.
 #[track_caller]
 fn expect(topic: Topic, expected: &[(Kind, &str)], steps: impl FnOnce(&mut History)) -> Judge {
     let mut history = History { judge: Judge::new(&[topic]), batches: Vec::new() };
@@ -177,6 +189,8 @@ fn every_codec_is_read_as_it_was_written() {
         let read: Vec<_> = read.iter().map(|seen| (seen.batch, seen.index, seen.digest)).collect();
         assert_eq!(read, [(70_000, 0, written[0].digest), (70_000, 1, written[1].digest)]);
         assert!(records::read(&bytes[..bytes.len() - 1]).is_err());
+
+        // Flip a bit in the records, which begin at byte 61.
         bytes[70] ^= 1;
         assert!(records::read(&bytes).is_err());
     }
@@ -238,6 +252,8 @@ fn a_record_is_read_as_it_was_written() {
 
 #[test]
 fn a_poll_rises_without_a_gap_up_to_the_high_watermark() {
+    // Batches 0 to 2 are at offsets 0 to 2. A case has what a fetch from offset 1 returns: the
+    // pairs of batch and base offset, and the high watermark.
     let poll = |history: &mut History, (batches, end): (&[(usize, u64)], u64)| {
         (0..3).for_each(|base| history.write(&[1], base));
         let polled = history.log(batches);
@@ -286,6 +302,8 @@ fn a_producer_is_forgotten_only_with_all_its_batches() {
 
 #[test]
 fn a_producers_batches_are_in_order() {
+    // The first batch has epoch 1 and sequence 0, and is at offset 0. A case has the epoch, the
+    // sequence and the offset of the second.
     let write = |history: &mut History, (epoch, sequence, base)| {
         let batches = [history.sequence(1, 0), history.sequence(epoch, sequence)];
         history.ledger().acknowledged(batches[0], 0);
@@ -311,23 +329,32 @@ fn a_producers_batches_are_in_order() {
 
 #[test]
 fn a_log_starts_no_later_than_was_asked() {
+    // DeleteRecords is sent after offsets 0 and 1 are written, and before 2 and 3 are. A case has
+    // its offset, its response, and the log start that a broker then returns.
     let delete = |history: &mut History, (to, response, start)| {
         history.write(&[1, 1], 0);
         history.delete(to, response);
         history.write(&[1, 1], 2);
         history.starts_at(0, start);
     };
-    let (found, refused) = ((Lost, "start-too-high"), Some((ErrorCode::OffsetOutOfRange, None)));
+    let found = (Lost, "start-too-high");
+    let refused = Some((ErrorCode::OffsetOutOfRange, None));
     assert_only_bad_is_found(PLAIN, [(Some(1), None, 1), (Some(1), None, 2)], found, delete);
     assert_only_bad_is_found(PLAIN, [(Some(3), None, 3), (Some(3), refused, 3)], found, delete);
+
+    // A deletion up to the high watermark cannot take what was written after its response.
     let late = Some((ErrorCode::RequestTimedOut, None));
     assert_only_bad_is_found(PLAIN, [(None, late, 2), (None, late, 3)], found, delete);
+
+    // An acknowledged deletion up to 2 must return a low watermark of at least 2.
     let done = |low| (Some(2), Some((ErrorCode::None, Some(low))), 0);
     assert_only_bad_is_found(PLAIN, [done(2), done(1)], (Anomaly, "not-deleted"), delete);
 }
 
 #[test]
 fn retention_deletes_only_what_is_old_or_too_much() {
+    // The records are written at 1, 3 and 5 s, and the log start is checked at 8 s. A case has that
+    // start, and the seconds by which a broker's clock is ahead.
     let delete = |history: &mut History, (start, lead)| {
         (0..3).for_each(|base| history.write(&[1], base));
         history.judge.verdict.clock_lead = Duration::from_secs(lead);
@@ -351,6 +378,9 @@ fn only_a_deposed_leader_returns_an_older_start_or_end() {
         history.ledger().record_deletion(4, 9);
         history.starts_at(epoch, 0);
     });
+
+    // The leader of epoch 4 has shown offset 9, and now one returns 8. A case has that leader's
+    // epoch, and whether the request was sent before the 9 was seen.
     let latest = |history: &mut History, (epoch, is_concurrent)| {
         let before = history.now();
         history.ledger().record_high_watermark(4, 9);
@@ -372,6 +402,8 @@ fn an_epoch_ends_after_what_was_committed_in_it() {
 
 #[test]
 fn a_lookup_by_time_finds_the_first_record() {
+    // The records have the timestamps 1000, 3000 and 5000, and the lookup is for 2000. A case has
+    // the offset and the timestamp in the response.
     for bad in [(0, 1000), (1, 3001), (2, 5000)] {
         assert_only_bad_is_found(
             PLAIN,
@@ -387,6 +419,8 @@ fn a_lookup_by_time_finds_the_first_record() {
 
 #[test]
 fn the_cleaner_removes_only_what_is_superseded_or_expired() {
+    // A case has the keys of three records. A consumer finds the first one missing, before the
+    // third is written.
     let clean = |history: &mut History, keys: [i8; 3]| {
         history.write(&keys[..1], 0);
         history.write(&keys[1..2], 1);
@@ -401,6 +435,8 @@ fn the_cleaner_removes_only_what_is_superseded_or_expired() {
 
 #[test]
 fn a_whole_log_gives_each_key_its_last_value() {
+    // The log has a value of key 1, its tombstone, and two values of key 2. A case has the pairs of
+    // batch and offset that are left in a broker's log.
     let read = |history: &mut History, batches: &[(usize, u64)]| {
         (0..).zip([1, -1, 2, 2]).for_each(|(base, key)| history.write(&[key], base));
         let records = history.log(batches).records;
@@ -494,6 +530,8 @@ fn only_the_first_batch_of_a_fetch_exceeds_its_limits() {
 
 #[test]
 fn a_generation_has_one_assignment() {
+    // An assignment has the name of its member, and a number that is the same for the whole
+    // generation.
     for bad in ["b 8", "a 7", ""] {
         assert_only_bad_is_found(
             PLAIN,
@@ -514,6 +552,10 @@ fn a_generation_has_one_assignment() {
 #[test]
 fn a_group_has_its_last_acknowledged_offset() {
     use ErrorCode::{IllegalGeneration, None as Done, NotCoordinator};
+
+    // Offsets 0 to 3 are committed at 1 to 4 s. The outcome of the first is unknown, the next two
+    // are acknowledged, and the last is rejected. A case has the fetched offset, which is -1 for
+    // none, and the second as of which it must be current.
     let fetch = |history: &mut History, (offset, as_of)| {
         for error in [NotCoordinator, Done, Done, IllegalGeneration] {
             history.commit(1, error);
@@ -528,6 +570,7 @@ fn a_group_has_its_last_acknowledged_offset() {
 
 #[test]
 fn only_the_offsets_of_destroyed_records_are_given_out_again_and_only_once() {
+    // Offset 1 is destroyed. A case has the offsets of the next two writes.
     for bad in [[0, 1], [1, 1]] {
         assert_only_bad_is_found(PLAIN, [[1, 2], bad], (Lost, "two-values"), |history, bases| {
             history.write(&[1], 0);
@@ -561,6 +604,8 @@ fn a_producer_is_forgotten_only_if_the_destroyed_front_had_its_last_batch() {
 
 #[test]
 fn a_producer_goes_on_after_its_last_batch_that_survived() {
+    // The producer's first two batches are at offsets 0 and 1. A case has the offset from which the
+    // log is destroyed, and the sequence that is then acknowledged there.
     for good in [(1, 1), (0, 2)] {
         assert_only_bad_is_found(
             PLAIN,
@@ -580,7 +625,11 @@ fn a_producer_goes_on_after_its_last_batch_that_survived() {
 fn a_group_has_its_last_offset_that_survived() {
     assert_only_bad_is_found(PLAIN, [1, 0], (Lost, "commit-lost"), |history, offset| {
         (0..3).for_each(|_| history.commit(1, ErrorCode::None));
-        let (key, value) = (Some(&[0, 1][..]), Some(&[0, 4, 0, 0, 0, 0, 0, 0, 0, 1][..]));
+
+        // Only the commit of offset 1 survives. Its key begins with type 1, and its value has
+        // version 4 and then the offset.
+        let key = Some(&[0, 1][..]);
+        let value = Some(&[0, 4, 0, 0, 0, 0, 0, 0, 0, 1][..]);
         let left = batch::build(&[batch::NewRecord { key, value, ..Default::default() }]);
         history.destroy(Place::OFFSETS, 2, vec![left.unwrap()]);
         history.judge.check_fetched_offset("g", 0, offset, Duration::MAX);
@@ -609,6 +658,8 @@ fn ids_are_not_reused_or_replaced() {
 
 #[test]
 fn a_gap_is_excused_only_beyond_the_limit_on_producers() {
+    // A partition remembers two producers. The second begins at sequence 1, which is allowed only
+    // if there is a third.
     let limits = [(klog_host::Limit::Producers, 2)].into();
     klog_host::limit::lowered(&limits, || {
         assert_only_bad_is_found(PLAIN, [3, 2], (Anomaly, "sequence-gap"), |history, producers| {

@@ -31,6 +31,10 @@ use serde_json::Value;
 
 use regressions::{CASES, REGRESSIONS, Regression, simulate};
 
+// The exit codes of `conform drill`.
+const EXIT_OK: i32 = 0;
+const EXIT_RECORD_LOST: i32 = 17;
+
 /// Reserves the switches, which the whole process shares, and turns them off. A test that runs klog
 /// needs either this or a child process.
 fn reserve_switches() -> MutexGuard<'static, ()> {
@@ -235,7 +239,8 @@ fn each_fault_that_has_a_drill_loses_a_record_in_it_on_real_brokers() {
         let report = String::from_utf8_lossy(&output.stdout);
         // klog fences a killed broker at once, so none can return within its session.
         let is_masked = fault == "resume-epoch-after-restart";
-        assert_eq!(output.status.code(), Some(if is_masked { 0 } else { 17 }), "{fault}: {report}");
+        let expected = if is_masked { EXIT_OK } else { EXIT_RECORD_LOST };
+        assert_eq!(output.status.code(), Some(expected), "{fault}: {report}");
         if !is_masked {
             planted += 1;
         }

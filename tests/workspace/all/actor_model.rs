@@ -4,7 +4,7 @@ use std::fs;
 
 use klog_protocol::fault::Fault;
 
-use crate::support::run;
+use crate::support::{exit, run};
 
 fn numbers(text: &str) -> Vec<usize> {
     text.split_whitespace().filter_map(|word| word.parse().ok()).collect()
@@ -13,7 +13,7 @@ fn numbers(text: &str) -> Vec<usize> {
 #[test]
 fn stateright_finds_a_loss_without_epochs_and_none_with_them() {
     let ran = run("actor_model", &[]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""));
     let [steps, states] = numbers(&ran.out)[..] else { panic!("{}", ran.out) };
     assert!(steps > 0 && states > 100_000, "{}", ran.out);
 }
@@ -21,12 +21,12 @@ fn stateright_finds_a_loss_without_epochs_and_none_with_them() {
 #[test]
 fn its_loss_is_a_trace_from_which_the_real_code_diverges() {
     let recorded = run("cross_check", &["trace"]);
-    assert_eq!((recorded.code, recorded.err.as_str()), (Some(0), ""));
+    assert_eq!((recorded.code, recorded.err.as_str()), (Some(exit::OK), ""));
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("loss.jsonl");
     fs::write(&file, recorded.out).expect("a file");
     let ran = run("conform", &["replay", "--verbose", file.to_str().expect("UTF-8")]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
     assert!(ran.out.contains("diverges as predicted"), "{}", ran.out);
 }
 
@@ -34,7 +34,7 @@ fn its_loss_is_a_trace_from_which_the_real_code_diverges() {
 #[ignore = "slow"]
 fn both_engines_agree_on_every_fault_that_stateright_can_express() {
     let ran = run("cross_check", &["faults"]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
     let [agreed, faults, violating, ..] = numbers(&ran.out)[..] else { panic!("{}", ran.out) };
     assert_eq!(faults, Fault::all().len());
     // Four faults cannot be expressed, and one has no finite state space.

@@ -19,7 +19,7 @@ use klog_terms::bounds::Bounds;
 use klog_terms::{Acks, Action, Trace};
 use tempfile::TempDir;
 
-use crate::support::{committed, conforming, is_conform, run};
+use crate::support::{committed, conforming, exit, is_conform, run};
 
 const ONE: Consumer = Consumer::Subscriber;
 const OTHER: Consumer = Consumer::Newcomer { broker: 1, epoch: 0 };
@@ -210,7 +210,7 @@ fn the_command_reports_what_clients_see() {
         "traces/conform/acknowledge-on-append-corrected.jsonl",
     ];
     let ran = run("conform", &["anomalies", traces[0], traces[1]]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""));
     let lines: Vec<&str> = ran.out.lines().collect();
     assert!(lines[0].ends_with("  1 steps  unseen"), "{}", ran.out);
     assert_eq!(lines[1], "    unseen: value 1 acknowledged at offset 0");
@@ -234,16 +234,16 @@ fn the_command_reports_what_clients_see() {
         assert!(ran.err.contains(says), "{}", ran.err);
     };
     trace.header.faults = vec!["own:mine".to_owned()];
-    refused(&trace, 2, "unknown fault `own:mine`");
+    refused(&trace, exit::BAD_INPUT, "unknown fault `own:mine`");
     trace.header.faults.clear();
     trace.steps[0].action = Action::StepDown;
-    refused(&trace, 18, "step 1: not enabled in the model");
+    refused(&trace, exit::NO_REPLAY, "step 1: not enabled in the model");
 
     let fault = ["--fault", "acknowledge-on-append", "--places", "1000"];
     let ran = run("conform", &[&["anomalies", "--broken"], &fault[..]].concat());
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     assert!(ran.out.starts_with("acknowledge-on-append  fast-failover  unseen 1, "), "{}", ran.out);
     let ran = run("conform", &["anomalies", "--broken", "--fault", "nothing"]);
-    assert_eq!(ran.code, Some(2));
+    assert_eq!(ran.code, Some(exit::BAD_INPUT));
     assert!(ran.err.contains("(see `check list faults`)"), "{}", ran.err);
 }

@@ -1,7 +1,7 @@
 //! A counterexample is a table and a verdict that says one thing, in Kafka's words.
 //!
-//! The tests run `check` and read what it prints. Its exit code is 0 for a pass, 12 for a
-//! violation, 14 for a loss outside the guarantee, and 15 if there was nothing to check or to find.
+//! The tests run `check` and read what it prints. A loss is *outside the guarantee* if the settings
+//! allow it, as `acks=1` does.
 
 use klog_check::account::GUARANTEE;
 use klog_check::screen::WIDTH;
@@ -9,7 +9,7 @@ use klog_protocol::fault::Fault;
 use klog_terms::progress::PROGRESS;
 use klog_terms::property::Property;
 
-use crate::support::{read, run, unwrapped};
+use crate::support::{exit, read, run, unwrapped};
 
 /// The most lines of a counterexample with up to [`STEPS`] steps.
 const LINES: usize = 35;
@@ -58,7 +58,10 @@ fn the_textbook_bug_is_told_with_any_number_of_brokers() {
         "--engine walks --brokers 4 --min-isr 2",
         "--engine walks --brokers 5 --min-isr 3",
     ] {
-        let out = check(&format!("run --fault KIP-101 --property committed-survives {flags}"), 12);
+        let out = check(
+            &format!("run --fault KIP-101 --property committed-survives {flags}"),
+            exit::VIOLATION,
+        );
         assert_is_clear(&out);
         assert!(
             out.to_lowercase().contains(", and truncates v")
@@ -89,7 +92,10 @@ fn every_known_fault_is_told_clearly() {
 
 #[test]
 fn a_loss_that_the_protocol_allows_names_its_failures_and_says_nothing_else() {
-    let out = check("run --min-isr 2 --records 1 --reassignments 1 --power-losses 1", 14);
+    let out = check(
+        "run --min-isr 2 --records 1 --reassignments 1 --power-losses 1",
+        exit::LOSS_OUTSIDE_GUARANTEE,
+    );
     assert_is_clear(&out);
 
     let verdict = verdict(&out);
@@ -102,13 +108,14 @@ fn a_loss_that_the_protocol_allows_names_its_failures_and_says_nothing_else() {
 #[test]
 fn a_harmless_change_in_a_scenario_with_a_loss_only_passes() {
     let rule = "--rule=readable:min(hw,leo)";
-    let out = check(&format!("run --scenario reassign-power {rule}"), 0);
+    let out = check(&format!("run --scenario reassign-power {rule}"), exit::OK);
     assert!(
         verdict(&out).starts_with("Your change adds no loss") && !out.contains("LOST"),
         "{out}"
     );
 
-    let harmful = check("run --scenario reassign-power --fault reassignment-without-flush", 12);
+    let harmful =
+        check("run --scenario reassign-power --fault reassignment-without-flush", exit::VIOLATION);
     assert!(!harmful.contains("adds no loss") && !harmful.contains("not at fault"), "{harmful}");
 }
 
@@ -119,7 +126,7 @@ fn a_pass_under_a_release_says_first_that_it_has_known_losses() {
         let out = run("check", &line.split(' ').collect::<Vec<_>>()).out;
         assert!(verdict(&out).starts_with("kafka-4.x has known losses beyond these"), "{out}");
     }
-    assert!(!check("run --scenario fast-failover", 0).contains("known losses"));
+    assert!(!check("run --scenario fast-failover", exit::OK).contains("known losses"));
 }
 
 #[test]
@@ -131,5 +138,7 @@ fn the_guarantee_has_the_same_words_in_the_manual() {
 #[test]
 #[ignore = "slow"]
 fn find_exhausts_a_scenario_of_klog_by_default() {
-    assert!(check("find b1.hw=9 --scenario zombie --acks 1", 15).contains("false in all "));
+    assert!(
+        check("find b1.hw=9 --scenario zombie --acks 1", exit::NOT_FOUND).contains("false in all ")
+    );
 }

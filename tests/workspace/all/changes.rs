@@ -15,7 +15,7 @@ use klog_studies::report::{self, Report};
 use serde_json::Value;
 use tempfile::tempdir;
 
-use crate::support::{run_in, unwrapped};
+use crate::support::{exit, run_in, unwrapped};
 
 const LOSS: &str = "committed-survives";
 
@@ -89,7 +89,7 @@ fn a_changed_file_is_compared_and_its_addition_recorded() {
     fs::write(folder.path().join("mine.json"), file).expect("a file");
     let check = |flag| run_in(folder.path(), "check", &["run", "--protocol=mine.json", flag]);
     let ran = check("--record=out");
-    assert_eq!(ran.code, Some(12), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{}", ran.err);
     assert!(unwrapped(&ran.out).starts_with("Your change ADDS violations"), "{}", ran.out);
     assert!(ran.out.contains("recorded to out/"), "{}", ran.out);
     let document: Value = serde_json::from_str(&check("--format=json").out).expect("JSON");
@@ -105,7 +105,7 @@ fn walks_find_what_a_change_adds_in_a_large_cluster_and_close_no_needless_gap() 
     let flags = ["run", "--protocol=kafka-4.x", rule, "--max-states=1500", "--record=out"];
     let ran = run_in(folder.path(), "check", &flags);
 
-    assert_eq!(ran.code, Some(12), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{}", ran.err);
     assert!(unwrapped(&ran.out).contains("A random walk found these steps"), "{}", ran.out);
     assert!(!ran.out.contains("replicas_object"), "{}", ran.out);
 }

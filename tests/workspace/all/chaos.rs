@@ -12,7 +12,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::process::{Process, eventually};
-use crate::support::{CommandResult, run};
+use crate::support::{CommandResult, exit, run};
 
 /// Creates a folder in memory if possible, because other tests keep the disk busy.
 pub fn folder() -> TempDir {
@@ -71,7 +71,7 @@ fn a_wrong_schedule_is_one_line_with_its_place() {
     let out = folder();
     let file = write(out.path(), vec![Step::Release, Step::Kill { broker: 4 }]);
     let ran = chaos(out.path(), &["--schedule", &file]);
-    assert_eq!(ran.code, Some(2));
+    assert_eq!(ran.code, Some(exit::BAD_INPUT));
     assert_eq!(ran.err, format!("{file}:3: there is no broker 4; write 1 to 3\n"));
 }
 
@@ -81,7 +81,7 @@ fn a_run_with_bad_disks_and_a_power_loss_passes() {
     let out = folder();
     let args = "--episode bad-disk --episode last-replica --seed 1 --runs 1 --format json";
     let ran = chaos(out.path(), &args.split(' ').collect::<Vec<_>>());
-    assert_eq!(ran.code, Some(0), "{}{}", ran.out, ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}{}", ran.out, ran.err);
     let report: Value = serde_json::from_str(&ran.out).expect("one document");
     for count in ["events", "elections", "records_acknowledged", "power_losses", "full_disks"]
         .into_iter()

@@ -22,7 +22,7 @@ use klog_terms::property::Property;
 use klog_terms::witness::Witness;
 use serde_json::Value;
 
-use crate::support::{CommandResult, files, golden, read, run};
+use crate::support::{CommandResult, exit, files, golden, read, run};
 
 /// The arguments of a short search that finds a lost record.
 const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-0.10"];
@@ -41,7 +41,7 @@ fn printed(arguments: &[&str]) -> String {
 /// Runs a command that must be rejected, and returns its one line of standard error.
 pub fn refused(arguments: &[&str]) -> String {
     let (code, out, err) = check(arguments);
-    assert_eq!((code, out.as_str()), (Some(2), ""), "{arguments:?}: {err}");
+    assert_eq!((code, out.as_str()), (Some(exit::BAD_INPUT), ""), "{arguments:?}: {err}");
     assert_eq!(err.lines().count(), 1, "{arguments:?}: {err}");
     err
 }
@@ -55,7 +55,7 @@ fn an_unknown_flag_ends_with_2_and_a_suggestion() {
         (["shw", "x.jsonl", "--as"], "show"),
     ] {
         let (code, out, err) = check(&arguments);
-        assert_eq!((code, out.as_str()), (Some(2), ""));
+        assert_eq!((code, out.as_str()), (Some(exit::BAD_INPUT), ""));
         assert!(err.contains("similar") && err.contains(meant), "{err}");
         assert_eq!(err.lines().count(), 1, "{err}");
     }
@@ -93,7 +93,7 @@ fn a_number_out_of_range_ends_with_2_and_the_range() {
         (["run", "--moves", "-1"], "0..=20"),
     ] {
         let (code, out, err) = check(&arguments);
-        assert_eq!((code, out.as_str()), (Some(2), ""), "{err}");
+        assert_eq!((code, out.as_str()), (Some(exit::BAD_INPUT), ""), "{err}");
         assert!(err.contains(range) && err.lines().count() == 1, "{err}");
     }
 }
@@ -122,7 +122,7 @@ fn a_size_is_given_in_units_of_1024() {
     for size in ["1GiB", "1GB", "1G", "1024MiB", "1024M", "1048576KiB", "1073741824"] {
         let (code, out, err) =
             check(&["run", "--scenario", "round-behind", "--memory-limit", size]);
-        assert_eq!((code, err.as_str()), (Some(0), ""), "{size}: {out}");
+        assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{size}: {out}");
     }
     for size in ["", "G", "iB", "1iB", "1XB", "5K", "-1G", "99999999999G"] {
         let err = refused(&["run", &format!("--memory-limit={size}")]);
@@ -136,7 +136,7 @@ fn a_lasso_is_reported_with_the_start_of_its_cycle() {
     let livelock = ["run", "--scenario", "fast-failover", "--fault", "t5-uses-leader-end"];
     let livelock = [&livelock[..], &["--property", "no-fair-livelock"]].concat();
     let (code, out, err) = check(&livelock);
-    assert_eq!((code, err.as_str()), (Some(13), ""), "{out}");
+    assert_eq!((code, err.as_str()), (Some(exit::NO_PROGRESS), ""), "{out}");
     let document = document(&livelock);
     let row = &document["runs"][0]["properties"][0];
     let first = row["round_from"].as_u64().expect("a step");
@@ -148,7 +148,7 @@ fn a_lasso_is_reported_with_the_start_of_its_cycle() {
 #[test]
 fn a_loss_ends_with_12_and_shows_its_counterexample() {
     let (code, out, err) = check(&LOSS);
-    assert_eq!((code, err.as_str()), (Some(12), ""), "{out}");
+    assert_eq!((code, err.as_str()), (Some(exit::VIOLATION), ""), "{out}");
     let [title, table, verdict] = out.split("\n\n").collect::<Vec<_>>()[..] else {
         panic!("{out}")
     };
@@ -178,10 +178,10 @@ fn a_progress_violation_ends_with_13_unless_something_worse_is_found() {
     let lost = ["run", "--scenario", "fast-failover", "--fault", "t5-uses-leader-end"];
     let (code, out, _) = check(&[&lost[..], &["--progress", "--verbose"]].concat());
     let worse = out.lines().any(|line| line.starts_with("always ") && line.contains("VIOLATED"));
-    assert_eq!((code, worse), (Some(13), false), "{out}");
+    assert_eq!((code, worse), (Some(exit::NO_PROGRESS), false), "{out}");
     let (code, out, _) = check(&[&LOSS[..], &["--progress", "--verbose"]].concat());
     let both = out.lines().any(|line| line.starts_with("progress ") && line.contains("VIOLATED"));
-    assert_eq!((code, both), (Some(12), true), "{out}");
+    assert_eq!((code, both), (Some(exit::VIOLATION), true), "{out}");
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn search_progress_is_printed_on_standard_error_alone() {
     // This scenario is too large for any machine to finish in two seconds.
     let long = ["run", "--scenario", "deep-all", "--max-seconds", "2", "--show-progress"];
     let (code, out, err) = check(&[&long[..], &["json"]].concat());
-    assert_eq!(code, Some(3), "{err}");
+    assert_eq!(code, Some(exit::INCOMPLETE), "{err}");
     assert!(out.starts_with("deep-all under klog\n") && !out.contains("per_second"), "{out}");
     let first: Value = serde_json::from_str(err.lines().next().expect("a line")).expect("JSON");
     assert!(first["seconds"].as_f64() >= Some(1.0) && first["unique"].as_u64() > Some(1), "{err}");
@@ -239,7 +239,7 @@ fn progress_numbers_the_searches_of_any_failures() {
 #[test]
 fn a_clean_run_ends_with_0_and_says_that_it_saw_everything() {
     let (code, out, err) = check(&["run", "--scenario", "fast-failover"]);
-    assert_eq!((code, err.as_str()), (Some(0), ""), "{out}");
+    assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{out}");
     assert!(out.contains("\nexhausted: ") && out.lines().count() <= 6, "{out}");
     let verbose = printed(&["run", "--scenario", "fast-failover", "--verbose"]);
     for counter in ["left unexpanded: 0", "rejected by guard", "memo hit rate", "cannot happen"] {
@@ -253,11 +253,11 @@ fn a_loss_that_was_recorded_replays_on_the_real_code() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let to = folder.path().to_str().expect("UTF-8");
     let (code, out, err) = check(&[&LOSS[..], &["--record", to]].concat());
-    assert_eq!((code, err.as_str()), (Some(12), ""), "{out}");
+    assert_eq!((code, err.as_str()), (Some(exit::VIOLATION), ""), "{out}");
     let file = folder.path().join("one-crash-kafka-0.10-committed-survives.jsonl");
     assert!(out.contains(&format!("\nrecorded to {}\n", file.display())), "{out}");
     let ran = run("conform", &["replay", to, "--verbose"]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
     assert!(
         ran.out.contains("committed-survives.jsonl  files  6 steps  diverges as predicted in ")
     );
@@ -265,7 +265,7 @@ fn a_loss_that_was_recorded_replays_on_the_real_code() {
     let text = fs::read_to_string(&file).expect("recorded");
     fs::write(&file, "mine\n").expect("a file");
     let (code, out, err) = check(&[&LOSS[..], &["--record", to]].concat());
-    assert_eq!((code, err.lines().count()), (Some(70), 1), "{err}");
+    assert_eq!((code, err.lines().count()), (Some(exit::INTERNAL_ERROR), 1), "{err}");
     assert!(err.contains("already exists with different content; choose"), "{err}");
     assert!(out.contains("A committed record is LOST"), "the result is lost: {out}");
     assert_eq!(fs::read_to_string(&file).expect("still there"), "mine\n");
@@ -293,7 +293,7 @@ fn symmetry_reduction_is_the_default_where_it_is_sound() {
 fn a_bounded_run_ends_with_3_and_proves_nothing() {
     let arguments = ["run", "--scenario", "fast-failover", "--max-states", "500"];
     let (code, out, _) = check(&arguments);
-    assert_eq!(code, Some(3), "{out}");
+    assert_eq!(code, Some(exit::INCOMPLETE), "{out}");
     assert!(out.contains("bounded by states: "), "{out}");
     assert!(!out.contains("holds"), "a cut run claims that something holds: {out}");
 }
@@ -301,7 +301,7 @@ fn a_bounded_run_ends_with_3_and_proves_nothing() {
 #[test]
 fn a_witness_is_not_expected_within_changed_bounds() {
     let (code, out, _) = check(&["run", "--scenario=lag", "--lag-checks=0", "--acks=all", "-v"]);
-    assert_eq!(code, Some(0), "changed bounds expect nothing: {out}");
+    assert_eq!(code, Some(exit::OK), "changed bounds expect nothing: {out}");
     assert!(out.contains("not found: it cannot happen here"), "{out}");
 }
 
@@ -337,7 +337,7 @@ fn where_nothing_can_be_written_nothing_is_lost() {
     // Not even root can write to a path below a regular file.
     let below = file.join("traces");
     let (code, out, err) = check(&["record", "--to", below.to_str().expect("UTF-8")]);
-    assert_eq!((code, out.as_str()), (Some(2), ""), "{err}");
+    assert_eq!((code, out.as_str()), (Some(exit::BAD_INPUT), ""), "{err}");
     assert!(err.contains("notes.txt") && err.contains("choose a writable folder"), "{err}");
     assert_eq!(err.lines().count(), 1, "{err}");
     assert_eq!(fs::read_to_string(&file).expect("still there"), "mine\n");
@@ -362,7 +362,7 @@ fn the_committed_traces_are_what_the_model_records() {
     fs::write(folder.path().join(OLD), "of an older catalogue\n").expect("a file");
     fs::write(folder.path().join(CHANGED), [0xff]).expect("a file");
     let (code, out, err) = check(&["record", "--check", "--to", to]);
-    assert_eq!((code, err.as_str()), (Some(16), ""), "{out}");
+    assert_eq!((code, err.as_str()), (Some(exit::UNEXPECTED), ""), "{out}");
 
     let reported_as = |state: &str| -> BTreeSet<String> {
         let files =
@@ -388,7 +388,7 @@ fn a_changed_trace_is_shown_with_a_note() {
     let text = read("traces/diverge/kip101-scenario-1.jsonl");
     fs::write(&file, text.replace("\"committed-survives\"", "\"hw-in-log\"")).expect("a file");
     let (code, out, err) = check(&["show", file.to_str().expect("UTF-8")]);
-    assert_eq!(code, Some(0), "{err}");
+    assert_eq!(code, Some(exit::OK), "{err}");
     assert!(out.contains("hw-in-log: violated"), "{out}");
     assert!(err.contains("line 1: the fingerprint of this text is ") && err.lines().count() == 1);
 }
@@ -413,10 +413,10 @@ fn recorded() -> Vec<(String, String)> {
 fn every_trace_can_be_shown_and_drawn() {
     for (file, _) in traces() {
         let (code, out, err) = check(&["show", &file]);
-        assert_eq!((code, err.as_str()), (Some(0), ""), "{file}");
+        assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{file}");
         assert!(out.contains("\nthe real code "), "{file}: {out}");
         let (code, out, err) = check(&["show", &file, "--as", "svg"]);
-        assert_eq!((code, err.as_str()), (Some(0), ""), "{file}");
+        assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{file}");
         assert!(out.starts_with("<svg") && out.ends_with("</svg>\n"), "{file}");
     }
 }
@@ -433,7 +433,7 @@ fn a_trace_is_exported_in_each_format() {
         ("rust-test", "//! "),
     ] {
         let (code, out, err) = check(&["export", file, "--to", format]);
-        assert_eq!((code, err.as_str()), (Some(0), ""), "{format}");
+        assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{format}");
         assert!(out.starts_with(begins), "{format}: {out}");
         let known = refused(&["export", file, "--to", "no-such-thing"]);
         assert!(known.contains("'no-such-thing'") && known.contains(format), "{known}");
@@ -505,7 +505,7 @@ fn document(arguments: &[&str]) -> Value {
 fn the_document_has_exactly_its_documented_keys() {
     let document = document(&LOSS);
     assert_eq!(document["schema"], "klog-check/1");
-    assert_eq!(document["exit"], 12);
+    assert_eq!(document["exit"], exit::VIOLATION);
     assert_eq!(keys(&document), BTreeSet::from(DOCUMENT));
     let run = &document["runs"][0];
     let mut expected = BTreeSet::from(RUN);
@@ -558,7 +558,7 @@ fn the_lists_name_what_there_is() {
         ("traces", recorded().len()),
     ] {
         let (code, out, err) = check(&["list", what]);
-        assert_eq!((code, err.as_str()), (Some(0), ""));
+        assert_eq!((code, err.as_str()), (Some(exit::OK), ""));
         // Skip the indented lines, which hold the details of an entry.
         let things = out.lines().filter(|line| !line.starts_with(' '));
         assert_eq!(things.count(), count, "{what}: {out}");
@@ -569,9 +569,9 @@ fn the_lists_name_what_there_is() {
 #[test]
 fn a_result_that_cannot_be_printed_is_no_success() {
     for (name, arguments, code) in [
-        ("check", "list faults > /dev/full", 70),
-        ("conform", "replay traces/diverge --disk memory > /dev/full", 70),
-        ("klog", "replica-demo > /dev/full", 74),
+        ("check", "list faults > /dev/full", exit::INTERNAL_ERROR),
+        ("conform", "replay traces/diverge --disk memory > /dev/full", exit::INTERNAL_ERROR),
+        ("klog", "replica-demo > /dev/full", exit::IO_ERROR),
     ] {
         let ran = crate::support::run_in_shell(name, "", arguments);
         assert_eq!(ran.code, Some(code), "{name}: {}", ran.err);
@@ -583,13 +583,13 @@ fn a_result_that_cannot_be_printed_is_no_success() {
 fn a_trace_is_explained_compared_and_found_in_words() {
     let file = "traces/diverge/kip101-scenario-1.jsonl";
     let (code, out, _) = check(&["explain", file]);
-    assert_eq!(code, Some(0));
+    assert_eq!(code, Some(exit::OK));
     assert!(out.contains("b2 follows b1, and TRUNCATES v1") && !out.contains('✗'), "{out}");
     let out = printed(&["explain", file, "--verbose"]);
     assert!(out.contains("        ✗ committed-survives: value 1 was committed"), "{out}");
     let as_told = "traces/diverge/kip101-scenario-1-as-told.jsonl";
     let (code, out, _) = check(&["compare", "kafka-0.10", "kafka-0.11", "--trace", as_told]);
-    assert_eq!(code, Some(0));
+    assert_eq!(code, Some(exit::OK));
     assert!(out.starts_with("kafka-0.10 and kafka-0.11 first differ in step 14."), "{out}");
     let same = |rules| printed(&["compare", rules, rules, "--trace", file]);
     let out = same("kafka-0.10");
@@ -605,15 +605,18 @@ fn a_trace_is_explained_compared_and_found_in_words() {
         check(&[&["find", what, "--scenario", "fast-failover"], more].concat())
     };
     let (code, out, _) = find("controller.leader = b2", &[]);
-    assert!(code == Some(0) && out.contains("\n1 step of fast-failover under klog\n"), "{out}");
+    assert!(
+        code == Some(exit::OK) && out.contains("\n1 step of fast-failover under klog\n"),
+        "{out}"
+    );
     let (_, here, _) = find("b1.leo = 0", &[]);
     assert!(here.contains("\n0 steps of fast-failover"), "it is so at the start: {here}");
     let (never, ..) = find("b1.leo = 9", &[]);
-    assert_eq!(never, Some(15));
+    assert_eq!(never, Some(exit::NOT_FOUND));
     let (bounded, ..) = find("b1.leo = 9", &["--max-states", "10"]);
-    assert_eq!(bounded, Some(3));
+    assert_eq!(bounded, Some(exit::INCOMPLETE));
     let (code, _, slip) = find("b1.hwm = 1", &[]);
-    assert!(code == Some(2) && slip.contains("did you mean `hw`?"), "{slip}");
+    assert!(code == Some(exit::BAD_INPUT) && slip.contains("did you mean `hw`?"), "{slip}");
     assert!(printed(&["completions", "bash"]).contains("complete -F _check"));
 }
 
@@ -623,7 +626,7 @@ fn a_trace_is_explained_compared_and_found_in_words() {
 #[ignore = "slow"]
 fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     let document = document(&[]);
-    assert_eq!(document["exit"], 0);
+    assert_eq!(document["exit"], exit::OK);
     let runs = document["runs"].as_array().expect("a list of runs");
 
     // No scenario has an operator who forces elections; only this flag adds one.

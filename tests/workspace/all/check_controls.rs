@@ -2,9 +2,8 @@
 //! cut short all fail, in every format. Beside each stands a near miss that passes.
 //!
 //! A check is *vacuous* if what it is about never happens, such as a check for losses in which
-//! nothing is written. The exit codes are 0 (pass), 2 (wrong command), 3 (cut short), 12
-//! (violation), 14 (loss outside the guarantee), 15 (vacuous), 16 (not as the suite expects) and 19
-//! (not proved).
+//! nothing is written. A loss is *outside the guarantee* if the settings allow it, as `acks=1`
+//! does.
 
 use std::fs;
 
@@ -13,7 +12,7 @@ use klog_terms::bounds::Budget;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::support::{CommandResult, run, run_in, unwrapped};
+use crate::support::{CommandResult, exit, run, run_in, unwrapped};
 
 fn check(line: &str) -> CommandResult {
     run("check", &line.split(' ').collect::<Vec<_>>())
@@ -41,20 +40,20 @@ fn with_file(content: &Value, line: &str) -> CommandResult {
 #[test]
 fn every_format_of_a_run_gives_the_same_verdict() {
     for (flags, code, result) in [
-        ("--records 1 --crashes 1", 0, "passed"),
-        ("--records 1 --crashes 1 --fault acknowledge-on-append", 12, "violated"),
-        ("--records 1 --moves 1 --acks 1", 14, "lost"),
-        ("--records 0 --crashes 1", 15, "vacuous"),
+        ("--records 1 --crashes 1", exit::OK, "passed"),
+        ("--records 1 --crashes 1 --fault acknowledge-on-append", exit::VIOLATION, "violated"),
+        ("--records 1 --moves 1 --acks 1", exit::LOSS_OUTSIDE_GUARANTEE, "lost"),
+        ("--records 0 --crashes 1", exit::VACUOUS, "vacuous"),
         ("--brokers 1 --moves 1", 15, "vacuous"),
-        ("--records 0 --crashes 1 --property committed-survives", 15, "vacuous"),
-        ("--records 1 --crashes 1 --max-states 5", 3, "incomplete"),
+        ("--records 0 --crashes 1 --property committed-survives", exit::VACUOUS, "vacuous"),
+        ("--records 1 --crashes 1 --max-states 5", exit::INCOMPLETE, "incomplete"),
     ] {
         let written = |format| {
             let ran = check(&format!("run {flags} --format {format}"));
             assert_eq!(ran.code, Some(code), "{flags}: {}", ran.out);
             ran.out
         };
-        let passes = code == 0;
+        let passes = code == exit::OK;
         assert_eq!(written("human").contains("no record can be lost"), passes, "{flags}");
         assert!(
             written("json").contains(&format!("\"result\": \"{result}\",\n  \"exit\": {code}"))
@@ -96,14 +95,22 @@ fn a_run_in_which_no_write_succeeds_is_vacuous() {
         "--crashes 1 --brokers 1",
         "--crashes 1 --brokers 1 --sends 2",
     ] {
-        assert_says(&check(&format!("run --records 1 {flags}")), 0, "ithin these bounds");
+        assert_says(&check(&format!("run --records 1 {flags}")), exit::OK, "ithin these bounds");
         let refusing = check(&format!("run --records 1 {flags} --rule admits:refuse"));
-        assert_says(&refusing, 15, "VACUOUS: no write");
+        assert_says(&refusing, exit::VACUOUS, "VACUOUS: no write");
         assert!(!refusing.out.contains("holds"), "{}", refusing.out);
     }
     for acks in [0, 1] {
-        assert_says(&check(&format!("run --acks {acks} --records 1")), 0, "Within these bounds");
-        assert_says(&check(&format!("run --acks {acks} --records 0")), 15, "VACUOUS: no write");
+        assert_says(
+            &check(&format!("run --acks {acks} --records 1")),
+            exit::OK,
+            "Within these bounds",
+        );
+        assert_says(
+            &check(&format!("run --acks {acks} --records 0")),
+            exit::VACUOUS,
+            "VACUOUS: no write",
+        );
     }
 }
 
@@ -114,10 +121,10 @@ fn only_one_scenario_may_lack_a_write_and_it_claims_nothing_about_a_loss() {
     let names: Vec<_> = scenarios.iter().map(|scenario| scenario.name).collect();
     assert_eq!(names, ["reassign-twice"]);
     let ran = check("run --scenario reassign-twice");
-    assert_says(&ran, 0, "checks only the metadata");
+    assert_says(&ran, exit::OK, "checks only the metadata");
     assert!(!ran.out.contains("can be lost"), "{}", ran.out);
     for near_miss in ["reassign --records 0", "reassign-twice --records 1 --rule admits:refuse"] {
-        assert_says(&check(&format!("run --scenario {near_miss}")), 15, "VACUOUS");
+        assert_says(&check(&format!("run --scenario {near_miss}")), exit::VACUOUS, "VACUOUS");
     }
 }
 
@@ -136,12 +143,12 @@ fn a_requested_failure_must_happen() {
         ),
     ] {
         let vacuous = format!("VACUOUS: the requested {absent} cannot happen");
-        assert_says(&check(&format!("run --records 1 {flags}")), 15, &vacuous);
-        assert_says(&check(&format!("run --records 1 {remedy}")), 0, "Within these bounds");
+        assert_says(&check(&format!("run --records 1 {flags}")), exit::VACUOUS, &vacuous);
+        assert_says(&check(&format!("run --records 1 {remedy}")), exit::OK, "Within these bounds");
     }
     let ran = check("run --records 1 --crashes 1 --sends 2 --wrong-disks 1");
-    assert_says(&ran, 0, "1 wrong disk");
-    assert_says(&check("run --moves 1 --sends 2 --acks 1"), 2, "always has acks=all");
+    assert_says(&ran, exit::OK, "1 wrong disk");
+    assert_says(&check("run --moves 1 --sends 2 --acks 1"), exit::BAD_INPUT, "always has acks=all");
 }
 
 #[test]
@@ -155,13 +162,13 @@ fn a_property_does_not_pass_without_what_it_is_about() {
         ("dispute-loses-nothing --crashes 1", "--wrong-disks 1"),
     ] {
         let line = format!("run --records 1 --property {flags}");
-        assert_says(&check(&line), 15, &format!("nothing to check without {remedy}"));
-        assert_says(&check(&format!("{line} {remedy}")), 0, "holds");
+        assert_says(&check(&line), exit::VACUOUS, &format!("nothing to check without {remedy}"));
+        assert_says(&check(&format!("{line} {remedy}")), exit::OK, "holds");
     }
     let swept = check("run --fault KIP-101 --acks 1 --property acknowledged-survives");
-    assert_says(&swept, 2, "add --acks all");
+    assert_says(&swept, exit::BAD_INPUT, "add --acks all");
     let uncommitted = check("run --failures 0 --acks 1 --rule advanced_hw:hw");
-    assert_says(&uncommitted, 15, "no write is committed");
+    assert_says(&uncommitted, exit::VACUOUS, "no write is committed");
 }
 
 #[test]
@@ -171,7 +178,7 @@ fn a_pass_names_the_failures_that_were_tried() {
         let clock = if flag.starts_with("clock") { "exact" } else { "slow" };
         let ran = check(&format!("run --records 1 --min-isr 2 --clock {clock} --{flag} 1"));
         let singular = klog_studies::text::counted(1, kind.label());
-        assert_says(&ran, 0, &format!("no record can be lost with up to {singular}."));
+        assert_says(&ran, exit::OK, &format!("no record can be lost with up to {singular}."));
     }
     for (flags, failures) in [
         ("--brokers 3", "while NOTHING fails."),
@@ -181,21 +188,37 @@ fn a_pass_names_the_failures_that_were_tried() {
         ("--failures 1 --min-isr 2", "with any 1 failure."),
         ("--failures 1 --power-losses 0", "with any 1 failure except power losses."),
     ] {
-        assert_says(&check(&format!("run {flags}")), 0, &format!("can be lost {failures}"));
+        assert_says(&check(&format!("run {flags}")), exit::OK, &format!("can be lost {failures}"));
     }
 }
 
 #[test]
 fn a_loss_outside_the_guarantee_clears_the_rules_only_as_far_as_was_searched() {
     let ran = check("run --failures 1 --brokers 1");
-    assert_says(&ran, 14, "Its shortest loss, like every other, is outside the guarantee");
-    assert_says(&ran, 14, "The rules are not at fault: a power loss destroys the only copy");
+    assert_says(
+        &ran,
+        exit::LOSS_OUTSIDE_GUARANTEE,
+        "Its shortest loss, like every other, is outside the guarantee",
+    );
+    assert_says(
+        &ran,
+        exit::LOSS_OUTSIDE_GUARANTEE,
+        "The rules are not at fault: a power loss destroys the only copy",
+    );
     let cut = check("run --failures 1 --acks 1 --max-depth 8");
-    assert_says(&cut, 14, "No violation found so far");
+    assert_says(&cut, exit::LOSS_OUTSIDE_GUARANTEE, "No violation found so far");
     assert!(!cut.out.contains("holds") && !cut.out.contains("exhausted"), "{}", cut.out);
-    assert_says(&check("run --scenario both-lose-power -v"), 0, "provokes this loss on purpose");
+    assert_says(
+        &check("run --scenario both-lose-power -v"),
+        exit::OK,
+        "provokes this loss on purpose",
+    );
     let changed = check("run --scenario shutdown --fault KIP-101 --property data-loss");
-    assert_says(&changed, 14, "Unchanged, plain-isr has no such loss here.");
+    assert_says(
+        &changed,
+        exit::LOSS_OUTSIDE_GUARANTEE,
+        "Unchanged, plain-isr has no such loss here.",
+    );
 }
 
 #[test]
@@ -215,28 +238,32 @@ fn a_suite_passes_neither_a_loss_nor_a_row_without_a_subject() {
         with_file(&json!({"rows": [row]}), &format!("suite file.json{flags}"))
     };
     let crash = json!({"bounds": {"records": 1, "crashes": 1}});
-    assert_says(&suite(crash.clone(), ""), 0, "Every result is as expected");
-    assert_says(&suite(crash, " --max-states 5"), 3, "NOT complete");
+    assert_says(&suite(crash.clone(), ""), exit::OK, "Every result is as expected");
+    assert_says(&suite(crash, " --max-states 5"), exit::INCOMPLETE, "NOT complete");
     let planted = json!({"protocol": "klog+KIP-101", "bounds": {"records": 1, "min-isr": 2}});
-    assert_says(&suite(planted, ""), 16, "VIOLATED");
+    assert_says(&suite(planted, ""), exit::UNEXPECTED, "VIOLATED");
     for row in [
         json!({"bounds": {"records": 0, "crashes": 1}}),
         json!({"bounds": {"brokers": 1, "moves": 1}}),
         json!({"rules": ["admits: refuse"], "property": "committed-survives"}),
         json!({"scenario": "wrong-disk", "bounds": {"crashes": 0}}),
     ] {
-        assert_says(&suite(row, ""), 16, "VACUOUS");
+        assert_says(&suite(row, ""), exit::UNEXPECTED, "VACUOUS");
     }
-    assert_says(&with_file(&json!({"rows": []}), "suite file.json"), 2, "nothing to run");
+    assert_says(
+        &with_file(&json!({"rows": []}), "suite file.json"),
+        exit::BAD_INPUT,
+        "nothing to run",
+    );
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_proof_passes_neither_a_loss_nor_rules_that_acknowledge_nothing() {
-    assert_says(&check("prove --fault KIP-101"), 12, "LOSES a committed record");
-    assert_says(&check("prove --rule admits:refuse"), 15, "VACUOUS");
-    assert_says(&check("prove --rule advanced_hw:hw"), 19, "No write succeeds");
-    assert_says(&check("prove --tie wrong-disk"), 2, "the proof has no wrong disks");
+    assert_says(&check("prove --fault KIP-101"), exit::VIOLATION, "LOSES a committed record");
+    assert_says(&check("prove --rule admits:refuse"), exit::VACUOUS, "VACUOUS");
+    assert_says(&check("prove --rule advanced_hw:hw"), exit::NOT_PROVED, "No write succeeds");
+    assert_says(&check("prove --tie wrong-disk"), exit::BAD_INPUT, "the proof has no wrong disks");
 }
 
 #[test]
@@ -244,9 +271,13 @@ fn a_proof_passes_neither_a_loss_nor_rules_that_acknowledge_nothing() {
 fn sizes_or_a_file_without_a_change_do_not_hide_a_loss() {
     let lost = "record is LOST: ";
     for size in ["--brokers 3", "--records 1", "--min-isr 2", "--elr off", "--moves 0"] {
-        assert_says(&check(&format!("run --fault KIP-101 {size}")), 12, lost);
+        assert_says(&check(&format!("run --fault KIP-101 {size}")), exit::VIOLATION, lost);
     }
-    assert_says(&with_file(&json!({"base": "kafka-4.x"}), "run --protocol file.json"), 12, lost);
+    assert_says(
+        &with_file(&json!({"base": "kafka-4.x"}), "run --protocol file.json"),
+        exit::VIOLATION,
+        lost,
+    );
 }
 
 /// The limit keeps the searches short. Each must have the size, and must have met a failure.
@@ -257,7 +288,7 @@ fn every_fault_meets_failures_whichever_size_is_given() {
         for (size, value) in [("brokers", 3), ("records", 1), ("min-isr", 2)] {
             let line = format!("run --fault {} --{size} {value}", fault.info().name);
             let document = document(&format!("{line} --max-states 400 --threads 1"));
-            assert_ne!(document["exit"], 0, "{line}");
+            assert_ne!(document["exit"], exit::OK, "{line}");
             let runs = document["runs"].as_array().unwrap();
             assert!(runs.iter().all(|run| run["bounds"][size.replace('-', "_")] == value));
             assert!(runs[0]["tried"].as_array().unwrap().contains(&"crash".into()), "{line}");
@@ -272,14 +303,14 @@ fn a_search_ends_soon_after_a_violation_unless_the_rest_is_wanted() {
                 --max-states 600000";
     for flags in ["--threads 1", "--engine timely", "--engine stateright", "--progress"] {
         let ran = check(&format!("{line} {flags}"));
-        assert_says(&ran, 12, "so v1 is LOST");
+        assert_says(&ran, exit::VIOLATION, "so v1 is LOST");
     }
 
     // No search could exhaust this, so the command returns only because it ends early.
     let endless =
         line.replace("--crashes 3", "--crashes 9 --power-losses 9").replace("600000", "2000000000");
-    assert_says(&check(&format!("{endless} --engine explicit")), 12, "is LOST");
+    assert_says(&check(&format!("{endless} --engine explicit")), exit::VIOLATION, "is LOST");
 
-    assert_says(&check(&format!("{line} --verbose")), 12, "bounded by states");
+    assert_says(&check(&format!("{line} --verbose")), exit::VIOLATION, "bounded by states");
     assert_eq!(document(line)["runs"][0]["bounded_by"], "states");
 }

@@ -3,8 +3,7 @@
 //!
 //! The search goes through the states one *level* (distance from the start) at a time. To *spill*
 //! is to move states to files when memory runs short. A *checkpoint* is a folder from which a
-//! search can continue. Exit code 3 means that a limit ended the search, and 12 that it found a
-//! violation.
+//! search can continue.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::check_cli::{MEASURED, refused};
 use crate::process::eventually;
-use crate::support::{CommandResult, binary, root, run};
+use crate::support::{CommandResult, binary, exit, root, run};
 
 /// The smallest memory limit that allows spilling.
 const LITTLE: [&str; 2] = ["--memory-limit", "16M"];
@@ -141,7 +140,7 @@ fn assert_same_when_resumed_after(
     let stopping = joined(&flags, &["--checkpoint", &kept, "--max-depth", &depth]);
     let cut = summary(&joined(arguments, &stopping));
     // The first levels may already hold a violation.
-    let code = if cut.code == Some(12) { 12 } else { 3 };
+    let code = if cut.code == Some(exit::VIOLATION) { exit::VIOLATION } else { exit::INCOMPLETE };
     assert_bounded_by(&cut, "depth", code);
 
     for is_first in [true, false] {
@@ -155,7 +154,7 @@ fn assert_same_when_resumed_after(
 #[ignore = "slow"]
 fn a_search_that_is_resumed_says_the_same() {
     let whole = summary(&SMALL);
-    assert_eq!(whole.code, Some(12));
+    assert_eq!(whole.code, Some(exit::VIOLATION));
     for levels in [1, 2, 5, 9, 14, 20, 21] {
         assert_same_when_resumed_after(levels, &SMALL, &[], &whole);
     }
@@ -167,7 +166,7 @@ fn a_search_that_is_resumed_says_the_same() {
     }
     let clean = ["run", "--scenario", "power-loss", "--no-symmetry"];
     let whole = summary(&clean);
-    assert_eq!(whole.code, Some(0));
+    assert_eq!(whole.code, Some(exit::OK));
     for levels in [2, 13, 27] {
         assert_same_when_resumed_after(levels, &clean, &["--threads", "2"], &whole);
     }
@@ -175,7 +174,7 @@ fn a_search_that_is_resumed_says_the_same() {
     let async_isr = ["twin", "--module", "async-isr"];
     for arguments in [&two_replicas[..], &async_isr] {
         let whole = summary(arguments);
-        assert_eq!(whole.code, Some(0));
+        assert_eq!(whole.code, Some(exit::OK));
         for levels in [1, 4, 11] {
             assert_same_when_resumed_after(levels, arguments, &[], &whole);
         }
@@ -193,7 +192,7 @@ fn a_search_that_spills_and_is_resumed_says_the_same() {
     let (_folder, path) = folder();
     let kept = path("kept");
     let cut = summary(&joined(&joined(&TWIN, &TOO_LITTLE), &["--checkpoint", &kept]));
-    assert_bounded_by(&cut, "memory", 3);
+    assert_bounded_by(&cut, "memory", exit::INCOMPLETE);
     let again = summary(&joined(&TWIN, &["--resume", &kept]));
     assert_eq!((again.code, &again.document), (whole.code, &whole.document));
     let human = run("check", &joined(&TWIN, &["--resume", &kept]));
@@ -221,7 +220,7 @@ fn started(arguments: &[&str], kept: &str) -> Child {
 fn a_killed_or_interrupted_search_resumes() {
     let clean = ["run", "--scenario", "both-lose-power", "--no-symmetry"];
     let whole = summary(&clean);
-    assert_eq!(whole.code, Some(0));
+    assert_eq!(whole.code, Some(exit::OK));
     for signal in ["TERM", "INT", "KILL"] {
         let (_folder, path) = folder();
         let kept = path("kept");
@@ -232,7 +231,7 @@ fn a_killed_or_interrupted_search_resumes() {
         if signal == "KILL" {
             assert_eq!((ran.code, ran.out.as_str()), (None, ""));
         } else {
-            assert_bounded_by(&summarize(ran), "interruption", 130);
+            assert_bounded_by(&summarize(ran), "interruption", exit::INTERRUPTED);
         }
         let again = summary(&joined(&clean, &["--resume", &kept]));
         assert_eq!((again.code, &again.document), (whole.code, &whole.document), "{signal}");
@@ -294,7 +293,7 @@ fn an_audit_may_spill() {
     let whole = summary(&joined(&TWIN, &["--audit"]));
     let spilled = summary(&joined(&TWIN, &more));
     assert!(whole.document.contains("\"audit\":\"same\"") && spilled.spilled > 0);
-    assert_eq!((spilled.code, &spilled.document), (Some(0), &whole.document));
+    assert_eq!((spilled.code, &spilled.document), (Some(exit::OK), &whole.document));
 }
 
 #[test]
@@ -431,7 +430,7 @@ fn a_disk_that_is_full_bounds_a_search_and_keeps_its_checkpoint() {
         (on_a_small_disk(&joined(&TWIN, &joined(&LITTLE, &["--spill", &spill]))), &spill),
         (on_a_small_disk(&joined(&TWIN, &flags)), &kept),
     ] {
-        assert_bounded_by(&cut, "disk", 3);
+        assert_bounded_by(&cut, "disk", exit::INCOMPLETE);
         assert!(cut.err.starts_with(&format!("check: {place}")), "{}", cut.err);
         assert!(cut.err.contains(": can't write ") && cut.err.contains("; raise the limit on"));
         assert_eq!(cut.err.lines().count(), 1);
@@ -441,7 +440,7 @@ fn a_disk_that_is_full_bounds_a_search_and_keeps_its_checkpoint() {
     assert!(again.resumed > 0);
     // A violation that was found before the disk filled up is still reported.
     let violated = on_a_small_disk(&joined(&LARGE, &["--checkpoint", &path("large")]));
-    assert_bounded_by(&violated, "disk", 12);
+    assert_bounded_by(&violated, "disk", exit::VIOLATION);
 }
 
 #[test]
@@ -452,7 +451,7 @@ fn a_device_that_is_full_bounds_a_search_and_leaves_an_incomplete_checkpoint() {
     fs::create_dir(&full).expect("room");
     std::os::unix::fs::symlink("/dev/full", path("full/links")).expect("a link");
     let cut = summary(&joined(&SMALL, &["--checkpoint", &full]));
-    assert_bounded_by(&cut, "disk", 3);
+    assert_bounded_by(&cut, "disk", exit::INCOMPLETE);
     let place = format!("check: {full}/links: can't write links: the disk is full");
     assert!(cut.err.starts_with(&place) && cut.err.contains("; free space there"), "{}", cut.err);
     // An incomplete checkpoint blocks a new one until the user removes it.
@@ -460,6 +459,6 @@ fn a_device_that_is_full_bounds_a_search_and_leaves_an_incomplete_checkpoint() {
     assert!(err.contains("full/fingerprints: can't begin a checkpoint"), "{err}");
     fs::remove_file(path("full/fingerprints")).expect("it is there");
     let human = run("check", &joined(&SMALL, &["--checkpoint", &full]));
-    assert_eq!((human.code, human.err.as_str()), (Some(3), cut.err.as_str()));
+    assert_eq!((human.code, human.err.as_str()), (Some(exit::INCOMPLETE), cut.err.as_str()));
     assert!(human.out.contains("\nbounded by disk: ") && !human.out.contains(" holds"));
 }

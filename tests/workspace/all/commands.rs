@@ -8,7 +8,7 @@ use serde_json::Value;
 use tempfile::tempdir;
 
 use crate::process::Process;
-use crate::support::{binary, run, run_with_input};
+use crate::support::{binary, exit, run, run_with_input};
 
 /// Runs a command line, and checks its exit code and a part of its output.
 #[track_caller]
@@ -30,13 +30,13 @@ fn a_cluster_serves_each_command_of_an_operator() {
         .find_map(|line| line.strip_prefix("bootstrap.servers=").map(str::to_owned))
         .expect("the cluster starts");
     for (command, input, code, part) in [
-        ("topic create orders", "", 0, "Created topic orders."),
-        ("produce orders", "first\nsecond\n", 0, ""),
-        ("consume orders", "", 0, "first\nsecond\n"),
-        ("describe partitions orders", "", 0, "orders-0"),
-        ("elect", "", 0, "No partition waits for a leader."),
-        ("may-stop 1", "", 1, "orders-0 has no leader"),
-        ("quorum describe", "", 0, "Broker 1 leads"),
+        ("topic create orders", "", exit::OK, "Created topic orders."),
+        ("produce orders", "first\nsecond\n", exit::OK, ""),
+        ("consume orders", "", exit::OK, "first\nsecond\n"),
+        ("describe partitions orders", "", exit::OK, "orders-0"),
+        ("elect", "", exit::OK, "No partition waits for a leader."),
+        ("may-stop 1", "", exit::MUST_NOT_STOP, "orders-0 has no leader"),
+        ("quorum describe", "", exit::OK, "Broker 1 leads"),
     ] {
         assert_prints(&format!("klog {command} --bootstrap-server {servers}"), input, code, part);
     }
@@ -44,17 +44,22 @@ fn a_cluster_serves_each_command_of_an_operator() {
 
 #[test]
 fn scram_user_prints_a_line_of_the_users_file() {
-    assert_prints("klog scram-user alice", "secret\n", 0, "alice=SCRAM-SHA-256$");
+    assert_prints("klog scram-user alice", "secret\n", exit::OK, "alice=SCRAM-SHA-256$");
 }
 
 #[test]
 fn twin_exhausts_a_small_module() {
-    assert_prints("check twin --module kip320 --replicas 2", "", 0, "exhausted: 5,973 states");
+    assert_prints(
+        "check twin --module kip320 --replicas 2",
+        "",
+        exit::OK,
+        "exhausted: 5,973 states",
+    );
 }
 
 #[test]
 fn mutants_kills_those_of_one_rule() {
-    assert_prints("check mutants --rule raised", "", 0, "11 killed");
+    assert_prints("check mutants --rule raised", "", exit::OK, "11 killed");
 }
 
 #[test]
@@ -67,7 +72,7 @@ fn bench_measures_a_search() {
 
 #[test]
 fn crash_points_recovers_along_a_trace() {
-    assert_prints(&format!("conform crash-points {TRACE_WITH_EPOCHS}"), "", 0, ", 0 failed");
+    assert_prints(&format!("conform crash-points {TRACE_WITH_EPOCHS}"), "", exit::OK, ", 0 failed");
 }
 
 /// Even the smallest scenario takes ten seconds, so edges.rs generates a core set in a slow test.
@@ -78,6 +83,6 @@ fn core_deletes_no_trace_if_it_refuses_a_scenario() {
     fs::write(&trace, "").expect("a file");
     let to = folder.path().to_str().expect("UTF-8");
     let ran = run("conform", &["core", "--scenario", "nowhere", "--to", to]);
-    assert_eq!(ran.code, Some(2), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::BAD_INPUT), "{}", ran.err);
     assert!(ran.err.contains("nowhere") && trace.exists(), "{}", ran.err);
 }

@@ -4,13 +4,13 @@
 //! protocol with one rule deliberately broken. In the output, `b1` is broker 1 and `v1` is the
 //! record with the value 1.
 
-use crate::support::{run, unwrapped};
+use crate::support::{exit, run, unwrapped};
 
 /// Runs `check compare`, and returns its output as one line.
 fn compare(one: &str, other: &str, trace: &str) -> String {
     let result =
         run("check", &["compare", one, other, "--trace", &format!("traces/{trace}.jsonl")]);
-    assert_eq!(result.code, Some(0), "{}", result.err);
+    assert_eq!(result.code, Some(exit::OK), "{}", result.err);
     unwrapped(&result.out)
 }
 

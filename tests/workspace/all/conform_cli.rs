@@ -7,7 +7,7 @@ use klog_harness::files;
 use klog_terms::{Action, Trace};
 use tempfile::TempDir;
 
-use crate::support::{CommandResult, conforming, root, run, run_in};
+use crate::support::{CommandResult, conforming, exit, root, run, run_in};
 
 const BROKEN: &str = "traces/diverge/truncate-to-hw.jsonl";
 
@@ -39,7 +39,7 @@ fn refused(ran: &CommandResult, code: i32, begins: &str, words: &[&str]) {
 #[ignore = "slow"]
 fn the_committed_traces_replay() {
     let ran = run("conform", &["replay", "--verbose"]);
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     assert_eq!(ran.err, "");
 
     let lines: Vec<_> = ran.out.lines().collect();
@@ -54,7 +54,7 @@ fn the_committed_traces_replay() {
     }
 
     let below = run_in(&root().join("tests"), "conform", &["replay", "--disk", "memory"]);
-    assert_eq!(below.code, Some(0), "found from a folder below: {}", below.err);
+    assert_eq!(below.code, Some(exit::OK), "found from a folder below: {}", below.err);
     let summary: Vec<_> = below.out.lines().map(str::trim).collect();
     let passed = "Passed: the real code does what the model predicts in";
     assert_eq!(summary[0], format!("{passed} {} traces, with logs in memory.", count / 2));
@@ -76,7 +76,7 @@ fn assert_fits(text: &str, lines: usize) {
 #[test]
 fn a_few_traces_are_explained_in_plain_words() {
     let ran = run("conform", &["replay", BROKEN, "traces/conform/truncate-to-hw-corrected.jsonl"]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""));
     assert_fits(&ran.out, 20);
 
     let words = ran.out.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -124,7 +124,7 @@ fn many_failures_fit_a_screen_and_verbose_reports_them_all() {
     }
 
     let ran = run_in(folder.path(), "conform", &["replay", ".", "--disk", "memory"]);
-    assert_eq!(ran.code, Some(17), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}", ran.err);
     assert!(ran.out.starts_with("FAILED: 29 of 30 traces "), "{}", ran.out);
     assert!(ran.out.contains("\n  the code differs at the start: ./01.jsonl\n"));
     assert!(ran.out.contains("\n  and 19 more\n") && !ran.out.contains("00.jsonl"), "{}", ran.out);
@@ -132,7 +132,10 @@ fn many_failures_fit_a_screen_and_verbose_reports_them_all() {
     assert_eq!(ran.err.matches(".jsonl: line 2: ").count(), 1, "{}", ran.err);
 
     let all = run_in(folder.path(), "conform", &["replay", ".", "--disk", "memory", "--verbose"]);
-    assert_eq!((all.code, all.err.matches(".jsonl: line 2: ").count()), (Some(17), 29));
+    assert_eq!(
+        (all.code, all.err.matches(".jsonl: line 2: ").count()),
+        (Some(exit::NONCONFORMING), 29)
+    );
 }
 
 #[test]
@@ -142,7 +145,8 @@ fn the_document_says_the_same() {
     let ran = run("conform", &args);
     let document: serde_json::Value = serde_json::from_str(&ran.out).expect("one document");
     assert_eq!(document["schema"], "klog-conform/1");
-    assert_eq!((document["exit"].as_i64(), document["failed"].as_i64()), (Some(0), Some(0)));
+    assert_eq!(document["exit"], exit::OK);
+    assert_eq!(document["failed"], 0);
 
     let replays = document["replays"].as_array().expect("a list");
     let steps: i64 = replays.iter().filter_map(|replay| replay["steps"].as_i64()).sum();
@@ -164,7 +168,7 @@ fn a_mismatch_says_where_and_how_it_came_there() {
     let expected = view.hw_checkpoint;
 
     let ran = replay_text(&trace.to_text());
-    assert_eq!(ran.code, Some(17), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}", ran.err);
     let report: Vec<_> = ran.err.lines().collect();
     let step = &trace.steps[at];
     let begins = format!("x.jsonl: line {}: step {} ({}): b", at + 3, at + 1, step.action);
@@ -190,31 +194,51 @@ fn an_unreadable_trace_is_one_line_with_place_and_remedy() {
     let text = sample().to_text();
     let unknown = text.replacen("{\"step\":1,", "{\"step\":1,\"colour\":1,", 1);
     let begins = "x.jsonl: line 3, column 18: unknown field `colour`";
-    refused(&replay_text(&unknown), 2, begins, &["; fix the line"]);
+    refused(&replay_text(&unknown), exit::BAD_INPUT, begins, &["; fix the line"]);
 
     let version = text.replacen("\"version\":", "\"version\":9", 1);
-    refused(&replay_text(&version), 2, "x.jsonl: line 1: version 9", &["; use the program"]);
+    refused(
+        &replay_text(&version),
+        exit::BAD_INPUT,
+        "x.jsonl: line 1: version 9",
+        &["; use the program"],
+    );
 
     let cut = &text[..text.len() - 20];
     let last = format!("x.jsonl: line {}, column ", text.lines().count());
-    refused(&replay_text(cut), 2, &last, &["; the line is truncated"]);
+    refused(&replay_text(cut), exit::BAD_INPUT, &last, &["; the line is truncated"]);
 
     let fewer: String = text.lines().take(3).flat_map(|line| [line, "\n"]).collect();
-    refused(&replay_text(&fewer), 2, "x.jsonl: line 3: 1 steps, but", &["; the file is truncated"]);
+    refused(
+        &replay_text(&fewer),
+        exit::BAD_INPUT,
+        "x.jsonl: line 3: 1 steps, but",
+        &["; the file is truncated"],
+    );
 
-    refused(&replay_text(""), 2, "x.jsonl: line 1: the file is empty", &["; record"]);
+    refused(&replay_text(""), exit::BAD_INPUT, "x.jsonl: line 1: the file is empty", &["; record"]);
     let missing = run("conform", &["replay", "absent.jsonl"]);
-    refused(&missing, 2, "absent.jsonl: ", &["; name a trace file"]);
+    refused(&missing, exit::BAD_INPUT, "absent.jsonl: ", &["; name a trace file"]);
 }
 
 #[test]
 fn a_trace_about_nobody_is_unreadable_too() {
     let mut trace = sample();
     trace.steps[1].action = Action::Crash { broker: 9 };
-    refused(&replay_text(&trace.to_text()), 2, "x.jsonl: line 4: b9 is not one of", &["; fix"]);
+    refused(
+        &replay_text(&trace.to_text()),
+        exit::BAD_INPUT,
+        "x.jsonl: line 4: b9 is not one of",
+        &["; fix"],
+    );
     let mut trace = sample();
     trace.header.bounds.min_isr = 0;
-    refused(&replay_text(&trace.to_text()), 2, "x.jsonl: line 1: ", &["; fix the header"]);
+    refused(
+        &replay_text(&trace.to_text()),
+        exit::BAD_INPUT,
+        "x.jsonl: line 1: ",
+        &["; fix the header"],
+    );
 }
 
 #[test]
@@ -238,7 +262,12 @@ fn a_step_that_is_not_enabled_names_step_and_reason() {
         trace.steps[0].idle = None;
 
         let begins = format!("x.jsonl: line 3: step 1 ({action}) is not enabled: ");
-        refused(&replay_text(&trace.to_text()), 18, &begins, &[why, "; record the trace again"]);
+        refused(
+            &replay_text(&trace.to_text()),
+            exit::NO_REPLAY,
+            &begins,
+            &[why, "; record the trace again"],
+        );
     }
 }
 
@@ -254,20 +283,20 @@ fn the_embedded_traces_replay_in_an_empty_folder_unless_a_file_has_their_path() 
     let both = ["traces/conform", "traces/diverge"];
     for (named, in_checkout) in [(&[BROKEN][..], &[BROKEN][..]), (&both, &both), (&[], &both)] {
         let ran = replay(folder.path(), named);
-        assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{named:?}");
+        assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{named:?}");
         assert!(ran.out == replay(root(), in_checkout).out, "{named:?}");
     }
 
     fs::create_dir_all(folder.path().join("traces/diverge")).expect("a folder");
     fs::write(folder.path().join(BROKEN), "").expect("a file");
-    refused(&replay(folder.path(), &[BROKEN]), 2, BROKEN, &["the file is empty"]);
+    refused(&replay(folder.path(), &[BROKEN]), exit::BAD_INPUT, BROKEN, &["the file is empty"]);
 }
 
 #[test]
 fn a_wrong_use_is_2() {
     for args in [&["replay", "--dsk"][..], &["reply"], &["replay", "--disk", "paper"], &[]] {
         let ran = run("conform", args);
-        assert_eq!(ran.code, Some(2), "{args:?}: {}", ran.err);
+        assert_eq!(ran.code, Some(exit::BAD_INPUT), "{args:?}: {}", ran.err);
         assert_eq!(ran.out, "", "{args:?}");
     }
 }
@@ -287,10 +316,10 @@ fn the_worst_result_is_the_exit_code() {
     put("a.jsonl", "nonsense\n");
     put("b.jsonl", &sample().to_text());
     let code = || run_in(folder.path(), "conform", &["replay", ".", "--disk", "memory"]).code;
-    assert_eq!(code(), Some(2));
+    assert_eq!(code(), Some(exit::BAD_INPUT));
     put("c.jsonl", &disabled.to_text());
-    assert_eq!(code(), Some(18));
+    assert_eq!(code(), Some(exit::NO_REPLAY));
     put("d.jsonl", &mismatching.to_text());
-    assert_eq!(code(), Some(17));
+    assert_eq!(code(), Some(exit::NONCONFORMING));
     assert!(Path::new("a.jsonl").is_relative());
 }

@@ -1,8 +1,8 @@
 //! A pass means a pass. Each command of `conform` that can pass gets a planted loss and an input
 //! with nothing to check, beside a near miss that does pass.
 //!
-//! The exit codes are 0 (pass), 2 (wrong input), 3 (incomplete), 15 (*vacuous*: there was nothing
-//! to check) and 17 (a loss, or a difference from the model).
+//! A check is *vacuous* if there was nothing to check. A loss and a difference from the model both
+//! count as *nonconforming*.
 //!
 //! Only a mutant makes the simulator lose a record, so that control is in `mutants.rs`.
 
@@ -17,7 +17,7 @@ use tempfile::{TempDir, tempdir};
 use crate::chaos::{self, chaos};
 use crate::drills::{drill, toy};
 use crate::simulator::plan;
-use crate::support::{CommandResult, read, root, run, run_in, unwrapped};
+use crate::support::{CommandResult, exit, read, root, run, run_in, unwrapped};
 
 const WITH_A_RECORD: &str = "traces/conform/truncate-to-hw-corrected.jsonl";
 const WITHOUT_A_RECORD: &str = "traces/conform/one-crash-isr-shrunk.jsonl";
@@ -28,8 +28,8 @@ const WITHOUT_A_RECORD: &str = "traces/conform/one-crash-isr-shrunk.jsonl";
 fn expect(ran: &CommandResult, code: i32, words: &str) {
     let printed = unwrapped(&format!("{}{}", ran.out, ran.err));
     assert!(ran.code == Some(code) && printed.contains(words), "{:?}: {printed}", ran.code);
-    assert_eq!(ran.out.starts_with("VACUOUS: "), code == 15, "{printed}");
-    assert!(code == 0 || !printed.contains("Passed"), "{printed}");
+    assert_eq!(ran.out.starts_with("VACUOUS: "), code == exit::VACUOUS, "{printed}");
+    assert!(code == exit::OK || !printed.contains("Passed"), "{printed}");
 }
 
 fn conform(folder: impl AsRef<Path>, line: &str) -> CommandResult {
@@ -39,11 +39,11 @@ fn conform(folder: impl AsRef<Path>, line: &str) -> CommandResult {
 /// Checks that the text, the JSON and both exit codes call the command vacuous for this reason.
 #[track_caller]
 fn expect_vacuous(folder: impl AsRef<Path>, line: &str, reason: &str) {
-    expect(&conform(&folder, line), 15, reason);
+    expect(&conform(&folder, line), exit::VACUOUS, reason);
     let ran = conform(&folder, &format!("{line} --format json"));
     let document: Value = serde_json::from_str(&ran.out).expect(&ran.err);
-    assert_eq!(ran.code, Some(15));
-    assert!(document["exit"] == 15 && document["verdict"] == "vacuous", "{document}");
+    assert_eq!(ran.code, Some(exit::VACUOUS));
+    assert!(document["exit"] == exit::VACUOUS && document["verdict"] == "vacuous", "{document}");
     assert!(document["reason"].as_str().unwrap().contains(reason), "{document}");
 }
 
@@ -60,19 +60,23 @@ fn replay_fails_on_a_loss_that_code_and_model_share() {
     let folder = tempdir().unwrap();
     run_in(folder.path(), "check", &["run", "--scenario=last-replica", "--elr=off", "--record=."]);
     let ran = conform(&folder, "replay last-replica-klog-data-loss.jsonl --disk memory");
-    expect(&ran, 17, "agrees with the model, and both violate");
+    expect(&ran, exit::NONCONFORMING, "agrees with the model, and both violate");
     assert!(!ran.out.contains("as the model predicts"), "{}", ran.out);
 }
 
 #[test]
 fn replay_needs_a_step_but_no_record() {
-    expect(&conform(root(), &format!("replay {WITHOUT_A_RECORD}")), 0, "Passed");
-    expect(&conform(tempdir().unwrap(), "replay ."), 2, ".: the folder has no trace");
+    expect(&conform(root(), &format!("replay {WITHOUT_A_RECORD}")), exit::OK, "Passed");
+    expect(&conform(tempdir().unwrap(), "replay ."), exit::BAD_INPUT, ".: the folder has no trace");
     let mut trace = Trace::parse(&read(WITHOUT_A_RECORD)).unwrap();
     trace.steps.clear();
     trace.header.steps = 0;
     let folder = folder_with("x.jsonl", &trace.to_text());
-    expect(&conform(folder, "replay x.jsonl"), 2, "x.jsonl: line 2: the trace has no steps");
+    expect(
+        &conform(folder, "replay x.jsonl"),
+        exit::BAD_INPUT,
+        "x.jsonl: line 2: the trace has no steps",
+    );
 }
 
 #[test]
@@ -81,7 +85,7 @@ fn crash_points_and_anomalies_need_a_write() {
         ("crash-points", ", 0 failed", "no broker has a record"),
         ("anomalies", "clients of 0 see an anomaly", "no client writes a record"),
     ] {
-        expect(&conform(root(), &format!("{command} {WITH_A_RECORD}")), 0, passed);
+        expect(&conform(root(), &format!("{command} {WITH_A_RECORD}")), exit::OK, passed);
         expect_vacuous(root(), &format!("{command} {WITHOUT_A_RECORD}"), reason);
     }
 }
@@ -89,15 +93,19 @@ fn crash_points_and_anomalies_need_a_write() {
 #[test]
 fn a_search_for_anomalies_that_is_cut_short_does_not_pass() {
     let search = "anomalies --broken --fault acknowledge-on-append --runs 1 --places";
-    expect(&conform(root(), &format!("{search} 100")), 0, "1 visible to clients");
-    expect(&conform(root(), &format!("{search} 1")), 3, "INCOMPLETE: --places ended 1 of");
+    expect(&conform(root(), &format!("{search} 100")), exit::OK, "1 visible to clients");
+    expect(
+        &conform(root(), &format!("{search} 1")),
+        exit::INCOMPLETE,
+        "INCOMPLETE: --places ended 1 of",
+    );
 }
 
 #[test]
 #[ignore = "slow"]
 fn corrupt_needs_a_trace_that_replays_before_it_is_altered() {
     let mut trace = Trace::parse(&read(WITHOUT_A_RECORD)).unwrap();
-    expect(&conform(folder_with("x.jsonl", &trace.to_text()), "corrupt ."), 0, "rejected");
+    expect(&conform(folder_with("x.jsonl", &trace.to_text()), "corrupt ."), exit::OK, "rejected");
     trace.start.brokers.values_mut().for_each(|view| view.hw_checkpoint += 9);
     expect_vacuous(folder_with("x.jsonl", &trace.to_text()), "corrupt .", "even without a change");
 }
@@ -122,9 +130,9 @@ fn replay_declining(traces: &[&str], condition: &str) -> CommandResult {
 #[test]
 #[ignore = "slow"]
 fn the_python_replica_agrees_until_it_truncates_to_its_high_watermark() {
-    expect(&replay_declining(&[], "False"), 0, "The replica agrees");
+    expect(&replay_declining(&[], "False"), exit::OK, "The replica agrees");
     let ran = replay_changed(&[], "end = len(self.log)  #", "end = self.hw  #");
-    expect(&ran, 17, "It has the known bug truncate-to-hw:");
+    expect(&ran, exit::NONCONFORMING, "It has the known bug truncate-to-hw:");
 }
 
 #[test]
@@ -139,23 +147,35 @@ fn a_protocol_allows_a_harmless_difference_and_no_other() {
         .replace("self.fetched[follower] = fetch", "self.fetched[follower] = fetch; old = self.hw")
         .replace(r#""hw": self.hw, "records""#, r#""hw": old, "records""#);
     let timing = "plain-isr+answer-hw-before-progress";
-    expect(&replay(&like_kafka, "klog"), 17, &format!("use --protocol '{timing}'"));
-    expect(&replay(&like_kafka, timing), 0, "The replica agrees");
-    expect(&replay(&read("tests/examples/replica.py"), timing), 17, "Try it without --protocol");
+    expect(
+        &replay(&like_kafka, "klog"),
+        exit::NONCONFORMING,
+        &format!("use --protocol '{timing}'"),
+    );
+    expect(&replay(&like_kafka, timing), exit::OK, "The replica agrees");
+    expect(
+        &replay(&read("tests/examples/replica.py"), timing),
+        exit::NONCONFORMING,
+        "Try it without --protocol",
+    );
 
     let too_high = like_kafka.replace("old = self.hw", "old = offset");
-    expect(&replay(&too_high, timing), 17, "DIFFERS");
+    expect(&replay(&too_high, timing), exit::NONCONFORMING, "DIFFERS");
     let truncating = like_kafka.replace("end = len(self.log)  #", "end = self.hw  #");
-    expect(&replay(&truncating, timing), 17, "It has the known bug truncate-to-hw:");
+    expect(
+        &replay(&truncating, timing),
+        exit::NONCONFORMING,
+        "It has the known bug truncate-to-hw:",
+    );
     let excuse = format!("{timing}+(truncation_on_following: hw)");
-    expect(&replay(&truncating, &excuse), 17, "VIOLATES committed-survives");
+    expect(&replay(&truncating, &excuse), exit::NONCONFORMING, "VIOLATES committed-survives");
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_replica_may_decline_a_feature_but_no_part_of_replication() {
     let ran = replay_declining(&[], "'power-loss' in line");
-    expect(&ran, 0, "crashes");
+    expect(&ran, exit::OK, "crashes");
     assert!(!unwrapped(&ran.out).contains("power losses"), "{}", ran.out);
     for (condition, reason) in [
         (r#"'"produce"' in line"#, "never replicated a record"),
@@ -168,7 +188,7 @@ fn a_replica_may_decline_a_feature_but_no_part_of_replication() {
         (r#"'"brokers":2' in line"#, "less than a quarter of the traces"),
     ] {
         let ran = replay_declining(&[], condition);
-        expect(&ran, 15, reason);
+        expect(&ran, exit::VACUOUS, reason);
         assert!(!ran.out.contains("agrees"), "{}", ran.out);
     }
 }
@@ -176,18 +196,26 @@ fn a_replica_may_decline_a_feature_but_no_part_of_replication() {
 #[test]
 #[ignore = "slow"]
 fn a_replica_passes_on_one_trace_only_if_that_replicates_a_record() {
-    expect(&replay_declining(&[WITH_A_RECORD], "False"), 0, "The replica agrees");
-    expect(&replay_declining(&[WITHOUT_A_RECORD], "False"), 15, "no record is replicated");
+    expect(&replay_declining(&[WITH_A_RECORD], "False"), exit::OK, "The replica agrees");
+    expect(
+        &replay_declining(&[WITHOUT_A_RECORD], "False"),
+        exit::VACUOUS,
+        "no record is replicated",
+    );
 }
 
 // ---- State graphs ----
 
 #[test]
 fn edges_needs_a_record_and_a_step_that_its_fault_changes() {
-    expect(&conform(root(), "edges --failures 0"), 0, "with no failures");
+    expect(&conform(root(), "edges --failures 0"), exit::OK, "with no failures");
     expect_vacuous(root(), "edges --failures 0 --records 0", "no record is written");
     expect_vacuous(root(), "edges --failures 0 --fault KIP-101", "the fault changes no step");
-    expect(&conform(root(), "edges --scenario shutdown --fault KIP-101"), 17, "differences 1");
+    expect(
+        &conform(root(), "edges --scenario shutdown --fault KIP-101"),
+        exit::NONCONFORMING,
+        "differences 1",
+    );
 }
 
 // ---- Process logs ----
@@ -199,11 +227,11 @@ fn accept_fails_if_a_real_broker_restarts_without_acknowledged_records() {
         let entry = entry.unwrap();
         fs::copy(entry.path(), folder.path().join(entry.file_name())).unwrap();
     }
-    expect(&conform(&folder, "accept ."), 0, "6 records acknowledged, 0 lost");
+    expect(&conform(&folder, "accept ."), exit::OK, "6 records acknowledged, 0 lost");
     let file = folder.path().join("broker-2.2.jsonl");
     let log = fs::read_to_string(&file).unwrap();
     fs::write(&file, log.replacen(r#""log":[0,8,8,0]"#, r#""log":[0,6,6,0]"#, 1)).unwrap();
-    expect(&conform(&folder, "accept ."), 17, "broker-2.2.jsonl: line");
+    expect(&conform(&folder, "accept ."), exit::NONCONFORMING, "broker-2.2.jsonl: line");
 }
 
 #[test]
@@ -218,13 +246,17 @@ fn accept_needs_an_acknowledged_record() {
         expect_vacuous(&folder, "accept .", "no record was acknowledged");
     }
     conform(&folder, "simulate --seed 7 --out . --steps 100");
-    expect(&conform(&folder, "accept ."), 0, "1 accepted");
+    expect(&conform(&folder, "accept ."), exit::OK, "1 accepted");
 }
 
 #[test]
 fn simulate_needs_an_acknowledged_record_and_each_requested_failure() {
     let line = |flags| format!("simulate --accept --seed 7 --steps 300 {flags}");
-    expect(&conform(root(), &line("--bound clock_jumps=9 --bound clock=exact")), 0, "clock jumps");
+    expect(
+        &conform(root(), &line("--bound clock_jumps=9 --bound clock=exact")),
+        exit::OK,
+        "clock jumps",
+    );
     expect_vacuous(root(), &line("--bound clock_jumps=9"), "never happened: clock jumps;");
     expect_vacuous(root(), &line("--runs 0"), "no record was acknowledged");
 }
@@ -241,7 +273,7 @@ fn chaos_notices_a_power_loss_of_all_brokers() {
     let out = chaos::folder();
     let file = chaos::write(out.path(), steps);
     let ran = chaos(out.path(), &["--schedule", &file]);
-    assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
+    assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}{}", ran.out, ran.err);
     assert!(ran.out.contains("  acknowledged records lost: "), "{}", ran.out);
     assert!(ran.out.contains("FAILED: 1 of 1 runs failed"), "{}", ran.out);
     assert!(ran.out.contains(", acknowledged at offsets "), "{}", ran.out);
@@ -256,9 +288,9 @@ fn chaos_needs_each_kind_of_failure_in_its_schedule() {
     let kill = Step::Kill { broker: 2 };
     let pause = Step::Pause { broker: 2 };
     for (failures, code, words) in [
-        (vec![pause.clone(), kill.clone()], 0, "lost: 0 failures tried: kill, pause"),
-        (vec![kill, pause], 15, "never happened: pause;"),
-        (Vec::new(), 15, "no failure happened"),
+        (vec![pause.clone(), kill.clone()], exit::OK, "lost: 0 failures tried: kill, pause"),
+        (vec![kill, pause], exit::VACUOUS, "never happened: pause;"),
+        (Vec::new(), exit::VACUOUS, "no failure happened"),
     ] {
         let out = chaos::folder();
         let file = chaos::write(out.path(), [vec![Step::Wait { ms: 1000 }], failures].concat());
@@ -272,7 +304,7 @@ fn a_simulated_plan_needs_an_acknowledged_record_and_a_failure_that_strikes() {
     let failing_after =
         |flushes: u32| plan(3, 1000, &[(0, &json!({"fail-flush": {"after": flushes}}), 1, 900)]);
     let strikes = failing_after(0);
-    expect(&conform(folder_with("plan", &strikes), line), 0, "failures tried: failed-flush");
+    expect(&conform(folder_with("plan", &strikes), line), exit::OK, "failures tried: failed-flush");
     let (header, failure) = strikes.split_once('\n').unwrap();
     let mut idle: Value = serde_json::from_str(header).unwrap();
     idle["work"]["producers"] = json!([]);
@@ -281,7 +313,7 @@ fn a_simulated_plan_needs_an_acknowledged_record_and_a_failure_that_strikes() {
         (format!("{idle}\n{failure}"), "no record was acknowledged"),
         (plan(3, 0, &[]), "change the schedule"),
     ] {
-        expect(&conform(folder_with("plan", &plan), line), 15, reason);
+        expect(&conform(folder_with("plan", &plan), line), exit::VACUOUS, reason);
     }
 }
 
@@ -290,7 +322,7 @@ fn a_simulated_plan_needs_an_acknowledged_record_and_a_failure_that_strikes() {
 #[ignore = "slow"]
 fn the_simulator_needs_each_requested_kind_of_failure() {
     let line = "chaos --simulated --runs 1 --episode lasting-cut";
-    expect(&conform(root(), line), 0, "lasting-cut");
+    expect(&conform(root(), line), exit::OK, "lasting-cut");
     let both = format!("{line} --episode lasting-cut-of-followers");
     expect_vacuous(root(), &both, "never happened: lasting-cut;");
 }
@@ -302,7 +334,7 @@ fn every_kind_of_simulated_failure_is_reported_as_tried() {
     for kind in refusal.split_once("use one of ").expect(&refusal).1.trim().split(", ") {
         let passes = |seed| {
             let line = format!("chaos --simulated --runs 1 --seed {seed} --episode {kind}");
-            conform(root(), &line).code == Some(0)
+            conform(root(), &line).code == Some(exit::OK)
         };
         assert!((0..5).any(passes), "{kind}");
     }
@@ -315,8 +347,8 @@ fn every_kind_of_simulated_failure_is_reported_as_tried() {
 fn expect_of_drill(folder: &TempDir, settings: &str, code: i32, words: &str) {
     expect(&drill(folder, &format!("{settings} sh toy.sh"), &["--junit", "toy.xml"]), code, words);
     let xml = fs::read_to_string(folder.path().join("toy.xml")).unwrap();
-    assert_eq!(xml.contains("<failure "), code != 0, "{xml}");
-    assert_eq!(xml.contains(r#"failures="0""#), code == 0, "{xml}");
+    assert_eq!(xml.contains("<failure "), code != exit::OK, "{xml}");
+    assert_eq!(xml.contains(r#"failures="0""#), code == exit::OK, "{xml}");
 }
 
 /// The variables set up the toy driver of `drills.rs`. It elects broker `ELECTS`, keeps the records
@@ -324,19 +356,37 @@ fn expect_of_drill(folder: &TempDir, settings: &str, code: i32, words: &str) {
 #[test]
 fn a_drill_passes_only_if_a_record_survives_a_failure() {
     let folder = toy(&[]);
-    expect_of_drill(&folder, "ELECTS=2 KEEPS='*'", 0, "1 of 1 drill (failures tried: stop)");
-    expect_of_drill(&folder, "ELECTS=2 KEEPS='*[!1]?'", 17, "r1 was acknowledged, and is gone");
-    expect_of_drill(&folder, r#"ON_STOP='{"declined":"no"}'"#, 3, "INCOMPLETE: 1 drill could not");
+    expect_of_drill(&folder, "ELECTS=2 KEEPS='*'", exit::OK, "1 of 1 drill (failures tried: stop)");
+    expect_of_drill(
+        &folder,
+        "ELECTS=2 KEEPS='*[!1]?'",
+        exit::NONCONFORMING,
+        "r1 was acknowledged, and is gone",
+    );
+    expect_of_drill(
+        &folder,
+        r#"ON_STOP='{"declined":"no"}'"#,
+        exit::INCOMPLETE,
+        "INCOMPLETE: 1 drill could not",
+    );
     let file = folder.path().join("toy.jsonl");
     let harmless = fs::read_to_string(&file).unwrap().replace(r#"{"stop":1}"#, r#""write""#);
     fs::write(&file, harmless.replace(r#""leader":2"#, r#""leader":1"#)).unwrap();
-    expect_of_drill(&folder, "KEEPS='*'", 15, "a drill has caused no failure");
+    expect_of_drill(&folder, "KEEPS='*'", exit::VACUOUS, "a drill has caused no failure");
 }
 
 #[test]
 fn a_search_for_drills_needs_an_acknowledged_record_and_must_not_give_up() {
     let search = |flags: &[&str]| run("check", &[&["drill", "--steps", "4"], flags].concat());
-    expect(&search(&[]), 0, "klog has no drill (failures tried: cut, drop-tail, kill, move, pause");
-    expect(&search(&["--rule", "admits: refuse"]), 15, "acknowledges no record");
-    expect(&search(&["--rule", "member_is_active: false"]), 3, "INCOMPLETE: no drill was found");
+    expect(
+        &search(&[]),
+        exit::OK,
+        "klog has no drill (failures tried: cut, drop-tail, kill, move, pause",
+    );
+    expect(&search(&["--rule", "admits: refuse"]), exit::VACUOUS, "acknowledges no record");
+    expect(
+        &search(&["--rule", "member_is_active: false"]),
+        exit::INCOMPLETE,
+        "INCOMPLETE: no drill was found",
+    );
 }

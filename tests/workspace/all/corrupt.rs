@@ -2,7 +2,7 @@
 //!
 //! A trace records what the model did in each step. A replay takes the same steps on the real code
 //! and compares the two. So a change that a replay accepts would show a field that is never
-//! compared. Exit code 18 means that the trace cannot be replayed.
+//! compared.
 
 use klog::storage::disk::MemDisk;
 use klog_harness::core_set;
@@ -14,7 +14,7 @@ use klog_terms::{Acks, Action, Step, Trace, check_header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::support::{NamedTrace, committed, conforming, edited, run};
+use crate::support::{NamedTrace, committed, conforming, edited, exit, run};
 
 /// Returns corrupted copies of `value`, each with a single change.
 fn corruptions<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Vec<T> {
@@ -236,7 +236,7 @@ fn whatever_is_accepted_has_a_reason() {
 #[test]
 fn traces_that_the_code_must_diverge_from_are_no_use() {
     let ran = run("conform", &["corrupt", "traces/diverge/truncate-to-hw.jsonl"]);
-    assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""));
+    assert_eq!((ran.code, ran.out.as_str()), (Some(exit::BAD_INPUT), ""));
     assert!(ran.err.starts_with("all of these traces are expected to diverge"), "{}", ran.err);
 }
 

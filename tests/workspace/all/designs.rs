@@ -14,7 +14,7 @@ use klog_terms::view::Role;
 use klog_terms::{BrokerView, Record};
 use serde_json::{Value, json};
 
-use crate::support::{CommandResult, read, run, unwrapped};
+use crate::support::{CommandResult, exit, read, run, unwrapped};
 
 /// A record is committed when a quorum has it.
 const QUORUM: &str = "advanced_hw: max(hw, quorum_leo)";
@@ -80,7 +80,7 @@ const ONE_LAG: &str = "--brokers 2 --min-isr 2 --records 1 --lag-checks 1";
 #[test]
 fn progress_that_a_rule_reads_is_not_erased() {
     assert_like_unreduced(&OUTSIDER, ONE_LAG, &["levelwise"]);
-    assert_eq!(check(&OUTSIDER, &format!("{ONE_LAG} --symmetry")).code, Some(2));
+    assert_eq!(check(&OUTSIDER, &format!("{ONE_LAG} --symmetry")).code, Some(exit::BAD_INPUT));
 }
 
 #[test]
@@ -125,7 +125,11 @@ fn an_election_by_log_end_is_not_memoized() {
 #[test]
 fn the_symbolic_engine_refuses_an_election_by_log_end() {
     let ran = check(&[LONGEST], "--crashes 1 --engine symbolic");
-    assert!(ran.code == Some(2) && ran.err.contains("cannot compare log ends"), "{}", ran.err);
+    assert!(
+        ran.code == Some(exit::BAD_INPUT) && ran.err.contains("cannot compare log ends"),
+        "{}",
+        ran.err
+    );
 }
 
 #[test]
@@ -184,7 +188,7 @@ fn votes_go_by_the_last_epoch_before_the_log_end() {
 fn logs_decide_on_a_move_but_depose_no_leader() {
     let nobody = "may_lead: leo > max_leo";
     let codes = [nobody, LONGEST].map(|rule| check(&[rule], "--records 1 --moves 1").code);
-    assert_eq!(codes, [Some(15), Some(0)]);
+    assert_eq!(codes, [Some(exit::NOT_FOUND), Some(exit::OK)]);
     let actor = actor(nobody, 2);
     assert!(may_lead(&actor, &initial(&actor).image, &[], 1));
 }
@@ -198,7 +202,7 @@ fn a_question_that_needs_new_state_gets_one_line_that_points_to_rust() {
         run("check", &["find", "consumer.position > b2.leo"]),
         run("check", &["find", "b1.fetch_queue = 1"]),
     ] {
-        assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
+        assert_eq!((ran.code, ran.err.lines().count()), (Some(exit::BAD_INPUT), 1), "{}", ran.err);
         assert!(ran.err.contains("docs/extending.md#new-state"), "{}", ran.err);
     }
 }
@@ -208,5 +212,5 @@ fn list_prints_one_rule_by_its_name() {
     let out = run("check", &["list", "rules", "joins"]).out;
     let heads: Vec<&str> = out.lines().filter(|line| !line.starts_with(' ')).collect();
     assert!(matches!(heads[..], [head] if head.starts_with("joins ")), "{out}");
-    assert_eq!(run("check", &["list", "rules", "joinz"]).code, Some(2));
+    assert_eq!(run("check", &["list", "rules", "joinz"]).code, Some(exit::BAD_INPUT));
 }

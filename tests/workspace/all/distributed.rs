@@ -10,7 +10,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::process::{Process, eventually};
-use crate::support::{CommandResult, binary, root, run};
+use crate::support::{CommandResult, binary, exit, root, run};
 
 /// Writes a hosts file for two processes. Returns its path and the reservations of its ports.
 fn hosts(folder: &TempDir) -> (PathBuf, [ReservedPort; 2]) {
@@ -127,7 +127,7 @@ fn a_process_that_is_killed_is_reported_and_nothing_holds() {
         let begins = format!("check: process {victim} (127.0.0.1:");
         assert!(ran.err.starts_with(&begins) && ran.err.contains(") was lost: "), "{}", ran.err);
         assert!(ran.err.ends_with("; start all processes again\n"), "{}", ran.err);
-        assert_eq!((ran.err.lines().count(), ran.code), (1, Some(3)), "{}", ran.err);
+        assert_eq!((ran.err.lines().count(), ran.code), (1, Some(exit::INCOMPLETE)), "{}", ran.err);
         let run = &document(&ran.out)["runs"][0];
         assert_eq!((&run["verdict"], &run["bounded_by"]), (&"bounded".into(), &"worker".into()));
         let rows = run["properties"].as_array().expect("a list of rows");
@@ -152,7 +152,9 @@ fn the_depth_may_be_just_enough() {
         (ran.code, document(&ran.out))
     };
     // The state space has depth 20.
-    for (depth, code) in [("19", 3), ("20", 3), ("21", 0), ("22", 0)] {
+    for (depth, code) in
+        [("19", exit::INCOMPLETE), ("20", exit::INCOMPLETE), ("21", exit::OK), ("22", exit::OK)]
+    {
         let one = run(depth, &[]);
         let timely = run(depth, &["--engine", "timely"]);
         let (exit_code, _) = one;
@@ -168,7 +170,10 @@ fn what_is_wrong_with_hosts_is_reported_in_one_line() {
         fs::write(&path, text).expect("a file");
         let file = path.to_str().expect("UTF-8");
         let ran = run("check", &[&["run", "--hosts", file], more].concat());
-        assert_eq!((ran.code, ran.out.as_str(), ran.err.lines().count()), (Some(2), "", 1));
+        assert_eq!(
+            (ran.code, ran.out.as_str(), ran.err.lines().count()),
+            (Some(exit::BAD_INPUT), "", 1)
+        );
         ran.err
     };
     let has = |text: &str, part: &str| assert!(text.contains(part), "{text}");

@@ -2,8 +2,8 @@
 //!
 //! A *drill* is a short list of failures that is run on a real cluster, through a program called a
 //! *driver*. The user types one as a line for `--steps`, where `!` after a step means that no wait
-//! follows it. Exit code 17 is a loss, and 3 means that the drill is no evidence. `drills.rs`
-//! describes the toy driver.
+//! follows it. A drill that loses a record is *nonconforming*, and one that is no evidence is
+//! *incomplete*. `drills.rs` describes the toy driver.
 
 use std::fs;
 use std::process::Command;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use crate::drills::{drill, toy};
-use crate::support::{CommandResult, root, run, run_in, unwrapped};
+use crate::support::{CommandResult, exit, root, run, run_in, unwrapped};
 
 /// The mock driver's options for how it finds the leader.
 const FINDERS: [&str; 3] = ["finds=all", "finds=reachable", "finds=named"];
@@ -51,10 +51,10 @@ fn a_power_loss_takes_what_was_not_flushed_and_nothing_else() {
     let power_loss = |disk| on_mock(disk, &["--steps", "write, drop-tail all"]);
 
     for flushing in ["disk=flush", "disk=mark", "disk=dsync"] {
-        expect(&power_loss(flushing), 0, "1 of 1 drill (failures tried: drop-tail, kill)");
+        expect(&power_loss(flushing), exit::OK, "1 of 1 drill (failures tried: drop-tail, kill)");
     }
     for careless in ["disk=append", "disk=synced"] {
-        expect(&power_loss(careless), 17, "r2 was acknowledged, and is gone");
+        expect(&power_loss(careless), exit::NONCONFORMING, "r2 was acknowledged, and is gone");
     }
 }
 
@@ -67,9 +67,9 @@ fn a_disk_that_was_not_harmed_is_no_evidence() {
         ("elsewhere", "replace-disk follower", "no effect on b2: data-2 has no files"),
         ("append", "drop-tail all", "nothing was written since r1"),
     ] {
-        expect(&on_mock(&format!("disk={disk}"), &["--steps", line]), 3, why);
+        expect(&on_mock(&format!("disk={disk}"), &["--steps", line]), exit::INCOMPLETE, why);
     }
-    expect(&on_mock("", &["--steps", "replace-disk follower"]), 0, "kill, replace-disk");
+    expect(&on_mock("", &["--steps", "replace-disk follower"]), exit::OK, "kill, replace-disk");
 }
 
 // ---- Roles ----
@@ -79,15 +79,19 @@ fn a_disk_that_was_not_harmed_is_no_evidence() {
 fn a_write_goes_to_the_leader_that_was_cut_off_however_the_driver_finds_leaders() {
     for finder in FINDERS {
         let lost = on_mock(finder, &["--steps", "cut leader, write!, wait, back all"]);
-        expect(&lost, 17, "r2 was acknowledged, and is gone");
+        expect(&lost, exit::NONCONFORMING, "r2 was acknowledged, and is gone");
 
         let late = on_mock(finder, &["--steps", "cut leader, read, read, read, write, wait"]);
-        expect(&late, 17, "r2 was acknowledged, and is gone");
+        expect(&late, exit::NONCONFORMING, "r2 was acknowledged, and is gone");
 
         let after_the_election = on_mock(finder, &["--steps", "cut leader, wait, write"]);
-        expect(&after_the_election, 0, "No loss");
+        expect(&after_the_election, exit::OK, "No loss");
 
-        expect(&on_mock(finder, &["acknowledge-on-append.cut"]), 17, "r2 was acknowledged");
+        expect(
+            &on_mock(finder, &["acknowledge-on-append.cut"]),
+            exit::NONCONFORMING,
+            "r2 was acknowledged",
+        );
     }
 }
 
@@ -107,7 +111,7 @@ fn a_successor_that_is_named_early_does_not_shorten_the_wait() {
 #[ignore = "needs Python"]
 fn a_driver_reports_its_isr_with_one_more_method() {
     let line = ["--steps", "kill follower, wait"];
-    expect(&on_mock("isr=yes", &line), 0, "b1 leads with ISR {b1, b3}");
+    expect(&on_mock("isr=yes", &line), exit::OK, "b1 leads with ISR {b1, b3}");
     assert!(!on_mock("", &line).out.contains("ISR"));
 }
 
@@ -121,35 +125,51 @@ fn a_failure_that_the_cluster_does_not_notice_is_no_evidence() {
         ("kill leader", "kill"),
     ] {
         let why = format!("the {failure} had no effect on b1: it still leads after the wait");
-        expect(&on_toy(r#","offers":["cut"]"#, line, &[]), 3, &why);
+        expect(&on_toy(r#","offers":["cut"]"#, line, &[]), exit::INCOMPLETE, &why);
     }
     expect(
         &on_toy("", "stop leader, start leader, stop leader", &[]),
-        3,
+        exit::INCOMPLETE,
         "the stop had no effect on b2",
     );
-    expect(&on_toy("", "move follower!, write", &[]), 3, "the leadership did not move to b2");
-    expect(&on_toy("", "stop leader, wait", &[]), 0, "No loss");
+    expect(
+        &on_toy("", "move follower!, write", &[]),
+        exit::INCOMPLETE,
+        "the leadership did not move to b2",
+    );
+    expect(&on_toy("", "stop leader, wait", &[]), exit::OK, "No loss");
 }
 
 #[test]
 fn a_driver_can_say_that_a_step_had_no_effect() {
     let driver = r#"ON_STOP='{"no_effect":"it is immortal"}' ELECTS=2 KEEPS='*' sh toy.sh"#;
-    expect(&drill(&toy(&[]), driver, &[]), 3, "the stop had no effect on b1: it is immortal.");
+    expect(
+        &drill(&toy(&[]), driver, &[]),
+        exit::INCOMPLETE,
+        "the stop had no effect on b1: it is immortal.",
+    );
 
     let attempt = first_attempt(&drill(&toy(&[]), driver, &["--format=json"]));
     assert_eq!(attempt["failures_tried"], json!([]));
 
     let losing = driver.replace("'*'", "'*[!1]?'");
-    expect(&drill(&toy(&[]), &losing, &[]), 17, "r1 was acknowledged, and is gone");
+    expect(
+        &drill(&toy(&[]), &losing, &[]),
+        exit::NONCONFORMING,
+        "r1 was acknowledged, and is gone",
+    );
 }
 
 #[test]
 #[ignore = "needs Python"]
 fn a_cut_that_nothing_heeds_is_no_evidence() {
     let line = ["--steps", "cut follower, write"];
-    expect(&on_mock("cuts=no", &line), 3, "the cut had no effect on b2: the nodes do not dial");
-    expect(&on_mock("", &line), 0, "(failures tried: cut)");
+    expect(
+        &on_mock("cuts=no", &line),
+        exit::INCOMPLETE,
+        "the cut had no effect on b2: the nodes do not dial",
+    );
+    expect(&on_mock("", &line), exit::OK, "(failures tried: cut)");
 }
 
 #[test]
@@ -168,17 +188,17 @@ fn a_kill_reaches_the_server_behind_a_script() {
     fs::write(&script, server).unwrap();
 
     let option = format!("'server=exec sh {} $0'", script.display());
-    expect(&on_mock(&option, &["--steps", "kill leader, wait, start leader"]), 0, "No loss");
+    expect(&on_mock(&option, &["--steps", "kill leader, wait, start leader"]), exit::OK, "No loss");
 }
 
 #[test]
 #[ignore = "needs Python"]
 fn a_server_that_exits_is_reported_with_its_output_and_ends_the_run() {
     let ran = on_mock("'server=echo bad flag; exit 7'", &[]);
-    expect(&ran, 3, "b1 (sh) exited with code 7, and printed: bad flag");
+    expect(&ran, exit::INCOMPLETE, "b1 (sh) exited with code 7, and printed: bad flag");
 
     let others = catalogue::stored().len() - 1;
-    expect(&ran, 3, &format!("{others} did not run, because no cluster starts"));
+    expect(&ran, exit::INCOMPLETE, &format!("{others} did not run, because no cluster starts"));
 
     let mut valkey = Command::new("python3");
     valkey.args(["-B", "valkey.py", "false"]).current_dir(root().join("tests/drivers"));
@@ -241,8 +261,12 @@ fn a_typed_pause_withholds_a_record_as_that_of_a_stored_drill_does() {
     let steps = first_attempt(&ran)["steps"].take();
     assert!(steps.as_str().unwrap().contains("cut follower!, write, heal follower!"), "{steps}");
 
-    expect(&on_toy(r#","pushes":true"#, line, &[]), 3, "a pause withholds no record from b2");
-    expect(&on_toy("", line, &[]), 0, "No loss");
+    expect(
+        &on_toy(r#","pushes":true"#, line, &[]),
+        exit::INCOMPLETE,
+        "a pause withholds no record from b2",
+    );
+    expect(&on_toy("", line, &[]), exit::OK, "No loss");
 }
 
 // ---- The report ----
@@ -254,7 +278,11 @@ fn a_run_without_a_loss_begins_with_that() {
 
     let off_course = drill(&toy(&[]), "ELECTS=1 KEEPS='*' sh toy.sh", &[]);
     assert!(off_course.out.starts_with("No loss was seen in toy <&>, but no drill is evidence"));
-    expect(&off_course, 3, "INCOMPLETE: 1 drill kept every record, but went off course.");
+    expect(
+        &off_course,
+        exit::INCOMPLETE,
+        "INCOMPLETE: 1 drill kept every record, but went off course.",
+    );
 
     let declined = drill(&toy(&[]), r#"ON_STOP='{"declined":"no"}' sh toy.sh"#, &[]);
     assert!(!declined.out.contains("No loss"), "{}", declined.out);

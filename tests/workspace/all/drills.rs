@@ -2,8 +2,8 @@
 //!
 //! A *drill* is a short list of failures that loses a record under some broken rule of the model.
 //! `conform drill` runs it on a real cluster through a *driver*, which is a program that answers
-//! JSON requests. An attempt is *off course* if the cluster does not do what the model predicts.
-//! Exit code 17 is a loss, and 3 means that a drill is no evidence.
+//! JSON requests. An attempt is *off course* if the cluster does not do what the model predicts. A
+//! drill that loses a record is *nonconforming*, and one that is no evidence is *incomplete*.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ use klog_drill::forecast::{Prediction, predict};
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
-use crate::support::{CommandResult, binary, golden, root, run, run_in, unwrapped};
+use crate::support::{CommandResult, binary, exit, golden, root, run, run_in, unwrapped};
 
 // ---- The search ----
 
@@ -26,7 +26,7 @@ use crate::support::{CommandResult, binary, golden, root, run, run_in, unwrapped
 fn the_stored_drills_are_what_the_search_finds() {
     let folder = tempdir().unwrap();
     let ran = run_in(folder.path(), "check", &["drill", "--all", "--write", "drills.jsonl"]);
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     golden(catalogue::PATH, &fs::read_to_string(folder.path().join("drills.jsonl")).unwrap());
 }
 
@@ -191,7 +191,7 @@ fn a_loss_is_reported_with_its_steps_its_cause_and_its_command() {
     let folder = toy(&[json!("write")]);
     let driver = "ELECTS=2 KEEPS='*[!2]?' sh toy.sh";
     let ran = drill(&folder, driver, &["--repeat", "2", "--junit", "toy.xml"]);
-    assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
+    assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}{}", ran.out, ran.err);
     for part in [
         "toy <&> LOSES a record in 1 of 1 drill",
         "LOST in 2 of 2",
@@ -211,11 +211,18 @@ fn a_loss_is_reported_with_its_steps_its_cause_and_its_command() {
 #[test]
 fn a_drill_that_is_off_course_goes_on_but_is_no_pass_and_names_no_suspect() {
     let folder = toy(&[]);
-    assert_eq!(attempts(&folder, "ELECTS=2 KEEPS='*' sh toy.sh"), (Some(0), vec!["kept".into()]));
+    assert_eq!(
+        attempts(&folder, "ELECTS=2 KEEPS='*' sh toy.sh"),
+        (Some(exit::OK), vec!["kept".into()])
+    );
     let missed = vec!["kept-off-course".to_owned()];
-    assert_eq!(attempts(&folder, "ELECTS=1 KEEPS='*' sh toy.sh"), (Some(3), missed));
+    assert_eq!(attempts(&folder, "ELECTS=1 KEEPS='*' sh toy.sh"), (Some(exit::INCOMPLETE), missed));
     let lost = attempts(&folder, "ELECTS=1 KEEPS='*[!1]?' sh toy.sh");
-    assert_eq!(lost, (Some(17), vec!["lost".into()]), "a loss counts wherever it happens");
+    assert_eq!(
+        lost,
+        (Some(exit::NONCONFORMING), vec!["lost".into()]),
+        "a loss counts wherever it happens"
+    );
     let row = |driver, attempts| first_row(&drill(&folder, driver, &["--format=json", attempts]));
     let kept = row("ELECTS=1 KEEPS='*' sh toy.sh", "--attempts=2");
     assert_eq!(kept["attempts"][1]["result"], "not-set-up");
@@ -256,16 +263,23 @@ fn a_typed_line_names_brokers_by_role_and_is_no_pass_if_a_step_fits_nobody() {
             &["drill", "--pace-ms=5", "--driver", driver, "--steps", line],
         )
     };
-    assert_eq!(typed("stop leader, write!, replace-disk leader, pause leader").code, Some(0));
+    assert_eq!(
+        typed("stop leader, write!, replace-disk leader, pause leader").code,
+        Some(exit::OK)
+    );
     assert_eq!(signals(&folder), "stop 1, replace-disk 1, pause 3, resume 3, start 1");
     assert!(
         fs::read_to_string(folder.path().join("requests")).unwrap().contains(r#""session_ms":77"#)
     );
     for (line, code, part) in [
-        ("kill follower, resume leader", 3, "the step `resume leader` fits no broker"),
-        ("cut leader", 3, "the driver does not offer cut"),
-        ("move follower", 3, "the leadership did not move to b2"),
-        ("write", 15, "kept, without a failure"),
+        (
+            "kill follower, resume leader",
+            exit::INCOMPLETE,
+            "the step `resume leader` fits no broker",
+        ),
+        ("cut leader", exit::INCOMPLETE, "the driver does not offer cut"),
+        ("move follower", exit::INCOMPLETE, "the leadership did not move to b2"),
+        ("write", exit::VACUOUS, "kept, without a failure"),
     ] {
         let ran = typed(line);
         assert!(ran.code == Some(code) && unwrapped(&ran.out).contains(part), "{}", ran.out);
@@ -280,10 +294,10 @@ fn a_pause_withholds_nothing_from_a_leader_that_pushes() {
         let (code, _) = attempts(&folder, &driver);
         (code, signals(&folder))
     };
-    assert_eq!(pushing(""), (Some(3), "pause 3, stop 1, resume 3, start 1".into()));
+    assert_eq!(pushing(""), (Some(exit::INCOMPLETE), "pause 3, stop 1, resume 3, start 1".into()));
     assert_eq!(
         pushing(r#","offers":["cut"]"#),
-        (Some(0), "pause 3, cut 3, stop 1, heal 3, resume 3, start 1".into())
+        (Some(exit::OK), "pause 3, cut 3, stop 1, heal 3, resume 3, start 1".into())
     );
 }
 
@@ -335,7 +349,7 @@ fn a_step_is_tried_again_if_it_fails_but_not_if_it_is_declined() {
     let driver = r#"ON_STOP='{"error":"busy"}' ELECTS=2 KEEPS='*' sh toy.sh"#;
     assert_eq!(attempts(&toy(&[]), driver).1, ["kept-off-course"; 3]);
     let driver = r#"ON_STOP='{"declined":"no signals"}' ELECTS=2 KEEPS='*' sh toy.sh"#;
-    assert_eq!(attempts(&toy(&[]), driver), (Some(3), vec!["not-set-up".into()]));
+    assert_eq!(attempts(&toy(&[]), driver), (Some(exit::INCOMPLETE), vec!["not-set-up".into()]));
     let ran = drill(&toy(&[]), r#"echo '{"protocol":1,"system":"s","declines":["stop"]}'"#, &[]);
     assert!(ran.out.contains("could not be set up: the driver declines stop."), "{}", ran.out);
 }
@@ -358,7 +372,12 @@ fn a_driver_that_hangs_dies_or_answers_nonsense_gets_one_line() {
     ] {
         let patience = if part.starts_with("within") { "1" } else { "60" };
         let ran = drill(&toy(&[]), &driver, &["--timeout-seconds", patience]);
-        assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{driver}: {}", ran.err);
+        assert_eq!(
+            (ran.code, ran.err.lines().count()),
+            (Some(exit::BAD_INPUT), 1),
+            "{driver}: {}",
+            ran.err
+        );
         assert!(ran.err.contains(part) && ran.err.contains("docs/drivers.md"), "{}", ran.err);
     }
 }
@@ -368,7 +387,7 @@ fn a_driver_that_fails_later_leaves_the_earlier_verdicts_and_no_green_report() {
     let folder = toy(&[json!("write")]);
     let driver = "echo >>starts; [ $(wc -l <starts) -le 2 ] && ELECTS=2 KEEPS='*[!2]?' sh toy.sh";
     let ran = drill(&folder, driver, &["toy", "toy", "--junit", "toy.xml"]);
-    assert_eq!(ran.code, Some(2), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::BAD_INPUT), "{}", ran.err);
     assert!(unwrapped(&ran.out).contains("LOSES a record in 1 of 2 drills; 1 did not run"));
     let xml = fs::read_to_string(folder.path().join("toy.xml")).unwrap();
     assert!(xml.contains(r#"tests="2" failures="1" errors="1""#), "{xml}");
@@ -394,7 +413,7 @@ fn the_schema_of_the_driver_protocol_is_current() {
 #[ignore = "slow"]
 fn real_brokers_of_klog_keep_every_record() {
     let ran = run("conform", &["drill", "--system", "klog", "--pace-ms", "400", "--jobs", "3"]);
-    assert_eq!(ran.code, Some(0), "{}{}", ran.out, ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}{}", ran.out, ran.err);
 }
 
 #[test]

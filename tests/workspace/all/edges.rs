@@ -1,8 +1,8 @@
 //! Whole state graphs on the real code: `conform edges`, `conform cover` and the core set.
 //!
-//! The *core set* is the few traces in `traces/core` that together cover every class of step.
-//! An *edge* is one step of the model from one state. A *class* groups steps that do the same kind
-//! of thing. Exit code 17 means that the real code differs from the model.
+//! The *core set* is the few traces in `traces/core` that together cover every class of step. An
+//! *edge* is one step of the model from one state. A *class* groups steps that do the same kind of
+//! thing.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,7 +22,7 @@ use klog_terms::{Action, Expect, Trace};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{committed, root, run};
+use crate::support::{committed, exit, root, run};
 
 fn count(value: &Value) -> u64 {
     value.as_u64().expect("a number")
@@ -54,7 +54,7 @@ static USUAL: LazyLock<(Value, Vec<u64>)> = LazyLock::new(|| run_edges(&[]));
 /// real code.
 fn run_edges(args: &[&str]) -> (Value, Vec<u64>) {
     let ran = run("conform", &[&["edges", "--format", "json"], args].concat());
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     let mut document: Value = serde_json::from_str(&ran.out).expect("one document");
     let runs = document["runs"].as_array_mut().expect("a list");
     let executions = runs.iter_mut().map(|run| {
@@ -88,24 +88,24 @@ fn a_difference_is_reported_with_a_shortest_path() {
     let kept = folder.path().to_str().expect("a name");
     let broken = ["edges", "--scenario", "fast-failover", "--fault", "truncate-to-hw"];
     let ran = run("conform", &broken);
-    assert_eq!(ran.code, Some(17), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}", ran.err);
     let first = "fast-failover: line 5: step 3 (b1 applies the next metadata record): b1: ";
     assert!(ran.err.starts_with(first), "{}", ran.err);
     assert!(ran.err.contains("  nearest of 5 enabled steps: "), "{}", ran.err);
     let recorded = run("conform", &[&broken[..], &["--record", kept]].concat());
-    assert_eq!(recorded.code, Some(17), "{}", recorded.err);
+    assert_eq!(recorded.code, Some(exit::NONCONFORMING), "{}", recorded.err);
     let path = folder.path().join("fast-failover.jsonl");
     let trace = Trace::parse(&fs::read_to_string(&path).expect("a file")).expect("a trace");
     assert_eq!(trace.steps.len(), 3);
     let replayed = run("conform", &["replay", kept, "--disk", "memory"]);
-    assert_eq!((replayed.code, replayed.err), (Some(17), recorded.err));
+    assert_eq!((replayed.code, replayed.err), (Some(exit::NONCONFORMING), recorded.err));
 }
 
 #[test]
 fn what_is_not_there_is_refused_in_one_line() {
     for (flag, command) in [("--scenario", "list scenarios"), ("--fault", "list faults")] {
         let ran = run("conform", &["edges", flag, "none"]);
-        assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""));
+        assert_eq!((ran.code, ran.out.as_str()), (Some(exit::BAD_INPUT), ""));
         assert_eq!(ran.err.lines().count(), 1, "{}", ran.err);
         assert!(ran.err.contains("`none`") && ran.err.contains(command), "{}", ran.err);
     }
@@ -125,7 +125,7 @@ fn core_set() -> (Vec<Trace>, Vec<Trace>) {
 #[test]
 fn every_edge_is_covered_in_the_least_number_of_steps() {
     let ran = run("conform", &["cover", "--scenario", "round-behind", "--format", "json"]);
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     let document: Value = serde_json::from_str(&ran.out).expect("one document");
     let run = &document["runs"][0];
     let count = |field: &str| run[field].as_u64().expect("a number");
@@ -141,11 +141,11 @@ fn what_is_recorded_replays() {
     let folder = TempDir::new().expect("a folder");
     let to = folder.path().to_str().expect("a name");
     let ran = run("conform", &["cover", "--scenario", "round-behind", "--record", to]);
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     let recorded = folder.path().join("round-behind");
     let recorded = recorded.to_str().expect("a name");
     let replayed = run("conform", &["replay", recorded, "--disk", "memory"]);
-    assert_eq!((replayed.code, replayed.err.as_str()), (Some(0), ""));
+    assert_eq!((replayed.code, replayed.err.as_str()), (Some(exit::OK), ""));
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn few_scenarios_have_a_core_set_of_their_own() {
     let folder = TempDir::new().expect("a folder");
     let to = folder.path().to_str().expect("a name");
     let ran = run("conform", &["core", "--scenario", "fast-failover", "--to", to]);
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     assert!(folder.path().join("001.jsonl").is_file());
     // No leader deletes records in this scenario, so none of its paths exposes the fault
     // `delete-past-hw`. The command must add that fault's counterexample.

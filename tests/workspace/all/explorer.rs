@@ -20,7 +20,7 @@ use klog_terms::{Action, Connection, Trace};
 use tempfile::TempDir;
 
 use crate::process::{Explorer, eventually};
-use crate::support::{binary, committed, read, run, unwrapped};
+use crate::support::{binary, committed, exit, read, run, unwrapped};
 
 const FETCH: Action = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
 const START: &str = "/?of=one-crash&rules=klog";
@@ -256,7 +256,7 @@ fn a_path_downloads_as_a_trace_that_replays() {
     let path = folder.path().join("path.jsonl");
     fs::write(&path, text).expect("written");
     let replayed = run("conform", &["replay", path.to_str().expect("a name")]);
-    assert_eq!(replayed.code, Some(0), "{}", replayed.err);
+    assert_eq!(replayed.code, Some(exit::OK), "{}", replayed.err);
 }
 
 #[test]

@@ -27,12 +27,12 @@ use klog_terms::property::Property;
 use klog_terms::{Acks, BrokerView, Message, Role};
 use stateright::actor::Command;
 
-use crate::support::run;
+use crate::support::{exit, run};
 
 #[test]
 fn the_example_of_a_rule_finds_its_loss() {
     let ran = run("own_rule", &[]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""));
     assert!(ran.out.contains("VIOLATED committed-survives in 8"), "{}", ran.out);
 }
 
@@ -53,7 +53,7 @@ fn the_real_code_diverges_from_a_rule_of_ones_own_where_its_trace_says() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     fs::write(folder.path().join("own.jsonl"), trace.to_text()).expect("a file");
     let ran = run("conform", &["replay", "--verbose", folder.path().to_str().expect("UTF-8")]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
     assert_eq!(ran.out.matches("diverges as predicted").count(), 2, "{}", ran.out);
 }
 
@@ -268,7 +268,7 @@ fn a_broker_that_supports_nothing_does_not_agree() {
 #[ignore = "slow"]
 fn the_naive_broker_loses_a_record_and_the_repaired_one_agrees_on_every_edge() {
     let ran = run("naive", &[]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""));
     let parts: Vec<&str> = ran.out.split("repaired: ").skip(1).collect();
     let [naive, repaired, dying] = parts[..] else { panic!("three runs: {}", ran.out) };
     for shown in [

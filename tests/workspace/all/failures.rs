@@ -3,7 +3,7 @@
 //! The flag allows any N failures of any kind, where other flags each give a budget for one kind.
 //! Some kinds cannot be searched together, so one command runs several searches.
 
-use crate::support::{CommandResult, run, unwrapped};
+use crate::support::{CommandResult, exit, run, unwrapped};
 
 fn check(arguments: &[&str]) -> CommandResult {
     run("check", arguments)
@@ -50,7 +50,7 @@ fn a_violation_names_its_failures_and_repeats_without_the_total() {
         "committed-survives",
         "--verbose",
     ]);
-    assert_eq!(ran.code, Some(12), "{}", ran.out);
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{}", ran.out);
     assert!(ran.out.contains("These steps need: "), "{}", ran.out);
     let record = ran.out.lines().find(|line| line.starts_with("  record")).unwrap();
     let flags = record.split_whitespace().skip_while(|word| *word != "run");
@@ -68,7 +68,7 @@ fn find_searches_every_kind() {
     let find = |failures| {
         check(&["find", "controller.leader = b2", "--failures", failures, "--records", "0"]).code
     };
-    assert_eq!((find("0"), find("1")), (Some(15), Some(0)));
+    assert_eq!((find("0"), find("1")), (Some(exit::NOT_FOUND), Some(exit::OK)));
 }
 
 #[test]
@@ -89,16 +89,20 @@ fn a_violation_does_not_hide_what_was_not_searched() {
 #[test]
 fn a_checkpoint_needs_a_single_search() {
     let ran = check(&["run", "--failures", "1", "--checkpoint", "unused"]);
-    assert!(ran.code == Some(2) && ran.err.contains("--clock slow --sends 0"), "{}", ran.err);
+    assert!(
+        ran.code == Some(exit::BAD_INPUT) && ran.err.contains("--clock slow --sends 0"),
+        "{}",
+        ran.err
+    );
 }
 
 #[test]
 fn the_code_agrees_with_the_model_after_any_failure() {
     let ran = run("conform", &["edges", "--failures", "1", "--min-isr", "2", "--every-state"]);
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     assert_eq!(ran.out.matches("differences 0").count(), 6, "{}", ran.out);
     let ran = run("conform", &["edges", "--failures", "1"]);
-    assert!(ran.code == Some(0) && ran.out.starts_with("differences 0 in"), "{}", ran.out);
+    assert!(ran.code == Some(exit::OK) && ran.out.starts_with("differences 0 in"), "{}", ran.out);
     assert!(ran.out.contains("It is assumed"), "{}", ran.out);
 }
 
@@ -113,13 +117,16 @@ fn differences(fault: &str, more: &[&str]) -> (Option<i32>, Vec<String>) {
 #[test]
 fn a_difference_that_no_trace_shows_is_a_difference_too() {
     let (code, lines) = differences("serve-consumer-past-hw", &[]);
-    assert!(code == Some(17) && lines.concat().contains("a replay will pass"), "{lines:?}");
+    assert!(
+        code == Some(exit::NONCONFORMING) && lines.concat().contains("a replay will pass"),
+        "{lines:?}"
+    );
 }
 
 #[test]
 fn the_distinct_steps_show_a_difference_as_all_edges_do() {
     let found = differences("truncate-to-hw", &[]);
-    assert_ne!(found.0, Some(0));
+    assert_ne!(found.0, Some(exit::OK));
     assert_eq!(found, differences("truncate-to-hw", &["--every-state"]));
 }
 
@@ -128,7 +135,7 @@ fn an_earlier_attempt_that_survives_is_no_lost_copy() {
     for failures in ["--records 2 --power-losses 1 --fences 1", "--records 1 --power-losses 2"] {
         let command = format!("run --sends 2 {failures} --property one-copy-suffices");
         let ran = check(&command.split(' ').collect::<Vec<_>>());
-        assert_eq!(ran.code, Some(0), "{}", ran.out);
+        assert_eq!(ran.code, Some(exit::OK), "{}", ran.out);
     }
 }
 
@@ -136,6 +143,6 @@ fn an_earlier_attempt_that_survives_is_no_lost_copy() {
 fn the_count_of_caught_faults_says_how_many_failures_each_takes() {
     let ran = run("any_failures", &["acknowledge-on-append"]);
     let total = "1 of 1 known faults are caught: 1 by any one failure, and 0 more by any two.";
-    assert!(ran.code == Some(0) && ran.out.contains(total), "{}{}", ran.out, ran.err);
-    assert_eq!(run("any_failures", &["no-such-fault"]).code, Some(2));
+    assert!(ran.code == Some(exit::OK) && ran.out.contains(total), "{}{}", ran.out, ran.err);
+    assert_eq!(run("any_failures", &["no-such-fault"]).code, Some(exit::BAD_INPUT));
 }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use tempfile::tempdir;
 
 use crate::process::Process;
-use crate::support::{CommandResult, binary, golden, installed, root, run};
+use crate::support::{CommandResult, binary, exit, golden, installed, root, run};
 
 const BOUNDED: [&str; 2] = ["--max-states", "1"];
 
@@ -33,7 +33,7 @@ fn commands(mut check: Command) -> Vec<String> {
 #[test]
 fn a_bounded_screen_fits_and_claims_nothing() {
     let ran = run("check", &BOUNDED);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(3), ""), "{}", ran.out);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::INCOMPLETE), ""), "{}", ran.out);
     assert_fits(&ran.out);
     for claim in
         ["SURVIVES", "LOST", "confirms", "passes", "Every result is as expected", "NOT AS EXPECTED"]
@@ -46,7 +46,7 @@ fn a_bounded_screen_fits_and_claims_nothing() {
 #[test]
 fn the_first_screen_answers_the_question_and_leaves_the_suite_to_its_flag() {
     let ran = run("check", &[]);
-    assert_eq!(ran.code, Some(0), "{}", ran.out);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.out);
     assert_fits(&ran.out);
     for said in [
         "An acknowledged record is LOST in 14 steps",
@@ -66,7 +66,7 @@ fn the_suite_runs_on_request_and_for_every_machine_format() {
     let bounded = |flags: &[&str]| run("check", &[&BOUNDED[..], flags].concat());
 
     let ran = bounded(&["--suite", "ci"]);
-    assert_eq!(ran.code, Some(3), "{}", ran.out);
+    assert_eq!(ran.code, Some(exit::INCOMPLETE), "{}", ran.out);
     assert!(ran.out.contains(&format!("The suite has {searches} more searches")), "{}", ran.out);
     assert!(ran.out.contains("NOT complete") && !ran.out.contains("passes"), "{}", ran.out);
 
@@ -79,7 +79,7 @@ fn the_suite_runs_on_request_and_for_every_machine_format() {
 #[ignore = "slow"]
 fn the_summary_of_the_suite_fits_on_the_first_screen() {
     let ran = run("check", &["--suite", "ci"]);
-    assert_eq!(ran.code, Some(0), "{}", ran.out);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.out);
     assert_fits(&ran.out);
     let lines = |start| {
         let paragraph = ran.out.split("\n\n").find(|text| text.starts_with(start));
@@ -114,7 +114,7 @@ fn the_commands_work_as_printed_in_an_empty_folder() {
     assert_eq!(replays.len(), 2);
     for line in replays {
         let ran = CommandResult::from(shell(line).output().expect("a shell"));
-        assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{line}: {}", ran.out);
+        assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{line}: {}", ran.out);
     }
     let mut server = shell(&format!("{explore} --address 127.0.0.1:0"));
     let line = Process::spawn(&mut server).lines().next();

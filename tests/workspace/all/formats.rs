@@ -16,7 +16,7 @@ use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
-use crate::support::{files, golden, read, run};
+use crate::support::{exit, files, golden, read, run};
 
 const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-0.10"];
 const CUT: [&str; 5] = ["run", "--scenario", "one-crash", "--max-states", "500"];
@@ -79,10 +79,10 @@ fn a_suite_of_ones_own_is_measured_by_what_it_expects() {
         run("check", &["suite", file.to_str().expect("UTF-8")])
     };
     let met = ran(&example);
-    assert_eq!((met.code, met.err.as_str()), (Some(0), ""), "{}", met.out);
+    assert_eq!((met.code, met.err.as_str()), (Some(exit::OK), ""), "{}", met.out);
     assert!(met.out.contains("VIOLATED committed-survives in 9"), "{}", met.out);
     let other = ran(&example.replace("\"steps\": 9", "\"steps\": 8"));
-    assert_eq!(other.code, Some(16), "{}", other.out);
+    assert_eq!(other.code, Some(exit::UNEXPECTED), "{}", other.out);
     assert!(other.out.contains("NOT AS EXPECTED"), "{}", other.out);
 
     for (from, to, line, what) in [
@@ -94,7 +94,7 @@ fn a_suite_of_ones_own_is_measured_by_what_it_expects() {
     ] {
         assert!(example.contains(from), "the example has no {from}");
         let bad = ran(&example.replacen(from, to, 1));
-        assert_eq!((bad.code, bad.out.as_str()), (Some(2), ""), "{to}: {}", bad.err);
+        assert_eq!((bad.code, bad.out.as_str()), (Some(exit::BAD_INPUT), ""), "{to}: {}", bad.err);
         assert!(bad.err.contains(&format!("line {line}")), "{to}: {}", bad.err);
         assert!(bad.err.contains(what) && bad.err.lines().count() == 1, "{to}: {}", bad.err);
     }
@@ -312,9 +312,9 @@ fn against_junit(node: Node<'_, '_>) -> Vec<String> {
 #[ignore = "slow"]
 fn the_file_of_junit_keeps_to_its_schema_and_counts_right() {
     for (command, code, marks) in [
-        (LOSS, 12, &["failure", "skipped"][..]),
-        (CUT, 3, &["failure", "skipped"]),
-        (ENDLESS, 12, &["failure", "skipped"]),
+        (LOSS, exit::VIOLATION, &["failure", "skipped"][..]),
+        (CUT, exit::INCOMPLETE, &["failure", "skipped"]),
+        (ENDLESS, exit::VIOLATION, &["failure", "skipped"]),
     ] {
         let ran = run("check", &[&command[..], &["--format", "junit"]].concat());
         assert_eq!(ran.code, Some(code), "{}", ran.err);
@@ -334,7 +334,7 @@ fn the_file_of_junit_keeps_to_its_schema_and_counts_right() {
         present.retain(|name| count(name) > 0);
         assert_eq!(present, marks);
         for failure in suite.descendants().filter(|node| node.has_tag_name("failure")) {
-            let kind = if code == 3 { "inconclusive" } else { "violation" };
+            let kind = if code == exit::INCOMPLETE { "inconclusive" } else { "violation" };
             assert_eq!(failure.attribute("type"), Some(kind));
             let has_steps = failure.text().is_some_and(|steps| steps.contains("\n   1  "));
             assert_eq!(has_steps, kind == "violation");

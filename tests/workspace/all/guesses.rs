@@ -10,7 +10,7 @@ use klog_terms::check_header;
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
-use crate::support::{CommandResult, read, run_in};
+use crate::support::{CommandResult, exit, read, run_in};
 
 /// A folder with a file of each kind.
 fn folder() -> TempDir {
@@ -40,7 +40,12 @@ fn typed(folder: &TempDir, line: &str) -> CommandResult {
 fn assert_refused(folder: &TempDir, line: &str, hint: &str) {
     let ran = typed(folder, line);
 
-    assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{line}: {}", ran.err);
+    assert_eq!(
+        (ran.code, ran.err.lines().count()),
+        (Some(exit::BAD_INPUT), 1),
+        "{line}: {}",
+        ran.err
+    );
     assert!(ran.err.contains(hint), "{line}: {}", ran.err);
 }
 
@@ -94,7 +99,7 @@ fn a_guess_prints_what_the_documented_command_prints() {
         ("klog topics --create --help", "klog topic create --help"),
     ] {
         let guessed = typed(&folder, guess);
-        assert_eq!(guessed.code, Some(0), "{guess}: {}", guessed.err);
+        assert_eq!(guessed.code, Some(exit::OK), "{guess}: {}", guessed.err);
         assert_eq!(guessed.out, typed(&folder, meant).out, "{guess}");
     }
 }
@@ -165,7 +170,7 @@ fn a_name_opens_its_built_in_trace() {
     assert_eq!(story(Path::new("X1")), Some("x1-skipped-epoch"));
     assert_eq!(story(Path::new("without-epochs")), Some("without-epochs"));
     assert_eq!(story(Path::new("kip101-scenario-1")), None);
-    assert_eq!(typed(&folder(), "conform replay X1 --disk memory").code, Some(0));
+    assert_eq!(typed(&folder(), "conform replay X1 --disk memory").code, Some(exit::OK));
 }
 
 #[test]

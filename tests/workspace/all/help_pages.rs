@@ -1,6 +1,6 @@
 //! The help pages of `conform`, `klog` and all their subcommands.
 
-use crate::support::run;
+use crate::support::{exit, run};
 
 /// Returns the names under a heading of the page.
 fn listed<'a>(page: &'a str, heading: &str) -> Vec<&'a str> {
@@ -18,7 +18,7 @@ fn check_pages(command: &str) -> usize {
     let words: Vec<&str> = command.split(' ').chain(["--help"]).collect();
     let ran = run(words[0], &words[1..]);
     let page = ran.out;
-    assert_eq!(ran.code, Some(0), "{command}: {}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{command}: {}", ran.err);
     assert!(page.lines().count() <= 50, "{page}");
     assert!(page.lines().all(|line| line.chars().count() <= 100), "{page}");
     let (about, body) = page.split_once("\n\n").expect(&page);

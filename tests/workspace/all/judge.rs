@@ -3,8 +3,7 @@
 //! Each broker process can write a *process log* of its replicas' and its controller's steps. The
 //! writer is called `Witness`. A log is named `broker-ID.N.jsonl`, where N counts that broker's
 //! processes. The *judge* (`conform accept`) reads all logs of a run, and checks that the model
-//! allows every step. It exits with 17 if the model does not, and with 2 if the logs cannot be
-//! read.
+//! allows every step.
 
 mod abuse;
 mod changes;
@@ -25,7 +24,7 @@ use klog_sim::judge::judge;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{CommandResult, root, run};
+use crate::support::{CommandResult, exit, root, run};
 
 /// The process logs of a run with three brokers and kcat as the client. A follower is paused. The
 /// leader is killed while it holds a record that it later truncates. The next leader is restarted,
@@ -65,7 +64,7 @@ impl Sample {
 
 /// Checks that the run was accepted, and returns the counts of its only cluster.
 fn counts(result: &CommandResult) -> Value {
-    assert_eq!((result.code, &*result.err), (Some(0), ""));
+    assert_eq!((result.code, &*result.err), (Some(exit::OK), ""));
     serde_json::from_str::<Value>(&result.out).unwrap()["clusters"][0].take()
 }
 
@@ -96,8 +95,8 @@ fn the_stored_run_is_accepted_however_an_editor_saves_it() {
 fn a_wrong_or_damaged_log_gets_one_line() {
     // Changes the log `name`, and expects the exit code `code` and one line that contains `words`.
     let check = |name, code, words: &str, change: &dyn Fn(String) -> Option<Vec<u8>>| {
-        let CommandResult { code: exit, err, out } = Sample::accept_with(name, change);
-        assert!(exit == Some(code) && err.contains(words) && err.lines().count() == 1, "{err}");
+        let CommandResult { code: actual, err, out } = Sample::accept_with(name, change);
+        assert!(actual == Some(code) && err.contains(words) && err.lines().count() == 1, "{err}");
         assert_eq!(serde_json::from_str::<Value>(&out).unwrap()["refused"][0]["what"], err.trim());
     };
     let replacing = |old: &'static str, new: &'static str| {
@@ -111,30 +110,37 @@ fn a_wrong_or_damaged_log_gets_one_line() {
         offset [0,2,2,0], but the model expects [0,2,0,0]";
     check(
         first,
-        17,
+        exit::NONCONFORMING,
         wrong,
         &replacing("[0,2,0,0],\"followers\":[[2,2,", "[0,2,2,0],\"followers\":[[2,2,"),
     );
     let unsent = "broker-3.1.jsonl: line 5: broker 3: this message was not sent";
-    check(only, 17, unsent, &replacing("\"crcs\":[2", "\"crcs\":[1"));
+    check(only, exit::NONCONFORMING, unsent, &replacing("\"crcs\":[2", "\"crcs\":[1"));
 
-    check(first, 2, "line 1: the log is empty", &|_| Some(Vec::new()));
-    check(first, 2, "the log has no end", &|text| {
+    check(first, exit::BAD_INPUT, "line 1: the log is empty", &|_| Some(Vec::new()));
+    check(first, exit::BAD_INPUT, "the log has no end", &|text| {
         Some(text[..text.rfind("{\"end").unwrap() - 9].into())
     });
-    check(first, 2, "line 64: a line follows the end", &|text| Some(text.repeat(2).into_bytes()));
-    check(first, 2, "not UTF-8 text", &|_| Some(vec![0xc3; 9]));
-    check(first, 2, "61 events, but this says 7", &replacing("\"events\":61", "\"events\":7"));
+    check(first, exit::BAD_INPUT, "line 64: a line follows the end", &|text| {
+        Some(text.repeat(2).into_bytes())
+    });
+    check(first, exit::BAD_INPUT, "not UTF-8 text", &|_| Some(vec![0xc3; 9]));
     check(
         first,
-        2,
+        exit::BAD_INPUT,
+        "61 events, but this says 7",
+        &replacing("\"events\":61", "\"events\":7"),
+    );
+    check(
+        first,
+        exit::BAD_INPUT,
         "line 4: column 13: unknown field `or`",
         &replacing("{\"step\":{\"of", "{\"step\":{\"or"),
     );
-    check(first, 2, "version 9 among", &replacing("\"version\":2", "\"version\":9"));
-    check(first, 2, "incarnation 2 of broker 1, expected 1", &|_| None);
-    check(only, 2, "broker 3 has no log", &|_| None);
-    check(only, 2, "another cluster", &|text| {
+    check(first, exit::BAD_INPUT, "version 9 among", &replacing("\"version\":2", "\"version\":9"));
+    check(first, exit::BAD_INPUT, "incarnation 2 of broker 1, expected 1", &|_| None);
+    check(only, exit::BAD_INPUT, "broker 3 has no log", &|_| None);
+    check(only, exit::BAD_INPUT, "another cluster", &|text| {
         let topic_id = text.find("\"of\":[\"").unwrap() + 7;
         Some(text.replace(&text[topic_id..topic_id + 4], "AAAA").into_bytes())
     });

@@ -24,7 +24,7 @@ use klog_terms::property::Property;
 use klog_terms::view::Session;
 use klog_terms::{Action, Trace, check_header};
 
-use crate::support::{CommandResult, binary, root, run};
+use crate::support::{CommandResult, binary, exit, root, run};
 
 /// A driver that behaves like `kafka-4.x`.
 struct StandIn {
@@ -163,7 +163,7 @@ fn the_trace_of_each_gap_goes_wrong_by_that_gap_alone() {
 
 #[test]
 fn the_committed_traces_of_the_kafka_model_are_what_it_does() {
-    assert_eq!(run("conform", &["kafka", "record", "--check"]).code, Some(0));
+    assert_eq!(run("conform", &["kafka", "record", "--check"]).code, Some(exit::OK));
     let folders = ["traces/kafka", "traces/kafka-core"].map(|folder| root().join(folder));
     for path in files::find(&folders).unwrap() {
         let kept = files::read(&path).unwrap();
@@ -234,7 +234,7 @@ fn a_trace_that_the_kafka_model_made_with_fewer_faults_is_followed_under_those()
     std::fs::write(&file, old.to_text()).unwrap();
     let CommandResult { code, out, err } =
         run("check", &["explain", file.path().to_str().unwrap()]);
-    assert!(code == Some(0) && !out.contains("does not have it there"), "{out}{err}");
+    assert!(code == Some(exit::OK) && !out.contains("does not have it there"), "{out}{err}");
 }
 
 fn without_java(arguments: &str) -> CommandResult {
@@ -258,7 +258,7 @@ fn a_trace_that_the_harness_cannot_run_is_not_applicable_and_the_others_go_to_ka
         assert!(out.contains(&row), "{out}");
 
         let alone = without_java(&format!("replay {file}"));
-        assert_eq!((alone.code, alone.out), (Some(2), row));
+        assert_eq!((alone.code, alone.out), (Some(exit::BAD_INPUT), row));
         assert!(alone.err.starts_with("no trace is applicable"), "{}", alone.err);
     }
 
@@ -290,7 +290,7 @@ fn wrong_use_and_a_machine_without_java_get_one_line() {
     ] {
         let CommandResult { code, err, .. } = without_java(arguments);
         assert!(
-            code == Some(2) && err.lines().count() == 1 && err.contains(said),
+            code == Some(exit::BAD_INPUT) && err.lines().count() == 1 && err.contains(said),
             "{arguments}: {err}"
         );
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use klog::cli::dump::{self, Dump};
 use tempfile::TempDir;
 
-use crate::support::{CommandResult, run};
+use crate::support::{CommandResult, exit, run};
 
 const SEGMENT: &str = "00000000000000000000.log";
 
@@ -15,7 +15,7 @@ fn logs() -> (TempDir, PathBuf) {
     let folder = TempDir::new().expect("a folder");
     let dir = folder.path().join("logs");
     let ran = run("klog", &["replica-demo", "--dir", dir.to_str().expect("UTF-8")]);
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     let partition = dir.join("broker-1/orders-0");
     (folder, partition)
 }
@@ -55,7 +55,7 @@ fn the_log_of_the_demo_is_shown_and_left_alone() {
     assert_eq!(next, (leo, length));
 
     let human = dump_log(&dir, &[]);
-    assert_eq!((human.code, human.err.as_str()), (Some(0), ""));
+    assert_eq!((human.code, human.err.as_str()), (Some(exit::OK), ""));
     assert_eq!(human.out.lines().count(), 1 + batches.len() + 3, "{}", human.out);
     assert!(human.out.contains("\nlog start 0, LEO 5\nleader epochs: 0 from 0\n"), "{}", human.out);
     let json = dump_log(&dir, &["--format", "json"]);
@@ -90,7 +90,7 @@ fn a_flipped_byte_before_the_last_batch_is_an_error_with_its_place() {
     fs::write(&segment, &bad).expect("a segment");
     let before = files(&dir);
     let ran = dump_log(&dir, &[]);
-    assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""));
+    assert_eq!((ran.code, ran.out.as_str()), (Some(exit::BAD_INPUT), ""));
     assert_eq!(ran.err.lines().count(), 1, "{}", ran.err);
     for words in [SEGMENT, "at byte 0 expected ", "found ", "move this directory away"] {
         assert!(ran.err.contains(words), "{words}: {}", ran.err);
@@ -114,7 +114,7 @@ fn a_tail_torn_at_any_byte_is_a_note_and_stays_as_it_is() {
     }
     let before = files(&dir);
     let ran = dump_log(&dir, &[]);
-    assert_eq!((ran.code, ran.err.lines().count()), (Some(0), 1), "{}", ran.err);
+    assert_eq!((ran.code, ran.err.lines().count()), (Some(exit::OK), 1), "{}", ran.err);
     let place = format!("{}: from byte {} on, ", segment.display(), last.position);
     assert!(
         ran.err.contains(&place) && ran.err.contains("the next start truncates them"),
@@ -137,7 +137,12 @@ fn committed_records_that_are_gone_are_reported() {
     let last = batches.last().expect("a batch").position as usize;
     fs::write(&segment, &good[..last]).expect("a segment");
     let ran = dump_log(&dir, &[]);
-    assert_eq!((ran.code, ran.err.lines().count()), (Some(1), 1), "{}", ran.err);
+    assert_eq!(
+        (ran.code, ran.err.lines().count()),
+        (Some(exit::RECORDS_MISSING), 1),
+        "{}",
+        ran.err
+    );
     let expected = format!("checkpointed at {leo} and the log ends at {}, so committed", leo - 1);
     assert!(ran.err.contains(&expected), "{}", ran.err);
 }
@@ -147,7 +152,7 @@ fn a_sound_batch_that_is_not_where_it_belongs_is_damage() {
     let (_folder, dir) = logs();
     fs::rename(dir.join(SEGMENT), dir.join("00000000000000000003.log")).expect("a segment");
     let ran = dump_log(&dir, &[]);
-    assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""));
+    assert_eq!((ran.code, ran.out.as_str()), (Some(exit::BAD_INPUT), ""));
     let expected = "at byte 0 expected a batch at offset 3, found offset 0 (in an intact batch)";
     assert!(ran.err.contains(expected), "{}", ran.err);
 }
@@ -164,7 +169,7 @@ fn a_segment_may_be_a_link_and_other_files_are_not_read() {
     assert_eq!(read_dump(&dir).leo, 5);
     fs::remove_file(&elsewhere).expect("gone");
     let ran = dump_log(&dir, &[]);
-    assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
+    assert_eq!((ran.code, ran.err.lines().count()), (Some(exit::BAD_INPUT), 1), "{}", ran.err);
     assert!(ran.err.contains(SEGMENT) && ran.err.contains("cannot read "), "{}", ran.err);
 }
 
@@ -179,7 +184,7 @@ fn what_is_no_log_is_refused_with_2() {
         (folder.path().to_owned(), "name the directory of a partition"),
     ] {
         let ran = dump_log(&path, &[]);
-        assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""), "{}", ran.err);
+        assert_eq!((ran.code, ran.out.as_str()), (Some(exit::BAD_INPUT), ""), "{}", ran.err);
         assert!(ran.err.contains(words) && ran.err.lines().count() == 1, "{}", ran.err);
     }
     assert!(!folder.path().join("missing").exists(), "it was made");
@@ -194,7 +199,7 @@ fn the_demo_prints_the_same_bytes_five_times() {
     for format in ["human", "json"] {
         let arguments = [&arguments[..], &["--format", format]].concat();
         let first = run("klog", &arguments);
-        assert_eq!(first.code, Some(0));
+        assert_eq!(first.code, Some(exit::OK));
         assert!(!first.out.is_empty() && first.err.is_empty());
         for _ in 0..4 {
             assert!(run("klog", &arguments).out == first.out, "{format} differs");
@@ -212,7 +217,7 @@ fn the_demo_refuses_what_it_cannot_do_with_2() {
         (&["replica-demo", "--dir", "Cargo.toml/logs"], "name a directory"),
     ] {
         let CommandResult { code, out, err } = run("klog", arguments);
-        assert_eq!((code, out.as_str()), (Some(2), ""), "{err}");
+        assert_eq!((code, out.as_str()), (Some(exit::BAD_INPUT), ""), "{err}");
         assert!(err.contains(meant) && err.lines().count() == 1, "{err}");
     }
 }
@@ -223,7 +228,7 @@ fn a_disk_that_fails_under_the_demo_ends_it_with_74() {
     let dir = folder.path().join("logs");
     let arguments = format!("replica-demo --rounds 40 --dir '{}'", dir.display());
     let ran = crate::support::run_in_shell("klog", "trap '' XFSZ; ulimit -f 1;", &arguments);
-    assert_eq!((ran.code, ran.out.as_str()), (Some(74), ""), "{}", ran.err);
+    assert_eq!((ran.code, ran.out.as_str()), (Some(exit::IO_ERROR), ""), "{}", ran.err);
     assert_eq!(ran.err.lines().count(), 1, "{}", ran.err);
     assert!(ran.err.contains("the disk of broker ") && ran.err.contains("--dir"), "{}", ran.err);
 }

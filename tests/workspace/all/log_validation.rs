@@ -23,7 +23,7 @@ use klog_terms::{Acks, Action};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::run;
+use crate::support::{exit, run};
 
 /// Returns why the model rejects these logs, or `None` if it accepts them.
 fn rejection(logs: &Logs) -> Option<String> {
@@ -262,9 +262,9 @@ fn a_missing_a_truncated_and_an_empty_log_are_no_run() {
     let folder = TempDir::new().expect("a folder");
     let out = folder.path().to_str().expect("a name");
     let made = run("conform", &["simulate", "--seed", "7", "--steps", "100", "--out", out]);
-    assert_eq!(made.code, Some(0), "{}", made.err);
+    assert_eq!(made.code, Some(exit::OK), "{}", made.err);
     let accept = || run("conform", &["accept", out]);
-    assert_eq!(accept().code, Some(0), "{}", accept().err);
+    assert_eq!(accept().code, Some(exit::OK), "{}", accept().err);
     let log_file = folder.path().join("broker-1.jsonl");
     let whole = fs::read_to_string(&log_file).expect("a log");
     let header = whole.lines().next().expect("a header").to_owned() + "\n";
@@ -287,13 +287,13 @@ fn a_missing_a_truncated_and_an_empty_log_are_no_run() {
         }
         fs::write(&log_file, &text).expect("it is written");
         let ran = accept();
-        assert_eq!(ran.code, Some(2), "{expected}: {}", ran.err);
+        assert_eq!(ran.code, Some(exit::BAD_INPUT), "{expected}: {}", ran.err);
         assert_eq!(ran.err.lines().count(), 1, "{}", ran.err);
         assert!(ran.err.contains(expected) && ran.err.contains("; "), "{}", ran.err);
     }
     fs::remove_file(&log_file).expect("it is there");
     let ran = accept();
-    assert_eq!(ran.code, Some(2), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::BAD_INPUT), "{}", ran.err);
     assert!(ran.err.contains("the log of broker 1 is missing"), "{}", ran.err);
 }
 
@@ -302,7 +302,7 @@ fn a_rejection_reports_what_the_model_shows_and_allows() {
     let folder = TempDir::new().expect("a folder");
     let out = folder.path().to_str().expect("a name");
     let made = run("conform", &["simulate", "--seed", "7", "--steps", "100", "--out", out]);
-    assert_eq!(made.code, Some(0), "{}", made.err);
+    assert_eq!(made.code, Some(exit::OK), "{}", made.err);
     let controller = Path::new(out).join("controller.jsonl");
     let text = fs::read_to_string(&controller).expect("a log");
     let (before, after) = text.rsplit_once("\"last_broker_epoch\":").expect("a state");
@@ -310,7 +310,7 @@ fn a_rejection_reports_what_the_model_shows_and_allows() {
     let other = number.parse::<u8>().expect("a number") + 1;
     fs::write(&controller, format!("{before}\"last_broker_epoch\":{other}}}{tail}")).expect("ok");
     let ran = run("conform", &["accept", out, "--format", "json"]);
-    assert_eq!(ran.code, Some(17), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}", ran.err);
     let shows = format!("last_broker_epoch: the model shows {number}, the log {other}");
     for expected in [&shows, "before it:", "what the model allows there:"] {
         assert!(ran.err.contains(expected), "{}", ran.err);

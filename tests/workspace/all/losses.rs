@@ -2,7 +2,7 @@
 //! that for runs, suites, traces and settings.
 //!
 //! Such a loss is *outside the guarantee*, for example because the producer uses `acks=1`. `check`
-//! then exits with 14, where a violation gives 12, and a suite row that is not as expected 16.
+//! has an exit code for it, which differs from that of a violation.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -16,7 +16,7 @@ use klog_terms::check_header;
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
-use crate::support::{golden, root, run, run_in, unwrapped};
+use crate::support::{exit, golden, root, run, run_in, unwrapped};
 
 const OWN_BOUNDS: &str = "check run --scenario one-crash --records 1 --moves 0";
 const ACKS_1: &str = "check run --scenario one-crash --records 1 --crashes 0 --acks 1";
@@ -51,7 +51,7 @@ fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
         ("--acks 1 --engine timely", 6, "the producer uses acks=1"),
         ("--acks 0 --acks all --progress", 6, "the producer uses acks=0"),
     ] {
-        let out = output(&format!("{OWN_BOUNDS} {flags}"), 14);
+        let out = output(&format!("{OWN_BOUNDS} {flags}"), exit::LOSS_OUTSIDE_GUARANTEE);
         let verdict = out.rsplit("\n\n").next().unwrap();
         assert!(verdict.starts_with(&format!("The rules are not at fault: {failure}")), "{out}");
         assert_near_end(&out, GUARANTEE);
@@ -60,14 +60,17 @@ fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
         assert!(last_step.is_some_and(|line| line.contains("so v1 is LOST")), "{out}");
     }
     for harmless in ["--lag-checks 1", "--acks 1 --crashes 0 --deletions 1"] {
-        assert_near_end(&output(&format!("{OWN_BOUNDS} {harmless}"), 0), "no record can be lost");
+        assert_near_end(
+            &output(&format!("{OWN_BOUNDS} {harmless}"), exit::OK),
+            "no record can be lost",
+        );
     }
 }
 
 #[test]
 fn a_named_scenario_keeps_its_code_and_says_its_loss_in_every_format() {
     for format in ["human", "json", "jsonl", "junit", "github"] {
-        let out = output(&format!("check run --scenario unclean --format {format}"), 0);
+        let out = output(&format!("check run --scenario unclean --format {format}"), exit::OK);
         let out = unwrapped(&out);
         assert!(
             out.contains("b2 is elected uncleanly without v1") && out.contains("LOST"),
@@ -79,9 +82,11 @@ fn a_named_scenario_keeps_its_code_and_says_its_loss_in_every_format() {
 #[test]
 fn a_suite_row_says_its_loss_and_can_forbid_it() {
     let folder = tempdir().unwrap();
-    for (min_isr, expect, code) in
-        [(1, "holds", 0), (1, "loses-nothing", 16), (2, "loses-nothing", 0)]
-    {
+    for (min_isr, expect, code) in [
+        (1, "holds", exit::OK),
+        (1, "loses-nothing", exit::UNEXPECTED),
+        (2, "loses-nothing", exit::OK),
+    ] {
         let suite = serde_json::json!({"rows": [{
             "scenario": "power-loss", "protocol": "klog", "expect": expect,
             "bounds": {"min-isr": min_isr, "lag-checks": 1, "moves": 0, "records": 1},
@@ -97,24 +102,24 @@ fn the_promises_of_acks_1_and_acks_0_can_be_broken() {
     let keeps = format!(
         "{OWN_BOUNDS} --crashes 0 --power-losses 1 --acks 1 --property acks-1-leader-keeps"
     );
-    assert_near_end(&output(&keeps, 14), "acks-1-leader-keeps holds");
-    let out = output(&format!("{keeps} --fault resume-epoch-after-restart"), 12);
+    assert_near_end(&output(&keeps, exit::LOSS_OUTSIDE_GUARANTEE), "acks-1-leader-keeps holds");
+    let out = output(&format!("{keeps} --fault resume-epoch-after-restart"), exit::VIOLATION);
     assert!(out.contains("VIOLATED acks-1-leader-keeps in 4"), "{out}");
     let once = "check run --scenario three-records --acks 0 --property acks-0-at-most-once";
-    assert_near_end(&output(once, 14), "acks-0-at-most-once holds");
-    let out = output(&format!("{once} --fault truncation-not-durable"), 12);
+    assert_near_end(&output(once, exit::LOSS_OUTSIDE_GUARANTEE), "acks-0-at-most-once holds");
+    let out = output(&format!("{once} --fault truncation-not-durable"), exit::VIOLATION);
     assert!(out.contains("VIOLATED acks-0-at-most-once in "), "{out}");
 }
 
 #[test]
 fn a_fault_that_is_not_caught_names_a_run_that_catches_it() {
-    let out = output("check run --scenario one-crash --fault truncate-to-hw", 0);
+    let out = output("check run --scenario one-crash --fault truncate-to-hw", exit::OK);
     assert_near_end(&out, "Other failures may catch the changed rules");
     let command =
         |out: &str| out.lines().find_map(|line| line.strip_prefix("Next: ")).unwrap().to_owned();
     assert_eq!(command(&out).trim(), "check run --fault truncate-to-hw");
-    let out = output("check run --protocol kafka-4.x", 0);
-    output(&format!("{} --property candidates-complete", command(&out)), 12);
+    let out = output("check run --protocol kafka-4.x", exit::OK);
+    output(&format!("{} --property candidates-complete", command(&out)), exit::VIOLATION);
 }
 
 #[test]
@@ -128,8 +133,10 @@ fn a_loss_under_a_release_names_the_faults_that_it_needs() {
         ),
         ("kafka-3.7 --scenario last-replica", &["last-replica-standing-without-elr"]),
     ] {
-        let out =
-            output(&format!("check run --property committed-survives --protocol {flags}"), 12);
+        let out = output(
+            &format!("check run --property committed-survives --protocol {flags}"),
+            exit::VIOLATION,
+        );
         let (_, cause) = out.split_once("\nCause: ").expect(&out);
         let verdict = unwrapped(cause);
         let words = verdict.split([' ', '.', ':', ',']);
@@ -140,7 +147,8 @@ fn a_loss_under_a_release_names_the_faults_that_it_needs() {
 
 #[test]
 fn a_release_is_not_blamed_for_an_unclean_election() {
-    let out = output("check run --scenario unclean --protocol kafka-2.7 --property data-loss", 0);
+    let out =
+        output("check run --scenario unclean --protocol kafka-2.7 --property data-loss", exit::OK);
     assert_near_end(&out, "an unclean election was allowed.");
     assert_near_end(&out, "These steps also need the fault hw-under-min-isr");
 }
@@ -149,9 +157,13 @@ fn a_release_is_not_blamed_for_an_unclean_election() {
 #[ignore = "slow"]
 fn a_loss_that_no_fault_causes_is_named_by_its_setting() {
     for (flags, code, cause) in [
-        ("last-replica --elr off", 12, "The ELR is off"),
-        ("last-replica --protocol kafka --property data-loss", 0, "the last known leader"),
-        ("checkpoint --moves 1 --crashes 1 --records 1 --acks all", 14, "lost power"),
+        ("last-replica --elr off", exit::VIOLATION, "The ELR is off"),
+        ("last-replica --protocol kafka --property data-loss", exit::OK, "the last known leader"),
+        (
+            "checkpoint --moves 1 --crashes 1 --records 1 --acks all",
+            exit::LOSS_OUTSIDE_GUARANTEE,
+            "lost power",
+        ),
     ] {
         assert_near_end(&output(&format!("check run --scenario {flags}"), code), cause);
     }
@@ -161,14 +173,15 @@ fn a_loss_that_no_fault_causes_is_named_by_its_setting() {
 fn a_trace_that_loses_an_acks_1_record_says_so() {
     let folder = tempdir().unwrap();
     let lost = "value 1 was acknowledged (acks=1) at offset 0, and the current leader b2 lacks it";
-    output_in(&folder, &format!("{ACKS_1} --property truncation --record out"), 0);
-    let explained = output_in(&folder, "check explain out/one-crash-klog-truncation.jsonl", 0);
+    output_in(&folder, &format!("{ACKS_1} --property truncation --record out"), exit::OK);
+    let explained =
+        output_in(&folder, "check explain out/one-crash-klog-truncation.jsonl", exit::OK);
     assert!(explained.contains("not at fault: the producer uses acks=1"), "{explained}");
-    assert_near_end(&output_in(&folder, "conform anomalies out", 0), lost);
+    assert_near_end(&output_in(&folder, "conform anomalies out", exit::OK), lost);
     // With acks=all the same truncation removes only a record that was not acknowledged.
     let all = ACKS_1.replace("acks 1", "acks all");
-    output_in(&folder, &format!("{all} --property truncation --record all"), 0);
-    assert!(!output_in(&folder, "conform anomalies all", 0).contains("LOST"));
+    output_in(&folder, &format!("{all} --property truncation --record all"), exit::OK);
+    assert!(!output_in(&folder, "conform anomalies all", exit::OK).contains("LOST"));
 }
 
 #[test]
@@ -186,9 +199,10 @@ fn dump_log_reads_the_checkpoint_of_the_data_directory() {
         fs::write(data.join("replication-offset-checkpoint"), checkpoint).unwrap();
         for (from, path) in [(data, "my-orders-9/"), (partition, ".")] {
             let ran = run_in(from, "klog", &["dump-log", path]);
-            // A note takes one line, and only one about missing records makes the exit code 1.
+            // A note takes one line, and only one about missing records makes the command fail.
             let notes = usize::from(!note.is_empty());
-            let code = i32::from(ran.err.contains("records are gone;"));
+            let are_gone = ran.err.contains("records are gone;");
+            let code = if are_gone { exit::RECORDS_MISSING } else { exit::OK };
             assert_eq!((ran.code, ran.err.lines().count()), (Some(code), notes), "{}", ran.err);
             assert!(ran.err.contains(note), "{}", ran.err);
         }
@@ -199,11 +213,12 @@ fn dump_log_reads_the_checkpoint_of_the_data_directory() {
 fn the_printed_commands_of_two_runs_do_not_collide() {
     let folder = tempdir().unwrap();
     for failure in ["--moves", "--crashes"] {
-        let out = output(&format!("check run --acks 1 {failure} 1 -v"), 14);
+        let out =
+            output(&format!("check run --acks 1 {failure} 1 -v"), exit::LOSS_OUTSIDE_GUARANTEE);
         let command = |label| out.lines().find_map(|line| line.strip_prefix(label)).unwrap();
         let words: Vec<&str> = command("  record ").split_whitespace().collect();
         assert_eq!(run_in(folder.path(), "check", &words[1..]).err, "");
-        output_in(&folder, command("  replay "), 0);
+        output_in(&folder, command("  replay "), exit::OK);
     }
 }
 
@@ -212,7 +227,8 @@ fn a_single_broker_loses_to_power_unless_it_flushes() {
     let folder = tempdir().unwrap();
     let text = "\u{feff}replication.factor=1\r\n".encode_utf16().flat_map(u16::to_le_bytes);
     fs::write(folder.path().join("topic"), text.collect::<Vec<u8>>()).unwrap();
-    let config = |flags| output_in(&folder, &format!("check config topic --failures 2 {flags}"), 0);
+    let config =
+        |flags| output_in(&folder, &format!("check config topic --failures 2 {flags}"), exit::OK);
     let out = config("--threads 1");
     assert!(
         unwrapped(&out).contains("A record CAN BE LOST with 1 failure: a power loss."),
@@ -232,7 +248,7 @@ fn the_recorded_losses_of_settings_happen_on_the_real_code() {
         assert!(losses_in(&trace)[0].acknowledged, "{}", path.display());
     }
     let ran = run("conform", &["replay", RECORDED]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
 }
 
 /// Common configurations. Each entry has the flags of `check config`, and
@@ -262,7 +278,7 @@ fn twelve_common_settings_keep_their_answers() {
     for (number, (flags, committed)) in (1..).zip(TWELVE) {
         let folder = tempdir().unwrap();
         let line = format!("check config {flags}");
-        let out = output_in(&folder, &format!("{line} --format json --record ."), 0);
+        let out = output_in(&folder, &format!("{line} --format json --record ."), exit::OK);
         let document: Value = serde_json::from_str(&out).unwrap();
         let _ = writeln!(answers, "{line}\n  {}", document["answer"].as_str().unwrap());
         for file in document["traces"].as_array().unwrap() {

@@ -1,8 +1,8 @@
 //! Tests the rules for a partition that has had more leaders than it remembers (EP4 to EP6).
 //!
 //! The controller remembers the offset at which each recent leader epoch started, and
-//! `--kept-starts` says how many. EP4 to EP6 are ids of rules in the specification. Exit code 12 is
-//! a violation, and 3 means that random walks found none.
+//! `--kept-starts` says how many. EP4 to EP6 are ids of rules in the specification. Random walks
+//! that find no violation count as incomplete.
 
 use klog::storage::disk::MemDisk;
 use klog_protocol::Protocol;
@@ -11,7 +11,7 @@ use klog_search::record::split_enabled;
 use klog_search::system::System;
 use klog_terms::{MetadataVersion, Trace};
 
-use crate::support::{read, run, unwrapped};
+use crate::support::{exit, read, run, unwrapped};
 
 /// Returns the exit code of `check run`, and its output on one line.
 fn check_run(flags: &str) -> (Option<i32>, String) {
@@ -38,8 +38,11 @@ fn only_the_former_rules_undo_a_forced_election() {
     let walks = "--engine walks --walks 20000 --brokers 2 --min-isr 1 --records 1 --acks 1 \
                  --fences 3 --power-losses 1 --forced-elections 2 --property forced-choice-stands";
     let (code, said) = check_run(&format!("{walks} --fault forgotten-epoch-start"));
-    assert!(code == Some(12) && said.contains("an operator forces an election"), "{said}");
-    assert_eq!(check_run(walks).0, Some(3));
+    assert!(
+        code == Some(exit::VIOLATION) && said.contains("an operator forces an election"),
+        "{said}"
+    );
+    assert_eq!(check_run(walks).0, Some(exit::INCOMPLETE));
 }
 
 #[test]
@@ -49,27 +52,30 @@ fn only_the_former_rules_lose_a_last_copy_by_forgetting_a_start() {
                  --moves 8 --lag-checks 3 --power-losses 3 --kept-starts 1 \
                  --property one-copy-suffices";
     let (code, said) = check_run(&format!("{walks} --fault forgotten-epoch-start"));
-    assert!(code == Some(12) && said.contains("although a copy survived"), "{said}");
-    assert_eq!(check_run(walks).0, Some(3));
+    assert!(code == Some(exit::VIOLATION) && said.contains("although a copy survived"), "{said}");
+    assert_eq!(check_run(walks).0, Some(exit::INCOMPLETE));
 }
 
 #[test]
 fn a_forced_election_is_searched_beside_any_failure() {
     let (code, said) = check_run("--brokers 2 --records 1 --failures 2 --forced-elections 1 -v");
     assert!(said.contains("with any 2 failures, and up to 1 forced election"), "{said}");
-    assert!(code == Some(14) && said.contains("b2 is elected by force"), "{said}");
+    assert!(
+        code == Some(exit::LOSS_OUTSIDE_GUARANTEE) && said.contains("b2 is elected by force"),
+        "{said}"
+    );
 }
 
 #[test]
 fn one_kept_start_is_enough() {
     let (code, said) = check_run("--brokers 2 --min-isr 1 --records 2 --moves 3 --kept-starts 1");
-    assert!(code == Some(0) && said.contains("1 kept start"), "{said}");
+    assert!(code == Some(exit::OK) && said.contains("1 kept start"), "{said}");
 }
 
 #[test]
 fn a_change_meets_every_scenario_with_few_kept_starts_too() {
     let (code, said) = check_run("--fault hw-under-min-isr --kept-starts 1");
-    assert!(code == Some(12) && said.contains("1 kept start"), "{said}");
+    assert!(code == Some(exit::VIOLATION) && said.contains("1 kept start"), "{said}");
 }
 
 #[test]
@@ -80,6 +86,6 @@ fn bounds_on_elections_are_refused_where_they_cannot_apply() {
         ("--forced-elections 1 --protocol kafka-3.9", "forced elections"),
     ] {
         let (code, said) = check_run(flags);
-        assert!(code == Some(2) && said.contains(named), "{flags}: {said}");
+        assert!(code == Some(exit::BAD_INPUT) && said.contains(named), "{flags}: {said}");
     }
 }

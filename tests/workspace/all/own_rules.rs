@@ -1,8 +1,7 @@
 //! One-line rules: on the command line, in suite files, traces, checkpoints and the Explorer.
 //!
 //! A user replaces a rule of the model with a line `name: expression`. A *fault* is a built-in
-//! replacement of the same kind. Exit code 12 is a violation, 15 means that `check find` found
-//! nothing, and 70 is an internal error.
+//! replacement of the same kind.
 
 use std::fs;
 use std::sync::Arc;
@@ -22,7 +21,7 @@ use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use crate::check_cli::{MEASURED, refused};
-use crate::support::{run, run_in};
+use crate::support::{exit, run, run_in};
 
 /// A rule that lets a follower join the ISR one record too early.
 const LOSES: &str = "joins: leo + 1 >= hw and eligible";
@@ -75,10 +74,10 @@ fn a_follower_that_is_caught_up_joins_and_one_behind_does_not() {
         let find = ["find", "controller.partition_epoch = 2", "--lag-checks=1"];
         run("check", &[&find[..], &["--records", records, "--rule", rule]].concat()).code
     };
-    assert_eq!(rejoins("joins: leo >= hw and caught_up", "1"), Some(0));
-    assert_eq!(rejoins("joins: leo < hw and caught_up", "1"), Some(15));
-    assert_eq!(rejoins("joins: not caught_up", "0"), Some(15));
-    assert_eq!(rejoins("joins: not caught_up", "1"), Some(0));
+    assert_eq!(rejoins("joins: leo >= hw and caught_up", "1"), Some(exit::OK));
+    assert_eq!(rejoins("joins: leo < hw and caught_up", "1"), Some(exit::NOT_FOUND));
+    assert_eq!(rejoins("joins: not caught_up", "0"), Some(exit::NOT_FOUND));
+    assert_eq!(rejoins("joins: not caught_up", "1"), Some(exit::OK));
 }
 
 #[test]
@@ -93,7 +92,7 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
         unrecorded.split_whitespace().rfind(|word| word.starts_with("out/")).expect("a file");
     let (out, _) = file.rsplit_once('/').expect("a folder");
     let ran = check(LOSES, &["--record", out, "--checkpoint", "kept", "-v"]);
-    assert_eq!(ran.code, Some(12), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{}", ran.err);
     assert!(ran.out.contains(&format!("--scenario custom --rule '{LOSES}' ")), "{}", ran.out);
     assert!(ran.out.contains("&rules=plain-isr%2Bown%3A%28joins%3A%20leo%20%2B"), "{}", ran.out);
     for (program, command, says) in [
@@ -102,11 +101,11 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
         ("conform", "anomalies", "1 trace"),
     ] {
         let ran = run_in(folder.path(), program, &[command, file]);
-        assert!(ran.code == Some(0) && ran.out.contains(says), "{}{}", ran.out, ran.err);
+        assert!(ran.code == Some(exit::OK) && ran.out.contains(says), "{}{}", ran.out, ran.err);
     }
-    assert_eq!(check(&LOSES.to_uppercase(), &["--resume", "kept"]).code, Some(12));
+    assert_eq!(check(&LOSES.to_uppercase(), &["--resume", "kept"]).code, Some(exit::VIOLATION));
     let other = check("joins: eligible", &["--resume", "kept"]);
-    assert!(other.code == Some(2) && other.err.contains(LOSES), "{}", other.err);
+    assert!(other.code == Some(exit::BAD_INPUT) && other.err.contains(LOSES), "{}", other.err);
 }
 
 #[test]
@@ -123,7 +122,7 @@ fn a_suite_has_any_number_of_lines_for_one_rule() {
     let text = json!({"rows": rows.collect::<Vec<_>>()}).to_string();
     fs::write(folder.path().join("suite"), text).expect("a file");
     let ran = run_in(folder.path(), "check", &["suite", "suite", "--threads", "32"]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
 }
 
 #[test]
@@ -158,7 +157,12 @@ fn a_silly_rule_gets_a_sentence() {
         }
     }
     let ran = run("check", &["run", "--records", "1", "--rule", "raised: 9"]);
-    assert!(matches!(ran.code, Some(2 | 12)) && !ran.err.contains("panicked"), "{}", ran.err);
+    assert!(
+        matches!(ran.code, Some(exit::BAD_INPUT | exit::VIOLATION))
+            && !ran.err.contains("panicked"),
+        "{}",
+        ran.err
+    );
 }
 
 #[test]
@@ -180,7 +184,7 @@ fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
         verbose: false,
     };
     let written = |format| Format::by_name(format).expect("a format").write(&results);
-    assert_eq!(results.verdict.exit(), 70);
+    assert_eq!(i32::from(results.verdict.exit()), exit::INTERNAL_ERROR);
     assert!(written("human").contains("the model PANICKED: a bug"));
     assert!(written("junit").contains("errors=\"1\"") && written("junit").contains("<error "));
 }
@@ -204,7 +208,9 @@ fn an_endless_search_is_refused_and_keeps_what_it_found() {
     let rule = "member_is_active: false";
     assert!(refused(&["run", "--crashes=1", "--records=0", "--rule", rule]).contains("endless"));
     let flags = ["--scenario", "both-lose-power", "--fault", "elect-inactive-last-leader"];
-    for (program, command, code) in [("check", "run", 12), ("conform", "edges", 2)] {
+    for (program, command, code) in
+        [("check", "run", exit::VIOLATION), ("conform", "edges", exit::BAD_INPUT)]
+    {
         let ran = run(program, &[&[command], &flags[..]].concat());
         assert_eq!((ran.code, ran.err.lines().count()), (Some(code), 1), "{}", ran.err);
         assert!(ran.err.contains("would be endless") && !ran.out.contains("exhausted"));
@@ -221,6 +227,9 @@ fn the_examples_of_the_help_with_a_broken_rule_lose_a_record() {
     assert!(broken.len() >= 2, "{help}");
     for flags in broken {
         let ran = crate::support::run_in_shell("check", "", &format!("run {flags}"));
-        assert!(ran.code == Some(12) && ran.out.contains("record is LOST: "), "{flags}");
+        assert!(
+            ran.code == Some(exit::VIOLATION) && ran.out.contains("record is LOST: "),
+            "{flags}"
+        );
     }
 }

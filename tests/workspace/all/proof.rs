@@ -2,8 +2,7 @@
 //!
 //! The proof consists of *obligations*, which are formulas that an SMT solver must find
 //! unsatisfiable (`unsat`). The *tie* checks that the proof's specification allows every step of
-//! the model. Exit code 12 means that a search found a loss, and 19 that there is neither a proof
-//! nor a loss.
+//! the model.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +11,7 @@ use std::process::Command;
 
 use tempfile::tempdir;
 
-use crate::support::{CommandResult, binary, installed, run, run_in, unwrapped};
+use crate::support::{CommandResult, binary, exit, installed, run, run_in, unwrapped};
 
 /// Runs `check prove`. Checks its exit code, and that it prints each of `parts`.
 fn assert_answers(args: &[&str], code: i32, parts: &[&str]) {
@@ -32,7 +31,7 @@ fn without_a_solver(args: &[&str]) -> CommandResult {
 #[test]
 fn without_a_solver_one_line_says_what_to_install() {
     let ran = without_a_solver(&["prove"]);
-    assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
+    assert_eq!((ran.code, ran.err.lines().count()), (Some(exit::BAD_INPUT), 1), "{}", ran.err);
     assert!(ran.err.contains("install cvc5"), "{}", ran.err);
 }
 
@@ -49,10 +48,15 @@ fn the_tie_runs_without_a_solver() {
 fn only_a_plain_unsat_counts() {
     let folder = tempdir().unwrap();
     for (name, script, code, said) in [
-        ("unsure", "echo unknown", 19, "the solver gave up"),
-        ("confused", "echo '(error)'; echo unsat", 2, "(error)"),
-        ("dead", "exit 9", 2, "failed"),
-        ("chatty", "head -c 200000 /dev/zero >&2; echo unknown", 19, "the solver gave up"),
+        ("unsure", "echo unknown", exit::NOT_PROVED, "the solver gave up"),
+        ("confused", "echo '(error)'; echo unsat", exit::BAD_INPUT, "(error)"),
+        ("dead", "exit 9", exit::BAD_INPUT, "failed"),
+        (
+            "chatty",
+            "head -c 200000 /dev/zero >&2; echo unknown",
+            exit::NOT_PROVED,
+            "the solver gave up",
+        ),
     ] {
         assert_answers(
             &["--solver", &mock_solver(&folder.path().join(name), script)],
@@ -64,7 +68,7 @@ fn only_a_plain_unsat_counts() {
 
 #[test]
 fn only_klog_itself_is_specified_with_epoch_starts() {
-    assert_answers(&["--list"], 0, &["record_start", "elect_valid_log", "nothing-returns"]);
+    assert_answers(&["--list"], exit::OK, &["record_start", "elect_valid_log", "nothing-returns"]);
     let listed = run("check", &["prove", "--list", "--fault", "KIP-101"]).out;
     assert!(listed.contains("become_leader") && !listed.contains("record_start"), "{listed}");
 }
@@ -81,7 +85,11 @@ fn mock_solver(path: &Path, script: &str) -> String {
 fn fixes_that_the_solver_does_not_prove_do_not_pass() {
     let folder = tempdir().unwrap();
     let solver = mock_solver(&folder.path().join("unsure"), "echo unknown");
-    assert_answers(&["--fixes", "--solver", &solver], 19, &["NOT PROVED", "the solver gave up"]);
+    assert_answers(
+        &["--fixes", "--solver", &solver],
+        exit::NOT_PROVED,
+        &["NOT PROVED", "the solver gave up"],
+    );
 }
 
 #[test]
@@ -91,7 +99,7 @@ fn a_solver_that_hangs_is_killed() {
     let solver = mock_solver(&folder.path().join("hanging"), "exec sleep 600");
     assert_answers(
         &["--solver", &solver, "--max-seconds", "1"],
-        19,
+        exit::NOT_PROVED,
         &["NOT PROVED", "the solver hung"],
     );
 }
@@ -101,9 +109,13 @@ fn a_solver_that_hangs_is_killed() {
 fn an_export_is_never_mixed_with_another_or_made_of_an_unread_rule() {
     let folder = tempdir().unwrap();
     let path = folder.path().to_str().unwrap();
-    assert_answers(&["--export", path, "--rule", "resent: now"], 2, &["does not cover `resent"]);
-    assert_answers(&["--export", path], 0, &["unsat"]);
-    assert_answers(&["--export", path], 2, &["is not empty"]);
+    assert_answers(
+        &["--export", path, "--rule", "resent: now"],
+        exit::BAD_INPUT,
+        &["does not cover `resent"],
+    );
+    assert_answers(&["--export", path], exit::OK, &["unsat"]);
+    assert_answers(&["--export", path], exit::BAD_INPUT, &["is not empty"]);
 }
 
 #[test]
@@ -123,21 +135,33 @@ fn an_exported_obligation_is_false_exactly_under_the_fault() {
 fn a_changed_rule_is_proved_loses_or_is_not_proved() {
     assert_answers(
         &["--rule", "counts_for_hw: in_maximal", "--solver", "z3"],
-        0,
+        exit::OK,
         &["PROVED for any"],
     );
-    assert_answers(&["--fault", "KIP-101"], 12, &["LOSES", "become_follower breaks"]);
-    assert_answers(&["--rule", "may_lead: is_active"], 12, &["LOSES", "The proof fails"]);
-    assert_answers(&["--rule", "flushed: 0"], 19, &["NOT PROVED", "does not cover `flushed"]);
+    assert_answers(&["--fault", "KIP-101"], exit::VIOLATION, &["LOSES", "become_follower breaks"]);
+    assert_answers(
+        &["--rule", "may_lead: is_active"],
+        exit::VIOLATION,
+        &["LOSES", "The proof fails"],
+    );
+    assert_answers(
+        &["--rule", "flushed: 0"],
+        exit::NOT_PROVED,
+        &["NOT PROVED", "does not cover `flushed"],
+    );
 }
 
 #[test]
 #[ignore = "needs a solver"]
 fn the_proof_names_kafkas_gaps_and_holds_with_their_fixes() {
-    assert_answers(&["--protocol", "kafka-4.x"], 12, &["- X1 (", "- X2 (", "- X6 (", "- X7 ("]);
+    assert_answers(
+        &["--protocol", "kafka-4.x"],
+        exit::VIOLATION,
+        &["- X1 (", "- X2 (", "- X6 (", "- X7 ("],
+    );
     let verdicts =
         ["exhausted in re-elected", "proved X3", "proved X4", "proved X7", "start refuted"];
-    assert_answers(&["--fixes"], 0, &verdicts);
+    assert_answers(&["--fixes"], exit::OK, &verdicts);
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! Protocols as files, `fluss-0.9`, and questions from public threads.
 //!
 //! A protocol file names a base protocol, and changes it with *faults* (built-in broken rules) and
-//! with rules written as `name: expression`. `fluss-0.9` is such a file for Apache Fluss. Exit code
-//! 12 is a violation.
+//! with rules written as `name: expression`. `fluss-0.9` is such a file for Apache Fluss.
 
 use std::fs;
 
@@ -10,7 +9,7 @@ use klog_check::names;
 use serde_json::json;
 use tempfile::{TempDir, tempdir};
 
-use crate::support::{CommandResult, read, run_in, run_in_shell, unwrapped};
+use crate::support::{CommandResult, exit, read, run_in, run_in_shell, unwrapped};
 
 const FILE: &str = r#"{
   "base": "klog",
@@ -36,7 +35,7 @@ fn a_file_is_its_base_with_its_changes_however_it_was_saved() {
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [FILE.as_bytes(), windows.as_bytes(), &utf16] {
         let ran = search(&folder_with(bytes), "mine.json");
-        assert_eq!(ran.code, Some(12), "{}", ran.err);
+        assert_eq!(ran.code, Some(exit::VIOLATION), "{}", ran.err);
         assert!(ran.out.starts_with(&format!("one-crash under {EXPANDED}\n")), "{}", ran.out);
     }
 }
@@ -58,13 +57,18 @@ fn a_fault_or_a_rule_overrides_the_line_of_a_file_and_is_blamed_alone() {
         let check = |more: &[&str]| {
             run_in(folder.path(), "check", &[&seen[..], &[protocol], more].concat())
         };
-        assert_eq!(check(&[]).code, Some(0));
+        assert_eq!(check(&[]).code, Some(exit::OK));
         for (change, cause) in [
             ("--fault=serve-consumer-past-hw", "serve-consumer-past-hw (KAFKA-9196)."),
             ("--rule=readable: leo", "Cause: Your rule `readable: leo`"),
         ] {
             let ran = check(&[change]);
-            assert!(ran.code == Some(12) && ran.out.contains(cause), "{}{}", ran.out, ran.err);
+            assert!(
+                ran.code == Some(exit::VIOLATION) && ran.out.contains(cause),
+                "{}{}",
+                ran.out,
+                ran.err
+            );
         }
     }
 }
@@ -99,7 +103,7 @@ fn compare_and_suites_read_a_file() {
     fs::create_dir(folder.path().join("suites")).expect("a folder");
     fs::write(folder.path().join("suites/one.json"), json!({"rows": [row]}).to_string()).unwrap();
     let ran = run_in(folder.path(), "check", &["suite", "suites/one.json"]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
 }
 
 #[test]
@@ -112,7 +116,7 @@ fn a_mistake_in_a_file_gets_one_line_with_its_place() {
         ("\"rules\"", "\"rule\"", "unknown field `rule`"),
     ] {
         let ran = search(&folder_with(FILE.replace(from, to).as_bytes()), "mine.json");
-        assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
+        assert_eq!((ran.code, ran.err.lines().count()), (Some(exit::BAD_INPUT), 1), "{}", ran.err);
         assert!(ran.err.contains(says), "{}", ran.err);
     }
     let ran = search(&folder_with(&vec![b' '; 2 << 20]), "mine.json");
@@ -180,5 +184,5 @@ fn four_public_questions_have_their_answers() {
 fn prove_reads_a_file() {
     let ran =
         run_in(folder_with(FILE.as_bytes()).path(), "check", &["prove", "--protocol=mine.json"]);
-    assert_eq!(ran.code, Some(12), "{}{}", ran.out, ran.err);
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{}{}", ran.out, ran.err);
 }

@@ -19,7 +19,7 @@ use klog_terms::bounds::{Bounds, Elr, Interleaving};
 use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
 use serde_json::Value;
 
-use crate::support::{read, run};
+use crate::support::{exit, read, run};
 
 fn reassign(to: &[u8]) -> Action {
     Action::Reassign { to: to.to_vec().try_into().expect("a set") }
@@ -185,7 +185,7 @@ fn every_edge_with_reassignments_agrees() {
 pub fn every_edge_agrees(scenarios: &[&str]) {
     for name in scenarios {
         let ran = run("conform", &["edges", "--memo", "--scenario", name, "--format", "json"]);
-        assert_eq!(ran.code, Some(0), "{}", ran.err);
+        assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
         let run = &serde_json::from_str::<Value>(&ran.out).expect("one document")["runs"][0];
         assert_eq!(run["core_states"], run["model_states"], "hidden state");
         assert!(
@@ -211,6 +211,6 @@ fn the_comparison_of_models_has_the_counts_of_the_suite() {
 #[test]
 fn bounds_that_cannot_be_run_are_refused() {
     let ran = run("check", &["run", "--scenario", "reassign", "--spares", "3"]);
-    assert!(ran.code != Some(0) && ran.err.contains("lower --spares"), "{}", ran.err);
+    assert!(ran.code != Some(exit::OK) && ran.err.contains("lower --spares"), "{}", ran.err);
     assert!(bounds::change(&bounds::usual(), "reassignments=1").is_err());
 }

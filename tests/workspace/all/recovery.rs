@@ -26,7 +26,7 @@ use klog_terms::{Acks, Action, ClusterView, MetadataVersion, Step, Trace};
 use serde_json::{Value, json};
 
 use crate::reassignment::walked_in_each;
-use crate::support::{files, read, run, unwrapped};
+use crate::support::{exit, files, read, run, unwrapped};
 
 fn trace(name: &str) -> Trace {
     Trace::parse(&read(name)).expect(name)
@@ -48,7 +48,8 @@ fn the_suite_has_every_fault_of_recovery() {
 fn a_fault_of_recovery_is_blamed() {
     let result = run("check", &["run", "--fault", "elect-longest-log"]);
     assert!(
-        result.code == Some(12) && unwrapped(&result.out).contains("the fault elect-longest-log"),
+        result.code == Some(exit::VIOLATION)
+            && unwrapped(&result.out).contains("the fault elect-longest-log"),
         "{}",
         result.out
     );
@@ -60,7 +61,7 @@ fn kafka_is_held_to_the_claim_only_on_request() {
     assert!(!run("check", &kafka).out.contains(OneCopySuffices.id()));
 
     let on_request = [&kafka[..], &["--property", OneCopySuffices.id()]].concat();
-    assert_eq!(run("check", &on_request).code, Some(12));
+    assert_eq!(run("check", &on_request).code, Some(exit::VIOLATION));
 }
 
 fn on_each_trace_of_the_former_rules(program: &str, command: &str) {
@@ -70,7 +71,7 @@ fn on_each_trace_of_the_former_rules(program: &str, command: &str) {
     for name in &names {
         assert_eq!(MetadataVersion::of(&trace(name)), MetadataVersion::V1, "{name}");
         let result = run(program, &[command, name]);
-        assert_eq!(result.code, Some(0), "{name}: {}{}", result.out, result.err);
+        assert_eq!(result.code, Some(exit::OK), "{name}: {}{}", result.out, result.err);
     }
 }
 
@@ -90,7 +91,7 @@ fn traces_of_format_2_keep_their_meaning_and_their_bytes() {
         assert_eq!(findings(&former, &Run::of(&former)).get(&Finding::Stalled), None);
 
         let result = run("conform", &["replay", &file]);
-        assert_eq!(result.code, Some(0), "{name}: {}{}", result.out, result.err);
+        assert_eq!(result.code, Some(exit::OK), "{name}: {}{}", result.out, result.err);
     }
 }
 
@@ -108,7 +109,7 @@ fn a_replay_compares_the_last_known_elr() {
     let file = folder.path().join("changed.jsonl");
     std::fs::write(&file, changed.to_text()).expect("a file");
     let result = run("conform", &["replay", file.to_str().expect("UTF-8")]);
-    assert_eq!(result.code, Some(17), "{}{}", result.out, result.err);
+    assert_eq!(result.code, Some(exit::NONCONFORMING), "{}{}", result.out, result.err);
     let said = result.out + &result.err;
     assert!(said.contains("last_known_elr"), "{said}");
 }
@@ -143,7 +144,7 @@ fn the_stale_truncation_is_the_only_violation_and_is_reported_by_name() {
     let search: Vec<_> = command.split(' ').skip(1).collect();
     let result = run("check", &[&search[..], &["--verbose"]].concat());
     let out = unwrapped(&result.out);
-    assert_eq!(result.code, Some(12), "{out}");
+    assert_eq!(result.code, Some(exit::VIOLATION), "{out}");
     assert!(out.contains("VIOLATED no-stale-truncation in 14 steps"), "{out}");
     assert!(out.contains("exhausted: ") && !out.contains("Also violated"), "{out}");
 
@@ -157,14 +158,14 @@ fn the_stale_truncation_is_the_only_violation_and_is_reported_by_name() {
         &[&search[..], &["--property", "no-stale-truncation", "--record", folder]].concat(),
     );
     let replay = run("conform", &["replay", folder]);
-    assert!(replay.code == Some(0) && replay.out.contains("all 14 steps"), "{}", replay.out);
+    assert!(replay.code == Some(exit::OK) && replay.out.contains("all 14 steps"), "{}", replay.out);
 }
 
 #[test]
 fn no_reassignment_takes_a_last_copy_and_none_is_excused() {
     for scenario in ["reassign-power", "unclean-deletion"] {
         let result = run("check", &["run", "--scenario", scenario, "--format", "json"]);
-        assert_eq!(result.code, Some(0), "{}", result.out);
+        assert_eq!(result.code, Some(exit::OK), "{}", result.out);
         let report = &serde_json::from_str::<Value>(&result.out).expect("JSON")["runs"][0];
         assert_eq!(report["exempt"]["last-copy-reassigned"], 0, "{report}");
     }

@@ -2,7 +2,7 @@
 //!
 //! The model of a release is klog's protocol with *faults*, which are the rules that differ in that
 //! release. A *drill* is a short list of failures that can be run on a real cluster, and whose
-//! outcome a model predicts. Exit code 12 is a violation, and 14 a loss outside the guarantee.
+//! outcome a model predicts.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ use klog_drill::forecast::{Prediction, predict};
 use klog_protocol::Protocol;
 use klog_terms::Trace;
 
-use crate::support::{root, run, unwrapped};
+use crate::support::{exit, root, run, unwrapped};
 
 /// Returns the exit code and the output of `check run`.
 fn search(flags: &str) -> (i32, String) {
@@ -33,10 +33,10 @@ fn a_reported_bug_shows_before_its_fix_and_not_after_it() {
         ("3.9", "3.9.1", "--property epochs-ordered --scenario one-crash"),
     ] {
         let (code, out) = search(&format!("--protocol {before} {question}"));
-        assert_eq!(code, 12, "{before}: {out}");
+        assert_eq!(code, exit::VIOLATION, "{before}: {out}");
 
         let (code, out) = search(&format!("--protocol {after} {question}"));
-        assert_eq!(code, 0, "{after}: {out}");
+        assert_eq!(code, exit::OK, "{after}: {out}");
     }
 }
 
@@ -49,12 +49,15 @@ fn a_race_of_proposals_loses_a_record_only_where_it_exists() {
 
     for release in ["0.10", "0.11", "2.6", "3.2"] {
         let (code, out) = loss(release);
-        assert!(code == 14 && out.contains("unclean election"), "{release}: {out}");
+        assert!(
+            code == exit::LOSS_OUTSIDE_GUARANTEE && out.contains("unclean election"),
+            "{release}: {out}"
+        );
         assert!(!out.contains("X2"), "{release}: {out}");
     }
 
     let (code, out) = loss("3.3");
-    assert!(code == 12 && out.contains("X2"), "{out}");
+    assert!(code == exit::VIOLATION && out.contains("X2"), "{out}");
 }
 
 #[test]
@@ -114,7 +117,7 @@ fn a_checkpoint_of_a_former_model_names_that_model() {
     assert!(refused.contains(change), "{refused}");
 
     let resumed = search("former-kafka-0.11", &["--resume"]);
-    assert_eq!(resumed.code, Some(12), "{}", resumed.err);
+    assert_eq!(resumed.code, Some(exit::VIOLATION), "{}", resumed.err);
 }
 
 /// Returns the drills in which a release's model rules out what the real release did.

@@ -8,7 +8,7 @@ use klog_harness::files;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{CommandResult, binary, read, root, run_in};
+use crate::support::{CommandResult, binary, exit, read, root, run_in};
 
 /// A project whose results page is `page`. It has only one small core trace, to keep the
 /// measurements fast.
@@ -47,17 +47,17 @@ fn only_the_marked_figures_are_checked_and_updated() {
         )
     };
     let (printed, _) = results("", &["--print", "corrupt"]);
-    assert_eq!(printed.code, Some(0), "{}", printed.err);
+    assert_eq!(printed.code, Some(exit::OK), "{}", printed.err);
     let (total, _) = printed.out.split_once("\n\n| ").expect("a sentence and a table");
     let (stale, current) = (page("0 %\n", "0 %"), page(&printed.out, total));
 
     let (ran, after) = results(&stale, &["--check", "--only", "cor"]);
-    assert_eq!((ran.code, &after), (Some(16), &stale), "{}", ran.err);
+    assert_eq!((ran.code, &after), (Some(exit::UNEXPECTED), &stale), "{}", ran.err);
     assert!(ran.err.contains("is out of date; run `conform results`"), "{}", ran.err);
 
     let (ran, after) = results(&stale, &[]);
-    assert_eq!((ran.code, &after), (Some(0), &current), "{}", ran.err);
-    assert_eq!(results(&current, &["docs/results.md", "--check"]).0.code, Some(0));
+    assert_eq!((ran.code, &after), (Some(exit::OK), &current), "{}", ran.err);
+    assert_eq!(results(&current, &["docs/results.md", "--check"]).0.code, Some(exit::OK));
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_missing_or_malformed_mark_is_refused() {
         (&format!("<!-- conform corrupt -->\n{cover}"), "", "line 1: the mark is not closed"),
     ] {
         let (ran, after) = results(page, &["--only", only]);
-        assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
+        assert_eq!((ran.code, ran.err.lines().count()), (Some(exit::BAD_INPUT), 1), "{}", ran.err);
         assert!(ran.err.contains(error), "{}", ran.err);
         assert_eq!(after, page);
     }
@@ -84,14 +84,14 @@ fn a_failed_measurement_leaves_the_page_alone() {
     let project = project(page);
     fs::write(project.path().join("traces/core/001.jsonl"), "no trace\n").unwrap();
     let (ran, after) = results_in(&project, &[]);
-    assert_eq!((ran.code, after.as_str()), (Some(2), page), "{}", ran.err);
+    assert_eq!((ran.code, after.as_str()), (Some(exit::BAD_INPUT), page), "{}", ran.err);
 }
 
 #[test]
 fn a_check_that_compares_nothing_does_not_pass() {
     for flags in [&["--check"][..], &["--check", "--only", "edges --threads 1"]] {
         let (ran, _) = results("<!-- conform proof -->\nWrong.\n<!-- end -->\n", flags);
-        assert_eq!(ran.code, Some(2), "{}", ran.err);
+        assert_eq!(ran.code, Some(exit::BAD_INPUT), "{}", ran.err);
         assert!(ran.err.contains("nothing was measured"), "{}", ran.err);
     }
 }
@@ -114,7 +114,7 @@ fn git(project: &TempDir, line: &str) -> String {
     let line = format!("-c user.name=a -c user.email=a@b -c commit.gpgsign=false {line}");
     let output = Command::new("git").current_dir(project).args(line.split(' ')).output();
     let ran = CommandResult::from(output.unwrap());
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     ran.out
 }
 
@@ -137,7 +137,7 @@ fn a_figure_has_its_commit_and_stays_current_at_a_later_one() {
     assert_eq!(results_in(&project, &[]).1, page);
 
     git("commit -am second");
-    assert_eq!(results_in(&project, &["--check"]).0.code, Some(0));
+    assert_eq!(results_in(&project, &["--check"]).0.code, Some(exit::OK));
 
     git("mv traces/core/001.jsonl traces/core/002.jsonl");
     assert!(results_in(&project, &[]).1.contains("with uncommitted changes"));
@@ -155,16 +155,16 @@ fn the_output_of_an_interrupted_run_is_used_once_and_only_for_the_same_sources()
         .unwrap();
     let measure = || results_in(&project, &["--long"]);
 
-    assert_eq!(results_in(&project, &["--long", "--check"]).0.code, Some(2));
+    assert_eq!(results_in(&project, &["--long", "--check"]).0.code, Some(exit::BAD_INPUT));
     git(&project, "mv traces/core/001.jsonl traces/core/002.jsonl");
-    assert_eq!(measure().0.code, Some(2));
+    assert_eq!(measure().0.code, Some(exit::BAD_INPUT));
     git(&project, "commit -m second");
-    assert_eq!(measure().0.code, Some(2));
+    assert_eq!(measure().0.code, Some(exit::BAD_INPUT));
 
     git(&project, &format!("reset --hard {commit}"));
     let (_, page) = measure();
     assert!(page.contains("agree on 7 of 9 faults"), "{page}");
-    assert_eq!(measure().0.code, Some(2));
+    assert_eq!(measure().0.code, Some(exit::BAD_INPUT));
 }
 
 #[test]
@@ -226,7 +226,9 @@ fn the_slow_figures_can_be_measured_at_a_small_size() {
 
 #[test]
 fn a_search_that_is_bounded_or_violates_a_property_is_no_figure() {
-    for (flag, status) in [("--max-states 50", "3"), ("--fault acknowledge-on-append", "12")] {
+    for (flag, status) in
+        [("--max-states 50", exit::INCOMPLETE), ("--fault acknowledge-on-append", exit::VIOLATION)]
+    {
         let command = format!("check run {flag}");
         let changes = [&SMALL[..], &[("check run", &command)]].concat();
         let error = measure_with("run --failures", &changes).unwrap_err();

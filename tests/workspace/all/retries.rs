@@ -10,7 +10,7 @@ use klog_terms::bounds::{Bounds, Elr};
 use klog_terms::{Acks, Action, BrokerView, Connection};
 
 use crate::reassignment::{every_edge_agrees, impossible_steps, replayed, walked_in_each};
-use crate::support::run;
+use crate::support::{exit, run};
 
 /// The walks write more batches than a leader remembers for one producer.
 #[test]
@@ -96,6 +96,6 @@ fn every_edge_with_retries_agrees() {
 #[test]
 fn bounds_that_cannot_be_run_are_refused() {
     let ran = run("check", &["run", "--scenario", "deletion", "--sends", "3", "--records", "6"]);
-    assert!(ran.code != Some(0) && ran.err.contains("use --sends 0"), "{}", ran.err);
+    assert!(ran.code != Some(exit::OK) && ran.err.contains("use --sends 0"), "{}", ran.err);
     assert!(bounds::change(&bounds::usual(), "sends=1").is_err());
 }

@@ -18,7 +18,7 @@ use klog_terms::bounds::{Bounds, Elr};
 use klog_terms::{Acks, Action, RuleSet};
 
 use crate::check_cli::refused;
-use crate::support::run;
+use crate::support::{exit, run};
 
 /// Every action that the safeguards add can happen here.
 fn outage() -> Bounds {
@@ -113,11 +113,11 @@ fn a_loss_under_full_klog_is_recorded_and_replayed() {
     let flags = "run --protocol full-klog --fault acknowledge-on-append --scenario one-crash \
                  --property committed-survives -v --record";
     let ran = run("check", &flags.split(' ').chain([folder]).collect::<Vec<_>>());
-    assert_eq!(ran.code, Some(12), "{}{}", ran.out, ran.err);
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{}{}", ran.out, ran.err);
     assert!(ran.out.contains("explore --scenario one-crash --protocol full-klog"), "{}", ran.out);
 
     let replayed = run("conform", &["replay", folder]);
-    assert_eq!(replayed.code, Some(0), "{}{}", replayed.out, replayed.err);
+    assert_eq!(replayed.code, Some(exit::OK), "{}{}", replayed.out, replayed.err);
     assert!(!replayed.out.contains(PLAIN), "{}", replayed.out);
 }
 
@@ -128,5 +128,9 @@ fn a_tool_that_would_drop_the_safeguards_refuses_a_change_to_full_klog() {
         assert!(refused(&[command, protocol]).contains("no change to full-klog"), "{command}");
     }
     let ran = run("conform", &["replay", "--exec=true", protocol]);
-    assert!(ran.code == Some(2) && ran.err.contains("no change to full-klog"), "{}", ran.err);
+    assert!(
+        ran.code == Some(exit::BAD_INPUT) && ran.err.contains("no change to full-klog"),
+        "{}",
+        ran.err
+    );
 }

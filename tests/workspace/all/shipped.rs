@@ -10,7 +10,7 @@ use klog_terms::{Acks, Action, ClusterView, Trace, World as _};
 use serde_json::Value;
 
 use crate::reassignment::{replayed, walked};
-use crate::support::{read, run};
+use crate::support::{exit, read, run};
 
 #[test]
 fn a_search_is_named_klog_exactly_if_it_has_epoch_starts() {
@@ -38,14 +38,14 @@ fn a_search_is_named_klog_exactly_if_it_has_epoch_starts() {
 fn a_change_to_klog_itself_has_the_properties_of_its_safeguards() {
     let flags = "run --fault X4 --wrong-disks 0 --property no-false-alarm --max-states 50";
     let ran = run("check", &flags.split(' ').collect::<Vec<_>>());
-    assert_eq!(ran.code, Some(3), "{}{}", ran.out, ran.err);
+    assert_eq!(ran.code, Some(exit::INCOMPLETE), "{}{}", ran.out, ran.err);
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_change_to_klog_itself_is_tried_in_scenario_after_scenario() {
     let ran = run("check", &["run", "--fault", "KIP-101", "--wrong-disks", "0"]);
-    assert_eq!(ran.code, Some(12), "{}", ran.out);
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{}", ran.out);
     assert!(ran.out.contains("under klog+truncate-to-hw"), "{}", ran.out);
     assert!(ran.out.contains("record is LOST: "), "{}", ran.out);
 }
@@ -54,7 +54,10 @@ fn a_change_to_klog_itself_is_tried_in_scenario_after_scenario() {
 fn no_comparison_takes_klog_and_plain_isr_for_the_same() {
     let trace = "--trace=traces/diverge/unrecorded-epoch-start.jsonl";
     let refused = run("check", &["compare", "klog", "plain-isr", trace]);
-    assert!(refused.code == Some(2) && refused.err.contains("klog+unrecorded-epoch-start"));
+    assert!(
+        refused.code == Some(exit::BAD_INPUT)
+            && refused.err.contains("klog+unrecorded-epoch-start")
+    );
     let advised = run("check", &["compare", "klog", "klog+unrecorded-epoch-start", trace]);
     assert!(advised.out.contains(" first differ in "), "{}", advised.out);
 }

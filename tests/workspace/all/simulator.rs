@@ -4,7 +4,6 @@
 //! The command runs whole brokers with a simulated clock, network and disks. A *plan* has a header
 //! line with the cluster and its workload, and then one line for each failure. A seed generates a
 //! plan. To *shrink* a plan is to remove the failures that the run does not need in order to fail.
-//! Exit code 17 is a failed run.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,7 +14,7 @@ use klog_sim::simulator::{self, Plan};
 use serde_json::{Value, json};
 
 use crate::regressions::REGRESSIONS;
-use crate::support::{CommandResult, files, root, run};
+use crate::support::{CommandResult, exit, files, root, run};
 
 fn simulate(out: &Path, words: &str) -> CommandResult {
     let first = ["chaos", "--simulated", "--out", out.to_str().expect("UTF-8")];
@@ -33,7 +32,7 @@ fn report(out: &Path, words: &str, code: i32) -> Value {
 #[ignore = "slow"]
 fn some_seeds_pass_each_with_its_own_bytes_and_leave_no_file() {
     let out = tempfile::tempdir().expect("a folder");
-    let report = report(out.path(), "--runs 8", 0);
+    let report = report(out.path(), "--runs 8", exit::OK);
     assert_eq!(report["schema"], "klog-conform-chaos/1");
     for count in ["events", "elections", "records_acknowledged", "kills", "link_faults"] {
         assert!(report["total"][count].as_u64() > Some(0), "{count}: {report}");
@@ -50,15 +49,15 @@ fn some_seeds_pass_each_with_its_own_bytes_and_leave_no_file() {
 #[ignore = "slow"]
 fn a_seed_repeats_after_another_and_from_its_file_and_the_model_accepts_its_logs() {
     let out = tempfile::tempdir().expect("a folder");
-    let first = &report(out.path(), "--seed 1 --runs 2 --jobs 1 --keep", 0)["runs"][1];
+    let first = &report(out.path(), "--seed 1 --runs 2 --jobs 1 --keep", exit::OK)["runs"][1];
     let folder = first["folder"].as_str().expect("a folder");
     for words in ["--seed 2 --runs 1", &format!("--schedule {folder}/schedule.jsonl")] {
-        let again = &report(out.path(), words, 0)["runs"][0];
+        let again = &report(out.path(), words, exit::OK)["runs"][0];
         assert_eq!((&again["digest"], &again["counts"]), (&first["digest"], &first["counts"]));
     }
 
     let accepted = run("conform", &["accept", &format!("{folder}/process-logs")]);
-    assert_eq!(accepted.code, Some(0), "{}{}", accepted.out, accepted.err);
+    assert_eq!(accepted.code, Some(exit::OK), "{}{}", accepted.out, accepted.err);
 }
 
 #[test]
@@ -84,7 +83,7 @@ fn the_plans_of_earlier_releases_are_read_and_pass() {
         let plan = root().join(plan);
         let plan = plan.to_str().expect("UTF-8");
         let ran = run("conform", &["chaos", "--simulated", "--out", out, "--schedule", plan]);
-        assert_eq!(ran.code, Some(0), "{plan}: {}{}", ran.out, ran.err);
+        assert_eq!(ran.code, Some(exit::OK), "{plan}: {}{}", ran.out, ran.err);
     }
 }
 
@@ -109,7 +108,8 @@ fn a_stall_on_slow_disks_is_noticed() {
     for (plan, class) in [(header, "not-served"), (with_kill, "not-healed")] {
         let file = out.path().join(class);
         fs::write(&file, plan).expect("a file");
-        let report = report(out.path(), &format!("--schedule {}", file.display()), 17);
+        let report =
+            report(out.path(), &format!("--schedule {}", file.display()), exit::NONCONFORMING);
         let first = report["runs"][0]["findings"][0]["text"].as_str().expect("a finding");
         assert!(first.starts_with(class), "{first}");
     }
@@ -169,7 +169,7 @@ fn survive(brokers: u8, failures: &[Failure<'_>]) -> Value {
     let out = tempfile::tempdir().expect("a folder");
     let file = out.path().join("plan");
     fs::write(&file, plan(brokers, 15_000, failures)).expect("a file");
-    report(out.path(), &format!("--schedule {}", file.display()), 0)
+    report(out.path(), &format!("--schedule {}", file.display()), exit::OK)
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn a_failed_run_is_told_on_one_screen_and_shrunk_to_its_cause() {
     fs::write(&file, plan).expect("a file");
 
     let ran = simulate(out.path(), &format!("--patience 1 --schedule {}", file.display()));
-    assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
+    assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}{}", ran.out, ran.err);
     assert!(ran.out.lines().count() <= 50, "{}", ran.out);
     for words in ["* b3 is killed", "* b3: is paused", "--patience 1 --schedule"] {
         assert!(ran.out.contains(words), "{}", ran.out);
@@ -248,7 +248,13 @@ fn a_wrong_command_or_plan_is_one_line() {
     let out = tempfile::tempdir().expect("a folder");
     let refusal = |words: &str| {
         let ran = simulate(out.path(), words);
-        assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}{}", ran.out, ran.err);
+        assert_eq!(
+            (ran.code, ran.err.lines().count()),
+            (Some(exit::BAD_INPUT), 1),
+            "{}{}",
+            ran.out,
+            ran.err
+        );
         ran.err
     };
     assert!(refusal("--episode storm").contains("no kind of failure `storm`; use one of kill, "));

@@ -8,7 +8,7 @@ use klog_launch::process::Supervised;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::support::{binary, read, run, run_in};
+use crate::support::{binary, exit, read, run, run_in};
 
 /// Returns what the first search of a `check` command is about, and how many states it found.
 fn subject(line: &str) -> Value {
@@ -26,9 +26,9 @@ fn a_command_line_is_read_in_any_spelling() {
                  --acks all --min-isr 2 --flush none-or-all --property logs-match \
                  --max-states 1000 --format json";
     assert_eq!(subject(typed), subject(clean));
-    assert_eq!(run("check", &["List", "RULES"]).code, Some(0));
+    assert_eq!(run("check", &["List", "RULES"]).code, Some(exit::OK));
     let ran = run("conform", &["Edges", "--scenario", "Fast Failover", "--FAULT", "KIP-101"]);
-    assert_eq!(ran.code, Some(17), "{}", ran.err);
+    assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}", ran.err);
     assert!(run("conform", &["edges", "--scenario", "lagg"]).err.contains("did you mean `lag`?"));
 }
 
@@ -52,9 +52,13 @@ fn own_bounds_have_no_hidden_failures() {
 fn a_broker_that_does_not_exist_is_an_error() {
     for predicate in ["b9.leads", "controller.leader = B3", "controller.isr = {b1, b3}"] {
         let ran = run("check", &["find", predicate]);
-        assert!(ran.code == Some(2) && ran.err.contains("the brokers are b1 to b2"), "{}", ran.err);
+        assert!(
+            ran.code == Some(exit::BAD_INPUT) && ran.err.contains("the brokers are b1 to b2"),
+            "{}",
+            ran.err
+        );
     }
-    assert_eq!(run("check", &["find", "b3.leo = 0", "--brokers", "3"]).code, Some(0));
+    assert_eq!(run("check", &["find", "b3.leo = 0", "--brokers", "3"]).code, Some(exit::OK));
 }
 
 /// Returns the text in six forms that editors save, with other line ends and encodings.
@@ -89,7 +93,7 @@ fn a_file_reads_like_the_clean_one_however_it_was_saved() {
         for bytes in as_saved(&clean) {
             fs::write(here.join(file), bytes).expect("a file");
             let ran = run_in(here, program, &arguments);
-            assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{arguments:?}");
+            assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{arguments:?}");
             // Compare the output only for the trace file, because the other outputs contain
             // timings.
             assert!(file != "t" || ran.out == expected, "{}", ran.out);

@@ -1,8 +1,7 @@
 //! `check run` with a changed rule and no scenario tries one scenario after another.
 //!
 //! That is called a *sweep*. A *scenario* is a named set of bounds, such as a number of brokers and
-//! failures. The exit codes are 0 (pass), 3 (a limit ended a search), 12 (violation), 14 (loss
-//! outside the guarantee) and 15 (nothing to check).
+//! failures. A loss is *outside the guarantee* if the settings allow it, as `acks=1` does.
 
 use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, hits, size};
 use klog_protocol::Protocol;
@@ -13,7 +12,7 @@ use klog_studies::report;
 use serde_json::Value;
 use tempfile::tempdir;
 
-use crate::support::{run, run_in, unwrapped};
+use crate::support::{exit, run, run_in, unwrapped};
 
 fn sweep(faults: &[Fault]) -> Sweep {
     Sweep {
@@ -41,13 +40,13 @@ fn the_textbook_bug_loses_a_record_as_a_fault_and_as_a_rule() {
     ] {
         let folder = tempdir().expect("a folder");
         let ran = run_in(folder.path(), "check", &["run", flag, change, "--record", "out"]);
-        assert_eq!((ran.code, ran.err.as_str()), (Some(12), ""), "{}", ran.out);
+        assert_eq!((ran.code, ran.err.as_str()), (Some(exit::VIOLATION), ""), "{}", ran.out);
         let out = unwrapped(&ran.out);
         assert!(out.starts_with("elr under plain-isr+") && out.contains(cause), "{}", ran.out);
         assert!(out.contains("11 b1 leads, so v1 is LOST"), "{}", ran.out);
         assert!(out.contains("Next: check explore out/elr-plain-isr+"), "{}", ran.out);
         assert!(ran.out.lines().count() <= 35, "{}", ran.out);
-        assert_eq!(run_in(folder.path(), "conform", &["replay", "out"]).code, Some(0));
+        assert_eq!(run_in(folder.path(), "conform", &["replay", "out"]).code, Some(exit::OK));
     }
 }
 
@@ -69,7 +68,7 @@ fn a_scenario_a_failure_or_a_checkpoint_means_one_search() {
     let checkpoint = folder.path().to_str().expect("UTF-8");
     for flags in [["--scenario", "one-crash"], ["--moves", "1"], ["--checkpoint", checkpoint]] {
         let (code, scenarios) = tried(&[&["--fault", "KIP-101"], &flags[..]].concat());
-        assert_eq!((code, scenarios.len()), (Some(0), 1), "{flags:?}");
+        assert_eq!((code, scenarios.len()), (Some(exit::OK), 1), "{flags:?}");
     }
     let (_, scenarios) = tried(&["--protocol", "kafka-4.x"]);
     assert_eq!(scenarios, [DEFAULT_SCENARIO]);
@@ -79,17 +78,17 @@ fn a_scenario_a_failure_or_a_checkpoint_means_one_search() {
 fn one_property_ends_the_sweep_where_it_is_violated() {
     let (code, scenarios) = tried(&["--protocol=klog+KIP-101", "--property=candidates-complete"]);
     let last = scenarios.last().map(String::as_str);
-    assert_eq!((code, last), (Some(12), Some("any-1-brokers-2-isr-2-records-2")));
+    assert_eq!((code, last), (Some(exit::VIOLATION), Some("any-1-brokers-2-isr-2-records-2")));
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
     let ran = run("check", &["run", "--rule", "cut_on_following: leo", "--max-states", "100"]);
-    assert_eq!(ran.code, Some(3), "{}", ran.out);
+    assert_eq!(ran.code, Some(exit::INCOMPLETE), "{}", ran.out);
     assert!(ran.out.contains("No violation found so far") && !ran.out.contains("holds"));
     let ran = run("check", &["run", "--fault", "sequence-gap-accepted", "--max-states", "2000"]);
-    assert_eq!(ran.code, Some(12), "{}", ran.out);
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{}", ran.out);
     assert!(ran.out.contains("it although v1 is missing"), "{}", ran.out);
     assert!(unwrapped(&ran.out).contains("searches only in part. None lost a"));
 }
@@ -103,8 +102,12 @@ fn a_rule_cannot_pass_by_leaving_the_claim() {
     // election.
     let rule = ["run", "--rule=eligible_after: false", "--fault=elect-last-known-leader"];
     for (flags, code, words) in [
-        (&["--property", "data-loss"][..], 14, "Unchanged, plain-isr has no such loss here."),
-        (&[], 12, "record is LOST"),
+        (
+            &["--property", "data-loss"][..],
+            exit::LOSS_OUTSIDE_GUARANTEE,
+            "Unchanged, plain-isr has no such loss here.",
+        ),
+        (&[], exit::VIOLATION, "record is LOST"),
     ] {
         let ran = run("check", &[&rule[..], &["--max-states", "60000"], flags].concat());
         let out = unwrapped(&ran.out);
@@ -117,7 +120,10 @@ fn a_rule_cannot_pass_by_leaving_the_claim() {
 #[ignore = "slow"]
 fn a_loss_that_every_protocol_has_does_not_end_the_sweep() {
     let (code, scenarios) = tried(&["--fault=KIP-101", "--property=data-loss"]);
-    assert_eq!((code, scenarios.last().map(String::as_str)), (Some(14), Some("elr")));
+    assert_eq!(
+        (code, scenarios.last().map(String::as_str)),
+        (Some(exit::LOSS_OUTSIDE_GUARANTEE), Some("elr"))
+    );
     assert!(scenarios.contains(&"lag".to_owned()), "it loses by acks=1");
 }
 
@@ -125,7 +131,7 @@ fn a_loss_that_every_protocol_has_does_not_end_the_sweep() {
 #[ignore = "slow"]
 fn a_rule_cannot_pass_by_accepting_no_write() {
     let ran = run("check", &["run", "--rule", "admits: refuse", "--max-states", "2000"]);
-    assert_eq!(ran.code, Some(15), "{}", ran.out);
+    assert_eq!(ran.code, Some(exit::VACUOUS), "{}", ran.out);
     assert!(ran.out.contains("VACUOUS: no write with acks=all ever succeeds"), "{}", ran.out);
 }
 
@@ -141,7 +147,7 @@ fn a_loss_of_the_release_is_not_blamed_on_the_change() {
 #[ignore = "slow"]
 fn a_harmless_rule_exhausts_every_scenario() {
     let ran = run("check", &["run", "--rule", "cut_on_following: leo", "--property", "hw-in-log"]);
-    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
     let all = scenario::standard().len() + 1;
     let verdict = format!(
         "Exhausted: {all} scenarios; up to 3 brokers and min ISR 3 with any 1 failure; 2 brokers \

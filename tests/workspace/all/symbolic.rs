@@ -1,8 +1,8 @@
 //! `check run` with the symbolic engine: its verdicts, traces, limits and refusals.
 //!
 //! That engine works on whole sets of states at once. The `levelwise` engine visits each state, and
-//! the two must give the same results. The exit codes are 3 (a limit ended the search), 14 (loss
-//! outside the guarantee), 15 (nothing to check) and 70 (internal error).
+//! the two must give the same results. A loss is *outside the guarantee* if the settings allow it,
+//! as `acks=1` does.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -16,7 +16,7 @@ use klog_studies::report::{self, Report};
 use serde_json::Value;
 
 use crate::check_cli::refused;
-use crate::support::run;
+use crate::support::{exit, run};
 
 /// A search that is far too large to finish in a test.
 const ENDLESS: &str = "--brokers 3 --records 3 --failures 4 --engine symbolic";
@@ -47,7 +47,10 @@ fn results(run: &Value) -> Vec<Value> {
 #[test]
 fn any_two_failures_give_the_same_results_with_any_engine_and_threads() {
     let results_of = |engine: &str| {
-        let runs = searches(&format!("--brokers 2 --records 1 --failures 2 --engine {engine}"), 14);
+        let runs = searches(
+            &format!("--brokers 2 --records 1 --failures 2 --engine {engine}"),
+            exit::LOSS_OUTSIDE_GUARANTEE,
+        );
         assert!(runs.iter().all(|run| run["symbolic"] == engine.starts_with("symbolic")));
         runs.iter().map(results).collect::<Vec<_>>()
     };
@@ -65,20 +68,24 @@ fn a_violation_has_a_trace_that_the_code_replays() {
     assert!(ran.out.contains("VIOLATED committed-survives in"), "{}{}", ran.out, ran.err);
     assert!(ran.out.contains("by the symbolic engine"), "{}", ran.out);
     let replay = run("conform", &["replay", folder]);
-    assert_eq!(replay.code, Some(0), "{}{}", replay.out, replay.err);
+    assert_eq!(replay.code, Some(exit::OK), "{}{}", replay.out, replay.err);
 }
 
 #[test]
 fn a_failure_that_cannot_happen_makes_the_search_vacuous() {
-    let runs = searches("--brokers 1 --records 1 --moves 1 --engine symbolic", 15);
+    let runs = searches("--brokers 1 --records 1 --moves 1 --engine symbolic", exit::VACUOUS);
     assert_eq!(runs[0]["unreached"][0], "move");
 }
 
 #[test]
 fn a_limit_bounds_the_search() {
-    assert_eq!(searches(&format!("{ENDLESS} --max-seconds 1"), 3)[0]["bounded_by"], "time");
+    assert_eq!(
+        searches(&format!("{ENDLESS} --max-seconds 1"), exit::INCOMPLETE)[0]["bounded_by"],
+        "time"
+    );
     let single_search = "--clock slow --sends 0 --deletions 0 --power-losses 0";
-    let run = &searches(&format!("{ENDLESS} {single_search} --memory-limit 16M"), 3)[0];
+    let run =
+        &searches(&format!("{ENDLESS} {single_search} --memory-limit 16M"), exit::INCOMPLETE)[0];
     assert!(run["bounded_by"] == "memory" && run["symbolic"] == true, "{run}");
 }
 
@@ -107,8 +114,8 @@ fn what_it_cannot_do_is_refused() {
 #[ignore = "slow"]
 fn a_large_search_becomes_symbolic_by_itself() {
     let flags = "--brokers 3 --records 1 --failures 2 --min-isr 2 --acks all";
-    let chosen = searches(flags, 14);
-    let explicit = searches(&format!("{flags} --engine levelwise"), 14);
+    let chosen = searches(flags, exit::LOSS_OUTSIDE_GUARANTEE);
+    let explicit = searches(&format!("{flags} --engine levelwise"), exit::LOSS_OUTSIDE_GUARANTEE);
     assert!(chosen[0]["symbolic"] == true && chosen[1]["symbolic"] == false);
     assert!(chosen.iter().map(results).eq(explicit.iter().map(results)));
 }
@@ -145,7 +152,7 @@ fn a_disagreement_between_the_engines_is_an_internal_failure() {
         let notes = klog_studies::text::notes(&report);
         assert!(notes.contains(DISAGREEMENT) && notes.contains(message), "{notes}");
         for criterion in [Criterion::Properties, Criterion::Sweep, Criterion::Expectations] {
-            assert_eq!(criterion.verdict_of(&report).exit(), 70);
+            assert_eq!(i32::from(criterion.verdict_of(&report).exit()), exit::INTERNAL_ERROR);
         }
     }
 }

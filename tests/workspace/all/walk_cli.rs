@@ -1,13 +1,13 @@
 //! `check run --engine walks`, and the walks that `check run` takes without being asked.
 //!
 //! A walk is a random path through the model. Walks reach clusters that are too large to search,
-//! but they prove nothing. So their exit code is 3 (incomplete) unless they find a violation (12)
-//! or a loss outside the guarantee (14).
+//! but they prove nothing. So they count as incomplete unless they find a violation, or a loss that
+//! the settings allow (*outside the guarantee*).
 
 use serde_json::Value;
 use tempfile::tempdir;
 
-use crate::support::{CommandResult, run, run_in, unwrapped};
+use crate::support::{CommandResult, exit, run, run_in, unwrapped};
 
 /// A rule that also commits below min ISR, if the ISR is a majority.
 const MAJORITY: &str = "--rule=hw_may_move: isr >= min_isr or isr + isr > replicas";
@@ -27,13 +27,16 @@ fn json(flags: &str) -> Value {
 fn walks_that_find_nothing_are_bounded_and_say_what_they_reached() {
     let ran = check("--engine walks --walks 1500 --brokers 5 --min-isr 3");
     let out = unwrapped(&ran.out);
-    assert_eq!(ran.code, Some(3), "{out}{}", ran.err);
+    assert_eq!(ran.code, Some(exit::INCOMPLETE), "{out}{}", ran.err);
     assert!(out.contains("1,500 random walks with up to 5 brokers, min ISR 3"), "{out}");
     assert!(!out.contains("hold") && out.contains(NOT_SOUGHT), "{out}");
 
     let document = json("--engine walks --walks 300 --scenario fast-failover");
     let rows = document["runs"][0]["properties"].as_array().unwrap();
-    assert_eq!((&document["result"], &document["exit"]), (&"incomplete".into(), &3.into()));
+    assert_eq!(
+        (&document["result"], &document["exit"]),
+        (&"incomplete".into(), &exit::INCOMPLETE.into())
+    );
     assert!(rows.iter().all(|row| row["result"] == "not-found"), "{rows:?}");
 }
 
@@ -44,13 +47,17 @@ fn a_finding_is_the_same_on_any_threads_and_is_recorded_explained_and_replayed()
         let flags = ["run", "--engine=walks", MAJORITY, "--record=out", "--threads", threads];
         let ran = run_in(folder.path(), "check", &flags);
         let out = unwrapped(&ran.out);
-        assert_eq!(ran.code, Some(12), "{out}{}", ran.err);
+        assert_eq!(ran.code, Some(exit::VIOLATION), "{out}{}", ran.err);
         assert!(out.contains("record is LOST: ") && out.contains(NOT_SHORTEST), "{out}");
 
         let (_, file) = out.split_once("check explore ").unwrap();
         let file = file.split(' ').next().unwrap();
         for (program, command) in [("conform", "replay"), ("check", "explain")] {
-            assert_eq!(run_in(folder.path(), program, &[command, file]).code, Some(0), "{command}");
+            assert_eq!(
+                run_in(folder.path(), program, &[command, file]).code,
+                Some(exit::OK),
+                "{command}"
+            );
         }
         std::fs::read(folder.path().join(file)).unwrap()
     });
@@ -61,7 +68,7 @@ fn a_finding_is_the_same_on_any_threads_and_is_recorded_explained_and_replayed()
 fn a_loss_in_the_users_own_bounds_fails_as_in_a_search() {
     let ran = check("--engine walks --walks 300 --acks 1 --crashes 1");
     let out = unwrapped(&ran.out);
-    assert_eq!(ran.code, Some(14));
+    assert_eq!(ran.code, Some(exit::LOSS_OUTSIDE_GUARANTEE));
     assert!(!out.contains(NOT_SOUGHT) && !out.contains("No violation"), "{out}");
 }
 
@@ -77,7 +84,7 @@ fn the_printed_command_records_the_trace_that_was_shown() {
     let again = run_in(folder.path(), "check", &words("record ")).out;
     let (before_commands, _) = shown.split_once("  open ").unwrap();
     assert!(again.starts_with(before_commands), "{again}");
-    assert_eq!(run_in(folder.path(), "conform", &words("replay ")).code, Some(0));
+    assert_eq!(run_in(folder.path(), "conform", &words("replay ")).code, Some(exit::OK));
 }
 
 #[test]
@@ -92,17 +99,22 @@ fn flags_that_do_not_fit_walks_are_refused_in_one_line() {
         ("--engine walks --crashes 1 --property no-gaps", "add --sends 2"),
     ] {
         let ran = check(flags);
-        assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{flags}: {}", ran.err);
+        assert_eq!(
+            (ran.code, ran.err.lines().count()),
+            (Some(exit::BAD_INPUT), 1),
+            "{flags}: {}",
+            ran.err
+        );
         assert!(ran.err.contains(remedy), "{flags}: {}", ran.err);
     }
-    assert_eq!(run("check", &["--suite", "ci", "--engine", "walks"]).code, Some(2));
+    assert_eq!(run("check", &["--suite", "ci", "--engine", "walks"]).code, Some(exit::BAD_INPUT));
 }
 
 #[test]
 fn a_rule_that_is_unsafe_only_with_min_isr_3_loses_a_record_without_a_further_flag() {
     let ran = run("check", &["run", MAJORITY]);
     let out = unwrapped(&ran.out);
-    assert_eq!(ran.code, Some(12), "{out}");
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{out}");
     assert!(out.contains("record is LOST: ") && out.contains("min ISR 3"), "{out}");
 }
 
@@ -110,7 +122,7 @@ fn a_rule_that_is_unsafe_only_with_min_isr_3_loses_a_record_without_a_further_fl
 fn a_search_that_is_too_large_finds_the_loss_by_walks() {
     let ran = check("--fault KIP-101 --brokers 5 --min-isr 3 --records 2 --crashes 4");
     let out = unwrapped(&ran.out);
-    assert_eq!(ran.code, Some(12), "{out}");
+    assert_eq!(ran.code, Some(exit::VIOLATION), "{out}");
     assert!(out.contains("record is LOST: ") && out.contains(NOT_SHORTEST), "{out}");
 }
 
@@ -120,7 +132,11 @@ fn a_large_search_still_gives_a_shortest_trace_that_is_near() {
         "--fault acknowledge-on-append --brokers 5 --crashes 4 --property acknowledged-honestly",
     );
     let run = &document["runs"][0];
-    assert_eq!((&document["exit"], &run["walks"]), (&12.into(), &Value::Null), "{run}");
+    assert_eq!(
+        (&document["exit"], &run["walks"]),
+        (&exit::VIOLATION.into(), &Value::Null),
+        "{run}"
+    );
 }
 
 #[test]
@@ -132,7 +148,7 @@ fn a_large_search_starts_symbolically_and_a_hopeless_one_offers_smaller_bounds()
     assert!(first["depth"].as_u64() < Some(4), "{first}");
 
     let ran = check("--brokers 5 --crashes 4 --max-seconds 10");
-    assert_eq!(ran.code, Some(3));
+    assert_eq!(ran.code, Some(exit::INCOMPLETE));
     assert!(ran.err.contains("too large to exhaust; try --brokers 3 --records 1"), "{}", ran.err);
 }
 
@@ -142,7 +158,7 @@ fn a_changed_rule_first_meets_the_scenarios_that_call_it_and_its_pass_names_the_
     let flags = ["run", "--rule=reassignment_completes: has_added", "--format=json"];
     let document: Value = serde_json::from_str(&run("check", &flags).out).unwrap();
     let runs = document["runs"].as_array().unwrap();
-    assert_eq!(document["exit"], 0);
+    assert_eq!(document["exit"], exit::OK);
     assert!(runs.iter().all(|run| run["verdict"] == "exhausted"));
 
     let named: Vec<&Value> = runs.iter().filter(|run| run["failures"].is_null()).collect();

@@ -20,6 +20,16 @@ use klog_terms::{
 };
 
 /// Defines enums with a label for each value. Labels are part of the JSON keys of `conform core`.
+///
+/// The entry `LogChange { Same = "same", Longer = "longer", }` expands to:
+///
+/// ```text
+/// enum LogChange { Same, Longer }
+/// impl LogChange {
+///     const LABELS: &[&str] = &["same", "longer"];
+///     fn label(self) -> &'static str { Self::LABELS[self as usize] }
+/// }
+/// ```
 macro_rules! facts {
     ($($(#[$what:meta])* $fact:ident { $($value:ident = $label:literal,)* })*) => { $(
         $(#[$what])*

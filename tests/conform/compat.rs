@@ -1,12 +1,16 @@
 //! The paths of the releases up to 0.2: their closed types, and the former names of items.
 //!
-//! A closed type converts to the open type of the same name, which documents it and does the work.
+//! A *closed* type cannot gain a field or a variant, so that programs written for those releases
+//! still compile. It converts to the *open* type of the same name, which documents it and does the
+//! work.
+//!
 //! This module uses the rest of the crate, and never the other way around. Its functions are
 //! `#[inline]`, so that only a program that calls them waits for them to compile.
 
 #![allow(deprecated, missing_docs, reason = "the open items have the documentation")]
 
-/// Implements `Display` for closed types.
+/// Implements `Display` for closed types. For example, `display_as_open!(Finding)` makes a
+/// `Finding` print as `finding.to_open()` does.
 macro_rules! display_as_open {
     ($($closed:ty),*) => {$(
         impl std::fmt::Display for $closed {

@@ -1,10 +1,18 @@
 //! The clients of closed systems and traces.
 //!
+//! A *history* is what producers and consumers saw, and an *anomaly* is a defect in it, such as a
+//! lost write. A *system* is the model within some bounds, and a *fault* is a broken rule of it.
+//!
 //! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
 //! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
-//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
-//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
-//! value that is converted on the way.
+//! value, and `released` converts back. The macros read as follows:
+//!
+//! - `closed! { pub struct A for B { x: X as open, y: Y, } }` defines the closed type `A`, and its
+//!   conversions to and from the open type `B`. They convert `x` and clone `y`.
+//! - `delegate! { to T; fn f(x: &X as open_ref) -> Y as open; }` defines `pub fn f(x: &X) -> Y {
+//!   released(&T::f(&x.to_open())) }`. What has no `as` is passed unchanged. `open`, `open_slice`
+//!   and `open_system` convert an argument that is a value, a slice or a system.
+//! - `renamed! { fn old => new(..) -> Y; }` defines the deprecated method `old`, which calls `new`.
 
 pub mod checker {
     use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +49,8 @@ pub mod clients {
     }
 
     impl Clients {
-        /// [`Self::record_step`] for a closed step.
+        /// Adds one step to the clients' history: [`Self::record_step`] for a closed step. `world`
+        /// shows the cluster, and `poll` reads from a broker as a consumer would.
         pub fn after_step<E>(
             &mut self,
             step: Step<'_>,
@@ -164,6 +173,7 @@ pub mod faults {
     }
 }
 
+// The remaining modules are former paths, with the former names of the items above.
 pub mod broken {
     pub use super::faults::{FaultSearch as Broken, why_never};
 }

@@ -2,9 +2,15 @@
 //!
 //! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
 //! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
-//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
-//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
-//! value that is converted on the way.
+//! value, and `released` converts back. The macros read as follows:
+//!
+//! - `closed! { pub struct A for B { x: X as open, y: Y, } }` defines the closed type `A`, and its
+//!   conversions to and from the open type `B`. They convert `x` and clone `y`. `as recorded` also
+//!   drops the faults that the release did not list in a trace's header.
+//! - `delegate! { to T; fn f(x: &X as open_ref) -> Y as open; }` defines `pub fn f(x: &X) -> Y {
+//!   released(&T::f(&x.to_open())) }`. What has no `as` is passed unchanged. `open`, `open_slice`
+//!   and `open_system` convert an argument that is a value, a slice or a system.
+//! - `display_as_open!(A)` prints an `A` as its open type does.
 
 pub mod corrupt {
     use klog_terms::compat::Trace;

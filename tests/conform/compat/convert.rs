@@ -5,7 +5,8 @@
 //! types are *open*. A field marked `as known_faults` or `as recorded` is converted between the two
 //! by the `to_open` and `from_open` of that module.
 
-/// A list of faults, without the newer ones and those of recovery.
+/// A list of *faults*, which are broken rules of the model. The closed list has only those whose
+/// names the release knew, so it lacks the newer ones and those of recovery.
 pub mod known_faults {
     use klog_protocol::fault as today;
     use klog_studies::compat::fault::Fault;
@@ -17,8 +18,9 @@ pub mod known_faults {
     }
 }
 
-/// A trace that a check recorded. The release did not list the faults of recovery that a version
-/// of Kafka implies.
+/// A trace that a check recorded. Its header names a protocol, such as a version of Kafka, and
+/// lists faults. The release did not list the faults of recovery that the version implies, so the
+/// closed trace leaves them out.
 pub mod recorded {
     use klog_studies::compat::protocol::Protocol;
     use klog_terms as today;
@@ -34,10 +36,13 @@ pub mod recorded {
         let mut trace: Trace = released(open);
         // The fingerprint covers the header. Renew it below, unless it was already stale.
         let has_valid_fingerprint = trace.header.fingerprint == trace.fingerprint();
+
+        // Which faults are implied depends only on the protocol's name.
         let version = Protocol { name: trace.header.protocol.clone(), ..Protocol::klog() };
         for implied in version.recovery_faults() {
             trace.header.faults.retain(|name| name != implied.info().name);
         }
+
         if has_valid_fingerprint {
             trace.header.fingerprint = trace.fingerprint();
         }

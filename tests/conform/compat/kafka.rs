@@ -1,10 +1,20 @@
 //! The replay of closed traces on Kafka.
 //!
+//! A *driver* takes the steps of a trace on Kafka's own classes. It returns a *run*, which has what
+//! it observed along the way. A *fault* is a broken rule of the model.
+//!
 //! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
 //! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
-//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
-//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
-//! value that is converted on the way.
+//! value, and `released` converts back. The macros read as follows:
+//!
+//! - `closed! { pub struct A for B { x: X as open, y: Y, } }` defines the closed type `A`, and its
+//!   conversions to and from the open type `B`. They convert `x` and clone `y`. `as recorded` also
+//!   drops the faults that the release did not list in a trace's header. `as known_faults` drops
+//!   the faults that the release did not have.
+//! - `delegate! { to T; fn f(x: &X as open_ref) -> Y as open; }` defines `pub fn f(x: &X) -> Y {
+//!   released(&T::f(&x.to_open())) }`. What has no `as` is passed unchanged. `open`, `open_slice`
+//!   and `open_system` convert an argument that is a value, a slice or a system.
+//! - `display_as_open!(A)` prints an `A` as its open type does.
 
 pub mod driver {
     use klog_terms::compat::trace::CommittedRecord;
@@ -63,6 +73,7 @@ pub mod driver {
         Run::of(trace).observed.into_iter()
     }
 
+    /// Returns what the driver is told for a step, with the action spelled as the release did.
     #[inline]
     pub fn instruction(step: &Step) -> Value {
         let mut instruction = today::instruction(&step.to_open());
@@ -118,6 +129,8 @@ pub mod findings {
         }
     }
 
+    /// Returns what went wrong in a run, each with its step. A violation is left out if the release
+    /// did not have the property, because the closed `Finding` cannot name it.
     #[inline]
     pub fn findings(trace: &Trace, run: &Run) -> BTreeMap<Finding, usize> {
         let mut found = today::findings(&trace.to_open(), &run.to_open());
@@ -222,6 +235,8 @@ pub mod replay {
         }
     }
 
+    /// Replays a trace with a closed driver. The result has the caller's own trace, rather than one
+    /// that was converted there and back.
     pub fn replay(trace: Trace, driver: &mut impl Driver) -> Result<Replay, String> {
         let replay = today::replay(trace.to_open(), &mut Opened(driver))?;
         Ok(Replay { trace, ..released(&replay) })

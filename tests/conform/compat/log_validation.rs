@@ -1,10 +1,20 @@
 //! The simulation and the validation of logs, in closed actions.
 //!
+//! A simulation runs the real code, and each process logs its events. A *run* is the set of those
+//! logs. The *validator* looks for steps of the model that explain it.
+//!
 //! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
 //! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
-//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
-//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
-//! value that is converted on the way.
+//! value, and `released` converts back. The macros read as follows:
+//!
+//! - `closed! { pub struct A for B { x: X as open, y: Y, } }` defines the closed type `A`, and its
+//!   conversions to and from the open type `B`. They convert `x` and clone `y`.
+//! - `delegate! { to T; fn f(x: &X as open_ref) -> Y as open; }` defines `pub fn f(x: &X) -> Y {
+//!   released(&T::f(&x.to_open())) }`. What has no `as` is passed unchanged. `open`, `open_slice`
+//!   and `open_system` convert an argument that is a value, a slice or a system. The marks that
+//!   begin with `inner` pass the open value that a wrapper holds in its field `0`. `wrapped` puts a
+//!   successful result into such a wrapper.
+//! - `renamed! { fn old => new(..) -> Y; }` defines the deprecated method `old`, which calls `new`.
 
 pub use crate::log_validation::{bounds, coverage};
 
@@ -178,6 +188,8 @@ pub mod validator {
         }
     }
 
+    /// Sees each step that the validator takes: the *walk*, which is a cursor in the model's
+    /// states, then the action, and what the action sent and answered.
     pub type StepVisitor<'s, 'a> = dyn FnMut(&Walk<'a>, Action, &WalkOutput<'a>) + 's;
 
     /// The open validator, and the closed system in whose terms the visitor sees each step.
@@ -199,17 +211,22 @@ pub mod validator {
             fn cached_states(self: &Self as inner_ref) -> usize;
         }
 
+        /// Decides whether the model allows a run, and passes each step to `visit`.
         #[inline]
         pub fn validate(&mut self, run: &Run, visit: &mut StepVisitor<'_, 'a>) -> Verdict {
-            // The visitor reads a closed walk, which repeats each step of the open one.
+            // The release recovered from crashes by Kafka's rules, so its visitor expects those.
             let system = self.1.with_former_recovery();
+
+            // The open validator shows its steps on an open walk, but the visitor reads a closed
+            // one. So put a closed walk into the same state, and repeat the step on it.
             let mut walk = Walk::new(system);
-            released(&self.0.validate(run, &mut |open_walk, action, _| {
+            let verdict = self.0.validate(run, &mut |open_walk, action, _| {
                 let action = released(&action);
                 walk.go_to(&system.closed_state(open_walk.here()).row());
                 let output = walk.try_step(action);
                 visit(&walk, action, &output);
-            }))
+            });
+            released(&verdict)
         }
 
         klog_terms::renamed! {

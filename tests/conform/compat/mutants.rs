@@ -1,12 +1,20 @@
 //! The mutants of the closed faults.
 //!
-//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code.
+//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code. A
+//! check *kills* a mutant by noticing it. The *corpus* has the traces and the state graphs that the
+//! checks follow.
 //!
 //! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
 //! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
-//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
-//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
-//! value that is converted on the way.
+//! value, and `released` converts back. The macros read as follows:
+//!
+//! - `closed! { pub struct A for B { x: X as open, y: Y, } }` defines the closed type `A`, and its
+//!   conversions to and from the open type `B`. They convert `x` and clone `y`. `as known_faults`
+//!   drops the faults that the release did not have.
+//! - `delegate! { to T; fn f(x: &X as open_ref) -> Y as open; }` defines `pub fn f(x: &X) -> Y {
+//!   released(&T::f(&x.to_open())) }`. What has no `as` is passed unchanged. `open`, `open_slice`
+//!   and `open_system` convert an argument that is a value, a slice or a system.
+//! - `renamed! { fn old => new(..) -> Y; }` defines the deprecated method `old`, which calls `new`.
 
 use klog_studies::compat::fault::Fault;
 
@@ -133,6 +141,8 @@ pub mod kill {
         fn total_steps(traces: &[NamedTrace] as open_slice) -> usize;
     }
 
+    /// Runs the checks on the mutant of each fault. `on_result` sees each verdict, and all of them
+    /// are returned.
     pub fn run(
         faults: &[Fault],
         corpus: &Corpus,
@@ -144,6 +154,7 @@ pub mod kill {
     }
 }
 
+/// Converts a field that is marked `as graphs`: a list of systems, each with its name.
 mod graphs {
     use std::sync::Arc;
 
@@ -216,6 +227,7 @@ pub mod syntax {
     }
 }
 
+// The remaining modules are former paths, with the former names of the items above.
 pub mod judge {
     pub use super::kill::{Check as Way, Kill as Notice, Verdict, run as judge};
 }

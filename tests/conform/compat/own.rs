@@ -2,9 +2,13 @@
 //!
 //! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
 //! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
-//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
-//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
-//! value that is converted on the way.
+//! value, and `released` converts back. The macros read as follows:
+//!
+//! - `closed! { pub struct A for B { x: X as open, y: Y, } }` defines the closed type `A`, and its
+//!   conversions to and from the open type `B`. They convert `x` and clone `y`.
+//! - `delegate! { to T; fn f(x: &X as open_ref) -> Y as open; }` defines `pub fn f(x: &X) -> Y {
+//!   released(&T::f(&x.to_open())) }`. What has no `as` is passed unchanged.
+//! - `display_as_open!(A)` prints an `A` as its open type does.
 
 use klog_protocol::Protocol;
 use klog_terms::compat::action::Node;
@@ -32,46 +36,52 @@ pub trait Broker: Clone + std::hash::Hash + Send + Sync {
 #[derive(Clone, Hash)]
 struct Opened<B>(B);
 
-/// Defines the closed `Input`, and `Opened::pass`, which converts an open input and hands it to the
-/// closed broker. The listed variants have the same fields in both types.
-macro_rules! inputs {
-    ($($variant:ident $({ $($field:ident: $type:ty),* })?,)*) => {
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Input<'a> {
-            Metadata(&'a Image),
-            Message(Node, &'a Message),
-            $($variant $({ $($field: $type),* })?,)*
-        }
-
-        impl<B: Broker> Opened<B> {
-            fn pass(
-                &mut self,
-                input: today::Input<'_>,
-                out: &mut Output,
-            ) -> Result<(), NotSupported> {
-                let input = match input {
-                    today::Input::Metadata(image) => Input::Metadata(&released(image)),
-                    today::Input::Message(from, message) => Input::Message(from, message),
-                    $(today::Input::$variant $({ $($field),* })? =>
-                        Input::$variant $({ $($field),* })?,)*
-                };
-                self.0.take(input, out)
-            }
-        }
-    };
-}
-
-inputs! {
-    Produce { value: u8, acks: Acks }, AnswerProduces, TimeOut, CheckLag, Resend,
-    Disconnected { from: Node }, DeleteRecords { to: u8 }, Checkpoint, Flush, ClockJump,
-    ClockSetback, Crash, PowerLoss { keep: u8 }, Stop, Restart { broker_epoch: u8 },
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Input<'a> {
+    Metadata(&'a Image),
+    Message(Node, &'a Message),
+    Produce { value: u8, acks: Acks },
+    AnswerProduces,
+    TimeOut,
+    CheckLag,
+    Resend,
+    Disconnected { from: Node },
+    DeleteRecords { to: u8 },
+    Checkpoint,
+    Flush,
+    ClockJump,
+    ClockSetback,
+    Crash,
+    PowerLoss { keep: u8 },
+    Stop,
+    Restart { broker_epoch: u8 },
 }
 
 impl<B: Broker> today::Broker for Opened<B> {
     const NOT_KEPT: &'static [&'static str] = B::NOT_KEPT;
 
     fn take(&mut self, input: today::Input<'_>, output: &mut Output) -> Result<(), NotSupported> {
-        self.pass(input, output)
+        // Only the metadata has different types in the open and the closed input.
+        let input = match input {
+            today::Input::Metadata(image) => Input::Metadata(&released(image)),
+            today::Input::Message(from, message) => Input::Message(from, message),
+            today::Input::Produce { value, acks } => Input::Produce { value, acks },
+            today::Input::AnswerProduces => Input::AnswerProduces,
+            today::Input::TimeOut => Input::TimeOut,
+            today::Input::CheckLag => Input::CheckLag,
+            today::Input::Resend => Input::Resend,
+            today::Input::Disconnected { from } => Input::Disconnected { from },
+            today::Input::DeleteRecords { to } => Input::DeleteRecords { to },
+            today::Input::Checkpoint => Input::Checkpoint,
+            today::Input::Flush => Input::Flush,
+            today::Input::ClockJump => Input::ClockJump,
+            today::Input::ClockSetback => Input::ClockSetback,
+            today::Input::Crash => Input::Crash,
+            today::Input::PowerLoss { keep } => Input::PowerLoss { keep },
+            today::Input::Stop => Input::Stop,
+            today::Input::Restart { broker_epoch } => Input::Restart { broker_epoch },
+        };
+        self.0.take(input, output)
     }
 
     fn view(&self) -> klog_terms::BrokerView {
@@ -139,13 +149,17 @@ impl CheckReport {
     }
 }
 
+/// Compares the brokers that `make` creates with the model, on every step within `bounds`.
 pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> B) -> CheckReport {
-    let klog = Protocol::plain().with_former_rules();
-    let mut report = today::check_under(klog, bounds, threads, |id| Opened(make(id)));
+    // The model must behave as the release's did. `plain` leaves out klog's safeguards against
+    // wrong disks, and the former rules undo the fixes of its later metadata versions.
+    let protocol = Protocol::plain().with_former_rules();
+    let mut report = today::check_under(protocol, bounds, threads, |id| Opened(make(id)));
 
-    // The release cannot name a property that was added later, so leave such a violation out.
-    if let Some(bug) = report.found.as_mut().and_then(|found| found.mistake.as_mut()) {
-        bug.loss.take_if(|loss| Property::by_id(loss.property.id()).is_none());
+    // A difference may be diagnosed as a known bug, with a property that the bug violates. The
+    // release cannot name a property that was added later, so leave such a violation out.
+    if let Some(bug) = report.found.as_mut().and_then(|diagnosis| diagnosis.mistake.as_mut()) {
+        bug.loss.take_if(|violation| Property::by_id(violation.property.id()).is_none());
     }
     released(&report)
 }

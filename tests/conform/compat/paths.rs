@@ -1,10 +1,18 @@
 //! The closed traces and graphs that the checks follow, and the classes of their steps.
 //!
+//! Two steps are of one *class* if they differ only in numbers. The *core set* is a few paths that
+//! together have a step of every class.
+//!
 //! This file keeps the API of the releases up to 0.2. Their types are *closed*, which means that
 //! they cannot gain a field or a variant, and today's types are *open*. `to_open` converts a closed
-//! value, and `released` converts back. `closed!` defines a closed type, `delegate!` a function
-//! that calls today's, and `renamed!` the former name of a method. In these macros, `as` marks a
-//! value that is converted on the way.
+//! value, and `released` converts back. The macros read as follows:
+//!
+//! - `closed! { pub struct A for B { x: X as open, y: Y, } }` defines the closed type `A`, and its
+//!   conversions to and from the open type `B`. They convert `x` and clone `y`.
+//! - `delegate! { to T; fn f(x: &X as open_ref) -> Y as open; }` defines `pub fn f(x: &X) -> Y {
+//!   released(&T::f(&x.to_open())) }`. What has no `as` is passed unchanged. The marks that begin
+//!   with `inner` pass the open value that a wrapper holds in its field `0`.
+//! - `renamed! { fn old => new(..) -> Y; }` defines the deprecated method `old`, which calls `new`.
 
 pub mod class {
     use klog_studies::compat::network;
@@ -17,7 +25,9 @@ pub mod class {
     use crate::class::Snapshot;
     pub use crate::class::{uncovered_values as never, *};
 
-    /// The release counted the election by logs as a tick.
+    /// Both APIs share the type `Class`, but they differ in one kind of step. Today the
+    /// controller's election by comparing logs is a kind of its own. The release counted it as a
+    /// clock tick of the controller, which is the closed `Action::RECOVER`.
     impl Released for Class {
         type Open = Self;
 
@@ -137,14 +147,20 @@ pub mod core_set {
 
     #[derive(Debug, Default)]
     pub struct CoreSet {
+        /// The number of transitions in each class.
         pub classes: BTreeMap<Class, u64>,
+        /// The paths that cover the classes.
         pub ways: Vec<ClassifiedPath>,
+        /// The faulty protocols that none of those paths tells from the correct one. Each is listed
+        /// by name, with a trace on which it does differ.
         pub untold: Vec<(String, Trace)>,
     }
 
     #[inline]
     pub fn core_set(scenarios: &[Scenario], threads: usize) -> CoreSet {
         let set = today::core_set(&all_open(scenarios), threads);
+
+        // Two of today's classes can be one class of the release, so add up their counts.
         let mut classes = BTreeMap::new();
         for (class, edges) in &set.classes {
             *classes.entry(released(class)).or_default() += edges;
@@ -197,7 +213,9 @@ pub mod graph {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct Edge<M> {
         pub action: Action,
+        /// The number of the state that the step leads to.
         pub to: u32,
+        /// What the caller of [`Graph::explore`] has noted about the step.
         pub mark: M,
     }
 
@@ -207,6 +225,8 @@ pub mod graph {
     pub struct Graph<M>(Open<()>, Vec<Edge<M>>);
 
     impl<M> Graph<M> {
+        /// Explores every state of the system. `label` describes each edge, on any of the threads,
+        /// and `to_mark` then turns each label into the mark that the edge keeps.
         pub fn explore<L: Send>(
             system: &System,
             threads: usize,
@@ -224,6 +244,7 @@ pub mod graph {
                 |label| marks.push(to_mark(label)),
             );
 
+            // `to_mark` was called in the order of the edges.
             let marked = open.edges().iter().zip(marks);
             let edges = marked
                 .map(|(edge, mark)| Edge { action: released(&edge.action), to: edge.to, mark })

@@ -1,4 +1,9 @@
 //! The table of public bug reports: every name in it must exist.
+//!
+//! A *case* is one row of that table. Its code is `B` and a number for a public report, or `X` and
+//! a number for a bug that this project found. Its *coverage* says what reproduces or excludes the
+//! bug: a *fault* (a broken rule of the model), a *script* (a fixed list of the model's steps), a
+//! test of the real code, or nothing, with a reason.
 
 use std::collections::BTreeSet;
 
@@ -25,19 +30,22 @@ const ORIGINS: [&str; 11] = [
     "tlaplus",
 ];
 
-/// Returns whether a source file has a test of this name, under `#[test]` or in `on_both_disks!`.
+/// Returns whether a source file has a test of this name. It is either marked `#[test]`, or is a
+/// generic function whose name stands on a line of its own in `on_both_disks! { .. }`.
 fn has_test(source: &str, name: &str) -> bool {
     let mut lines: Vec<&str> = source.lines().map(str::trim).collect();
     // A slow test counts, because `.ci/run slow` runs it.
     lines.retain(|line| *line != r#"#[ignore = "slow"]"#);
-    let begins = |line: &str| {
+    let is_signature = |line: &str| {
         let rest = line.strip_prefix("fn ").and_then(|rest| rest.strip_prefix(name));
         rest.is_some_and(|rest| rest.starts_with(['(', '<']))
     };
-    let marked = lines.windows(2).any(|pair| pair[0] == "#[test]" && begins(pair[1]));
+
+    let marked = lines.windows(2).any(|pair| pair[0] == "#[test]" && is_signature(pair[1]));
+
     let listed = source.split("on_both_disks! {").nth(1).and_then(|rest| rest.split('}').next());
     let listed = listed.is_some_and(|names| names.lines().any(|line| line.trim() == name));
-    marked || listed && lines.iter().any(|line| begins(line))
+    marked || (listed && lines.iter().any(|line| is_signature(line)))
 }
 
 /// Returns whether `path/to/file.rs::name` is a test of the real code.
@@ -47,7 +55,7 @@ fn is_test(named: &str) -> bool {
 }
 
 fn is_script(name: &str) -> bool {
-    scripts().iter().any(|script| script.0 == name)
+    scripts().iter().any(|(script, ..)| *script == name)
 }
 
 /// Returns a message for each defect of a case.
@@ -59,25 +67,30 @@ fn wrong_with(case: &Case) -> Vec<String> {
             found.push(format!("{code}: {what}"));
         }
     };
+
     let is_number = |digits: &str| digits.bytes().all(|b| b.is_ascii_digit());
-    let good = match code.split_at(1) {
+    let is_valid_code = match code.split_at(1) {
         ("B", digits) => (2..=3).contains(&digits.len()) && is_number(digits),
         ("X", digits) => digits.len() == 1 && is_number(digits),
         _ => false,
     };
-    check(good, "no such code");
-    let said = |text: &str| !text.is_empty() && !text.contains(['|', '\n', '`']);
-    check(said(title) && said(report), "title or report does not fit into a table");
+    check(is_valid_code, "no such code");
+
+    // The texts become cells of a Markdown table.
+    let fits_a_cell = |text: &str| !text.is_empty() && !text.contains(['|', '\n', '`']);
+    check(fits_a_cell(title) && fits_a_cell(report), "title or report does not fit into a table");
     check(title.chars().count() <= LONGEST_TITLE, "a long title");
+
+    // Whatever the coverage names must exist.
     match *how {
         Coverage::Fault(fault) => {
-            let seen = !matches!(fault.info().caught, Detection::Never(..));
-            check(seen, "a fault that nothing notices shows nothing; name a test");
+            let is_detected = !matches!(fault.info().caught, Detection::Never(..));
+            check(is_detected, "a fault that nothing notices shows nothing; name a test");
         }
         Coverage::Script(name) => check(is_script(name), &format!("no script {name}")),
         Coverage::Test(name) => check(is_test(name), &format!("no test {name}")),
         Coverage::NotHere { why, nearest } => {
-            check(said(why), "no reason");
+            check(fits_a_cell(why), "no reason");
             let is_case = cases().any(|other| other.code == nearest && other.code != *code);
             let known = Fault::by_name(nearest).is_some() || is_case || is_test(nearest);
             check(known, &format!("{nearest} is no fault, case or test"));
@@ -111,6 +124,8 @@ fn a_case_that_says_nothing_true_is_found() {
     let any = cases().next().expect("a case");
     let case = |how| edited(any, |case: &mut Case| (case.code, case.how) = ("X0", how));
     let test = "impl/src/storage/log/tests/suite.rs::truncation_works_at_every_offset";
+
+    // Each of these names something that exists.
     let good = [
         Coverage::Fault(Fault::TruncateToHw),
         Coverage::Script("kip279-as-told"),
@@ -122,6 +137,8 @@ fn a_case_that_says_nothing_true_is_found() {
     for how in good {
         assert_eq!(wrong_with(&case(how)), [""; 0]);
     }
+
+    // Each of these has one defect. The first names a fault that no check detects.
     let bad = [
         Coverage::Fault(Fault::KeepProgressOfNonIsr),
         Coverage::Script("kip279"),
@@ -135,11 +152,15 @@ fn a_case_that_says_nothing_true_is_found() {
     for how in bad {
         assert_eq!(wrong_with(&case(how)).len(), 1, "{how:?}");
     }
+
+    // Three defects at once: a short code, a long title, and a `|` in a cell.
     let mut case = case(good[0]);
     case.code = "B1";
     case.title = "x".repeat(LONGEST_TITLE + 1).leak();
     case.report = "a|b";
     assert_eq!(wrong_with(&case).len(), 3);
+
+    // `two` lacks the attribute, and `four` is listed but not defined.
     let source = "#[test]\nfn one() {}\nfn two() {}\non_both_disks! {\n    three\n    four\n}\n\
                   fn three<D>() {}\n";
     let tests = ["one", "two", "three", "four"].map(|name| has_test(source, name));
@@ -163,18 +184,23 @@ fn codes_are_unique_and_sorted() {
 fn every_fault_of_the_model_stands_in_the_table_or_says_where_it_comes_from() {
     for fault in Fault::all() {
         let info = fault.info();
-        let is_it = |case: &Case| matches!(case.how, Coverage::Fault(broken) if broken == *fault);
-        let mut codes = info.report.split(|c: char| !c.is_ascii_alphanumeric());
+        let mut words = info.report.split(|c: char| !c.is_ascii_alphanumeric());
         let has_case = |code: &str| cases().any(|case| case.code == code);
+
+        // Each code that the fault's report cites is in the table.
         let is_code = |word: &&str| {
             let digits = word.strip_prefix(['B', 'X']).unwrap_or_default();
             !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())
         };
-        let unknown = codes.clone().filter(is_code).find(|code| !has_case(code));
+        let unknown = words.clone().filter(is_code).find(|code| !has_case(code));
         assert_eq!(unknown, None, "{} names a case that is not there", info.name);
+
+        // Either a case names the fault, or the fault cites a case or another origin.
+        let names_fault =
+            |case: &Case| matches!(case.how, Coverage::Fault(named) if named == *fault);
         let has_source =
-            codes.any(has_case) || ORIGINS.iter().any(|from| info.report.contains(from));
-        assert!(cases().any(is_it) || has_source, "{}: where does it come from?", info.name);
+            words.any(has_case) || ORIGINS.iter().any(|origin| info.report.contains(origin));
+        assert!(cases().any(names_fault) || has_source, "{}: where does it come from?", info.name);
     }
 }
 
@@ -183,9 +209,11 @@ fn a_case_is_one_line_of_the_list() {
     for case in cases() {
         let line = case.line();
         assert!(line.starts_with(case.code) && !line.contains(['\n', '`']), "{line}");
+
+        // After the title and the report comes the kind of coverage.
         let words = ["fault", "script", "test", "not here"];
         let said = format!("{} ({}): ", case.title, case.report);
         let what = line.split_once(&said).map(|(_, what)| what);
-        assert!(what.is_some_and(|what| words.iter().any(|w| what.starts_with(w))), "{line}");
+        assert!(what.is_some_and(|what| words.iter().any(|word| what.starts_with(word))), "{line}");
     }
 }

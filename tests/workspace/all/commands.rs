@@ -29,6 +29,8 @@ fn a_cluster_serves_each_command_of_an_operator() {
         .lines()
         .find_map(|line| line.strip_prefix("bootstrap.servers=").map(str::to_owned))
         .expect("the cluster starts");
+
+    // The commands run in order on that one broker, which must not stop since it has the only copy.
     for (command, input, code, part) in [
         ("topic create orders", "", exit::OK, "Created topic orders."),
         ("produce orders", "first\nsecond\n", exit::OK, ""),
@@ -47,6 +49,7 @@ fn scram_user_prints_a_line_of_the_users_file() {
     assert_prints("klog scram-user alice", "secret\n", exit::OK, "alice=SCRAM-SHA-256$");
 }
 
+/// A *twin* is a port of a TLA+ module to Rust.
 #[test]
 fn twin_exhausts_a_small_module() {
     assert_prints(
@@ -57,6 +60,7 @@ fn twin_exhausts_a_small_module() {
     );
 }
 
+/// A *mutant* is a small change to a rule of the model. It is *killed* if a search notices it.
 #[test]
 fn mutants_kills_those_of_one_rule() {
     assert_prints("check mutants --rule raised", "", exit::OK, "11 killed");
@@ -75,7 +79,8 @@ fn crash_points_recovers_along_a_trace() {
     assert_prints(&format!("conform crash-points {TRACE_WITH_EPOCHS}"), "", exit::OK, ", 0 failed");
 }
 
-/// Even the smallest scenario takes ten seconds, so edges.rs generates a core set in a slow test.
+/// `conform core` replaces the traces in a folder with a new *core set*, which covers every class
+/// of step. Even the smallest scenario takes ten seconds, so edges.rs generates one in a slow test.
 #[test]
 fn core_deletes_no_trace_if_it_refuses_a_scenario() {
     let folder = tempdir().expect("a folder");

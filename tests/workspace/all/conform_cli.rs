@@ -1,4 +1,9 @@
 //! Output and exit codes of `conform replay`.
+//!
+//! A *trace* is a path through the model. Its file has the header on line 1, the first state on
+//! line 2, and then one step on each line. A replay takes those steps on the real code, and
+//! compares every state. The code must agree with a *conforming* trace. A *diverging* trace was
+//! recorded under a broken rule, and passes if the code parts from it.
 
 use std::fs;
 use std::path::Path;
@@ -9,6 +14,7 @@ use tempfile::TempDir;
 
 use crate::support::{CommandResult, conforming, exit, root, run, run_in};
 
+/// A diverging trace.
 const BROKEN: &str = "traces/diverge/truncate-to-hw.jsonl";
 
 /// Returns the longest conforming trace, for a test to corrupt.
@@ -42,6 +48,7 @@ fn the_committed_traces_replay() {
     assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     assert_eq!(ran.err, "");
 
+    // The verbose output has a row for each trace on each of the two disks, and then the totals.
     let lines: Vec<_> = ran.out.lines().collect();
     let total = lines.last().expect("a line with totals");
     let count = lines.len() - 1;
@@ -53,6 +60,7 @@ fn the_committed_traces_replay() {
         assert_eq!(on_it.count() * 2, count, "{disk}");
     }
 
+    // Without `--verbose`, a short summary gives the same counts. This run uses only one disk.
     let below = run_in(&root().join("tests"), "conform", &["replay", "--disk", "memory"]);
     assert_eq!(below.code, Some(exit::OK), "found from a folder below: {}", below.err);
     let summary: Vec<_> = below.out.lines().map(str::trim).collect();
@@ -96,6 +104,8 @@ fn every_diverging_trace_names_a_broken_rule_and_a_difference() {
     let diverging = files::find(&[root().join("traces/diverge")]).expect("traces");
     let names: Option<Vec<_>> =
         diverging.iter().map(|path| path.strip_prefix(root()).ok()?.to_str()).collect();
+    // The traces are replayed a few at a time, so that each is explained. The output then has one
+    // paragraph for each, and a closing one.
     for names in names.expect("names").chunks(4) {
         let ran = run("conform", &[&["replay", "--disk", "memory"], names].concat());
         assert_fits(&ran.out, 50);
@@ -116,6 +126,7 @@ fn every_diverging_trace_names_a_broken_rule_and_a_difference() {
 #[test]
 fn many_failures_fit_a_screen_and_verbose_reports_them_all() {
     let folder = TempDir::new().expect("a folder");
+    // Write 30 traces. All but `00.jsonl` begin in a state that the code does not have.
     for (n, mut trace) in conforming().map(|stored| stored.trace).take(30).enumerate() {
         if n > 0 {
             trace.start.brokers.values_mut().for_each(|view| view.hw_checkpoint += 1);
@@ -123,6 +134,7 @@ fn many_failures_fit_a_screen_and_verbose_reports_them_all() {
         fs::write(folder.path().join(format!("{n:02}.jsonl")), trace.to_text()).expect("a file");
     }
 
+    // The summary lists 10 of the 29 failures, and only one is reported in detail.
     let ran = run_in(folder.path(), "conform", &["replay", ".", "--disk", "memory"]);
     assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}", ran.err);
     assert!(ran.out.starts_with("FAILED: 29 of 30 traces "), "{}", ran.out);
@@ -131,6 +143,7 @@ fn many_failures_fit_a_screen_and_verbose_reports_them_all() {
     assert_fits(&ran.out, 20);
     assert_eq!(ran.err.matches(".jsonl: line 2: ").count(), 1, "{}", ran.err);
 
+    // With `--verbose`, all are.
     let all = run_in(folder.path(), "conform", &["replay", ".", "--disk", "memory", "--verbose"]);
     assert_eq!(
         (all.code, all.err.matches(".jsonl: line 2: ").count()),
@@ -159,33 +172,43 @@ fn the_document_says_the_same() {
 
 #[test]
 fn a_mismatch_says_where_and_how_it_came_there() {
+    const ERROR: u8 = 9;
+    const MAX_STEPS_LISTED: usize = 5;
+
+    // Falsify one value, in the last step that changes a broker.
     let mut trace = sample();
     let last = trace.steps.len();
     let last_change = trace.steps.iter().rposition(|step| !step.brokers.is_empty());
     let at = last_change.expect("a step that changes a broker");
     let view = trace.steps[at].brokers.values_mut().next().expect("a broker");
-    view.hw_checkpoint += 9;
-    let expected = view.hw_checkpoint;
+    let in_code = view.hw_checkpoint;
+    let in_trace = in_code + ERROR;
+    view.hw_checkpoint = in_trace;
 
+    // Steps count from 1, and two lines of the file come before the first.
+    let step_number = at + 1;
+    let line_number = step_number + 2;
+
+    // The report's first line has the place and both values.
     let ran = replay_text(&trace.to_text());
     assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}", ran.err);
     let report: Vec<_> = ran.err.lines().collect();
     let step = &trace.steps[at];
-    let begins = format!("x.jsonl: line {}: step {} ({}): b", at + 3, at + 1, step.action);
+    let begins = format!("x.jsonl: line {line_number}: step {step_number} ({}): b", step.action);
     assert!(report[0].starts_with(&begins), "{}", report[0]);
-    let values =
-        format!("hw_checkpoint is {expected} in the trace and {} in the code", expected - 9);
+    let values = format!("hw_checkpoint is {in_trace} in the trace and {in_code} in the code");
     assert!(report[0].ends_with(&values), "{}", report[0]);
 
+    // It goes on with the steps that led there, and with the command that repeats the replay.
     let listed = report.iter().filter(|line| line.starts_with("  step ")).count();
-    assert_eq!(listed, (at + 1).min(5), "the last steps of {last}: {}", ran.err);
+    assert_eq!(listed, step_number.min(MAX_STEPS_LISTED), "the last steps of {last}: {}", ran.err);
     let replay = "  replay: cargo run --bin conform -- replay x.jsonl --disk memory";
     assert!(report.contains(&replay), "{}", ran.err);
 
     // Only the trace was changed, so the code still matches the model.
     let does = format!("  the code matches the model's step: {}", trace.steps[at].action);
     assert!(report.last().is_some_and(|line| line.starts_with(&does)), "{}", ran.err);
-    let failed = format!("  FAILED: the code differs in step {}.\n", at + 1);
+    let failed = format!("  FAILED: the code differs in step {step_number}.\n");
     assert!(ran.out.contains(&failed), "{}", ran.out);
 }
 
@@ -280,6 +303,7 @@ fn the_embedded_traces_replay_in_an_empty_folder_unless_a_file_has_their_path() 
         run_in(here, "conform", &[&flags, traces].concat())
     };
 
+    // The program has copies of the committed traces built in, and they give the same output.
     let both = ["traces/conform", "traces/diverge"];
     for (named, in_checkout) in [(&[BROKEN][..], &[BROKEN][..]), (&both, &both), (&[], &both)] {
         let ran = replay(folder.path(), named);
@@ -287,6 +311,7 @@ fn the_embedded_traces_replay_in_an_empty_folder_unless_a_file_has_their_path() 
         assert!(ran.out == replay(root(), in_checkout).out, "{named:?}");
     }
 
+    // A file with the same path takes precedence over such a copy.
     fs::create_dir_all(folder.path().join("traces/diverge")).expect("a folder");
     fs::write(folder.path().join(BROKEN), "").expect("a file");
     refused(&replay(folder.path(), &[BROKEN]), exit::BAD_INPUT, BROKEN, &["the file is empty"]);
@@ -304,6 +329,7 @@ fn a_wrong_use_is_2() {
 #[test]
 fn the_worst_result_is_the_exit_code() {
     let folder = TempDir::new().expect("a folder");
+    // One trace claims that its first step has no effect. Another restarts a broker that is up.
     let mut mismatching = sample();
     mismatching.steps[0].sent.clear();
     mismatching.steps[0].answers.clear();
@@ -312,6 +338,8 @@ fn the_worst_result_is_the_exit_code() {
     let mut disabled = sample();
     disabled.steps[0].action = Action::Restart { broker: 1 };
 
+    // Each worse file that joins the folder takes over the exit code: first an unreadable one, then
+    // one that cannot be replayed, then one from which the code differs.
     let put = |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("a file");
     put("a.jsonl", "nonsense\n");
     put("b.jsonl", &sample().to_text());

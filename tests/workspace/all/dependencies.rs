@@ -135,7 +135,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
 ];
 
 /// The only external crates that `klog-terms` may depend on.
-const TRACE_OUTSIDE: &[&str] = &["schemars", "serde", "serde_json", "thiserror"];
+const EXTERNAL_CRATES_OF_TERMS: &[&str] = &["schemars", "serde", "serde_json", "thiserror"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
@@ -144,29 +144,34 @@ enum Kind {
     Build,
 }
 
-/// Returns every dependency as (dependent crate, kind, crate that it depends on).
-fn edges(metadata: &Value) -> BTreeSet<(String, Kind, String)> {
-    let text = |v: &Value| v.as_str().expect("cargo names things").to_owned();
-    let packages = metadata["packages"].as_array().expect("a list of packages");
-    let of_package = |package: &Value| {
-        let from = text(&package["name"]);
-        let all = package["dependencies"].as_array().expect("a list of dependencies");
-        let edge = |d: &Value| {
-            let kind = match d["kind"].as_str() {
+/// One dependency: the crate `from` depends on the crate `to`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Edge {
+    from: String,
+    kind: Kind,
+    to: String,
+}
+
+/// Returns every dependency of every member, given the output of `cargo metadata`.
+fn edges(metadata: &Value) -> BTreeSet<Edge> {
+    let name_of = |item: &Value| item["name"].as_str().expect("cargo names things").to_owned();
+    let mut edges = BTreeSet::new();
+    for package in metadata["packages"].as_array().expect("a list of packages") {
+        for dependency in package["dependencies"].as_array().expect("a list of dependencies") {
+            let kind = match dependency["kind"].as_str() {
                 Some("dev") => Kind::Dev,
                 Some("build") => Kind::Build,
                 _ => Kind::Normal,
             };
-            (from.clone(), kind, text(&d["name"]))
-        };
-        all.iter().map(edge).collect::<Vec<_>>()
-    };
-    packages.iter().flat_map(of_package).collect()
+            edges.insert(Edge { from: name_of(package), kind, to: name_of(dependency) });
+        }
+    }
+    edges
 }
 
 fn members(metadata: &Value) -> BTreeSet<String> {
     let packages = metadata["packages"].as_array().expect("a list of packages");
-    let name = |p: &Value| p["name"].as_str().map(str::to_owned);
+    let name = |package: &Value| package["name"].as_str().map(str::to_owned);
     packages.iter().filter_map(name).collect()
 }
 
@@ -174,15 +179,18 @@ fn members(metadata: &Value) -> BTreeSet<String> {
 fn forbidden_edges(metadata: &Value) -> Vec<String> {
     let members = members(metadata);
     let mut wrong = Vec::new();
-    for (from, kind, to) in edges(metadata) {
-        let watched = members.contains(&to) || to == "stateright";
-        let rows = ALLOWED.iter().filter(|row| (row.0, row.1) == (from.as_str(), kind));
-        let allowed = rows.flat_map(|row| row.2).any(|a| *a == to);
-        if watched && !allowed {
+    for Edge { from, kind, to } in edges(metadata) {
+        let needs_a_row = members.contains(&to) || to == "stateright";
+        let has_a_row = ALLOWED.iter().any(|(member, row_kind, allowed)| {
+            *member == from && *row_kind == kind && allowed.contains(&to.as_str())
+        });
+        if needs_a_row && !has_a_row {
             wrong.push(format!("{from} may not depend on {to} ({kind:?})"));
         }
-        let outside = !watched && from == "klog-terms" && kind == Kind::Normal;
-        if outside && !TRACE_OUTSIDE.contains(&to.as_str()) {
+
+        // Any other external crate is allowed, except in the vocabulary that both sides share.
+        let is_external_in_terms = !needs_a_row && from == "klog-terms" && kind == Kind::Normal;
+        if is_external_in_terms && !EXTERNAL_CRATES_OF_TERMS.contains(&to.as_str()) {
             wrong.push(format!("{from} takes {to}, which is more than it needs to describe"));
         }
     }
@@ -193,12 +201,14 @@ fn forbidden_edges(metadata: &Value) -> Vec<String> {
 fn model_and_code_meet_in_one_place() {
     let metadata = metadata();
     assert_eq!(forbidden_edges(&metadata), Vec::<String>::new());
-    let known: BTreeSet<String> = ALLOWED.iter().map(|row| row.0.to_owned()).collect();
+
+    // The table is exact: it lists every member, and no dependency that is gone.
+    let known: BTreeSet<String> = ALLOWED.iter().map(|(member, ..)| (*member).to_owned()).collect();
     assert_eq!(members(&metadata), known, "a member without a row in ALLOWED, or one too many");
     let edges = edges(&metadata);
     for (from, kind, all) in ALLOWED {
         for to in *all {
-            let edge = ((*from).to_owned(), *kind, (*to).to_owned());
+            let edge = Edge { from: (*from).to_owned(), kind: *kind, to: (*to).to_owned() };
             assert!(edges.contains(&edge), "{from} does not use {to} any more");
         }
     }
@@ -216,6 +226,7 @@ fn the_core_needs_only_serde_and_thiserror() {
 
 #[test]
 fn a_planted_edge_is_found() {
+    // The metadata of a workspace with one dependency. Cargo gives a normal one the kind `null`.
     let with = |from: &str, kind: Value, to: &str| {
         let package = |name: &str| {
             let edge = json!({"name": to, "kind": kind});
@@ -228,6 +239,7 @@ fn a_planted_edge_is_found() {
     assert_eq!(forbidden_edges(&with("klog-protocol", Value::Null, "klog-terms")).len(), 0);
     assert_eq!(forbidden_edges(&with("klog-replay", Value::Null, "klog-protocol")).len(), 0);
     assert_eq!(forbidden_edges(&with("klog", Value::Null, "serde")).len(), 0);
+
     let forbidden = [
         ("klog", Value::Null, "klog-terms"),
         ("klog", json!("dev"), "klog-protocol"),
@@ -243,12 +255,13 @@ fn a_planted_edge_is_found() {
     }
 }
 
-/// Returns the entries of `[<table>]`, and of any table whose name ends with `-<table>`.
+/// Returns the `name = value` lines of a manifest's `[<table>]`, and of any table whose name ends
+/// with `-<table>`. So `dependencies` also covers `dev-dependencies`.
 fn entries<'a>(manifest: &'a str, table: &str) -> Vec<(&'a str, &'a str)> {
     let mut inside = false;
     let mut found = Vec::new();
     for line in manifest.lines() {
-        if let Some(name) = line.strip_prefix('[').and_then(|l| l.strip_suffix(']')) {
+        if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             inside = name == table || name.ends_with(&format!("-{table}"));
         } else if inside && let Some((name, value)) = line.split_once('=') {
             found.push((name.trim(), value.trim()));
@@ -274,6 +287,8 @@ fn every_dependency_comes_from_the_table_of_the_workspace() {
             used.insert(name.trim_end_matches(".workspace").to_owned());
         }
     }
+
+    // In turn, some member uses each entry of the table, apart from two of our own crates.
     let manifest = read("Cargo.toml");
     for (name, _) in entries(&manifest, "workspace.dependencies") {
         let own = ["klog-conform", "klog-model"].contains(&name);
@@ -306,8 +321,9 @@ fn tests_and_binaries_share_one_build_of_every_dependency() {
 #[test]
 fn plain_cargo_commands_build_every_member_but_the_mutants_and_the_installer() {
     let built = resolved("normal,build,dev");
-    let is_built = |name: &String| built.iter().any(|it| it.starts_with(&format!("{name} v")));
-    let left_out: Vec<_> = members(&metadata()).into_iter().filter(|it| !is_built(it)).collect();
+    let is_built = |name: &String| built.iter().any(|line| line.starts_with(&format!("{name} v")));
+    let left_out: Vec<_> =
+        members(&metadata()).into_iter().filter(|name| !is_built(name)).collect();
     assert_eq!(left_out, ["klog-mutated", "klog-programs"]);
 }
 
@@ -319,7 +335,7 @@ fn a_dependency_outside_the_table_is_found() {
     let outside: Vec<_> = entries(manifest, "dependencies")
         .into_iter()
         .filter(|(name, value)| !is_from_table(name, value))
-        .map(|e| e.0)
+        .map(|(name, _)| name)
         .collect();
     assert_eq!(outside, ["rand", "x"]);
 }

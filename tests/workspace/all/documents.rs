@@ -10,40 +10,48 @@ fn code_spans(text: &str) -> Vec<(usize, &str)> {
         if line.trim_start().starts_with("```") {
             in_block = !in_block;
         } else if !in_block {
+            // Every second piece between backticks is code.
             found.extend(line.split('`').skip(1).step_by(2).map(|code| (i + 1, code)));
         }
     }
     found
 }
 
-/// Returns whether a source file defines an item or a rule of this name.
+/// Returns whether a source file defines an item or a rule of this name. The model's rules are
+/// declared in the macro `rules!`, each as `name: fn(..)`.
 fn defines(source: &str, name: &str) -> bool {
-    let rule = format!("    {name}: fn(");
-    let is_rule = source.contains("rules! {") && source.contains(&rule);
-    is_rule
-        || ["fn", "struct", "enum", "trait", "const", "mod", "static"].iter().any(|kind| {
-            let head = format!("{kind} {name}");
-            let ends = |rest: &str| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
-            source.match_indices(&head).any(|(at, _)| ends(&source[at + head.len()..]))
+    let is_rule = source.contains("rules! {") && source.contains(&format!("    {name}: fn("));
+    let is_defined_as = |keyword: &str| {
+        let head = format!("{keyword} {name}");
+        source.match_indices(&head).any(|(at, _)| {
+            // `fn advance_hw` does not define `advance`.
+            let rest = &source[at + head.len()..];
+            !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_')
         })
+    };
+    let keywords = ["fn", "struct", "enum", "trait", "const", "mod", "static"];
+    is_rule || keywords.into_iter().any(is_defined_as)
 }
 
 /// Splits `path/to/file.rs::item` into path and item. The path may omit leading folders.
 fn item_of(code: &str) -> Option<(&str, &str)> {
     let (path, item) = code.split_once(".rs::")?;
-    Some((&code[..path.len() + 3], item))
+    Some((&code[..path.len() + ".rs".len()], item))
 }
 
 /// Returns whether a piece of code names a file of the project.
 fn is_path(code: &str) -> bool {
     let endings = [".rs", ".md", ".toml", ".json", ".jsonl", ".svg"];
     let plain = |c: char| c.is_alphanumeric() || "/._-".contains(c);
-    code.contains('/') && code.chars().all(plain) && endings.iter().any(|e| code.ends_with(e))
+    code.contains('/')
+        && code.chars().all(plain)
+        && endings.iter().any(|ending| code.ends_with(ending))
 }
 
 #[test]
 fn every_file_and_function_that_a_document_names_exists() {
-    let (sources, mut items) = (files(".rs"), 0);
+    let sources = files(".rs");
+    let mut items = 0;
     let mut gone = Vec::new();
     for document in files(".md") {
         let text = read(&document);
@@ -52,9 +60,9 @@ fn every_file_and_function_that_a_document_names_exists() {
             let found = match item_of(code) {
                 Some((path, item)) => {
                     items += 1;
-                    let is_it =
+                    let has_path =
                         |file: &&String| *file == path || file.ends_with(&format!("/{path}"));
-                    sources.iter().filter(is_it).any(|file| defines(&read(file), item))
+                    sources.iter().filter(has_path).any(|file| defines(&read(file), item))
                 }
                 None => !is_path(code) || exists(code),
             };
@@ -64,10 +72,12 @@ fn every_file_and_function_that_a_document_names_exists() {
         }
     }
     assert!(gone.is_empty(), "\n{}", gone.join("\n"));
+    // A low count would mean that this test no longer recognises the citations.
     assert!(items > 50, "only {items} functions are named");
 }
 
-/// Hyphenated words in a code span count as the id of a fault, scenario, property or flag.
+/// Hyphenated words in a code span count as the id of a fault, scenario, property or flag. A source
+/// may spell such an id with underscores, as the field behind a flag does.
 #[test]
 fn every_id_that_a_document_names_is_in_a_source() {
     let sources = [".rs", ".spec", ".java", ".py", ".toml", ".json", "drills.jsonl"]
@@ -100,12 +110,12 @@ fn blocks(text: &str) -> Vec<(&str, &str)> {
     text.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n')).collect()
 }
 
-/// The pages of the manual's three paths.
+/// Returns the paths of the pages that the manual's contents list under "Guides".
 fn guides() -> Vec<String> {
     let contents = read("docs/README.md");
-    let paths = contents.split("## Guides").nth(1).unwrap().split("\n## ").next().unwrap();
-    assert!(paths.contains("(running-kafka.md)"));
-    let links = paths.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
+    let section = contents.split("## Guides").nth(1).unwrap().split("\n## ").next().unwrap();
+    assert!(section.contains("(running-kafka.md)"));
+    let links = section.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
     links.map(|(page, _)| format!("docs/{page}")).collect()
 }
 
@@ -113,8 +123,10 @@ fn guides() -> Vec<String> {
 fn each_guide_begins_with_a_command_and_its_output() {
     for guide in guides() {
         let start = read(&guide).lines().take(20).collect::<Vec<_>>().join("\n");
-        let begins = start.split_once("```\n\n```text\n").map(|(before, _)| blocks(before));
-        let command = begins.and_then(|blocks| blocks.last().map(|(_, command)| *command));
+
+        // The command is the block that ends just before the first block of output.
+        let before_output = start.split_once("```\n\n```text\n").map(|(before, _)| blocks(before));
+        let command = before_output.and_then(|blocks| blocks.last().map(|(_, command)| *command));
         let program = command.and_then(|command| command.split(' ').next());
         assert!(matches!(program, Some("check" | "conform" | "klog")), "{guide}");
     }

@@ -1,5 +1,9 @@
 //! The broker's modules are layered. A parent module's comment lists its submodules in a table, and
 //! each submodule may use only those listed below it. No code uses the facades in `compat`.
+//!
+//! A *facade* keeps the API of an earlier release, for programs that were written against it. Its
+//! types are *closed*: they can gain no field or variant. The project's own code uses the *open*
+//! types, which can. The tests here search the sources as text.
 
 use crate::support::{files, read};
 
@@ -25,10 +29,14 @@ fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
 
 /// Returns the file's layering violations: each use of a module that comes earlier in `order`, and
 /// each use of a name that the parent module re-exports.
+///
+/// `folder` is the parent module's path below `impl/src`, and `order` lists its submodules from the
+/// top layer down. `file` is a path from the workspace root, and `text` its contents.
 fn upward(folder: &str, order: &[&str], file: &str, text: &str) -> Vec<String> {
+    // Find the file's layer. Both `a.rs` and `a/b.rs` belong to the submodule `a`.
     let relative = file.strip_prefix(&format!("impl/src/{folder}/")).unwrap();
     let own = relative.split(['/', '.']).next().unwrap();
-    let at = order
+    let layer = order
         .iter()
         .position(|module| *module == own)
         .unwrap_or_else(|| panic!("{file} has no row"));
@@ -42,7 +50,7 @@ fn upward(folder: &str, order: &[&str], file: &str, text: &str) -> Vec<String> {
     let from_here = "super::".repeat(relative.split('/').count());
     let mut used = names_after(&code, &from_root);
     used.extend(names_after(&code, &from_here));
-    used.retain(|name| !order[at..].contains(name));
+    used.retain(|name| !order[layer..].contains(name));
     used.iter().map(|name| format!("{file} uses {name}")).collect()
 }
 
@@ -58,10 +66,11 @@ fn a_file_of_the_broker_uses_only_those_below_it() {
     }
 }
 
-/// The released crates that only re-export.
+/// The released crates that only re-export. Users import from them, and the project does not.
 const REEXPORTING: [&str; 3] = ["klog_trace::", "klog_model::", "klog_conform::"];
 
-/// The facade of `klog` shares its modules with the core. These are its closed and moved items.
+/// The facade of `klog` has no module of its own, so its items are listed here: each row has the
+/// start of a path, and the closed or moved items that may follow it.
 const CLOSED_IN_KLOG: [(&str, &[&str]); 4] = [
     ("klog::", &["log", "data", "disk", "compare", "demo", "dump", "operator"]),
     ("replica::io::", &["Input", "Effect"]),
@@ -69,7 +78,7 @@ const CLOSED_IN_KLOG: [(&str, &[&str]); 4] = [
     ("wire::", &["decode_request", "decode_versioned_request"]),
 ];
 
-/// The files that may use a facade, by the start of their path.
+/// The files that may use a facade: the start of their path, and the reason.
 const MAY_USE_A_FACADE: [(&str, &str); 8] = [
     ("model/show/src/export.rs", "it writes a test for a user's crate"),
     ("impl/src/witness/line.rs", "a process log stores the closed inputs and effects"),
@@ -89,6 +98,7 @@ fn facade_items(file: &str, text: &str) -> Vec<String> {
     let code = without_comments(&lines.join("\n"));
 
     let mut found = Vec::new();
+    // Reports each name that follows `prefix` in the code, if `is_facade` holds for it.
     let mut note = |prefix: &str, is_facade: &dyn Fn(&str) -> bool| {
         let names = names_after(&code, prefix).into_iter().filter(|name| is_facade(name));
         found.extend(names.map(|name| format!("{file} uses {prefix}{name}")));
@@ -96,11 +106,13 @@ fn facade_items(file: &str, text: &str) -> Vec<String> {
 
     note("compat::", &|_| true);
     for prefix in REEXPORTING {
-        // The examples of those crates are written as a user would write them.
+        // The examples of those crates are written as a user would write them. Elsewhere, a program
+        // may only call their `main`.
         let allowed = if file.contains("/examples/") { "open" } else { "main" };
         note(prefix, &|name| name != allowed);
     }
     for (prefix, closed) in CLOSED_IN_KLOG {
+        // Within `klog` itself, its paths begin with `crate::`.
         let prefix =
             if prefix == "klog::" && file.starts_with("impl/src/") { "crate::" } else { prefix };
         note(prefix, &|name| closed.contains(&name));
@@ -110,7 +122,7 @@ fn facade_items(file: &str, text: &str) -> Vec<String> {
 
 #[test]
 fn nothing_uses_a_facade_without_a_reason() {
-    let mut unneeded = MAY_USE_A_FACADE.to_vec();
+    let mut unused_exemptions = MAY_USE_A_FACADE.to_vec();
     let mut found = Vec::new();
     for file in files(".rs") {
         // The quorum depends on no released crate, and has a `wire::Request` of its own.
@@ -123,18 +135,18 @@ fn nothing_uses_a_facade_without_a_reason() {
         if !MAY_USE_A_FACADE.iter().any(|(allowed, _)| file.starts_with(allowed)) {
             found.extend(items);
         } else if !items.is_empty() {
-            unneeded.retain(|(allowed, _)| !file.starts_with(allowed));
+            unused_exemptions.retain(|(allowed, _)| !file.starts_with(allowed));
         }
     }
     assert_eq!(found, [""; 0]);
-    assert_eq!(unneeded, []);
+    assert_eq!(unused_exemptions, []);
 }
 
 /// Released lists that a function has replaced, because they cannot grow.
 const FROZEN: [&str; 5] =
     ["Action::KINDS", "Fault::ALL", "Property::ALL", "Rules::TABLE", "WITNESSES"];
 
-/// The files that may read one, by a part of their path.
+/// The files that may read such a list: a part of their path, and the reason.
 const MAY_READ_A_FROZEN_LIST: [(&str, &str); 5] = [
     ("/compat", "the facades have only released entries"),
     ("/twin", "the TLA+ port has types of the same names"),

@@ -3,6 +3,13 @@
 //! A script either builds the state that a race leaves and drives one component, or simulates a
 //! condition that lasts until the run is judged. `simulator.rs` runs the scripts on the real code,
 //! and the test target `mutants` also runs each without its fix.
+//!
+//! A *former fault* is a bug that klog really had, and its *mutant* is a switch that removes the
+//! fix. A simulation runs whole brokers by a *plan*, which is a list of JSON values. The first is
+//! the *header*, with the cluster, its clients (`work`) and the time in which failures occur
+//! (`ms`). Each further value is a failure: `what` happens to `who` at `at_ms`, and is undone after
+//! `for_ms`. A *cut* is a network fault on some *lanes*, which are kinds of connection. On an
+//! *ordinary day* nothing fails, and an operator does a list of *jobs*.
 
 use std::fs;
 use std::time::Duration;
@@ -34,7 +41,7 @@ pub struct Regression {
     /// The seed that the search among random plans tries first, to save time. `None` if no seed is
     /// known to find the fault, which the search then skips.
     pub likely_seed: Option<u64>,
-    /// The `--episode` of that search.
+    /// The `--episode` of that search, which selects the kind of plan that a seed generates.
     pub episode: &'static str,
 }
 
@@ -166,12 +173,17 @@ const FOLLOWER: BrokerId = BrokerId(2);
 /// deleted those below offset 2. That is within or at the end of the follower's batch, and within
 /// or at the base of the leader's (rules T9, T12).
 fn follow_a_leader_that_deleted_the_divergence(case: usize) -> Result<(), String> {
+    // The follower's batch is `0..diverged_end`, and the leader's is `committed_base..4`.
     let (diverged_end, committed_base) = [(3, 0), (3, 2), (2, 0), (2, 2)][case];
     let diverged = BatchShape { base: Offset(0), next: Offset(diverged_end), epoch: Epoch(0) };
     let committed = BatchShape { base: Offset(committed_base), next: Offset(4), epoch: Epoch(1) };
+    let leader_log_start = Offset(2);
     let mut effects = Vec::new();
-    let mut leader = replica(LEADER, Offset(2), committed, &mut Vec::new());
+    let mut leader = replica(LEADER, leader_log_start, committed, &mut Vec::new());
     let mut follower = replica(FOLLOWER, Offset(0), diverged, &mut effects);
+
+    // Let the follower fetch a few times. Its latest effect is always the next fetch, and the
+    // others pile up in `effects`.
     for _ in 0..3 {
         let Some(ReplicaEffect::SendFetch { fetch, .. }) = effects.pop() else {
             return Err("the follower does not fetch".to_owned());
@@ -179,6 +191,7 @@ fn follow_a_leader_that_deleted_the_divergence(case: usize) -> Result<(), String
         let response = respond(&mut leader, fetch, committed);
         follower.handle(ReplicaInput::fetch_answer(0, LEADER, fetch, response), &mut effects);
     }
+
     // Only a full truncation also drops what the batch says about its producer.
     if !effects.iter().any(|effect| matches!(effect, ReplicaEffect::TruncateFully { .. })) {
         return Err(format!("the follower keeps its diverged batch: {effects:?}"));
@@ -231,6 +244,7 @@ fn open_a_log_with_an_unwritten_sector(sector: usize) -> Result<(), String> {
     let open = || LogDirs::open(&[folder.path().into()], &options);
     let partition = ("orders".to_owned(), 0);
 
+    // Write a segment of equal batches with one record each, and close it without a flush.
     let (mut dirs, _) = open().expect("an empty folder");
     let mut log = dirs.create(&partition, TopicId([7; 16])).expect("a log");
     let record = NewRecord { value: Some(&[1; 100]), ..NewRecord::default() };
@@ -241,12 +255,14 @@ fn open_a_log_with_an_unwritten_sector(sector: usize) -> Result<(), String> {
     }
     drop((dirs, log));
 
+    // Zero one sector, as if it had never reached the disk.
     let segment = folder.path().join("orders-0/00000000000000000000.log");
     let mut bytes = fs::read(&segment).expect("a segment");
     let hole = sector * SECTOR_BYTES;
     bytes[hole..hole + SECTOR_BYTES].fill(0);
     fs::write(&segment, bytes).expect("a segment");
 
+    // Recovery must keep exactly the batches that end before that sector.
     let (_dirs, started) = open().map_err(|error| error.to_string())?;
     let end = started.logs[&partition].log.leo();
     let intact = Offset((hole / batch.len()) as u64);
@@ -259,6 +275,7 @@ fn open_a_log_with_an_unwritten_sector(sector: usize) -> Result<(), String> {
 /// An epoch starts within a batch of its leader. A follower that copies the leader's batches must
 /// still reach that start, or else it never joins the ISR (rules E1, T12).
 fn end_a_log_within_a_batch(case: usize) -> Result<(), String> {
+    // The log has batches of ten records at offsets 0, 10 and 20. Each case lies just inside one.
     let epoch_start = Offset([11, 19, 21, 29][case]);
     let folder = tempfile::tempdir().expect("a folder");
     let (mut dirs, _) = LogDirs::open(&[folder.path().into()], &Options::default()).expect("logs");
@@ -282,8 +299,8 @@ fn end_a_log_within_a_batch(case: usize) -> Result<(), String> {
 
 // ---- Whole brokers ----
 
-/// Every broker leads partitions on both of its shards, and many fetches have less room than one
-/// batch of each needs.
+/// A broker divides its partitions among *shards*, one for each I/O thread. Every broker leads
+/// partitions on both of its shards, and many fetches have less room than one batch of each needs.
 fn fetch_little_from_several_shards(seed: usize) -> Result<(), String> {
     let mut header = quiet_cluster(seed);
     header["ms"] = json!(4000);
@@ -291,6 +308,7 @@ fn fetch_little_from_several_shards(seed: usize) -> Result<(), String> {
     let work = &mut header["work"];
     work["topics"][0]["partitions"] = json!(9);
     work["producers"][0]["habits"] = habits(50);
+    // Values have up to 4 KiB, and a *tight* consumer often asks for only about one batch.
     work["producers"][0]["value_bits"] = json!(12);
     let consumer = json!({"habits": habits(100), "is_tight": true, "seeks": true});
     work["consumers"] = json!(vec![consumer; 6]);
@@ -331,7 +349,10 @@ fn start_on_slow_disks(seed: usize) -> Result<(), String> {
 /// the first to return, on a disk that has silently gone back. It must wait for the others.
 fn roll_back_the_last_replica_in_sync(seed: usize) -> Result<(), String> {
     let mut header = quiet_cluster(seed);
-    (header["brokers"], header["ms"]) = (json!(5), json!(12_000));
+    header["brokers"] = json!(5);
+    header["ms"] = json!(12_000);
+
+    // The leader's disk is noted at 2 s. At 6 s the leader is killed, and its disk goes back.
     let rollback = json!({"tamper": {"how": {"roll-back": {"age_ms": 4000}}, "stop": "kill"}});
     let rollback =
         json!({"at_ms": 2000, "what": rollback, "who": "leader", "partition": 1, "for_ms": 100});
@@ -345,13 +366,18 @@ fn roll_back_the_last_replica_in_sync(seed: usize) -> Result<(), String> {
 /// that has silently gone back, with its metadata. They must wait for broker 2.
 fn roll_back_a_voter_of_a_bare_majority(case: usize) -> Result<(), String> {
     let mut header = quiet_cluster(case);
-    (header["has_quorum_disk"], header["ms"]) = (json!(false), json!(18_000));
+    header["has_quorum_disk"] = json!(false);
+    header["ms"] = json!(18_000);
+
     let stop = ["kill", "power-loss"][case % 2];
     let tamper = json!({"tamper": {"how": {"roll-back": {"age_ms": 5000}}, "stop": stop}});
     let links =
         json!({"peers": "all", "lanes": ["quorum", "brokers"], "way": "both", "harm": "drop"});
     let cut = json!({"cut": links});
     let kill = json!({"die": {"how": "kill"}});
+
+    // Broker 3 is cut off from 1.9 s to 7.9 s. Brokers 1 and 2 die at 7 s, and broker 1 returns at
+    // 8 s with its disk as it was at 2 s.
     simulate(&plan(&[
         header,
         lead(1, 1000),
@@ -369,15 +395,23 @@ fn elect_a_diverged_replica_on_a_full_disk(case: usize) -> Result<(), String> {
 }
 
 fn election_on_a_full_disk(case: usize) -> Plan {
+    // Values are smaller than `2^value_bits` bytes, and `room` is what the full disk has left.
+    // `leavers` counts the brokers that leave the ISR.
     let (value_bits, room, leavers) =
         [(9, 20_000, 0), (16, 0, 0), (16, 100_000, 1), (16, 0, 2)][case];
     let mut header = quiet_cluster(case);
     header["ms"] = json!(8000);
+
+    // A fast and impatient producer leaves many unreplicated records with the isolated leader.
     let producer = &mut header["work"]["producers"][0];
     producer["habits"] = habits(50);
     producer["habits"]["timeout_ms"] = json!(50);
-    (producer["pipeline"], producer["records"]) = (json!(5), json!(30));
+    producer["pipeline"] = json!(5);
+    producer["records"] = json!(30);
     producer["value_bits"] = json!(value_bits);
+
+    // Broker 1 is cut off while it leads, and broker 2 takes over. Then broker 1's disk fills, and
+    // it is made leader again. Just after that, the leavers are fenced, starting with broker 2.
     let cut = json!({"cut": {"peers": "all", "lanes": ["brokers"], "way": "both", "harm": "drop"}});
     let mut lines = vec![
         header,
@@ -404,6 +438,8 @@ fn a_broker_without_room_to_lead_steps_back_although_its_disk_is_not_full() {
 
 // ---- Ordinary days ----
 
+/// A rolling restart puts a new folder at the front of each broker's `log.dirs`, while the quorum
+/// has no disk of its own.
 fn put_a_new_folder_first(case: usize) -> Result<(), String> {
     let mut header = day(case, &json!([{"rolling-restart": {"edit": "prepend"}}]));
     header["has_quorum_disk"] = json!(false);
@@ -412,14 +448,16 @@ fn put_a_new_folder_first(case: usize) -> Result<(), String> {
 
 /// A distant leader may learn of a topic between two batches.
 fn write_to_a_new_topic_after_a_deletion(case: usize) -> Result<(), String> {
+    // Topic 0 stays all day, and each of the others is created and then removed.
+    const TOPICS: u8 = 18;
     let visit = |topic: u8| {
         [json!({"create": {"topic": topic}}), json!({"remove": {"topic": topic, "by": "deletion"}})]
     };
-    let mut header = day(case, &(1..18).flat_map(visit).collect());
+    let mut header = day(case, &(1..TOPICS).flat_map(visit).collect());
     header["day"]["round_trip_ms"] = json!(120);
     let topics = header["work"]["topics"].as_array_mut().expect("a list");
     topics[1]["partitions"] = json!(6);
-    topics.resize(18, topics[1].clone());
+    topics.resize(TOPICS.into(), topics[1].clone());
     simulate_often(case, header)
 }
 
@@ -442,9 +480,11 @@ fn stand_in_for_a_replica_of_a_compacted_log(case: usize) -> Result<(), String> 
         "partitions": 24, "replicas": 3, "min_isr": 2, "segment_bytes": 1 << 20,
         "segment_ms": 1000, "retention": {"ms": 600_000}, "keys": 1,
     }]);
-    (work["chores"], work["upkeep_ms"]) = (json!([["trim", 150]]), json!(700));
+    work["chores"] = json!([["trim", 150]]);
+    work["upkeep_ms"] = json!(700);
     let producer = &mut work["producers"][0];
-    (producer["habits"], producer["records"]) = (habits(30), json!(30));
+    producer["habits"] = habits(30);
+    producer["records"] = json!(30);
     producer["has_fixed_keys"] = json!(true);
     simulate_often(case, header)
 }
@@ -472,7 +512,8 @@ fn a_write_that_stalls_on_an_ordinary_day_is_noticed() {
     assert!(finding.starts_with("write-stalled"), "{finding}");
 }
 
-/// Returns the header of a quiet day with default timeouts, on which topic 1 can pass.
+/// Returns the header of a quiet day with default timeouts. Topic 1 is *passing*: it exists only
+/// once a job creates it.
 fn day(seed: usize, jobs: &Value) -> Value {
     let mut header = quiet_cluster(seed);
     header["settings"] = json!({"num.io.threads": 1});
@@ -509,6 +550,8 @@ fn quiet_cluster(seed: usize) -> Value {
     })
 }
 
+/// Returns the timing of a client: it pauses for `pause_ms` on average between rounds of requests,
+/// and refreshes its metadata after a failed one.
 fn habits(pause_ms: u32) -> Value {
     json!({"pause_ms": pause_ms, "timeout_ms": 1000, "stubbornness": 1, "is_bursty": false})
 }
@@ -520,10 +563,12 @@ fn cut_quorum_port(who: &Value, meanwhile: &[Value]) -> Value {
     json!({"who": who, "links": links, "meanwhile": meanwhile})
 }
 
+/// Returns the line of a plan at which the operator makes `broker` the leader.
 fn lead(broker: u8, at_ms: u32) -> Value {
     planned(broker, &json!("lead"), at_ms, 0)
 }
 
+/// Returns the line of a plan at which `what` happens to `broker`.
 fn planned(broker: u8, what: &Value, at_ms: u32, for_ms: u32) -> Value {
     let who = json!({"broker": broker});
     json!({"at_ms": at_ms, "what": what, "who": who, "partition": 0, "for_ms": for_ms})

@@ -1,4 +1,9 @@
 //! `conform results` checks, updates and prints figures.
+//!
+//! A *figure* is a measured result in docs/results.md, with the commands that measure it. On the
+//! page it stands between two *marks*, `<!-- conform NAME -->` and `<!-- end -->`. With `NAME:
+//! total`, only its one-line form stands there. Most tests use the figure `corrupt`, which is quick
+//! to measure.
 
 use std::fs;
 use std::process::Command;
@@ -10,8 +15,8 @@ use tempfile::TempDir;
 
 use crate::support::{CommandResult, binary, exit, read, root, run_in};
 
-/// A project whose results page is `page`. It has only one small core trace, to keep the
-/// measurements fast.
+/// A project whose results page is `page`. It has only one small trace in `traces/core`, to keep
+/// the measurements fast.
 fn project(page: &str) -> TempDir {
     let project = TempDir::new().unwrap();
     let path = |name: &str| project.path().join(name);
@@ -20,7 +25,7 @@ fn project(page: &str) -> TempDir {
     }
     let mut traces = files::find(&[root().join("traces/core")]).unwrap();
     // Keep the numbered traces, which the code conforms to.
-    traces.retain(|it| it.file_name().unwrap().to_str().unwrap().starts_with('0'));
+    traces.retain(|trace| trace.file_name().unwrap().to_str().unwrap().starts_with('0'));
     let smallest = traces.iter().min_by_key(|trace| trace.metadata().unwrap().len()).unwrap();
     fs::copy(smallest, path("traces/core/001.jsonl")).unwrap();
     fs::write(path("docs/results.md"), page).unwrap();
@@ -39,6 +44,7 @@ fn results(page: &str, flags: &[&str]) -> (CommandResult, String) {
 
 #[test]
 fn only_the_marked_figures_are_checked_and_updated() {
+    // A page with one figure in both forms, and a slow figure that must be left alone.
     let page = |full: &str, total: &str| {
         format!(
             "Before.\n<!-- conform corrupt -->\n\n{full}\n<!-- end -->\nBetween.\n\
@@ -46,15 +52,20 @@ fn only_the_marked_figures_are_checked_and_updated() {
              <!-- conform edges --all: total -->\nNeeds --long.\n<!-- end -->\n"
         )
     };
+
+    // `--print` gives the current text. Its first paragraph is the one-line form.
     let (printed, _) = results("", &["--print", "corrupt"]);
     assert_eq!(printed.code, Some(exit::OK), "{}", printed.err);
     let (total, _) = printed.out.split_once("\n\n| ").expect("a sentence and a table");
-    let (stale, current) = (page("0 %\n", "0 %"), page(&printed.out, total));
+    let stale = page("0 %\n", "0 %");
+    let current = page(&printed.out, total);
 
+    // `--check` reports the stale page without changing it. `--only` takes a part of a name.
     let (ran, after) = results(&stale, &["--check", "--only", "cor"]);
     assert_eq!((ran.code, &after), (Some(exit::UNEXPECTED), &stale), "{}", ran.err);
     assert!(ran.err.contains("is out of date; run `conform results`"), "{}", ran.err);
 
+    // A plain run updates the page, which then passes the check.
     let (ran, after) = results(&stale, &[]);
     assert_eq!((ran.code, &after), (Some(exit::OK), &current), "{}", ran.err);
     assert_eq!(results(&current, &["docs/results.md", "--check"]).0.code, Some(exit::OK));
@@ -143,11 +154,13 @@ fn a_figure_has_its_commit_and_stays_current_at_a_later_one() {
     assert!(results_in(&project, &[]).1.contains("with uncommitted changes"));
 }
 
-/// The project has no crate, so the figure's own command fails whenever it is run.
+/// The project has no crate, so the figure's own command fails whenever it is run. The exit code
+/// `BAD_INPUT` therefore shows that the stored output was not used.
 #[test]
 #[ignore = "needs git"]
 fn the_output_of_an_interrupted_run_is_used_once_and_only_for_the_same_sources() {
     let project = committed_project("<!-- conform cross_check: total -->\n<!-- end -->\n");
+    // Leave what an interrupted run at this commit would: the output of the figure's first command.
     let commit = &git(&project, "rev-parse HEAD")[..8];
     let folder = project.path().join(format!("target/results/{commit}-cross_check"));
     fs::create_dir_all(&folder).unwrap();
@@ -155,12 +168,14 @@ fn the_output_of_an_interrupted_run_is_used_once_and_only_for_the_same_sources()
         .unwrap();
     let measure = || results_in(&project, &["--long"]);
 
+    // It is not used for a check, nor with uncommitted changes, nor at another commit.
     assert_eq!(results_in(&project, &["--long", "--check"]).0.code, Some(exit::BAD_INPUT));
     git(&project, "mv traces/core/001.jsonl traces/core/002.jsonl");
     assert_eq!(measure().0.code, Some(exit::BAD_INPUT));
     git(&project, "commit -m second");
     assert_eq!(measure().0.code, Some(exit::BAD_INPUT));
 
+    // Back at its own commit it is used, but only once.
     git(&project, &format!("reset --hard {commit}"));
     let (_, page) = measure();
     assert!(page.contains("agree on 7 of 9 faults"), "{page}");
@@ -182,7 +197,8 @@ fn each_figure_of_the_page_can_be_measured_and_has_its_commands() {
     }
 }
 
-/// Measures and writes a figure, with these replacements in its command lines.
+/// Measures and renders a figure, after replacing `old` by `new` in its command lines for each
+/// `(old, new)` of `changes`. Returns the measured values.
 fn measure_with(name: &str, changes: &[(&str, &str)]) -> Result<Value, String> {
     let figure = Figure::named(name).unwrap();
     let run = |line: &str| {
@@ -197,6 +213,7 @@ fn measure_with(name: &str, changes: &[(&str, &str)]) -> Result<Value, String> {
     Ok(values)
 }
 
+/// The replacements that make a figure's searches small.
 const SMALL: [(&str, &str); 4] = [
     ("--brokers 3", "--brokers 2"),
     ("--records 2", "--records 1"),
@@ -209,7 +226,10 @@ const SMALL: [(&str, &str); 4] = [
 #[ignore = "slow"]
 fn the_slow_figures_can_be_measured_at_a_small_size() {
     // A forced election takes two failures.
-    let forcing = [SMALL[0], ("--failures 3", "--failures 2"), ("--min", "--records 1 --min")];
+    let [two_brokers, ..] = SMALL;
+    let forcing = [two_brokers, ("--failures 3", "--failures 2"), ("--min", "--records 1 --min")];
+
+    // Each row ends with a JSON pointer to one measured count, which must not be zero.
     for (name, changes, count) in [
         ("old clusters", &forcing[..], "/7/first/elections/kept_starts"),
         ("run --failures", &SMALL[..], "/3/states"),

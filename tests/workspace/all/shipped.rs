@@ -1,4 +1,11 @@
 //! Tests that `klog` has the rules of `klog serve`, and that anything less has another name.
+//!
+//! The model's protocol `klog` has two *safeguards* against a disk that goes wrong unnoticed (a
+//! *wrong disk*). The controller records the offset at which each leader epoch starts (*epoch
+//! starts*), and a replica can report a leader that lacks committed records (an *objection*).
+//! `plain-isr` is `klog` without them. A *fault* breaks one rule, and by default it applies to
+//! `plain-isr`. It applies to `klog` itself if `--wrong-disks` is given, even as 0, and `full-klog`
+//! always keeps the safeguards.
 
 use std::collections::BTreeSet;
 
@@ -25,9 +32,12 @@ fn a_search_is_named_klog_exactly_if_it_has_epoch_starts() {
         let out = run("check", &command.split_whitespace().collect::<Vec<_>>()).out;
         let search = &serde_json::from_str::<Value>(&out).unwrap()["runs"][0];
         assert_eq!(search["protocol"], name, "{flags}");
+
         let has_epoch_starts = search["actions"]["begin-epoch"].as_u64() > Some(0);
         assert_eq!(has_epoch_starts, name != "plain-isr", "{flags}");
     }
+
+    // A budget of wrong disks asks for the safeguards, which contradicts the name `plain-isr`.
     for protocol in ["plain-isr", "plain-isr+truncate-to-hw"] {
         let refused = run("check", &["run", "--protocol", protocol, "--wrong-disks", "0"]);
         assert!(refused.err.contains("use --protocol klog"), "{}", refused.err);
@@ -36,6 +46,8 @@ fn a_search_is_named_klog_exactly_if_it_has_epoch_starts() {
 
 #[test]
 fn a_change_to_klog_itself_has_the_properties_of_its_safeguards() {
+    // `no-false-alarm` is a property of the safeguards. It is accepted, and the search runs until
+    // the limit of states ends it.
     let flags = "run --fault X4 --wrong-disks 0 --property no-false-alarm --max-states 50";
     let ran = run("check", &flags.split(' ').collect::<Vec<_>>());
     assert_eq!(ran.code, Some(exit::INCOMPLETE), "{}{}", ran.out, ran.err);
@@ -79,6 +91,7 @@ fn the_standard_suite_expects_no_violation_under_klog() {
     assert!(jobs.into_iter().all(|job| job.expected.unwrap().violated.is_empty()));
 }
 
+/// The standard topic has three replicas and `min.insync.replicas=2`. A *job* is one search.
 #[test]
 fn the_standard_suite_has_any_two_failures_of_the_standard_topic() {
     let mut jobs = klog_studies::suite::standard();
@@ -86,14 +99,18 @@ fn the_standard_suite_has_any_two_failures_of_the_standard_topic() {
     assert_eq!(jobs.len(), 8);
 }
 
-/// Returns the kinds of report that arrive in a trace after their sender has died.
+/// Returns the kinds of report that arrive in a trace after their sender has died. A *report* is
+/// what a broker tells the controller for a safeguard, or about its log for an election.
 fn late_reports(trace: &Trace) -> Vec<&'static str> {
-    let (mut view, mut late) = (ClusterView::first(trace), Vec::new());
+    // The state of the cluster before the step at hand.
+    let mut view = ClusterView::first(trace);
+    let mut late = Vec::new();
     for step in &trace.steps {
         let senders = match step.action {
             Action::BeginEpoch { broker }
             | Action::Object { broker }
             | Action::ReportRecords { broker } => vec![broker],
+            // In this one step, all replicas report their logs.
             Action::ElectByLogs => view.controller.image.assigned().replicas,
             _ => Vec::new(),
         };
@@ -107,19 +124,25 @@ fn late_reports(trace: &Trace) -> Vec<&'static str> {
 
 #[test]
 fn the_code_agrees_on_reports_that_outlive_their_senders() {
+    const WALKS: u64 = 100;
+    const STEPS_PER_WALK: usize = 150;
+
     let failures = Bounds { crashes: 6, power_losses: 6, moves: 3, ..Bounds::NOTHING };
     let operations = Bounds { deletions: 1, reassignments: 1, shutdowns: 1, ..failures };
     let interleaving = Interleaving::Full;
     let bounds = Bounds { records: 3, acks: vec![Acks::All], interleaving, ..operations };
     let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
-    let late: BTreeSet<&str> =
-        (0..100).flat_map(|seed| late_reports(&walked(&system, seed, 150))).collect();
+
+    // `walked` takes a random walk through the model, and panics unless the real code agrees.
+    let walks = (0..WALKS).map(|seed| walked(&system, seed, STEPS_PER_WALK));
+    let late: BTreeSet<&str> = walks.flat_map(|trace| late_reports(&trace)).collect();
     assert!(late.is_superset(&["begin-epoch", "elect-by-logs", "report-records"].into()));
 }
 
 /// Objections are too rare for the walks above.
 #[test]
 fn the_code_agrees_on_an_objection_that_outlives_its_sender() {
+    // Follow a stored trace up to its first objection, but crash the sender before that arrives.
     let stored = Trace::parse(&read("traces/conform/wrong-disk-only-copy.jsonl")).unwrap();
     let mut path: Vec<Action> = stored.steps.iter().map(|step| step.action).collect();
     path.truncate(path.iter().position(|action| action.kind() == "object").unwrap());
@@ -127,5 +150,6 @@ fn the_code_agrees_on_an_objection_that_outlives_its_sender() {
 
     let bounds = Bounds { crashes: 2, ..stored.header.bounds };
     let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
+    // `replayed` records the path as a trace, and panics unless the real code agrees.
     assert!(late_reports(&replayed(&system, &path)).contains(&"object"));
 }

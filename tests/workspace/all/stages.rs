@@ -1,11 +1,18 @@
 //! `.ci/run` runs every stage, and `--changed` those that a change can affect.
+//!
+//! A *stage* is a shell function `stage_NAME` of that script, and is named in one of its arrays.
+//! `GATE` is the *gate*, which runs by default. `--all` adds `THOROUGH`, `BESIDE` and `LAST`. The
+//! stages of `LONG` run only by name.
 
 use std::fs;
 use std::process::Command;
 
 use crate::support::{CommandResult, metadata, read, root};
 
-/// Returns the stages in these lists of `.ci/run`.
+/// The exit code with which `.ci/run` fails.
+const FAILED: i32 = 1;
+
+/// Returns the stages in these arrays of `.ci/run`, each of which is written as `GATE=(a b c)`.
 fn listed<'a>(script: &'a str, lists: &[&str]) -> Vec<&'a str> {
     let stages_of = |list: &&str| {
         let (_, rest) = script.split_once(&format!("\n{list}=(")).expect(list);
@@ -24,15 +31,17 @@ fn sorted<'a>(stages: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 fn every_stage_runs_in_the_gate_or_every_night() {
     let script = read(".ci/run");
     let defined = script.lines().filter_map(|line| line.strip_prefix("stage_")?.split('(').next());
-    // This name stands for several stages.
+    // `slow` stands for several stages.
     let defined = defined.filter(|stage| *stage != "slow");
     let lists = ["GATE", "THOROUGH", "BESIDE", "LAST", "LONG"];
     assert_eq!(sorted(defined), listed(&script, &lists));
 
+    // One workflow runs the gate, and the jobs of the nightly one run all other stages.
     assert!(read(".github/workflows/ci.yml").contains("- run: .ci/run\n"));
     let nightly = read(".github/workflows/nightly.yml");
     let jobs = nightly.lines().filter_map(|line| line.strip_prefix("          - "));
-    assert_eq!(sorted(jobs.flat_map(str::split_whitespace)), listed(&script, &lists[1..]));
+    let [_gate, other_lists @ ..] = lists;
+    assert_eq!(sorted(jobs.flat_map(str::split_whitespace)), listed(&script, &other_lists));
 }
 
 /// Runs a command in a repository that has only the scripts. A stage does nothing there, and fails
@@ -43,20 +52,27 @@ fn with_empty_stages(command: &str) -> CommandResult {
     for script in [".ci/run", ".ci/affected", ".ci/tools.sh"] {
         fs::copy(root().join(script), folder.path().join(script)).unwrap();
     }
+
+    // Patch the copy: it fetches nothing, and where it would call a stage it only compares that
+    // stage's name with `FAILS`.
     let script = read(".ci/run").replace("run cargo fetch", ":");
     let script = script.replace(r#""stage_${named[0]}""#, r"[[ ${named[0]} != ${FAILS:-} ]]");
     fs::write(folder.path().join(".ci/run"), script).unwrap();
+
+    // `--changed` asks git what has changed, so the scripts need a commit.
     let commit = "git init -q && git add . && git -c user.name=CI -c user.email= commit -qm Start";
     let mut shell = Command::new("sh");
     shell.current_dir(folder.path()).env("GIT_CONFIG_GLOBAL", "/dev/null");
     shell.args(["-c", &format!("{commit} && {command}")]).output().unwrap().into()
 }
 
-/// Returns the stages in the closing table.
+/// Returns the stages that ran. The script ends with a table in which each has a row of the form
+/// `SECONDS s  NAME`.
 fn timed(ran: &CommandResult) -> Vec<&str> {
     sorted(ran.out.lines().filter_map(|line| line.split_once(" s  ")?.1.split(' ').next()))
 }
 
+/// Runs `.ci/run --changed` when only the file at `path` has changed.
 fn after_an_edit_of(path: &str) -> CommandResult {
     with_empty_stages(&format!("mkdir -p $(dirname {path}) && touch {path} && .ci/run --changed"))
 }
@@ -64,14 +80,16 @@ fn after_an_edit_of(path: &str) -> CommandResult {
 #[test]
 #[ignore = "slow"]
 fn a_failure_ends_the_gate_but_not_the_thorough_stages() {
+    // `clippy` is the second stage of the gate, and nothing runs after its failure.
     let ran = with_empty_stages("FAILS=clippy .ci/run --all");
-    assert_eq!((ran.code, timed(&ran)), (Some(1), vec!["clippy", "format"]));
+    assert_eq!((ran.code, timed(&ran)), (Some(FAILED), vec!["clippy", "format"]));
 
+    // After a failure in `THOROUGH` or in `BESIDE`, all other stages still run.
     let script = read(".ci/run");
     for stage in ["engine", "packages"] {
         let ran = with_empty_stages(&format!("FAILS={stage} .ci/run --all"));
         assert_eq!(timed(&ran), listed(&script, &["GATE", "THOROUGH", "BESIDE", "LAST"]));
-        assert_eq!(ran.code, Some(1));
+        assert_eq!(ran.code, Some(FAILED));
         assert!(ran.err.ends_with(&format!("FAILED: .ci/run {stage}\n")), "{}", ran.err);
     }
 }
@@ -92,8 +110,10 @@ fn a_change_runs_the_stages_that_it_can_affect() {
         assert!(timed(&ran).contains(&affected), "{path}: {}{}", ran.out, ran.err);
         assert!(!timed(&ran).contains(&unaffected), "{path}: {}", ran.out);
     }
+
+    // An unknown file may affect any stage, and a run without any change does not pass.
     assert_eq!(timed(&after_an_edit_of("unknown")), timed(&with_empty_stages(".ci/run --all")));
-    assert_eq!(with_empty_stages(".ci/run --changed").code, Some(1), "nothing was checked");
+    assert_eq!(with_empty_stages(".ci/run --changed").code, Some(FAILED), "nothing was checked");
 }
 
 #[test]
@@ -106,6 +126,7 @@ fn a_stage_runs_each_test_target_that_cargo_test_leaves_out() {
     let left_out = targets.filter(|target| target["kind"][0] == "test" && target["test"] == false);
     let names: Vec<_> = left_out.map(|target| target["name"].as_str().expect("a name")).collect();
     assert!(names.contains(&"server"), "{names:?}");
+
     for name in names {
         let flag = ["--test", name];
         let words: Vec<_> = script.split_whitespace().collect();

@@ -1,4 +1,8 @@
 //! Shared by the tests: the workspace's binaries, traces, files and golden files.
+//!
+//! A *trace* is a path through the model, with what each step must show. The real code must agree
+//! with a *conforming* trace to its end. A *diverging* trace was recorded under a broken rule, so
+//! the code must part from it. A *golden file* is a committed copy of what the code writes.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -64,22 +68,26 @@ pub fn binary(name: &str) -> &'static Path {
     built.get(name).unwrap_or_else(|| panic!("no binary {name} among {:?}", built.keys()))
 }
 
+/// Builds every binary and example, and returns their paths by name.
 fn build() -> BTreeMap<String, PathBuf> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(root()).args(["build", "--bins", "--examples", "--message-format=json"]);
     // ring's build script watches these variables, so inheriting them would cause a rebuild.
     let is_of_package =
         |name: &String| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-    let names = env::vars_os().filter_map(|it| it.0.into_string().ok());
+    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in names.filter(is_of_package) {
         cargo.env_remove(name);
     }
     if klog_check::cli::invocation::IS_RELEASE {
         cargo.arg("--release");
     }
+
     let output = cargo.output().expect("cargo runs");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "the binaries build: {errors}");
+
+    // Cargo prints a JSON line for each target. Those of programs have the key `executable`.
     let messages = String::from_utf8(output.stdout).expect("cargo speaks UTF-8");
     let messages =
         messages.lines().map(|line| serde_json::from_str::<Value>(line).expect("a JSON line"));
@@ -143,9 +151,10 @@ impl From<Output> for CommandResult {
         let text = |bytes| String::from_utf8(bytes).expect("output is UTF-8");
         let mut err = text(output.stderr);
         if err.contains(": so far: ") {
-            let is_progress =
-                |l: &str| l.starts_with("check: so far: ") || l.starts_with("conform: so far: ");
-            let lines = err.split_inclusive('\n').filter(|l| !is_progress(l));
+            let is_progress = |line: &str| {
+                line.starts_with("check: so far: ") || line.starts_with("conform: so far: ")
+            };
+            let lines = err.split_inclusive('\n').filter(|line| !is_progress(line));
             err = lines.collect();
         }
         Self { code: output.status.code(), out: text(output.stdout), err }
@@ -169,7 +178,7 @@ pub fn committed() -> Vec<NamedTrace> {
     let traces: Vec<NamedTrace> = paths.into_iter().map(read).collect();
     for conform in [true, false] {
         assert!(
-            traces.iter().any(|t| is_conform(&t.trace) == conform),
+            traces.iter().any(|stored| is_conform(&stored.trace) == conform),
             "no trace to agree with, or none to part from"
         );
     }
@@ -184,10 +193,10 @@ pub fn is_conform(trace: &Trace) -> bool {
 /// Returns the committed traces that the code must agree with, except those in `traces/core`, which
 /// have their own tests.
 pub fn conforming() -> impl Iterator<Item = NamedTrace> {
-    let is_core = |t: &NamedTrace| {
-        [core_set::NAME, core_set::shipped::SHIPPED].contains(&&*t.trace.header.scenario)
+    let is_core = |stored: &NamedTrace| {
+        [core_set::NAME, core_set::shipped::SHIPPED].contains(&&*stored.trace.header.scenario)
     };
-    committed().into_iter().filter(move |t| is_conform(&t.trace) && !is_core(t))
+    committed().into_iter().filter(move |stored| is_conform(&stored.trace) && !is_core(stored))
 }
 
 /// Runs a binary through a shell, after the commands in `before`. Tests use it to set a `ulimit` or
@@ -215,7 +224,7 @@ const FOLDERS: [&str; 5] = ["docs", "impl", "model", "tests", "traces"];
 pub fn files(ending: &str) -> Vec<String> {
     let mut found: Vec<String> = names(root())
         .into_iter()
-        .filter(|name| [".md", ".toml"].iter().any(|e| name.ends_with(e)))
+        .filter(|name| [".md", ".toml"].iter().any(|extension| name.ends_with(extension)))
         .collect();
     for folder in FOLDERS {
         walk(folder, &mut found);
@@ -235,6 +244,7 @@ fn names(folder: &Path) -> Vec<String> {
     entries.map(name).filter(|name| !name.starts_with('.')).collect()
 }
 
+/// Adds the path of every file below `folder` to `found`.
 fn walk(folder: &str, found: &mut Vec<String>) {
     for name in names(&root().join(folder)) {
         let path = format!("{folder}/{name}");
@@ -271,7 +281,8 @@ pub fn golden(file: &str, text: &str) {
     );
 }
 
-/// Returns a changed copy of a record whose type can grow.
+/// Returns a changed copy of a struct. It stands in for `..original`, which a `#[non_exhaustive]`
+/// struct of another crate does not allow.
 pub fn edited<T: Clone>(original: &T, edit: impl FnOnce(&mut T)) -> T {
     let mut copy = original.clone();
     edit(&mut copy);

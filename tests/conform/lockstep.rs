@@ -234,7 +234,8 @@ struct Expansion<S: SystemUnderTest> {
 
 /// Compares any system under test with the model on every edge. Returns the counts, which do not
 /// depend on `threads`, and a shortest path to the first difference. The summary's `difference` is
-/// left empty. `add` gets each state's statistics in search order, and the number of edges so far.
+/// left empty. `on_expanded` gets each state's statistics in search order, and the number of edges
+/// so far.
 pub(crate) fn walk_with<S: SystemUnderTest>(
     system: &System,
     sut: S,
@@ -243,11 +244,14 @@ pub(crate) fn walk_with<S: SystemUnderTest>(
 ) -> (WalkSummary, Option<Vec<Action>>) {
     let row = system.initial().row();
     let start = product_key(system, &row, &sut);
+    // These two only feed the counts `states` and `cores` of the summary.
     let mut states = BTreeSet::from([start.model]);
     let mut cores = vec![(start.model, sut.fingerprint(FingerprintScope::Core))];
     let mut bfs = Bfs::default();
     let mut summary = WalkSummary::default();
 
+    // The threads `expand` their shares of one level of the search. The closure then gets each
+    // result in order, and `discover` numbers a product state unless it is known.
     let start = (start, ProductState { row, sut, is_first: true });
     let expand = |found: &_, share| expand(&system.for_thread(), found, share);
     let differs = bfs.explore_on_threads(start, threads, expand, |expansion, visit| {
@@ -322,6 +326,8 @@ fn expand<S: SystemUnderTest>(
 
             let row = outcome.row.row();
             let state = product_key(system, &row, &sut);
+            // Keep the successor if it is within the bounds, and neither an earlier level nor this
+            // call has found it.
             if found.number_of(&state).is_none() && system.admits(&row) && queued.insert(state) {
                 sut.intern(&mut pool);
                 let core = sut.fingerprint(FingerprintScope::Core);

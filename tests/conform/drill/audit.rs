@@ -33,6 +33,7 @@ pub fn audit(operator: &mut Operator<'_>) -> Result<(), Obstacle> {
     // The values that the previous read has missed.
     let mut suspected = BTreeSet::new();
     for _ in 0..MOST_READS {
+        // Each round writes a new record, and reads the log up to it.
         operator.writes += 1;
         let log = write_and_read(operator).map_err(|obstacle| match obstacle {
             Obstacle::Missed(why) if !suspected.is_empty() => {
@@ -51,6 +52,7 @@ pub fn audit(operator: &mut Operator<'_>) -> Result<(), Obstacle> {
         let mut missing = promised.clone();
         missing.retain(|value| !log.contains(value) && !later.contains(value));
 
+        // A value is lost if the previous read missed it too. Otherwise it is only suspected.
         operator.record.lost = missing.intersection(&suspected).cloned().collect();
         if missing.is_empty() || !operator.record.lost.is_empty() {
             operator.record.log = Some(log);

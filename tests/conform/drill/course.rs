@@ -34,6 +34,7 @@ pub fn follow(
 ) -> Result<Vec<Node>, Obstacle> {
     let mut cast = Cast(operator.roles.initial.clone());
     if is_swapped {
+        // These are the indices of b2 and b3.
         cast.0.swap(1, 2);
     }
 
@@ -63,6 +64,8 @@ pub fn follow(
         let early = operator.seen.acknowledged.iter().copied().find(|record| !is_due(record));
         operator.record.early = operator.record.early.or(early);
 
+        // Look once more. The drill is off course if the cluster is in none of the step's
+        // situations, or if the driver has no status.
         if operator.is_on_course() && !(operator.look()? && cast.reaches(operator, step)) {
             let expected = cast.situation(operator, &step.then[0]);
             operator.record.elected_another =
@@ -76,6 +79,7 @@ pub fn follow(
         }
     }
 
+    // The brokers that the drill names return first, and then any others.
     Ok(drill.returns.iter().chain(&[1, 2, 3]).map(|part| cast.broker(*part)).collect())
 }
 
@@ -164,20 +168,22 @@ impl Cast {
 
     /// Whether the cluster is in one of the step's situations. It takes the cast that fits.
     fn reaches(&mut self, operator: &Operator<'_>, step: &Step) -> bool {
-        // Without an ISR, it makes no difference whether a leader that is gone is still named.
+        // Without an ISR, it makes no difference whether a leader that is gone is still named. So
+        // the two situations also match if they do once such a leader is removed from each.
         let roles = &operator.roles;
-        let vacated = |mut situation: Situation, is_gone: &dyn Fn(Node) -> bool| {
+        let without_gone_leader = |mut situation: Situation, is_gone: &dyn Fn(Node) -> bool| {
             situation.leader.take_if(|leader| operator.isr.is_none() && is_gone(*leader));
             situation
         };
         let is_dead = |leader| roles.is_down(leader);
         let has_expired = |leader| !roles.is_heard(leader) && roles.incumbent != Some(leader);
-        let vacant = vacated(operator.seen.clone(), &has_expired);
+        let seen_without_gone_leader = without_gone_leader(operator.seen.clone(), &has_expired);
 
         let fitting = step.then.iter().chain(&step.or).find_map(|model| {
             let fits = |cast: &Self| {
                 let expected = cast.situation(operator, model);
-                expected.allows(&operator.seen) || vacated(expected, &is_dead).allows(&vacant)
+                expected.allows(&operator.seen)
+                    || without_gone_leader(expected, &is_dead).allows(&seen_without_gone_leader)
             };
             self.choices(operator).into_iter().find(fits)
         });

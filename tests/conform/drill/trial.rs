@@ -45,7 +45,8 @@ impl Trial {
         self.records.iter().filter(|record| record.outcome == outcome).count()
     }
 
-    /// The attempt that gives the trial its result.
+    /// The attempt that gives the trial its result: the one whose outcome comes first in `Outcome`.
+    /// Among equals, one that has missed nothing is preferred.
     pub fn decisive(&self) -> &Record {
         self.records
             .iter()
@@ -80,6 +81,7 @@ impl Trial {
             return true;
         }
 
+        // The model of this system can follow the drill to its end.
         let is_reachable = matches!(prediction, Some(Prediction::Kept | Prediction::Lost));
         let wanted_attempts = match self.outcome() {
             Outcome::Lost => not_set_up + usize::from(plan.repeats),

@@ -1,14 +1,30 @@
 //! Every figure that `conform results` can measure.
+//!
+//! A *figure* is a measured result in docs/results.md. Its `commands` are run, and its `reader`
+//! turns their output into one JSON value. By default that is the list of their JSON documents.
+//! `Reader::Words` instead gives the list of the numbers that stand where its pattern has a `#`.
+//!
+//! The texts are templates, in which `{/0/traces}` is the value at that JSON pointer. `sentence`
+//! stands above the table, and `total` is the figure's one-line form. A table has a row for each
+//! item of the list at the pointer `list`, and each column is a heading with a pointer into the
+//! item. Over those rows, `{rows}` is their number, `{sum /steps}` a sum, and `{range /seconds}`
+//! the least and the greatest value.
 
 use super::markdown::Table;
 use super::{Figure, Kind, Reader, drills, reading};
+
+// The exit codes that a figure's commands may have.
+const OK: i32 = 0;
+const INCOMPLETE: i32 = 3;
+/// A record can be lost, but no property is violated.
+const LOSS_OUTSIDE_GUARANTEE: i32 = 14;
 
 /// What a figure is unless it says otherwise: a count, whose values are its commands' documents.
 const COUNT: Figure = Figure {
     name: "",
     commands: &[],
     kind: Kind::Count,
-    exits: &[0],
+    exits: &[OK],
     reader: Reader::Json(|documents| Ok(documents.into())),
     sentence: "",
     total: "",
@@ -24,8 +40,7 @@ const ANY_FAILURES: Figure = Figure {
         "check run --brokers 3 --records 2 --failures 2 --min-isr 2 --acks all",
     ],
     kind: Kind::Long,
-    // 14 is a loss outside the guarantee, which violates no property.
-    exits: &[0, 14],
+    exits: &[OK, LOSS_OUTSIDE_GUARANTEE],
     reader: Reader::Json(reading::exhausted),
     sentence: EXHAUSTED,
     table: Some(Table {
@@ -320,7 +335,7 @@ pub const FIGURES: &[Figure] = &[
              --property one-copy-suffices",
         ],
         kind: Kind::Long,
-        exits: &[0, 14],
+        exits: &[OK, LOSS_OUTSIDE_GUARANTEE],
         reader: Reader::Json(reading::exhausted),
         sentence: EXHAUSTED,
         table: Some(Table {
@@ -353,7 +368,7 @@ pub const FIGURES: &[Figure] = &[
         commands: &["check run --engine walks --walks 46000000"],
         kind: Kind::Long,
         // Walks that find nothing are bounded.
-        exits: &[3],
+        exits: &[INCOMPLETE],
         sentence: "Under `klog`, **{/0/runs/0/generated} random steps find no violation**. They \
                    have up to {/0/runs/0/walks/brokers} brokers and {/0/runs/0/walks/failures} \
                    failures, and reach leader epoch {/0/runs/0/walks/leader_epoch}.",

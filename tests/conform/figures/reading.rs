@@ -80,13 +80,16 @@ pub fn distinct_steps(documents: &[Value]) -> Result<Value, String> {
 pub fn tie(text: &str) -> Result<Value, String> {
     let tied = "TIED in # scenarios: # edges of the model are steps of the proved system, and the \
                 invariant holds in their # states. # of the # kinds of step are taken.";
+    // Anything between that summary and the list of untaken steps is about skipped transitions.
     let (text, _) = text.split_once("Not taken:").unwrap_or((text, ""));
     let has_more = !text.trim_end().ends_with("taken.");
     let skipped = if has_more { numbers(text, "# edges are left out,")?[0] } else { 0 };
     Ok(json!({"tied": numbers(text, tied)?, "skipped": skipped}))
 }
 
-/// The totals of `conform kafka replay` over all folders, and those of its second replay.
+/// The totals of `conform kafka replay` over all folders (`stored`), and those of its second replay
+/// (`again`), which takes the differing traces under Kafka's rules. Both count all traces, those
+/// that agree, those that differ, and those that are not applicable.
 pub fn kafka_replay(text: &str) -> Result<Value, String> {
     const TOTALS: &str = "of # # agree, # differ, # not applicable,";
     let split = |text, words: &str| {
@@ -105,7 +108,8 @@ pub fn kafka_replay(text: &str) -> Result<Value, String> {
     Ok(json!({"release": verbatim(release), "stored": stored, "again": numbers(again, TOTALS)?}))
 }
 
-/// The ratios of each workload in the table of `beside_kafka`, and its last line, the machine.
+/// The ratios of each workload in the table of the benchmark `beside_kafka`, and its last line, the
+/// machine. A row looks like `| 100 B: produce, records/s | 100 | 412 (400 to 420) | 4.12× |`.
 pub fn throughput(text: &str) -> Result<Value, String> {
     let ratio = |workload: &str, client: &str| {
         let head = format!("| {workload}: {client}, records/s |");

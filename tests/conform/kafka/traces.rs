@@ -35,6 +35,7 @@ use crate::script::TraceBuilder;
 const MAX_WALK_STEPS: usize = 200;
 
 const RECORDS_PER_WALK: u8 = 16;
+const RECORDS_PER_SCRIPT: u8 = 2;
 
 /// Builds a trace of these actions, skipping any that is not enabled. The verdict in its header is
 /// not checked.
@@ -92,7 +93,8 @@ pub fn walk(seed: u64) -> Trace {
     let scenario = &suite[(seed % suite.len() as u64) as usize];
     let system = System::new(Protocol::kafka(), walk_bounds(&scenario.bounds, &mut rng));
 
-    // Races need a slow participant, so each kind of step gets a random weight at each node.
+    // Races need a slow participant, so each kind of step gets a random *pace* at each node. That
+    // is a factor of 1, 2, 4 or 8 on its weight.
     let mut paces = BTreeMap::new();
     let pace_key = |action: &Action| (action.kind(), action.nodes());
     let mut state = system.initial();
@@ -151,76 +153,84 @@ fn weight(action: Action) -> usize {
 
 /// A scripted trace for each gap and each further finding of docs/findings.md, by file stem.
 pub fn scripted() -> Vec<(&'static str, Trace)> {
-    let trace = |&(name, brokers, min_isr, clock, steps): &Script| {
+    let trace = |&Script { name, brokers, min_isr, clock, steps }: &Script| {
         let steps = steps.concat();
         // Each budget allows exactly what the script spends.
         let spent = |budget| {
             steps.iter().filter(|action| Budget::spent_by(**action) == Some(budget)).count() as u8
         };
         let cluster = Bounds { brokers, min_isr, clock, ..Bounds::NOTHING };
-        let bounds = with_budgets(&cluster, 2, vec![Acks::All], spent);
+        let bounds = with_budgets(&cluster, RECORDS_PER_SCRIPT, vec![Acks::All], spent);
         (name, stored("script", &bounds, &steps))
     };
     SCRIPTS.iter().map(trace).collect()
 }
 
-/// Name, brokers, minimum ISR, clock, steps.
-type Script = (&'static str, Node, u8, Clock, &'static [&'static [Action]]);
+/// A fixed path through `kafka-4.x`, and the cluster that takes it.
+struct Script {
+    name: &'static str,
+    brokers: Node,
+    min_isr: u8,
+    clock: Clock,
+    /// The steps, in groups that only shorten the lines. `apply(2, 1)` means that broker 2 applies
+    /// one metadata record.
+    steps: &'static [&'static [Action]],
+}
 
 #[rustfmt::skip]
 const SCRIPTS: &[Script] = &[
-    ("x1", 3, 2, Clock::Exact, &[
+    Script { name: "x1", brokers: 3, min_isr: 2, clock: Clock::Exact, steps: &[
         &[produce(1), fetch(2, 1), fetch_reply(2, 1), fetch(2, 1)],
         &[Move { to: 3 }, apply(2, 1), apply(3, 1), fetch(2, 3), fetch_reply(2, 3)],
         &[FenceRunning { broker: 3 }, apply(1, 2)],
         B1_ACKNOWLEDGES_AND_DIES, &[apply(2, 2)],
-    ]),
-    ("x2", 2, 1, Clock::Slow, &[
+    ] },
+    Script { name: "x2", brokers: 2, min_isr: 1, clock: Clock::Slow, steps: &[
         B2_LEAVES_AND_IS_PROPOSED, &[propose(1), apply(1, 1), produce(1)],
         B1_ACKNOWLEDGES_AND_DIES, &[apply(2, 1)],
-    ]),
-    ("x3", 2, 1, Clock::Exact, &[
+    ] },
+    Script { name: "x3", brokers: 2, min_isr: 1, clock: Clock::Exact, steps: &[
         &[produce(1), ChangeMinIsr { to: 2 }, FenceRunning { broker: 2 }, apply(1, 2)],
         &[Crash { broker: 1 }, Fence { broker: 1 }, Unfence { broker: 2 }, apply(2, 2)],
-    ]),
-    ("x4", 2, 1, Clock::Slow, &[
+    ] },
+    Script { name: "x4", brokers: 2, min_isr: 1, clock: Clock::Slow, steps: &[
         B2_LEAVES_AND_IS_PROPOSED_LATER,
         &[produce(1), Crash { broker: 2 }, Fence { broker: 2 }, apply(1, 1)],
         &[propose(1), isr_reply(1)],
-    ]),
-    ("x5", 2, 1, Clock::Exact, &[
+    ] },
+    Script { name: "x5", brokers: 2, min_isr: 1, clock: Clock::Exact, steps: &[
         &[fetch(2, 1), produce(1), FenceRunning { broker: 2 }, Unfence { broker: 2 }, apply(1, 2)],
         &[Crash { broker: 2 }, Fence { broker: 2 }, apply(1, 1)],
-    ]),
-    ("x6", 2, 1, Clock::Slow, &[
+    ] },
+    Script { name: "x6", brokers: 2, min_isr: 1, clock: Clock::Slow, steps: &[
         B2_LEAVES_AND_IS_PROPOSED_LATER,
         &[Reset { one: 0, other: 1 }, Resend { broker: 1 }, FenceRunning { broker: 2 }],
         &[propose(1), isr_reply(1), apply(1, 1), produce(1), Unfence { broker: 2 }],
         &[Action::DeliverAlterPartition { from: 1, connection: Connection::Broken }],
         B1_ACKNOWLEDGES_AND_DIES, &[apply(2, 1)],
-    ]),
-    ("x7", 2, 1, Clock::Slow, &[
+    ] },
+    Script { name: "x7", brokers: 2, min_isr: 1, clock: Clock::Slow, steps: &[
         &[produce(1), Move { to: 2 }, apply(1, 1), apply(2, 1), produce(2)],
         &[LagCheck { broker: 2 }, propose(2), isr_reply(2), Verdict { broker: 2 }],
         &[DeleteRecords { broker: 2, to: 1 }, fetch(1, 2), propose(2)],
         &[Crash { broker: 2 }, Fence { broker: 2 }, apply(1, 1)],
-    ]),
-    ("x8", 2, 2, Clock::Exact, &[
+    ] },
+    Script { name: "x8", brokers: 2, min_isr: 2, clock: Clock::Exact, steps: &[
         &[produce(1), Crash { broker: 2 }, Fence { broker: 2 }, apply(1, 1)],
         &[ChangeMinIsr { to: 1 }, apply(1, 1)],
-    ]),
-    ("stale-fetch", 2, 2, Clock::Exact, &[
+    ] },
+    Script { name: "stale-fetch", brokers: 2, min_isr: 2, clock: Clock::Exact, steps: &[
         &[produce(1), fetch(2, 1), fetch_reply(2, 1), PowerLoss { broker: 2, keep: 0 }],
         &[Fence { broker: 2 }, Restart { broker: 2 }, apply(2, 1), Unfence { broker: 2 }],
         &[apply(1, 3), fetch(2, 1), FenceRunning { broker: 2 }, apply(1, 1)],
         &[Action::DeliverFetch { from: 2, to: 1, connection: Connection::Broken }],
         &[Unfence { broker: 2 }, propose(1), isr_reply(1)],
         B1_ACKNOWLEDGES_AND_DIES, &[apply(2, 1)],
-    ]),
-    ("no-leader", 2, 2, Clock::Exact, &[
+    ] },
+    Script { name: "no-leader", brokers: 2, min_isr: 2, clock: Clock::Exact, steps: &[
         &[FenceRunning { broker: 2 }, FenceRunning { broker: 1 }, ChangeMinIsr { to: 1 }],
         &[Unfence { broker: 1 }, Unfence { broker: 2 }],
-    ]),
+    ] },
 ];
 
 const B2_LEAVES_AND_IS_PROPOSED: &[Action] =

@@ -3,7 +3,8 @@
 //!
 //! A *mutant* is a deliberate bug in the real code, behind a switch that is off by default. Most
 //! have the name of a *fault*, which is the same bug in the model. A check *kills* a mutant by
-//! noticing it. A *former fault* is a bug that klog really had, and its switch removes the fix.
+//! noticing it. A *former fault* is a bug that klog really had, and its switch removes the fix. A
+//! *drill* is a short list of failures that is run on real brokers.
 
 extern crate klog_mutated as klog;
 
@@ -79,6 +80,7 @@ fn every_mutant_is_killed_or_has_a_reason() {
         let result = results.iter().find(|result| result["name"] == name).expect(name);
         let reason = reasons::of_survivor(name);
         assert_eq!(result["survives"], reason.is_some(), "{result}");
+        // A survivor that changes any behaviour must at least be noticed by a committed trace.
         if reason.is_some_and(|reason| !reason.starts_with("equivalent:")) {
             assert!(result["noticed"]["committed traces"].is_string(), "{result}");
         }
@@ -224,26 +226,29 @@ fn the_simulator_finds_the_loss_of_what_was_acknowledged_on_append() {
 
 #[test]
 fn each_fault_that_has_a_drill_loses_a_record_in_it_on_real_brokers() {
+    // Each fault gets the shortest drill that it alone turns into a loss.
     let mut drills = klog_drill::catalogue::stored();
     drills.sort_by_key(|drill| drill.steps.len());
-    let mut planted = 0;
+    let mut losing_faults = 0;
     for fault in Fault::all().iter().map(|fault| fault.info().name) {
         let needs_only_this_fault =
             |drill: &&Drill| drill.causes.iter().any(|cause| *cause == [fault]);
         let Some(drill) = drills.iter().find(needs_only_this_fault) else { continue };
+
         let mut conform = Command::new(env!("CARGO_BIN_EXE_conform"));
         conform.args(["drill", &drill.name, "--system=klog", "--pace-ms=600", "--mutant", fault]);
         // Replicas that check each other would stop most of these faults.
         conform.args(["--mutant=obey-any-leader", "--mutant=unrecorded-epoch-start"]);
         let output = conform.output().expect("it starts");
         let report = String::from_utf8_lossy(&output.stdout);
+
         // klog fences a killed broker at once, so none can return within its session.
         let is_masked = fault == "resume-epoch-after-restart";
         let expected = if is_masked { EXIT_OK } else { EXIT_RECORD_LOST };
         assert_eq!(output.status.code(), Some(expected), "{fault}: {report}");
         if !is_masked {
-            planted += 1;
+            losing_faults += 1;
         }
     }
-    assert_eq!(planted, 13);
+    assert_eq!(losing_faults, 13);
 }

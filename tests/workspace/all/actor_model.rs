@@ -1,4 +1,7 @@
 //! The protocol in a true stateright `ActorModel`: its answer, its trace, and its verdicts.
+//!
+//! The tests run the example programs `actor_model` and `cross_check`. The latter checks each
+//! *fault*, which is a deliberately broken rule, with both stateright and our own engine.
 
 use std::fs;
 
@@ -6,6 +9,7 @@ use klog_protocol::fault::Fault;
 
 use crate::support::{exit, run};
 
+/// Returns the words of a text that are numbers, in order.
 fn numbers(text: &str) -> Vec<usize> {
     text.split_whitespace().filter_map(|word| word.parse().ok()).collect()
 }

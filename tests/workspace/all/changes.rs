@@ -2,7 +2,8 @@
 //!
 //! A *gap* is a known weakness of that protocol, with an id such as `X2`. A change is a replaced
 //! rule, written `name: expression`. A search is *bounded* if a limit ends it before it has seen
-//! every state.
+//! every state. A comparison sorts the violations into those that the change `adds`, `removes` and
+//! `keeps`.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,15 +1,8 @@
 //! Output and exit codes of `check`.
 //!
-//! The codes that these tests expect:
-//!
-//! - 0: a pass
-//! - 2: a wrong command or input
-//! - 3: a limit ended the search early
-//! - 12: a safety property is violated
-//! - 13: a progress property is violated
-//! - 15: there was nothing to check or to find
-//! - 16: a result is not the expected one
-//! - 70: a result could not be written
+//! A *scenario* is a named set of bounds, such as the number of brokers and of crashes. A *fault*
+//! is a deliberately broken rule, and a *witness* is a situation that a search should reach. A
+//! *trace* is a file with one path through the model.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -199,13 +192,18 @@ fn colour_is_for_people_alone_and_can_be_refused() {
     };
     let force = ("CLICOLOR_FORCE", "1");
     let no_colour = ("NO_COLOR", "1");
+
     let plain = run(&[], &["explain", file]);
     assert!(!plain.contains('\u{1b}'), "this is no terminal: {plain}");
+
+    // Forced colour adds only escape sequences, and `NO_COLOR` overrides it.
     let coloured = run(&[force], &["explain", file]);
     assert!(coloured.contains("\u{1b}[1m\u{1b}[31mLOST\u{1b}[0m"), "{coloured}");
     let escapes = ["\u{1b}[1m", "\u{1b}[31m", "\u{1b}[0m"];
     assert_eq!(escapes.iter().fold(coloured, |text, code| text.replace(code, "")), plain);
     assert_eq!(run(&[force, no_colour], &["explain", file]), plain);
+
+    // Output for machines never has colour.
     let document = run(&[force], &[&LOSS[..], &["--format", "junit"]].concat());
     assert!(document.contains("LOST") && !document.contains('\u{1b}'), "{document}");
 }
@@ -262,6 +260,7 @@ fn a_loss_that_was_recorded_replays_on_the_real_code() {
         ran.out.contains("committed-survives.jsonl  files  6 steps  diverges as predicted in ")
     );
 
+    // A different file of the same name is not overwritten, and the result is still printed.
     let text = fs::read_to_string(&file).expect("recorded");
     fs::write(&file, "mine\n").expect("a file");
     let (code, out, err) = check(&[&LOSS[..], &["--record", to]].concat());
@@ -271,6 +270,7 @@ fn a_loss_that_was_recorded_replays_on_the_real_code() {
     assert_eq!(fs::read_to_string(&file).expect("still there"), "mine\n");
     assert!(text.ends_with('\n') && text.contains("\"kafka-0.10\""));
 
+    // A folder that cannot be created is refused.
     let below = file.join("traces");
     let below = below.to_str().expect("UTF-8");
     let err = refused(&[&LOSS[..], &["--record", below]].concat());
@@ -353,6 +353,8 @@ fn the_committed_traces_are_what_the_model_records() {
     const CHANGED: &str = "diverge/kip101-scenario-1.jsonl";
     let folder = tempfile::tempdir().expect("a temporary folder");
     let to = folder.path().to_str().expect("UTF-8");
+
+    // Copy the committed traces. Then add an obsolete one, and damage another.
     let committed = recorded();
     for (file, text) in &committed {
         let copy = folder.path().join(file.strip_prefix("traces/").expect("below traces"));
@@ -361,9 +363,11 @@ fn the_committed_traces_are_what_the_model_records() {
     }
     fs::write(folder.path().join(OLD), "of an older catalogue\n").expect("a file");
     fs::write(folder.path().join(CHANGED), [0xff]).expect("a file");
+
     let (code, out, err) = check(&["record", "--check", "--to", to]);
     assert_eq!((code, err.as_str()), (Some(exit::UNEXPECTED), ""), "{out}");
 
+    // The output has a line for each file, which begins with its state.
     let reported_as = |state: &str| -> BTreeSet<String> {
         let files =
             out.lines().filter_map(|line| line.strip_prefix(state)?.trim_start().split(' ').next());
@@ -582,11 +586,14 @@ fn a_result_that_cannot_be_printed_is_no_success() {
 #[test]
 fn a_trace_is_explained_compared_and_found_in_words() {
     let file = "traces/diverge/kip101-scenario-1.jsonl";
+    // `explain` names the violated property only with `--verbose`.
     let (code, out, _) = check(&["explain", file]);
     assert_eq!(code, Some(exit::OK));
     assert!(out.contains("b2 follows b1, and TRUNCATES v1") && !out.contains('✗'), "{out}");
     let out = printed(&["explain", file, "--verbose"]);
     assert!(out.contains("        ✗ committed-survives: value 1 was committed"), "{out}");
+
+    // `compare` finds the first difference of two protocols, or says that there is none.
     let as_told = "traces/diverge/kip101-scenario-1-as-told.jsonl";
     let (code, out, _) = check(&["compare", "kafka-0.10", "kafka-0.11", "--trace", as_told]);
     assert_eq!(code, Some(exit::OK));
@@ -599,8 +606,11 @@ fn a_trace_is_explained_compared_and_found_in_words() {
     );
     let out = same("klog");
     assert!(out.contains("It cannot take step 6 (b2 restarts"), "{out}");
+
     assert!(refused(&["explore", file, "--crashes", "2"]).contains("remove the other options"));
     assert!(refused(&["compare", "klog", "kafka-9", "--trace", file]).contains("list protocols"));
+
+    // `find` has a path, an empty path, no path, a search that is cut short, and a typing error.
     let find = |what: &str, more: &[&str]| {
         check(&[&["find", what, "--scenario", "fast-failover"], more].concat())
     };
@@ -617,6 +627,7 @@ fn a_trace_is_explained_compared_and_found_in_words() {
     assert_eq!(bounded, Some(exit::INCOMPLETE));
     let (code, _, slip) = find("b1.hwm = 1", &[]);
     assert!(code == Some(exit::BAD_INPUT) && slip.contains("did you mean `hw`?"), "{slip}");
+
     assert!(printed(&["completions", "bash"]).contains("complete -F _check"));
 }
 

@@ -106,8 +106,16 @@ fn a_search_that_spills_says_the_same() {
     for arguments in [&TWIN[..], &LARGE] {
         let whole = summary(arguments);
         assert_eq!((whole.spilled, whole.resumed), (0, 0));
-        let (limit, code) = if arguments == LARGE { (LITTLE, 12) } else { (TOO_LITTLE, 3) };
+
+        // Without a folder to spill to, a memory limit ends the search.
+        let (limit, code) = if arguments == LARGE {
+            (LITTLE, exit::VIOLATION)
+        } else {
+            (TOO_LITTLE, exit::INCOMPLETE)
+        };
         assert_bounded_by(&summary(&joined(arguments, &limit)), "memory", code);
+
+        // With one, the search finishes, and removes that folder again.
         for threads in ["1", "2"] {
             let more = ["--spill", &spill, "--threads", threads];
             let spilled = summary(&joined(&joined(arguments, &LITTLE), &more));
@@ -153,23 +161,30 @@ fn assert_same_when_resumed_after(
 #[test]
 #[ignore = "slow"]
 fn a_search_that_is_resumed_says_the_same() {
+    // Each kind of search is stopped at several depths. The first finds violations, and goes on.
     let whole = summary(&SMALL);
     assert_eq!(whole.code, Some(exit::VIOLATION));
     for levels in [1, 2, 5, 9, 14, 20, 21] {
         assert_same_when_resumed_after(levels, &SMALL, &[], &whole);
     }
+
+    // This one ends at its first violation.
     let goal = joined(&SMALL, &["--property", "logs-match"]);
     let whole = summary(&goal);
     assert_eq!(whole.bounded_by.as_deref(), Some("goal"));
     for levels in [1, 6, 10] {
         assert_same_when_resumed_after(levels, &goal, &[], &whole);
     }
+
+    // This one finds none, and runs on two threads.
     let clean = ["run", "--scenario", "power-loss", "--no-symmetry"];
     let whole = summary(&clean);
     assert_eq!(whole.code, Some(exit::OK));
     for levels in [2, 13, 27] {
         assert_same_when_resumed_after(levels, &clean, &["--threads", "2"], &whole);
     }
+
+    // These search other models.
     let two_replicas = joined(&TWIN, &["--replicas", "2", "--symmetry"]);
     let async_isr = ["twin", "--module", "async-isr"];
     for arguments in [&two_replicas[..], &async_isr] {
@@ -189,6 +204,8 @@ fn a_search_that_spills_and_is_resumed_says_the_same() {
     for levels in [12, 22] {
         assert_same_when_resumed_after(levels, &TWIN, &little, &whole);
     }
+
+    // A search that has run out of memory can be resumed too.
     let (_folder, path) = folder();
     let kept = path("kept");
     let cut = summary(&joined(&joined(&TWIN, &TOO_LITTLE), &["--checkpoint", &kept]));
@@ -324,6 +341,8 @@ fn folders_of_no_use_are_refused() {
         assert!(line.starts_with(&format!("check: {place}")) && line.contains("; "), "{line}");
     }
     assert!(!Path::new(&nowhere).exists());
+
+    // A folder is refused if a checkpoint would overwrite a file in it.
     for name in ["fingerprints", "links", "manifest.new"] {
         let others = path(name);
         let theirs = Path::new(&others).join(name);
@@ -374,6 +393,8 @@ fn a_damaged_checkpoint_is_refused_with_the_file() {
     let (kept, whole) = write_checkpoint(&path);
     let bad = path("bad");
     let resume = || refused(&joined(&SMALL, &["--resume", &bad]));
+
+    // Each file of a checkpoint gets a flipped bit, is cut short, and is removed.
     for name in ["manifest", "fingerprints", "links"] {
         copy(&kept, &bad);
         let file = PathBuf::from(&bad).join(name);
@@ -390,6 +411,7 @@ fn a_damaged_checkpoint_is_refused_with_the_file() {
                 assert!(err.contains("restore the folder from a copy, or start over"), "{err}");
             }
         }
+
         fs::remove_file(&file).expect("it was there");
         let missing = match name {
             "manifest" => "there is no checkpoint; search without resuming\n",
@@ -400,6 +422,8 @@ fn a_damaged_checkpoint_is_refused_with_the_file() {
         };
         assert_eq!(resume(), format!("{place}{missing}"));
     }
+
+    // A newer version of the format is refused as such.
     copy(&kept, &bad);
     let manifest = PathBuf::from(&bad).join("manifest");
     let text = fs::read_to_string(&manifest).expect("it is there");
@@ -409,6 +433,8 @@ fn a_damaged_checkpoint_is_refused_with_the_file() {
         err.contains("\"levelwise checkpoint 2\" is not") && err.contains("; use the"),
         "{err}"
     );
+
+    // The undamaged original still resumes.
     let again = summary(&joined(&SMALL, &["--resume", &kept]));
     assert_eq!(again.document, whole.document);
 }

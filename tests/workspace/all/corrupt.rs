@@ -2,7 +2,8 @@
 //!
 //! A trace records what the model did in each step. A replay takes the same steps on the real code
 //! and compares the two. So a change that a replay accepts would show a field that is never
-//! compared.
+//! compared. A *conforming* trace is one that the code must agree with to its end. Line 1 of a
+//! trace is its header, and line 2 its first state, so step n is on line n + 2.
 
 use klog::storage::disk::MemDisk;
 use klog_harness::core_set;
@@ -207,7 +208,7 @@ fn a_start_with_anything_else_is_refused_before_any_step() {
 }
 
 /// `conform corrupt` covers all of `traces/core`. This test covers five of the shortest traces
-/// there.
+/// there. A *survey* makes every single change to a trace, and notes how each was detected.
 #[test]
 #[ignore = "slow"]
 fn whatever_is_accepted_has_a_reason() {
@@ -220,6 +221,7 @@ fn whatever_is_accepted_has_a_reason() {
         let found = survey(trace);
         for ((_, noticed), count) in found.counts {
             total += count;
+            // The variants before `True` are the ways in which a change is rejected.
             if noticed < Detection::True {
                 refused += count;
             }
@@ -273,7 +275,12 @@ fn a_budget_smaller_than_its_use_is_refused_where_it_ends() {
             for (left, &step) in (0..).zip(&used) {
                 *budget_in(&mut trace.header.bounds) = left;
                 let failure = failure_of(&trace);
-                assert_eq!((failure.step, failure.exit_code()), (step, 18), "{}", named.name);
+                assert_eq!(
+                    (failure.step, i32::from(failure.exit_code())),
+                    (step, exit::NO_REPLAY),
+                    "{}",
+                    named.name
+                );
                 tried += 1;
             }
         }
@@ -317,7 +324,12 @@ fn acks_that_no_producer_of_the_bounds_asks_for_are_refused() {
         trace.header.bounds.acks = vec![Acks::None];
         if let Some(&first) = produces.first() {
             let failure = failure_of(&trace);
-            assert_eq!((failure.step, failure.exit_code()), (first, 18), "{}", named.name);
+            assert_eq!(
+                (failure.step, i32::from(failure.exit_code())),
+                (first, exit::NO_REPLAY),
+                "{}",
+                named.name
+            );
         }
     }
 }
@@ -335,7 +347,11 @@ fn a_step_that_does_nothing_is_refused() {
     for action in does_nothing {
         trace.steps = vec![Step::new(1, action)];
         let failure = failure_of(&trace);
-        assert_eq!((failure.step, failure.exit_code()), (1, 18), "{action}");
+        assert_eq!(
+            (failure.step, i32::from(failure.exit_code())),
+            (1, exit::NO_REPLAY),
+            "{action}"
+        );
     }
 }
 
@@ -354,6 +370,7 @@ fn check_claim(trace: &mut Trace) -> Result<(), klog_terms::TraceError> {
     check_header(trace)
 }
 
+/// A header *claims* a verdict on one property, and the trace's steps must bear it out.
 #[test]
 fn a_claim_that_the_lines_do_not_show_is_refused() {
     for named in committed() {
@@ -369,6 +386,7 @@ fn a_claim_that_the_lines_do_not_show_is_refused() {
             );
         }
         trace.header.verdict = expected;
+
         // A shortest trace reaches its verdict only in the last step, so without that step its
         // header must be rejected. Skip progress properties, which cannot be checked from the steps
         // alone.
@@ -380,6 +398,7 @@ fn a_claim_that_the_lines_do_not_show_is_refused() {
             let error = check_claim(&mut trace).expect_err("the last step is gone");
             assert_eq!(error.line, 1, "{}: {error}", named.name);
         }
+
         trace.header.property = "no-such-row".to_owned();
         assert!(check_claim(&mut trace).is_err());
     }

@@ -20,7 +20,7 @@ use crate::support::{CommandResult, exit, read, run, unwrapped};
 const QUORUM: &str = "advanced_hw: max(hw, quorum_leo)";
 /// Only a broker with the longest log may lead.
 const LONGEST: &str = "may_lead: is_active and in_isr and leo >= max_leo";
-const THREE: &str = "--brokers 3 --min-isr 2 --records 1";
+const THREE_BROKERS: &str = "--brokers 3 --min-isr 2 --records 1";
 
 /// Runs `check run` with these rules replaced.
 fn check(rules: &[&str], flags: &str) -> CommandResult {
@@ -63,7 +63,7 @@ fn the_designs_have_the_verdicts_of_the_manual() {
         // The row quotes its rules, then the flags for its failures, then its verdict.
         let quoted: Vec<&str> = row.split('`').skip(1).step_by(2).collect();
         let [ref rules @ .., failures, verdict] = quoted[..] else { panic!("{row}") };
-        let flags = format!("{THREE} {failures} --property committed-survives");
+        let flags = format!("{THREE_BROKERS} {failures} --property committed-survives");
         let out = unwrapped(&check(rules, &flags).out);
         assert!(out.contains(verdict), "{row}\n{out}");
         assert_eq!(out.contains("Simplified: an election"), row.contains("may_lead"), "{out}");
@@ -118,7 +118,7 @@ fn followers_are_not_renamed_if_a_rule_tells_them_apart() {
 #[test]
 fn an_election_by_log_end_is_not_memoized() {
     for failure in ["--crashes 1", "--moves 1"] {
-        assert_like_unreduced(&[QUORUM, LONGEST], &format!("{THREE} {failure}"), &["auto"]);
+        assert_like_unreduced(&[QUORUM, LONGEST], &format!("{THREE_BROKERS} {failure}"), &["auto"]);
     }
 }
 
@@ -154,6 +154,8 @@ fn actor(rule: &str, brokers: u8) -> NodeActor {
 
 #[test]
 fn the_three_quorums_count_different_replicas() {
+    // The LEOs of brokers 1 to 5 are 4, 3, 2, 1 and unknown. The ISR is {1, 4, 5}, and min ISR is
+    // 2.
     let actor = actor(QUORUM, 5);
     let mut leader = klog_protocol::broker::initial(&actor, 1, &mut Outbox::new());
     leader.log = vec![Record { epoch: 0, value: 1 }; 4];
@@ -162,6 +164,9 @@ fn the_three_quorums_count_different_replicas() {
     for (follower, leo) in followers.iter_mut().zip([Some(3), Some(2), Some(1), None]) {
         follower.leo = leo;
     }
+
+    // These are the LEOs that two replicas, three replicas, and two members of the ISR have
+    // reached.
     let facts = actor.facts(&leader);
     assert_eq!([facts.quorum_leo, facts.majority_leo, facts.isr_quorum_leo], [3, 2, 1].map(Some));
 }
@@ -173,6 +178,7 @@ fn votes_go_by_the_last_epoch_before_the_log_end() {
         broker.log = vec![Record { epoch, value: 1 }; length];
         LogEnd::of(id, &broker).expect("it runs")
     };
+    // Broker 1 has the longest log, broker 2 the newest epoch, and broker 3 the longest in the ISR.
     let logs = [(1, 0, 3), (2, 1, 1), (3, 0, 2)].map(log);
     for (rule, winner) in [("leo = max_leo", 1), ("votes = voters", 2), ("leo = max_isr_leo", 3)] {
         let actor = actor(&format!("may_lead: {rule}"), 3);
@@ -186,9 +192,12 @@ fn votes_go_by_the_last_epoch_before_the_log_end() {
 
 #[test]
 fn logs_decide_on_a_move_but_depose_no_leader() {
+    // If no broker may lead, the requested move never happens.
     let nobody = "may_lead: leo > max_leo";
     let codes = [nobody, LONGEST].map(|rule| check(&[rule], "--records 1 --moves 1").code);
-    assert_eq!(codes, [Some(exit::NOT_FOUND), Some(exit::OK)]);
+    assert_eq!(codes, [Some(exit::VACUOUS), Some(exit::OK)]);
+
+    // The present leader stays eligible all the same.
     let actor = actor(nobody, 2);
     assert!(may_lead(&actor, &initial(&actor).image, &[], 1));
 }

@@ -1,4 +1,7 @@
 //! `check` on several processes gives the same result as on one, and reports a lost process.
+//!
+//! The processes find each other through a *hosts file*, and share the search with the engine
+//! `timely`. `check twin` searches a TLA+ module that was ported to Rust.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
@@ -75,10 +78,15 @@ fn two_processes_print_the_document_of_one() {
         &["--format", "json"],
     ];
     let bounded = ["run", "--scenario", "one-crash", "--max-depth", "8", "--format", "json"];
-    for (arguments, code) in
-        [(&twin[..], 0), (&symmetric.concat(), 12), (&violated.concat(), 12), (&bounded, 3)]
-    {
+    for (arguments, code) in [
+        (&twin[..], exit::OK),
+        (&symmetric.concat(), exit::VIOLATION),
+        (&violated.concat(), exit::VIOLATION),
+        (&bounded, exit::INCOMPLETE),
+    ] {
         let one = run("check", arguments);
+
+        // Each of two processes prints what a single one does.
         let (hosts, _ports) = hosts(&folder);
         let mut both = [0, 1].map(|n| Process::start(arguments, &hosts, n));
         let errors = both.each_mut().map(Process::wait_for_peers);
@@ -87,6 +95,8 @@ fn two_processes_print_the_document_of_one() {
             assert_eq!((ran.code, ran.err.as_str()), (one.code, ""), "{arguments:?}");
             assert_eq!(document(&ran.out), document(&one.out), "{arguments:?}");
         }
+
+        // So does the same engine on the threads of one process.
         let alone = run("check", &[arguments, &["--engine", "timely", "--threads", "3"]].concat());
         assert_eq!(document(&alone.out), document(&one.out), "{arguments:?}");
         assert_eq!(one.code, Some(code), "{arguments:?}");
@@ -121,8 +131,12 @@ fn a_process_that_is_killed_is_reported_and_nothing_holds() {
         let [zero, one] = both;
         let (mut killed, survivor, err) =
             if victim == 0 { (zero, one, err_1) } else { (one, zero, err_0) };
+
+        // Kill one process in the middle of the search.
         wait_for_cpu_time(killed.0.id());
         killed.0.kill().expect("it runs");
+
+        // The other names the lost process, and claims no property.
         let ran = survivor.finish(err);
         let begins = format!("check: process {victim} (127.0.0.1:");
         assert!(ran.err.starts_with(&begins) && ran.err.contains(") was lost: "), "{}", ran.err);
@@ -132,6 +146,7 @@ fn a_process_that_is_killed_is_reported_and_nothing_holds() {
         assert_eq!((&run["verdict"], &run["bounded_by"]), (&"bounded".into(), &"worker".into()));
         let rows = run["properties"].as_array().expect("a list of rows");
         assert!(!rows.is_empty() && rows.iter().all(|row| row["result"] == "not-found"));
+
         // The results must equal those of a search that stops at the last completed depth.
         let depth = run["depth"].to_string();
         assert_ne!(depth, "0", "it was killed too early");

@@ -119,6 +119,8 @@ done
 
 /// Writes the toy driver, and a drill that takes these steps before b1 stops and b2 must lead.
 pub fn toy(before: &[Value]) -> TempDir {
+    // Every drill begins by writing record 1, so a `write` among the steps is of record 2. Each
+    // step says what to `do`, and the situation that the model expects `then`.
     let acknowledged = if before.contains(&json!("write")) { json!([1, 2]) } else { json!([1]) };
     let step = |operation: &Value, leader| {
         let acknowledged =
@@ -233,13 +235,15 @@ fn a_drill_that_is_off_course_goes_on_but_is_no_pass_and_names_no_suspect() {
 #[test]
 fn only_the_loss_of_the_models_record_names_suspects() {
     let folder = toy(&[json!("write")]);
+    // The *suspects* are the drill's `causes`. Say that the model loses record 2. The driver then
+    // loses record 2, record 1, and both.
     let file = folder.path().join("toy.jsonl");
     fs::write(
         &file,
         fs::read_to_string(&file).unwrap().replace(r#""name""#, r#""record":2,"name""#),
     )
     .unwrap();
-    for (lost, suspects) in [(2, json!([["why"]])), (1, json!([])), (12, json!([]))] {
+    for (lost, suspects) in [("2", json!([["why"]])), ("1", json!([])), ("12", json!([]))] {
         let row = first_row(&drill(
             &folder,
             &format!("ELECTS=2 KEEPS='*[!{lost}]?' sh toy.sh"),
@@ -247,6 +251,8 @@ fn only_the_loss_of_the_models_record_names_suspects() {
         ));
         assert_eq!((&row["result"], &row["suspects"]), (&json!("lost"), &suspects));
     }
+
+    // There is no suspect either if the cluster acknowledges that record sooner than the model.
     fs::write(&file, fs::read_to_string(&file).unwrap().replace("[1,2]", "[1]")).unwrap();
     let ran = drill(&folder, "ELECTS=2 KEEPS='*[!2]?' sh toy.sh", &[]);
     assert!(ran.out.contains("none, because r2 was acknowledged sooner"), "{}", ran.out);
@@ -385,6 +391,7 @@ fn a_driver_that_hangs_dies_or_answers_nonsense_gets_one_line() {
 #[test]
 fn a_driver_that_fails_later_leaves_the_earlier_verdicts_and_no_green_report() {
     let folder = toy(&[json!("write")]);
+    // This driver works only the first two times that it is started.
     let driver = "echo >>starts; [ $(wc -l <starts) -le 2 ] && ELECTS=2 KEEPS='*[!2]?' sh toy.sh";
     let ran = drill(&folder, driver, &["toy", "toy", "--junit", "toy.xml"]);
     assert_eq!(ran.code, Some(exit::BAD_INPUT), "{}", ran.err);

@@ -36,9 +36,15 @@ fn every_edge_of_the_usual_scenarios_agrees() {
     assert!(runs.len() >= 6, "{} scenarios", runs.len());
     let mut total_edges = 0;
     for (run, executions) in runs.iter().zip(executions) {
-        let (edges, states) = (count(&run["edges"]["executed"]), count(&run["model_states"]));
+        // Every edge of the model was taken on the real code, without a difference.
+        let edges = count(&run["edges"]["executed"]);
         assert_eq!(edges, count(&run["edges"]["total"]), "{run}");
         assert_eq!(count(&run["differences"]), 0, "{run}");
+
+        // Both counts below are of pairs of a state of the model and a state of the code. For
+        // `core_states`, only what the code's decisions depend on tells two of its states apart.
+        // For `product_states`, everything does.
+        let states = count(&run["model_states"]);
         assert_eq!(count(&run["core_states"]), states, "the code goes by more than is seen: {run}");
         let products = count(&run["product_states"]);
         assert!(products >= states && *executions >= edges, "{run}");
@@ -68,6 +74,7 @@ fn run_edges(args: &[&str]) -> (Value, Vec<u64>) {
     (document, executions)
 }
 
+/// With a *memo*, the real code runs only once for each pair of a broker's state and an input.
 #[test]
 #[ignore = "slow"]
 fn a_memo_changes_nothing_but_how_often_brokers_run() {
@@ -92,6 +99,8 @@ fn a_difference_is_reported_with_a_shortest_path() {
     let first = "fast-failover: line 5: step 3 (b1 applies the next metadata record): b1: ";
     assert!(ran.err.starts_with(first), "{}", ran.err);
     assert!(ran.err.contains("  nearest of 5 enabled steps: "), "{}", ran.err);
+
+    // The recorded path has those three steps, and its replay reports the same difference.
     let recorded = run("conform", &[&broken[..], &["--record", kept]].concat());
     assert_eq!(recorded.code, Some(exit::NONCONFORMING), "{}", recorded.err);
     let path = folder.path().join("fast-failover.jsonl");
@@ -132,6 +141,7 @@ fn every_edge_is_covered_in_the_least_number_of_steps() {
     assert_eq!(count("covered"), count("edges"), "{run}");
     assert_eq!((count("executions"), count("differences")), (count("steps"), 0), "{run}");
     assert!(count("edges") > 1_000 && count("least_steps") >= count("edges"), "{run}");
+    // The cover takes at most 5 % more steps than the lower bound.
     assert!(count("steps") * 100 <= count("least_steps") * 105, "{run}");
 }
 
@@ -157,6 +167,7 @@ fn the_core_set_is_small_and_what_the_model_records() {
     assert!(!covering.is_empty() && bytes(&covering) + bytes(&diverged) < 1_100_000);
     assert!(!shipped.is_empty() && bytes(&shipped) < 5_000_000);
 
+    // The walks of klog as it ships are what the model records today.
     for trace in shipped {
         let system = System::new(Protocol::klog(), &trace);
         let actions: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
@@ -164,6 +175,8 @@ fn the_core_set_is_small_and_what_the_model_records() {
             Purpose { scenario: SHIPPED, property: &trace.header.property, verdict: "holds" };
         assert_eq!(record(&system, &actions, &purpose), trace);
     }
+
+    // Each counterexample is the start of another committed trace. It also matches itself.
     let committed: Vec<Trace> = committed().into_iter().map(|named| named.trace).collect();
     for trace in diverged {
         assert_ne!(trace.header.expect, Expect::Conform);
@@ -172,6 +185,9 @@ fn the_core_set_is_small_and_what_the_model_records() {
         };
         assert!(committed.iter().filter(is_source).count() >= 2, "it and the catalogue's");
     }
+
+    // The covering traces are what the model records under `plain-isr`, which is klog without epoch
+    // starts and objections.
     for trace in covering {
         let system = System::new(Protocol::plain(), &trace);
         let actions = trace.steps.iter().map(|step| step.action);

@@ -3,7 +3,7 @@
 //! The Explorer is the web page of `check explore`. A link holds all of its state: `of` names a
 //! scenario or a story (a prepared trace with captions), `rules` the protocol, `way` the encoded
 //! steps, `at` the step that is shown, and `end` a fingerprint of the state. `/view` returns only
-//! the part of the page that a step changes.
+//! the part of the page that a step changes. The tests write `at=99` for the last step of a path.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -29,7 +29,15 @@ const CRASH: Action = Action::Crash { broker: 1 };
 /// A step has the picture, 32 rows of the diagram and the menu of rules, however long its path is.
 const MAX_STEP_BYTES: usize = 60_000;
 
+// HTTP status codes.
+const OK: u16 = 200;
+const BAD_REQUEST: u16 = 400;
+const FORBIDDEN: u16 = 403;
+const NOT_FOUND: u16 = 404;
+const CONTENT_TOO_LARGE: u16 = 413;
+
 impl Explorer {
+    /// Starts the Explorer of the program with this name, `check` or `conform`.
     fn start(name: &str) -> Self {
         Self::spawn(binary(name))
     }
@@ -69,9 +77,7 @@ impl Explorer {
         }
         let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-        assert!(
-            head.contains("content-security-policy: default-src 'none'") || status != Some(200)
-        );
+        assert!(head.contains("content-security-policy: default-src 'none'") || status != Some(OK));
         (status.expect("a status"), body.to_owned())
     }
 }
@@ -93,7 +99,7 @@ fn take(explorer: &Explorer, link: &str, action: Action) -> String {
     let code = StepCode::of(action);
     assert!(view.contains(&format!("name=\"take\" value=\"{code}\"")), "no {action} in {view}");
     let (status, after) = explorer.get(&format!("{}&take={code}", link.replace("/?", "/view?")));
-    assert_eq!(status, 200, "{link} and {code}: {after}");
+    assert_eq!(status, OK, "{link} and {code}: {after}");
     address(&after)
 }
 
@@ -106,7 +112,7 @@ fn responses_stay_small_on_a_long_path() {
         link = take(&explorer, &link, FETCH);
     }
     let (status, view) = explorer.get(&link.replace("/?", "/view?"));
-    assert_eq!(status, 200);
+    assert_eq!(status, OK);
     assert!(view.contains("step 120 of 120"), "{view}");
     assert!(view.len() <= MAX_STEP_BYTES, "a step has {} bytes", view.len());
     // A server with a cold cache replays the whole path in one request.
@@ -126,12 +132,12 @@ fn responses_stay_small_on_a_long_path() {
 #[test]
 fn foreign_hosts_and_origins_are_rejected() {
     let explorer = Explorer::start("check");
-    assert_eq!(explorer.get("/").0, 200);
+    assert_eq!(explorer.get("/").0, OK);
     let (status, why) = explorer.get_with("/", "evil.example", "");
-    assert_eq!((status, why.lines().count()), (403, 1), "{why}");
+    assert_eq!((status, why.lines().count()), (FORBIDDEN, 1), "{why}");
     let host = explorer.host.clone();
-    assert_eq!(explorer.get_with("/", &host, "Origin: http://evil.example\r\n").0, 403);
-    assert_eq!(explorer.get_with("/", &host, &format!("Origin: http://{host}\r\n")).0, 200);
+    assert_eq!(explorer.get_with("/", &host, "Origin: http://evil.example\r\n").0, FORBIDDEN);
+    assert_eq!(explorer.get_with("/", &host, &format!("Origin: http://{host}\r\n")).0, OK);
 }
 
 #[test]
@@ -140,25 +146,31 @@ fn a_stale_or_damaged_link_is_reported() {
     let link = take(&explorer, START, CRASH);
     let whole = explorer.body(&link);
     assert!(!whole.contains("other bounds"), "{whole}");
+
+    // The path begins with a step that is not possible.
     let path = between(&link, "way=", "&");
     let broken =
         link.replace(&format!("way={path}"), &format!("way=AAAA{path}")).replace("at=1", "at=2");
     let page = explorer.body(&broken);
     assert!(page.contains("Step 1 of this path is not enabled under klog"), "{page}");
+
+    // The path leads to another state than the link says.
     let end = link.split("end=").nth(1).expect("an end");
     let other = explorer.body(&link.replace(end, "AAAA"));
     assert!(other.contains("This link was made with other bounds"), "{other}");
+
+    // A link that stops after its path may have been cut off. One that has its `at` was not.
     let cut_off = explorer.body("/?of=without-epochs&way=lSEqY87_");
     assert!(cut_off.contains("or it is damaged") && cut_off.contains("Back to the story"));
     assert!(!explorer.body("/?of=without-epochs&way=lSEqY87_&at=2").contains("is damaged"));
 
     for (wrong, expected, remedy) in [
-        ("?way=AAA", 404, "copy it again"),
-        ("?of=none", 404, "check list scenarios"),
-        ("?of=one-crash&within=brokers-99", 404, "bounds in the link are damaged"),
-        ("?of=without-epoc", 404, "ends within the name"),
-        ("?at=x", 400, "is not the number"),
-        ("nowhere", 404, "no such page"),
+        ("?way=AAA", NOT_FOUND, "copy it again"),
+        ("?of=none", NOT_FOUND, "check list scenarios"),
+        ("?of=one-crash&within=brokers-99", NOT_FOUND, "bounds in the link are damaged"),
+        ("?of=without-epoc", NOT_FOUND, "ends within the name"),
+        ("?at=x", BAD_REQUEST, "is not the number"),
+        ("nowhere", NOT_FOUND, "no such page"),
     ] {
         let (status, page) = explorer.get(&format!("/{wrong}"));
         assert_eq!(status, expected, "{wrong}");
@@ -182,7 +194,7 @@ fn a_link_opens_on_an_explorer_with_other_bounds_or_without_its_trace() {
     ] {
         let (status, page) = other.get(&link);
         let end = |link: &str| link.split_once("&end=").expect("an end").1.to_owned();
-        assert_eq!((status, end(&address(&page))), (200, end(&link)), "{link}");
+        assert_eq!((status, end(&address(&page))), (OK, end(&link)), "{link}");
         assert!(!page.contains("class=\"warning\""), "{page}");
     }
 }
@@ -318,11 +330,11 @@ fn responses_stay_small_for_an_imported_trace_of_thousands_of_steps() {
     let path = between(&fetch, "way=", "&").repeat(5000);
     let (status, long) =
         explorer.get(&format!("/trace?of=one-crash&rules=klog&way={path}&at=5000"));
-    assert_eq!((status, Trace::parse(&long).map(|trace| trace.steps.len())), (200, Ok(5000)));
+    assert_eq!((status, Trace::parse(&long).map(|trace| trace.steps.len())), (OK, Ok(5000)));
 
     let other = Explorer::start("check");
     let (status, opened) = other.open(long.as_bytes());
-    assert_eq!(status, 200, "{opened}");
+    assert_eq!(status, OK, "{opened}");
     for at in [0, 2500, 5000] {
         let page = other.body(&format!("{opened}&to={at}"));
         assert!(page.contains(&format!("step {at} of 5000")), "{page}");
@@ -336,7 +348,7 @@ fn responses_stay_small_for_an_imported_trace_of_thousands_of_steps() {
     }
     // A server that has not imported the trace cannot follow the link, and says what to do.
     let (status, message) = explorer.get(&opened);
-    assert_eq!(status, 404, "{message}");
+    assert_eq!(status, NOT_FOUND, "{message}");
     assert!(message.contains("open its file again"), "{message}");
 }
 
@@ -344,10 +356,10 @@ fn responses_stay_small_for_an_imported_trace_of_thousands_of_steps() {
 fn an_invalid_upload_is_rejected_with_position_and_reason() {
     let explorer = Explorer::start("check");
     let (status, message) = explorer.open(b"{}");
-    assert_eq!(status, 404);
+    assert_eq!(status, NOT_FOUND);
     assert!(message.starts_with("line 1, column 2: the field `format` is missing"), "{message}");
     let (status, message) = explorer.open(&vec![b' '; (8 << 20) + 1]);
-    assert_eq!(status, 413, "{message}");
+    assert_eq!(status, CONTENT_TOO_LARGE, "{message}");
     assert!(message.starts_with("the trace is larger than 8 MiB"), "{message}");
 }
 
@@ -423,13 +435,15 @@ fn assert_same_verdict(page: &str, printed: &str) {
     assert!(page.contains("<details class=\"failures\">"), "the table is not folded: {page}");
 }
 
+/// Asks the page `/config` about a topic's settings, and compares it with `check config`.
 fn each_loss_has_a_link(query: &str) {
     let explorer = Explorer::start("check");
     let page = explorer.body(&format!("/config?{query}"));
     let command = between(&page, "<code>check ", "</code>");
     let printed = run("check", &command.split(' ').collect::<Vec<_>>()).out;
     assert_same_verdict(&page, &printed);
-    // The links also work on another server.
+
+    // Each loss that the command lists has a link, which leads to that loss on another server too.
     let other = Explorer::start("check");
     let links: Vec<&str> = page.split("<th><a href=\"").skip(1).collect();
     let whole = run("check", &command.split(' ').chain(["--all"]).collect::<Vec<_>>()).out;
@@ -441,12 +455,14 @@ fn each_loss_has_a_link(query: &str) {
         assert!(losses.iter().any(|loss| page.contains(loss)), "{link}");
         assert!(!page.contains("was skipped"), "{link}");
     }
+
+    // Wrong settings get a message of one line.
     for wrong in ["/config?acks=2", "/config?replication.factor=6", "/config?a=1"] {
         let (status, page) = explorer.get(wrong);
         let message = between(&page, "role=\"alert\">", "</p>");
-        assert_eq!((status, message.lines().count()), (404, 1), "{wrong}: {message}");
+        assert_eq!((status, message.lines().count()), (NOT_FOUND, 1), "{wrong}: {message}");
     }
-    assert_eq!(explorer.get("/?of=config.9").0, 404);
+    assert_eq!(explorer.get("/?of=config.9").0, NOT_FOUND);
 }
 
 #[test]
@@ -459,7 +475,7 @@ fn a_configuration_is_judged_under_the_chosen_version() {
     let printed = run("check", &command.split(' ').collect::<Vec<_>>()).out;
     assert!(command.ends_with("--protocol kafka-0.10"), "{command}");
     assert_same_verdict(&page, &printed);
-    assert_eq!(explorer.get("/config?protocol=kafka-9").0, 404);
+    assert_eq!(explorer.get("/config?protocol=kafka-9").0, NOT_FOUND);
     let page = explorer.body("/config?racks=a,,%3Cb&min.insync.replicas=4&protocol=kafka-0.10");
     for kept in ["role=\"alert\"", "value=\"a,,&lt;b\"", "selected>4<", "selected>kafka-0.10<"] {
         assert!(page.contains(kept), "{kept}");
@@ -483,11 +499,14 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
     ];
     let places = parts.map(|part| page.find(part).unwrap_or_else(|| panic!("no {part}: {page}")));
     assert!(places.is_sorted(), "{places:?}");
+
+    // The page quotes the number of states that a search really finds.
     let searched =
         run("check", &["run", "--scenario", question::SCENARIO, "--protocol=plain-isr", "-v"]).out;
     let states = between(&searched, "exhausted: ", " states");
     assert_eq!(states, "215,462", "the manual quotes this count");
     assert!(page.contains(&format!(" in all {states} states")), "{page}");
+
     // Both buttons play the trace that `check` prints by default. Only the first ends in data loss.
     let printed = Trace::parse(&read(question::TRACE_WITHOUT_EPOCHS)).expect("a trace");
     let way = format!("&way={}", StepCode::encode(&StepCode::path(&printed.steps)));
@@ -524,6 +543,9 @@ fn a_refused_rule_is_explained_once_and_stays_text() {
     }
 }
 
+/// An *incident* is harm to a record, such as a loss. The Explorer blames it on broken rules, or on
+/// failures that are *beyond* the guarantee. If a trace violates the guarantee, its first incident
+/// must be blamed on the rules.
 #[test]
 fn no_trace_blames_klog_and_a_loss_within_the_guarantee_blames_a_fault() {
     let mut by_rules = 0;

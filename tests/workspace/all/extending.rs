@@ -54,6 +54,7 @@ fn the_real_code_diverges_from_a_rule_of_ones_own_where_its_trace_says() {
     fs::write(folder.path().join("own.jsonl"), trace.to_text()).expect("a file");
     let ran = run("conform", &["replay", "--verbose", folder.path().to_str().expect("UTF-8")]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
+    // The trace is replayed twice: with logs in memory, and in files.
     assert_eq!(ran.out.matches("diverges as predicted").count(), 2, "{}", ran.out);
 }
 
@@ -108,13 +109,16 @@ impl Broker for Actor {
     }
 }
 
+/// The node that stands for the controller.
+const CONTROLLER: Node = 0;
+
 /// Converts an input to the model's events, each with its sender.
 fn events(me: Node, input: Input<'_>, clock: Clock) -> Vec<(Node, Event)> {
     let event = match input {
-        Input::Metadata(image) => return vec![(0, Event::Metadata(image.clone().into()))],
+        Input::Metadata(image) => return vec![(CONTROLLER, Event::Metadata(image.clone().into()))],
         Input::Message(from, message) => return vec![(from, Event::Peer(message.clone().into()))],
         Input::Restart { broker_epoch: epoch } => {
-            return vec![(me, Event::Restart), (0, Event::Registered { epoch })];
+            return vec![(me, Event::Restart), (CONTROLLER, Event::Registered { epoch })];
         }
         Input::Produce { value, acks } => Event::Produce { to: me, acks, value },
         Input::AnswerProduces => Event::Verdict,
@@ -173,6 +177,8 @@ fn a_flush_reaches_a_broker_too() {
 #[test]
 #[ignore = "slow"]
 fn a_known_fault_is_named_with_its_loss() {
+    // Each row has a fault and a scenario. If the fault violates a property there, the row also has
+    // that property, and the number of steps that it takes.
     let cases = [
         (Fault::TruncateToHw, "fast-failover", Some(("candidates-complete", 7))),
         (Fault::EpochLookupExact, "fast-failover", Some(("logs-match", 9))),
@@ -236,6 +242,8 @@ fn an_input_unsupported_on_one_path_is_no_agreement() {
     let new = |me| Actor { me, rules: Arc::clone(&rules), state: new_view(me) };
     let checked = check(&bounds, 1, |me| Impatient { correct: new(me), annoyed: false });
     assert!(!checked.agrees() && checked.found.is_none(), "{checked}");
+
+    // A refused edge is not missing if the brokers took it after another path to the same state.
     let refused = checked.walked.not_supported.get("deliver-fetch").copied().unwrap_or(0);
     let missing = checked.total - checked.walked.edges;
     assert!(refused > missing, "some were taken where another way led to the same: {checked}");

@@ -15,6 +15,7 @@ use tempfile::tempdir;
 use crate::process::Process;
 use crate::support::{CommandResult, binary, exit, golden, installed, root, run};
 
+/// The flags that end every search at once.
 const BOUNDED: [&str; 2] = ["--max-states", "1"];
 
 /// Checks that the text fits on one screen.
@@ -23,7 +24,8 @@ fn assert_fits(text: &str) {
     assert!(text.lines().all(|line| line.chars().count() <= WIDTH), "{text}");
 }
 
-/// Returns the commands that `check` suggests at the end of its output.
+/// Returns the commands that `check` suggests at the end of its output. The first opens the
+/// Explorer, and the last two replay the traces without and with epochs.
 fn commands(mut check: Command) -> Vec<String> {
     let out = CommandResult::from(check.args(BOUNDED).output().expect("check starts")).out;
     let (_, next) = out.split_once("\nNext").expect(&out);
@@ -124,6 +126,9 @@ fn the_commands_work_as_printed_in_an_empty_folder() {
 #[test]
 fn the_commands_are_spelled_as_check_was_started() {
     let replay = |conform: &str| format!("{conform} replay {TRACE_WITH_EPOCHS}");
+
+    // Started by cargo, `check` suggests cargo, with the manifest's path if it is in another
+    // folder.
     let by_cargo = |folder: &Path| {
         let mut check = Command::new(binary("check"));
         check.env("CARGO_PKG_NAME", "klog-check").current_dir(folder);
@@ -134,11 +139,14 @@ fn the_commands_are_spelled_as_check_was_started() {
     assert_eq!(by_cargo(root()), replay(&format!("cargo run{profile} --bin conform --")));
     assert!(by_cargo(&root().join("model")).contains(" --manifest-path "));
 
+    // Started by a path, it gives `conform` the same folder.
     let mut by_path = Command::new("./check");
     by_path.current_dir(binary("check").parent().expect("a folder"));
     assert_eq!(commands(by_path)[2], replay("./conform"));
 
     let folder = tempdir().expect("a folder");
+    // Without a `conform` nearby or on the `PATH`, it first says how to install one. Its own name
+    // is quoted for the shell.
     let alone = folder.path().join("it's here");
     std::os::unix::fs::symlink(binary("check"), &alone).expect("a link");
     let mut check = Command::new(&alone);
@@ -175,6 +183,8 @@ fn every_help_fits_a_screen_and_names_every_flag() {
     let maintainers = listed(&top, "\nFor maintainers:\n");
     assert!(top.starts_with("A model checker") && maintainers.contains(&"mutants"), "{top}");
     assert_eq!(users.len() + maintainers.len(), 19, "{top}");
+
+    // Check the help of each command, and with no words that of `check` itself.
     let commands = users.iter().chain(&maintainers).filter(|name| **name != "help");
     for words in commands.map(|name| vec![*name]).chain([Vec::new()]) {
         let help = run("check", &[&words[..], &["--help"]].concat()).out;
@@ -182,6 +192,8 @@ fn every_help_fits_a_screen_and_names_every_flag() {
         let described = help.lines().filter(|line| line.starts_with("      --")).count();
         assert!(described <= 12, "{help}");
         assert!(!help.starts_with("Usage") && !help.starts_with("Examples"), "{help}");
+
+        // `--help` describes only some flags, but it names every flag that `help` describes.
         let whole = run("check", &[&["help"], &words[..]].concat()).out;
         let flags = whole.lines().filter_map(|line| line.strip_prefix("      --"));
         for flag in flags.filter_map(|line| line.split(' ').next()) {

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 
 use crate::support::{exit, files, golden, read, run};
 
+// Commands whose search finds a loss, is cut short, is of a port of a TLA+ module, or has no end.
 const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-0.10"];
 const CUT: [&str; 5] = ["run", "--scenario", "one-crash", "--max-states", "500"];
 const TWIN: [&str; 5] = ["twin", "--module", "kip101", "--replicas", "2"];
@@ -85,6 +86,7 @@ fn a_suite_of_ones_own_is_measured_by_what_it_expects() {
     assert_eq!(other.code, Some(exit::UNEXPECTED), "{}", other.out);
     assert!(other.out.contains("NOT AS EXPECTED"), "{}", other.out);
 
+    // Each mistake in the file is reported with its line.
     for (from, to, line, what) in [
         ("one-crash", "one-crush", 2, "unknown scenario `one-crush`: did you mean `one-crash`?"),
         ("\"steps\": 9", "\"steps\": -9", 3, "see docs/suite.schema.json"),
@@ -237,16 +239,40 @@ fn what_the_schema_forbids_is_found() {
 }
 
 /// An element of the schema that Jenkins publishes for JUnit's files (junit-10.xsd of its xUnit
-/// plugin): name, required attributes, optional attributes, children, and whether it has text.
-type Rule =
-    (&'static str, &'static [&'static str], &'static [&'static str], &'static [&'static str], bool);
+/// plugin).
+struct Element {
+    name: &'static str,
+    /// The attributes that it must have.
+    required: &'static [&'static str],
+    /// The other attributes that it may have.
+    optional: &'static [&'static str],
+    children: &'static [&'static str],
+    may_have_text: bool,
+}
 
-const JUNIT: [Rule; 7] = [
-    ("testsuites", &[], &["name", "time", "tests", "failures", "errors"], &["testsuite"], false),
-    (
-        "testsuite",
-        &["name", "tests", "failures", "errors"],
-        &[
+/// An element that holds only text, and may say what kind of outcome it is.
+const fn outcome(name: &'static str) -> Element {
+    Element {
+        name,
+        required: &[],
+        optional: &["type", "message"],
+        children: &[],
+        may_have_text: true,
+    }
+}
+
+const JUNIT: [Element; 7] = [
+    Element {
+        name: "testsuites",
+        required: &[],
+        optional: &["name", "time", "tests", "failures", "errors"],
+        children: &["testsuite"],
+        may_have_text: false,
+    },
+    Element {
+        name: "testsuite",
+        required: &["name", "tests", "failures", "errors"],
+        optional: &[
             "group",
             "time",
             "skipped",
@@ -258,27 +284,33 @@ const JUNIT: [Rule; 7] = [
             "log",
             "url",
         ],
-        &["testsuite", "properties", "testcase", "system-out", "system-err"],
-        false,
-    ),
-    (
-        "testcase",
-        &["name"],
-        &["time", "classname", "group"],
-        &["skipped", "error", "failure", "system-out", "system-err"],
-        false,
-    ),
-    ("failure", &[], &["type", "message"], &[], true),
-    ("error", &[], &["type", "message"], &[], true),
-    ("skipped", &[], &["type", "message"], &[], true),
-    ("system-out", &[], &[], &[], true),
+        children: &["testsuite", "properties", "testcase", "system-out", "system-err"],
+        may_have_text: false,
+    },
+    Element {
+        name: "testcase",
+        required: &["name"],
+        optional: &["time", "classname", "group"],
+        children: &["skipped", "error", "failure", "system-out", "system-err"],
+        may_have_text: false,
+    },
+    outcome("failure"),
+    outcome("error"),
+    outcome("skipped"),
+    Element {
+        name: "system-out",
+        required: &[],
+        optional: &[],
+        children: &[],
+        may_have_text: true,
+    },
 ];
 
 /// Returns the schema violations in an element and its descendants.
 fn against_junit(node: Node<'_, '_>) -> Vec<String> {
     let name = node.tag_name().name();
-    let Some((_, required, optional, children, may_have_text)) =
-        JUNIT.iter().find(|rule| rule.0 == name)
+    let Some(Element { required, optional, children, may_have_text, .. }) =
+        JUNIT.iter().find(|element| element.name == name)
     else {
         return vec![format!("there is no element {name}")];
     };
@@ -321,6 +353,8 @@ fn the_file_of_junit_keeps_to_its_schema_and_counts_right() {
         let file = roxmltree::Document::parse(&ran.out).expect("XML");
         let root = file.root_element();
         assert_eq!((root.tag_name().name(), against_junit(root)), ("testsuites", vec![]));
+
+        // The counts that the suite declares are those of its elements.
         let suite = root.children().find(Node::is_element).expect("a suite");
         let count = |name: &str| suite.descendants().filter(|node| node.has_tag_name(name)).count();
         let declared: BTreeMap<&str, usize> = suite
@@ -330,9 +364,12 @@ fn the_file_of_junit_keeps_to_its_schema_and_counts_right() {
         assert_eq!(declared["tests"], count("testcase"));
         assert_eq!((declared["failures"], declared["errors"]), (count("failure"), count("error")));
         assert_eq!(declared["skipped"], count("skipped"));
+
         let mut present = vec!["failure", "skipped", "error"];
         present.retain(|name| count(name) > 0);
         assert_eq!(present, marks);
+
+        // Only a violation comes with a table of steps.
         for failure in suite.descendants().filter(|node| node.has_tag_name("failure")) {
             let kind = if code == exit::INCOMPLETE { "inconclusive" } else { "violation" };
             assert_eq!(failure.attribute("type"), Some(kind));

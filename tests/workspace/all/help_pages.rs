@@ -2,6 +2,12 @@
 
 use crate::support::{exit, run};
 
+// The size of a screen.
+const MAX_LINES: usize = 50;
+const MAX_WIDTH: usize = 100;
+
+const MAX_FLAGS_PER_HEADING: usize = 8;
+
 /// Returns the names under a heading of the page.
 fn listed<'a>(page: &'a str, heading: &str) -> Vec<&'a str> {
     let lines = page.lines().skip_while(|line| *line != heading).skip(1);
@@ -19,20 +25,27 @@ fn check_pages(command: &str) -> usize {
     let ran = run(words[0], &words[1..]);
     let page = ran.out;
     assert_eq!(ran.code, Some(exit::OK), "{command}: {}", ran.err);
-    assert!(page.lines().count() <= 50, "{page}");
-    assert!(page.lines().all(|line| line.chars().count() <= 100), "{page}");
+    assert!(page.lines().count() <= MAX_LINES, "{page}");
+    assert!(page.lines().all(|line| line.chars().count() <= MAX_WIDTH), "{page}");
+
+    // A paragraph on what the command does comes first, and the usage follows it.
     let (about, body) = page.split_once("\n\n").expect(&page);
     assert!(!about.contains("Example") && body.starts_with(&format!("Usage: {command}")), "{page}");
+
+    // Every example is one of this very command.
     let (_, examples) = body.split_once("\nExample").expect(&page);
     let (_, examples) = examples.split_once(':').expect(&page);
     let examples = examples.split("\n\n").next().expect(&page);
     for example in examples.trim().lines() {
         assert!(example.trim_start().starts_with(command), "{command} shows `{example}`");
     }
+
     let is_flag = |line: &&str| line.trim_start().starts_with('-');
     for group in body.split("\n\n") {
-        assert!(group.lines().filter(is_flag).count() <= 8, "too many for one heading: {group}");
+        let flags = group.lines().filter(is_flag).count();
+        assert!(flags <= MAX_FLAGS_PER_HEADING, "too many for one heading: {group}");
     }
+
     // A program's `--help` describes only some of its commands, and its `help` all of them.
     let whole = if command.contains(' ') { page } else { run(command, &["help"]).out };
     let below = commands(&whole);
@@ -41,6 +54,7 @@ fn check_pages(command: &str) -> usize {
 
 #[test]
 fn every_page_says_what_the_command_is_and_fits_a_screen_with_its_own_examples() {
+    // The numbers of pages show that no subcommand was skipped.
     assert_eq!((check_pages("conform"), check_pages("klog")), (19, 29));
 }
 

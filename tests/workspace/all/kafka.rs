@@ -30,7 +30,7 @@ use crate::support::{CommandResult, binary, exit, root, run};
 struct StandIn {
     /// The faults that it has in addition to Kafka's.
     faults: &'static [Fault],
-    /// Modifies the observed run.
+    /// Modifies the observed run. `observed[n]` is what the driver saw after step n.
     change: fn(&mut Run),
 }
 
@@ -103,6 +103,7 @@ fn a_changed_trace_is_not_explained_away() {
     let Verdict::Unexplained(mismatch) = replay_on(KAFKA, changed).verdict else { panic!() };
     assert_eq!((mismatch.step, mismatch.differences[0].field.as_str()), (1, "b1.hw_checkpoint"));
 
+    // As a control, `corrupt` changes one value after another, and each change must be noticed.
     let whole = trace("kafka/x1");
     assert_eq!(compare(&whole, &Run::of(&whole)), None);
     let (tried, noticed) = corrupt(&whole, &Run::of(&whole));
@@ -111,6 +112,8 @@ fn a_changed_trace_is_not_explained_away() {
 
 #[test]
 fn a_limit_excuses_its_own_fields_at_its_own_place() {
+    // The limit applies to a broker that is fenced and unfenced while it shuts down. Here broker 2
+    // stays fenced after the third step, against the model.
     fn stays_fenced(run: &mut Run) {
         run.observed[3].controller.image.brokers[1].state = Session::Fenced;
     }
@@ -124,6 +127,7 @@ fn a_limit_excuses_its_own_fields_at_its_own_place() {
     let verdict = replay_on(kafka_changed_by(stays_fenced), shut_down()).verdict;
     assert!(matches!(verdict, Verdict::NotApplicable(_, limit) if limit.name == LIMITS[1].name));
 
+    // The limit does not cover the same difference without a shutdown, nor another field.
     let other_place = after(Action::LagCheck { broker: 1 });
     assert!(replay_on(kafka_changed_by(stays_fenced), other_place).is_unexplained());
     let other_field = kafka_changed_by(|run| run.observed[3].brokers[0].hw += 1);
@@ -262,6 +266,7 @@ fn a_trace_that_the_harness_cannot_run_is_not_applicable_and_the_others_go_to_ka
         assert!(alone.err.starts_with("no trace is applicable"), "{}", alone.err);
     }
 
+    // An *obstacle* is the reason why a trace is not applicable. Sizes can be one too.
     let obstacle_with = |change: fn(&mut Bounds)| {
         let mut trace = trace("kafka/x1");
         change(&mut trace.header.bounds);

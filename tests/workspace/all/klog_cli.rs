@@ -1,4 +1,7 @@
 //! Output and exit codes of `klog dump-log` and `klog replica-demo`.
+//!
+//! The demo replicates a few records, one in each batch, and leaves the brokers' logs in a folder.
+//! The tests damage one of those logs. A tail is *torn* if the file ends within a batch.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -45,19 +48,25 @@ fn the_log_of_the_demo_is_shown_and_left_alone() {
     let Dump { start, leo, batches, epochs, torn, .. } = read_dump(&dir);
     assert_eq!((start, leo, torn), (0, 5, None));
     assert_eq!(epochs, [(0, 0)]);
-    let length = fs::metadata(dir.join(SEGMENT)).expect("a segment").len();
-    let mut next = (0, 0);
-    for batch in &batches {
-        assert_eq!((batch.base, batch.position), next);
-        assert_eq!((batch.epoch, batch.records, batch.file.as_str()), (0, 1, SEGMENT));
-        next = (batch.last + 1, batch.position + batch.bytes);
-    }
-    assert_eq!(next, (leo, length));
 
+    // The batches follow each other without a gap, in offsets and in bytes.
+    let length = fs::metadata(dir.join(SEGMENT)).expect("a segment").len();
+    let mut next_offset = 0;
+    let mut next_position = 0;
+    for batch in &batches {
+        assert_eq!((batch.base, batch.position), (next_offset, next_position));
+        assert_eq!((batch.epoch, batch.records, batch.file.as_str()), (0, 1, SEGMENT));
+        next_offset = batch.last + 1;
+        next_position = batch.position + batch.bytes;
+    }
+    assert_eq!((next_offset, next_position), (leo, length));
+
+    // The text has a heading, a row for each batch, and three closing lines.
     let human = dump_log(&dir, &[]);
     assert_eq!((human.code, human.err.as_str()), (Some(exit::OK), ""));
     assert_eq!(human.out.lines().count(), 1 + batches.len() + 3, "{}", human.out);
     assert!(human.out.contains("\nlog start 0, LEO 5\nleader epochs: 0 from 0\n"), "{}", human.out);
+
     let json = dump_log(&dir, &["--format", "json"]);
     let document: serde_json::Value = serde_json::from_str(&json.out).expect("one document");
     assert_eq!(document["leo"], 5);
@@ -72,6 +81,8 @@ fn a_flipped_byte_before_the_last_batch_is_an_error_with_its_place() {
     let segment = dir.join(SEGMENT);
     let good = fs::read(&segment).expect("a segment");
     let last = batches.last().expect("a batch").position as usize;
+
+    // The reader notices a flipped bit in any of those bytes, and names the damaged batch.
     for byte in 0..last {
         let mut bad = good.clone();
         bad[byte] ^= 0x10;
@@ -85,8 +96,11 @@ fn a_flipped_byte_before_the_last_batch_is_an_error_with_its_place() {
         let next = format!("{}: at byte {later} expected ", segment.display());
         assert!(error.starts_with(&place) || error.starts_with(&next), "byte {byte}: {error}");
     }
+
+    // The command reports such damage in one line, and repairs nothing.
     let mut bad = good;
-    bad[70] ^= 1;
+    let byte_of_first_batch = 70;
+    bad[byte_of_first_batch] ^= 1;
     fs::write(&segment, &bad).expect("a segment");
     let before = files(&dir);
     let ran = dump_log(&dir, &[]);
@@ -105,6 +119,8 @@ fn a_tail_torn_at_any_byte_is_a_note_and_stays_as_it_is() {
     let last = batches.last().expect("a batch");
     let segment = dir.join(SEGMENT);
     let good = fs::read(&segment).expect("a segment");
+
+    // Cut the file at each byte within the last batch.
     for length in last.position + 1..last.position + last.bytes {
         fs::write(&segment, &good[..length as usize]).expect("a segment");
         let dump = read_dump(&dir);
@@ -112,6 +128,8 @@ fn a_tail_torn_at_any_byte_is_a_note_and_stays_as_it_is() {
         assert_eq!((dump.leo, dump.batches.len()), (leo - 1, batches.len() - 1));
         assert_eq!((torn.position, torn.bytes), (last.position, length - last.position));
     }
+
+    // For the command, the last of those cuts is a note and no failure.
     let before = files(&dir);
     let ran = dump_log(&dir, &[]);
     assert_eq!((ran.code, ran.err.lines().count()), (Some(exit::OK), 1), "{}", ran.err);
@@ -128,12 +146,15 @@ fn a_tail_torn_at_any_byte_is_a_note_and_stays_as_it_is() {
 fn committed_records_that_are_gone_are_reported() {
     let (_folder, dir) = logs();
     let Dump { leo, batches, .. } = read_dump(&dir);
+    // Checkpoint the high watermark at the LEO. The lines are Kafka's: the version, the number of
+    // entries, and the entry.
     let mark = dir.join("replication-offset-checkpoint");
     fs::write(&mark, format!("0\n1\norders 0 {leo}\n")).expect("a checkpoint");
     assert_eq!(dump_log(&dir, &[]).err, "", "all are there");
+
     let segment = dir.join(SEGMENT);
     let good = fs::read(&segment).expect("a segment");
-    // A file that ends at a batch boundary has no torn tail.
+    // Remove the last batch whole, so that there is no torn tail.
     let last = batches.last().expect("a batch").position as usize;
     fs::write(&segment, &good[..last]).expect("a segment");
     let ran = dump_log(&dir, &[]);
@@ -164,9 +185,13 @@ fn a_segment_may_be_a_link_and_other_files_are_not_read() {
     let elsewhere = folder.path().join("elsewhere.log");
     fs::rename(dir.join(SEGMENT), &elsewhere).expect("a segment");
     std::os::unix::fs::symlink(&elsewhere, dir.join(SEGMENT)).expect("a link");
+
+    // Reading this sparse file of 1 TiB would never finish.
     let huge = fs::File::create(dir.join("huge.bin")).expect("a file");
     huge.set_len(1 << 40).expect("a sparse file");
     assert_eq!(read_dump(&dir).leo, 5);
+
+    // A dangling link is an error.
     fs::remove_file(&elsewhere).expect("gone");
     let ran = dump_log(&dir, &[]);
     assert_eq!((ran.code, ran.err.lines().count()), (Some(exit::BAD_INPUT), 1), "{}", ran.err);
@@ -227,6 +252,7 @@ fn a_disk_that_fails_under_the_demo_ends_it_with_74() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let dir = folder.path().join("logs");
     let arguments = format!("replica-demo --rounds 40 --dir '{}'", dir.display());
+    // With a tiny limit on the size of files, and its signal ignored, an append fails.
     let ran = crate::support::run_in_shell("klog", "trap '' XFSZ; ulimit -f 1;", &arguments);
     assert_eq!((ran.code, ran.out.as_str()), (Some(exit::IO_ERROR), ""), "{}", ran.err);
     assert_eq!(ran.err.lines().count(), 1, "{}", ran.err);

@@ -195,6 +195,7 @@ fn a_session_that_ends_without_a_trace_is_refused() {
 /// A periodic task need not run. If it runs and has an effect, it must be logged.
 #[test]
 fn a_task_that_did_something_and_is_missing_is_refused() {
+    const HEADER_AND_FOOTER: usize = 2;
     let mut logs = logs(1, 300);
     let mut missing = None;
     let mut events = 0;
@@ -207,7 +208,7 @@ fn a_task_that_did_something_and_is_missing_is_refused() {
             missing = Some(index);
             let mut lines: Vec<&str> = log.lines().collect();
             lines.remove(index);
-            events = lines.len() - 2;
+            events = lines.len() - HEADER_AND_FOOTER;
             let last = format!("{{\"events\":{events}}}");
             *lines.last_mut().expect("a last line") = &last;
             *log = lines.join("\n") + "\n";
@@ -265,6 +266,8 @@ fn a_missing_a_truncated_and_an_empty_log_are_no_run() {
     assert_eq!(made.code, Some(exit::OK), "{}", made.err);
     let accept = || run("conform", &["accept", out]);
     assert_eq!(accept().code, Some(exit::OK), "{}", accept().err);
+
+    // Damage one log in several ways. Each gets one line, with a remedy after the semicolon.
     let log_file = folder.path().join("broker-1.jsonl");
     let whole = fs::read_to_string(&log_file).expect("a log");
     let header = whole.lines().next().expect("a header").to_owned() + "\n";
@@ -291,6 +294,7 @@ fn a_missing_a_truncated_and_an_empty_log_are_no_run() {
         assert_eq!(ran.err.lines().count(), 1, "{}", ran.err);
         assert!(ran.err.contains(expected) && ran.err.contains("; "), "{}", ran.err);
     }
+
     fs::remove_file(&log_file).expect("it is there");
     let ran = accept();
     assert_eq!(ran.code, Some(exit::BAD_INPUT), "{}", ran.err);
@@ -303,12 +307,15 @@ fn a_rejection_reports_what_the_model_shows_and_allows() {
     let out = folder.path().to_str().expect("a name");
     let made = run("conform", &["simulate", "--seed", "7", "--steps", "100", "--out", out]);
     assert_eq!(made.code, Some(exit::OK), "{}", made.err);
+
+    // Falsify one number in the last state of the controller's log.
     let controller = Path::new(out).join("controller.jsonl");
     let text = fs::read_to_string(&controller).expect("a log");
     let (before, after) = text.rsplit_once("\"last_broker_epoch\":").expect("a state");
     let (number, tail) = after.split_once('}').expect("its end");
     let other = number.parse::<u8>().expect("a number") + 1;
     fs::write(&controller, format!("{before}\"last_broker_epoch\":{other}}}{tail}")).expect("ok");
+
     let ran = run("conform", &["accept", out, "--format", "json"]);
     assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}", ran.err);
     let shows = format!("last_broker_epoch: the model shows {number}, the log {other}");
@@ -316,7 +323,7 @@ fn a_rejection_reports_what_the_model_shows_and_allows() {
         assert!(ran.err.contains(expected), "{}", ran.err);
     }
     let document: Value = serde_json::from_str(&ran.out).expect("one document");
-    assert_eq!((&document["exit"], &document["allowed"]), (&json!(17), &json!(0)));
+    assert_eq!((&document["exit"], &document["allowed"]), (&json!(exit::NONCONFORMING), &json!(0)));
 }
 
 #[test]

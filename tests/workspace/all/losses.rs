@@ -42,6 +42,7 @@ fn assert_near_end(out: &str, text: &str) {
 
 #[test]
 fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
+    // Each row has the flags, the number of the step that loses the record, and the stated cause.
     for (flags, steps, failure) in [
         ("--lag-checks 1 --power-losses 1 --crashes 0", 14, "a power loss destroys the only copy"),
         ("--lag-checks 1 --unclean allowed", 9, "b2 is elected uncleanly"),
@@ -251,8 +252,8 @@ fn the_recorded_losses_of_settings_happen_on_the_real_code() {
     assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
 }
 
-/// Common configurations. Each entry has the flags of `check config`, and
-/// the names of the stored traces that show a data loss with those flags.
+/// Common configurations. Each entry has the flags of `check config`, and the sets of failures
+/// whose traces of a loss are stored in [`RECORDED`].
 const TWELVE: [(&str, &[&str]); 12] = [
     ("--replicas 1", &[]),
     ("--replicas 2", &["lag-power-loss"]),
@@ -281,6 +282,8 @@ fn twelve_common_settings_keep_their_answers() {
         let out = output_in(&folder, &format!("{line} --format json --record ."), exit::OK);
         let document: Value = serde_json::from_str(&out).unwrap();
         let _ = writeln!(answers, "{line}\n  {}", document["answer"].as_str().unwrap());
+
+        // A trace's file is named after its failures and then its protocol, which begins with `k`.
         for file in document["traces"].as_array().unwrap() {
             let path = folder.path().join(file.as_str().unwrap());
             let trace = files::read(&path).unwrap();
@@ -293,5 +296,6 @@ fn twelve_common_settings_keep_their_answers() {
             }
         }
     }
+    // `golden` compares a text with a committed file.
     golden("tests/workspace/settings.txt", &answers);
 }

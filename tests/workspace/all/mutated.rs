@@ -29,12 +29,16 @@ fn woven(changes: &[(&'static str, &'static str, &'static str)]) -> Result<Strin
 
 #[test]
 fn a_mutant_is_woven_in_with_the_original_text() {
+    // `on(0)` asks whether the mutant "one" is switched on, and `on(1)` the same of "two".
     let on = "crate::mutant::on";
     let expression = woven(&[("one", "b + 1", "b")]).expect("it fits");
     let expected = format!("let x = (if {on}(0) {{ b }} else {{ b + 1 }});");
     assert!(expression.contains(&expected), "{expression}");
+
     let statement = woven(&[("two", "c(x);", "")]).expect("it fits");
     assert!(statement.contains(&format!("if {on}(1) {{  }} else {{ c(x); }}")), "{statement}");
+
+    // A replacement can place the switch (`$on`) and the old text (`$was`) itself.
     let own_words = woven(&[("two", "c(x);", "if !$on { $was }")]).expect("it fits");
     assert!(own_words.contains(&format!("if !{on}(1) {{ c(x); }}")), "{own_words}");
 }

@@ -70,6 +70,7 @@ fn ten_lines_have_the_counts_and_lengths_of_the_built_in_rules() {
 
 #[test]
 fn a_follower_that_is_caught_up_joins_and_one_behind_does_not() {
+    // Partition epoch 2 is reached when the ISR has shrunk and grown again.
     let rejoins = |rule, records| {
         let find = ["find", "controller.partition_epoch = 2", "--lag-checks=1"];
         run("check", &[&find[..], &["--records", records, "--rule", rule]].concat()).code
@@ -87,6 +88,8 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
         let fixed = ["run", "--lag-checks=1", "--moves=1", "--property=committed-survives"];
         run_in(folder.path(), "check", &[&fixed[..], &["--rule", rule], more].concat())
     };
+
+    // A run without `--record` suggests a file for its trace. Record it there, with a checkpoint.
     let unrecorded = check(LOSES, &["-v"]).out;
     let file =
         unrecorded.split_whitespace().rfind(|word| word.starts_with("out/")).expect("a file");
@@ -95,6 +98,8 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
     assert_eq!(ran.code, Some(exit::VIOLATION), "{}", ran.err);
     assert!(ran.out.contains(&format!("--scenario custom --rule '{LOSES}' ")), "{}", ran.out);
     assert!(ran.out.contains("&rules=plain-isr%2Bown%3A%28joins%3A%20leo%20%2B"), "{}", ran.out);
+
+    // The other commands read that trace, although its rule is not built in.
     for (program, command, says) in [
         ("check", "explain", LOSES),
         ("conform", "replay", "does not follow it in step"),
@@ -103,6 +108,8 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
         let ran = run_in(folder.path(), program, &[command, file]);
         assert!(ran.code == Some(exit::OK) && ran.out.contains(says), "{}{}", ran.out, ran.err);
     }
+
+    // The checkpoint resumes under the same rule in any spelling, but not under another.
     assert_eq!(check(&LOSES.to_uppercase(), &["--resume", "kept"]).code, Some(exit::VIOLATION));
     let other = check("joins: eligible", &["--resume", "kept"]);
     assert!(other.code == Some(exit::BAD_INPUT) && other.err.contains(LOSES), "{}", other.err);

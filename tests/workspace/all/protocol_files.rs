@@ -11,11 +11,14 @@ use tempfile::{TempDir, tempdir};
 
 use crate::support::{CommandResult, exit, read, run_in, run_in_shell, unwrapped};
 
+/// A protocol file with one fault and one rule. Each `source` says where the user found it.
 const FILE: &str = r#"{
   "base": "klog",
   "faults": [{"fault": "KIP-101", "source": "Log.java"}],
   "rules": [{"rule": "follower_hw: leo", "source": "Fetcher.java"}]
 }"#;
+/// The name of that protocol. A change applies to `plain-isr`, which is `klog` without its epoch
+/// starts and objections.
 const EXPANDED: &str = "plain-isr+truncate-to-hw+own:(follower_hw: leo)";
 const TRACE: &str = "traces/diverge/without-epochs.jsonl";
 

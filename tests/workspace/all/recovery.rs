@@ -4,7 +4,8 @@
 //!
 //! A *fault* is a deliberately broken rule. The *last known ELR* holds the replicas that were
 //! eligible to lead until they restarted uncleanly. In these tests a log is a list with the leader
-//! epoch at each offset.
+//! epoch at each offset. The *former rules* are those of an earlier version of klog. At metadata
+//! version 1 it recovered as Kafka does, without comparing logs.
 
 use std::collections::BTreeSet;
 
@@ -226,6 +227,8 @@ fn logs() -> BTreeSet<Vec<Option<i32>>> {
     logs
 }
 
+/// The real controller gets a report of each log, and the model's rule `elects` gets the same logs
+/// as *holdings*. A replica's *standing* is its place in the controller's metadata.
 #[test]
 #[ignore = "slow"]
 fn the_controller_elects_as_the_model_does_for_all_logs_of_three_replicas() {
@@ -237,7 +240,8 @@ fn the_controller_elects_as_the_model_does_for_all_logs_of_three_replicas() {
             let mut controller = waiting(3, min_isr.into());
             let mut holdings = Vec::new();
             for (id, log) in (1_u8..).zip(three) {
-                // The brokers left the ISR in the order of their ids.
+                // The brokers left the ISR in the order of their ids, so the last `min_isr` of them
+                // were eligible to lead.
                 let standing = if id == 3 {
                     Standing::LastLeader
                 } else if id + min_isr > 3 {
@@ -252,11 +256,15 @@ fn the_controller_elects_as_the_model_does_for_all_logs_of_three_replicas() {
 
             let leader = controller.partition().leader.map(|leader| leader.0 as u8);
             assert_eq!(leader, elects(&holdings), "{holdings:?}");
+
+            // There is a leader unless min ISR is 1, or it is 2 and a log has only deleted records.
             let is_one_emptied = three.iter().any(|log| log.last() == Some(&None));
-            assert!(leader.is_some() || min_isr == 1_u8 || min_isr == 2 && is_one_emptied);
+            assert!(leader.is_some() || min_isr == 1_u8 || (min_isr == 2 && is_one_emptied));
             outcomes.insert(leader);
         }
     }
+
+    // Each of the three brokers has won, and sometimes none has.
     assert_eq!(outcomes.len(), 4);
 }
 

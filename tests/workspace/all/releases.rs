@@ -24,6 +24,7 @@ fn search(flags: &str) -> (i32, String) {
 
 #[test]
 fn a_reported_bug_shows_before_its_fix_and_not_after_it() {
+    // Each row has a release with the bug, one with its fix, and the flags that look for it.
     for (before, after, question) in [
         ("2.0", "2.2", "--property end-offset-kept --moves 1"),
         ("2.1.1", "2.2.0", "--property end-offset-kept --moves 1"),
@@ -42,6 +43,7 @@ fn a_reported_bug_shows_before_its_fix_and_not_after_it() {
 
 #[test]
 fn a_race_of_proposals_loses_a_record_only_where_it_exists() {
+    // `X2` is the id of that race. Earlier releases lose a record only by the unclean election.
     let race = "--records 1 --lag-checks 1 --fences 1 --unclean allowed";
     let loss = |release: &str| {
         search(&format!("--protocol {release} {race} --property committed-survives"))
@@ -130,6 +132,7 @@ fn contradicted(system: &str, release: &str) -> Vec<String> {
 
     let is_contradicted = |row: &Vec<&str>| {
         let drill = drills.iter().find(|drill| drill.name == row[0]).expect(row[0]);
+        // A dash in the table means that there is no observation.
         match (row[column], predict(drill, &protocol)) {
             ("–", _) | (_, Prediction::Either) => false,
             (observed, Prediction::Lost) => observed != "lost",

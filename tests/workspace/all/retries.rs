@@ -2,6 +2,9 @@
 //!
 //! The bound `sends` is how often the producer may send, including its retries. The ELR (eligible
 //! leader replicas) is what makes a power loss survivable, so the walks have one only with the ELR.
+//!
+//! A *walk* is a random path through the model. `replayed` and `walked_in_each` take paths on the
+//! real code too, and panic unless it agrees with the model.
 
 use klog_harness::log_validation::bounds;
 use klog_protocol::Protocol;
@@ -11,6 +14,9 @@ use klog_terms::{Acks, Action, BrokerView, Connection};
 
 use crate::reassignment::{every_edge_agrees, impossible_steps, replayed, walked_in_each};
 use crate::support::{exit, run};
+
+const WALKS_PER_SYSTEM: u64 = 15;
+const STEPS_PER_WALK: usize = 150;
 
 /// The walks write more batches than a leader remembers for one producer.
 #[test]
@@ -25,7 +31,7 @@ fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
     }
 
     let mut longest = 0;
-    for trace in walked_in_each(systems, 15, 150) {
+    for trace in walked_in_each(systems, WALKS_PER_SYSTEM, STEPS_PER_WALK) {
         let views = trace.steps.iter().flat_map(|step| step.brokers.values());
         longest = views.map(|view| view.log.len()).fold(longest, usize::max);
     }
@@ -44,7 +50,7 @@ fn beside_deletions_too_the_properties_hold_and_the_code_agrees() {
     }
 
     let mut retried = 0;
-    for trace in walked_in_each(systems, 15, 150) {
+    for trace in walked_in_each(systems, WALKS_PER_SYSTEM, STEPS_PER_WALK) {
         let views = trace.steps.iter().flat_map(|step| step.brokers.values());
         let awaits_deleted_batch =
             |view: &&BrokerView| view.waiting.iter().any(|produce| produce.offset < view.log_start);
@@ -67,22 +73,30 @@ fn an_isr_member_with_an_empty_log_keeps_its_end() {
         deletions: 1,
         ..Bounds::NOTHING
     };
+
     let fetch = |from, to| Action::DeliverFetch { from, to, connection: Connection::Open };
     let response = |from, to| Action::DeliverFetchAnswer { from, to };
     let apply = |broker, records| Action::ApplyMetadata { broker, records };
     let proposal = Action::DeliverAlterPartition { from: 2, connection: Connection::Open };
     let path = [
+        // Broker 1 alone has a record of epoch 0. Broker 2 takes over, and writes another there.
         &[Action::Produce { broker: 1, acks: Acks::All }, Action::Move { to: 2 }][..],
         &[apply(1, 1), apply(2, 1), apply(3, 1), Action::Produce { broker: 2, acks: Acks::All }],
+        // Broker 3 copies that one. The ISR shrinks to brokers 2 and 3, which commits it.
         &[fetch(3, 2), response(2, 3), fetch(3, 2), Action::LagCheck { broker: 2 }, proposal],
         &[Action::DeliverAlterPartitionAnswer { to: 2 }, Action::Verdict { broker: 2 }],
+        // The leader deletes the record, so broker 1 starts over at offset 1, and catches up.
         &[Action::DeleteRecords { broker: 2, to: 1 }, fetch(1, 2), response(2, 1), fetch(1, 2)],
+        // Broker 1 rejoins the ISR, and then fetches from the next leader, broker 3.
         &[proposal, Action::Move { to: 3 }, apply(1, 1), apply(3, 1), fetch(1, 3), response(3, 1)],
     ]
     .concat();
+
     let system = System::new(Protocol::plain(), bounds);
     assert_eq!(impossible_steps(&system, &path), []);
     let trace = replayed(&system, &path);
+
+    // The model's log keeps the deleted records, so its length is the LEO.
     let follower = &trace.steps.last().expect("a step").brokers[&1];
     assert_eq!((follower.log_start, follower.log.len(), follower.epochs.len()), (1, 1, 0));
 }

@@ -177,6 +177,8 @@ fn survive(brokers: u8, failures: &[Failure<'_>]) -> Value {
 fn an_outage_with_new_disks_is_counted_by_the_copies_that_it_leaves() {
     let kill = json!({"die": {"how": "kill"}});
     let replace = json!("replace-disk");
+    // All three brokers go down at once, and the first `new_disks` of them return with empty disks.
+    // `expected` counts the runs that were left with one copy, and those with none.
     for (new_disks, expected) in [(1, [0, 0]), (2, [1, 0]), (3, [0, 1])] {
         let failure_of = |broker| {
             if broker <= new_disks {
@@ -201,6 +203,8 @@ fn the_epoch_starts_decide_where_only_diverging_logs_are_left() {
     let replace = json!("replace-disk");
     let cut = json!({"cut": {"peers": "all", "lanes": ["brokers"], "way": "both", "harm": "drop"}});
     let lead = json!("lead");
+    // Broker 1 leads, is cut off, and is killed. Broker 2 is killed later, and the other three then
+    // lose their disks.
     let first = [
         (500, &lead, 1, 0),
         (2000, &cut, 1, 900),
@@ -219,6 +223,7 @@ fn the_epoch_starts_decide_where_only_diverging_logs_are_left() {
 #[ignore = "slow"]
 fn a_failed_run_is_told_on_one_screen_and_shrunk_to_its_cause() {
     let out = tempfile::tempdir().expect("a folder");
+    // Of these three failures, only the kill is needed to fail the run.
     let mut plan = stuck_disks();
     for what in [json!("lead"), json!({"die": {"how": "kill"}}), json!("pause")] {
         let who = json!({"broker": 3});
@@ -228,6 +233,7 @@ fn a_failed_run_is_told_on_one_screen_and_shrunk_to_its_cause() {
     let file = out.path().join("plan");
     fs::write(&file, plan).expect("a file");
 
+    // The command tells the whole run, with the flags that repeat it.
     let ran = simulate(out.path(), &format!("--patience 1 --schedule {}", file.display()));
     assert_eq!(ran.code, Some(exit::NONCONFORMING), "{}{}", ran.out, ran.err);
     assert!(ran.out.lines().count() <= 50, "{}", ran.out);
@@ -235,6 +241,7 @@ fn a_failed_run_is_told_on_one_screen_and_shrunk_to_its_cause() {
         assert!(ran.out.contains(words), "{}", ran.out);
     }
 
+    // Shrinking drops the pause, and the run still fails.
     let patience = Duration::from_secs(1);
     let whole = simulator::run(&Plan::read(&file).expect("a plan"), patience).expect("a run");
     let shrunk = simulator::shrink(&whole, patience).expect("a smaller run");
@@ -263,16 +270,17 @@ fn a_wrong_command_or_plan_is_one_line() {
     let file = out.path().join("plan");
     let plan = Plan::of_seed(0, &[]).expect("a plan").to_text();
     let header = plan.lines().next().expect("a header");
-    let ninth = r#"{"at_ms":0,"what":"pause","who":{"broker":9},"partition":0,"for_ms":1}"#;
-    let late = ninth.replace("\"at_ms\":0", "\"at_ms\":30001");
+    let unknown_broker =
+        r#"{"at_ms":0,"what":"pause","who":{"broker":9},"partition":0,"for_ms":1}"#;
+    let late = unknown_broker.replace("\"at_ms\":0", "\"at_ms\":30001");
     for (text, complaint) in [
         (klog_sim::chaos::generate(0).to_text(), ":1: no header of klog-simulation 1"),
         (header.replace("num.io.threads", "num.threads"), ":1: num.io.threads is missing"),
         (header.replace("{\"controller", "{\"foo\":1,\"controller"), "remove `foo`"),
         (header.replace("\"min_isr\":", "\"min_isr\":1"), ":1: the workload is invalid"),
         (format!("{header}\n{}", late.replace(":9", ":1")), ":2: the failures end at 30000 ms"),
-        (format!("{header}\n{ninth}"), ":2: there is no broker 9"),
-        (format!("{header}\n{}", ninth.replace("pause", "nap")), ":2: unknown name `nap`"),
+        (format!("{header}\n{unknown_broker}"), ":2: there is no broker 9"),
+        (format!("{header}\n{}", unknown_broker.replace("pause", "nap")), ":2: unknown name `nap`"),
     ] {
         fs::write(&file, text).expect("a file");
         let said = refusal(&format!("--schedule {}", file.display()));

@@ -78,10 +78,14 @@ fn as_saved(text: &str) -> [Vec<u8>; 6] {
 fn a_file_reads_like_the_clean_one_however_it_was_saved() {
     let folder = tempdir().expect("a folder");
     let here = folder.path();
+
+    // Create one file of each kind: a suite, a trace (`t`), and the logs of a simulated run.
     let row = r#"{"bounds": {"Min ISR": 2, "acks": -1}, "expect": "Holds"}"#;
     fs::write(here.join("Suite"), format!("{{\"rows\": [\n{row}\n]}}\n")).expect("a file");
     fs::write(here.join("t"), read("traces/diverge/kip101-scenario-1.jsonl")).expect("a file");
     run_in(here, "conform", &["simulate", "--steps=300", "--bound", "ACKS=-1", "--out=run"]);
+
+    // Save each file in every form, and run a command that reads it. Then restore it.
     for (file, program, arguments) in [
         ("t", "check", ["show", "t"]),
         ("t", "conform", ["replay", "t"]),

@@ -160,6 +160,9 @@ fn a_harmless_rule_exhausts_every_scenario() {
 
 /// Only the scenario that should catch a fault is searched in full. The other searches stop after
 /// one state, because further violations would not change the test's result.
+///
+/// `caught` says in which scenario the suite catches the fault, and by which property. Some faults
+/// do harm only together with another, their *partner*.
 #[test]
 #[ignore = "slow"]
 fn every_fault_that_the_suite_catches_is_caught_by_a_sweep() {

@@ -5,6 +5,9 @@
 //! committed records. That starts a *dispute*, which the controller settles by comparing the logs.
 //! The *ghost* is the model's record of what really happened, including each *exemption*, which
 //! excuses a loss.
+//!
+//! `one-copy-suffices` is the property that a record survives as long as one copy of it does. An
+//! *epoch start* is the controller's record of the offset at which a leader epoch began.
 
 use klog::storage::disk::MemDisk;
 use klog_harness::lockstep;
@@ -59,21 +62,29 @@ fn a_late_response_truncates_a_last_copy_only_without_epoch_starts() {
     let apply = |broker| Action::ApplyMetadata { broker, records: 1 };
     let leads = |broker| [apply(broker), Action::BeginEpoch { broker }, apply(broker)];
     let replaced = |broker| [Action::Crash { broker }, Action::RollBack { broker, end: 0 }];
+
     let script = [
+        // Brokers 1 and 3 have the record, and broker 2 becomes the leader without it.
         &[Action::Produce { broker: 1, acks: Acks::All }, fetch(3, 1), response(1, 3)][..],
         &[Action::FenceRunning { broker: 1 }, apply(1), apply(3)],
         &leads(2),
+        // Its response to broker 1 says to truncate, and stays in flight.
         &[fetch(1, 2), Action::Move { to: 3 }, apply(2)],
         &leads(3),
+        // Broker 3 leads, and commits the record with broker 2. Then both lose their disks.
         &[fetch(2, 3), response(3, 2)].repeat(3),
         &replaced(2),
         &replaced(3),
+        // The late response reaches the last copy.
         &[response(2, 1)],
     ]
     .concat();
     let failures = Bounds { fences: 1, moves: 1, crashes: 2, ..Bounds::NOTHING };
     let bounds = Bounds { brokers: 3, min_isr: 2, records: 1, acks: vec![Acks::All], ..failures };
     let scope = Scope::from(bounds).with_wrong_disks(Some(2));
+
+    // Takes those steps that are possible under these faults, on the real code too. Returns whether
+    // the last copy is then given up.
     let is_given_up = |faults: &[Fault]| {
         let system = System::new(Protocol::klog_with(faults), scope.clone());
         let (path, _) = split_enabled(&system, &script);
@@ -179,6 +190,7 @@ fn one_rollback_lets_no_reassignment_take_a_last_copy() {
     let failures = Bounds { crashes: 4, power_losses: 3, fences: 2, ..Bounds::NOTHING };
     let cluster = Bounds { brokers: 3, min_isr: 2, reassignments: 4, ..failures };
     let bounds = Bounds { records: 12, acks: vec![Acks::All], ..cluster };
+    // Leave out reassignments to a single replica, and altered disks.
     let is_allowed = |action: &Action| match action {
         Action::Reassign { to } => to.nodes().count() != 1,
         _ => !matches!(action, Action::AlterDisk { .. }),
@@ -205,7 +217,8 @@ fn one_rollback_lets_no_reassignment_take_a_last_copy() {
     assert!(with_both > 100, "{with_both}");
 }
 
-/// Whether `can-settle` requires nothing once two brokers have a committed record, and then fail.
+/// Whether `can-settle` requires nothing once two brokers have a committed record, and then go
+/// through `failures`. That progress property says that the partition can become healthy again.
 fn need_not_settle(wrong_disks: u8, failures: &[Action]) -> bool {
     let fetch = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
     let response = Action::DeliverFetchAnswer { from: 1, to: 2 };

@@ -54,6 +54,7 @@ pub fn traces(threads: usize) -> Vec<Trace> {
     });
     let mut candidates: Vec<Path> = explored.into_iter().flatten().collect();
 
+    // Choose paths greedily. Each is shortened to the steps that its new cases need.
     let mut covered = BTreeSet::new();
     let mut traces = Vec::new();
     while let Some(best) = most_valuable(&candidates, &covered, &systems) {
@@ -81,9 +82,10 @@ fn clusters() -> Vec<Scope> {
         let acks = vec![Acks::Leader, Acks::All];
         Bounds { brokers, min_isr, records: 4, acks, ..Bounds::NOTHING }
     };
-    let with_any_failures = |cluster: Bounds, producers: usize, elections| {
+    // A cluster with any mix of failures, and one of those kinds of client.
+    let with_any_failures = |cluster: Bounds, clients: usize, elections| {
         let most = Scope::each_kind(&cluster, FAILURES);
-        Scope::any(FAILURES, &most, &[cluster.clock]).remove(producers).with_elections(elections)
+        Scope::any(FAILURES, &most, &[cluster.clock]).remove(clients).with_elections(elections)
     };
     // With few kinds of failure, a walk comes to the recovery sooner.
     let recovering = |cluster: Bounds, elections| {

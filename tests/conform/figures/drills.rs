@@ -13,6 +13,11 @@ use super::{Figure, Kind, Reader};
 /// The file of [`klog_drill::catalogue::OBSERVED`], relative to the checkout.
 pub const OBSERVED_PATH: &str = "model/drill/observed.csv";
 
+// The exit codes of `conform drill`.
+const OK: i32 = 0;
+const INCOMPLETE: i32 = 3;
+const RECORD_LOST: i32 = 17;
+
 pub(super) const FIGURE: Figure = Figure {
     name: "drill",
     commands: &[
@@ -26,8 +31,8 @@ pub(super) const FIGURE: Figure = Figure {
         "conform drill --repeat 3 --jobs 6 --driver tests/drivers/valkey.py",
     ],
     kind: Kind::Clusters,
-    // A drill that is off course (3) and a loss (17) are results too.
-    exits: &[0, 3, 17],
+    // A drill that is off course and a loss are results too.
+    exits: &[OK, INCOMPLETE, RECORD_LOST],
     reader: Reader::Json(read),
     sentence: "Each system got the same {/count} drills.\n\n{/systems}",
     total: "{/count} drills ran on klog, Fluss, Kafka, NATS and Valkey.",

@@ -121,9 +121,12 @@ fn json_value(name: &str, typed: &str) -> Value {
 
 /// The names of all bounds, sorted.
 fn names() -> Vec<String> {
+    // The index in `all()` of the first bounds with clock jumps and setbacks.
+    const WITH_EXACT_CLOCK: usize = 5;
+
     // Serialization omits some bounds when they have their default value. To get their names, give
     // them another value in `full` or list them in `omitted`.
-    let full = Bounds { leader_epochs: 1, ..all()[5].clone() };
+    let full = Bounds { leader_epochs: 1, ..all()[WITH_EXACT_CLOCK].clone() };
     let fields: Map<String, Value> = match serde_json::to_value(full) {
         Ok(Value::Object(fields)) => fields,
         _ => Map::new(),

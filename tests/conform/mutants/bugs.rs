@@ -85,6 +85,7 @@ fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
     let followed =
         follow_with(&active).and_then(|result| result.map_err(|failure| failure.headline()));
 
+    // The third replay has no mutant, and the code must part from the trace.
     let parted = match catch_panic(|| replay::<MemDisk>(trace, StaleCheck::Once)) {
         Ok(Ok(replayed)) => replayed.parted.ok_or_else(|| "agrees".to_owned()),
         Ok(Err(failure)) => Err(failure.headline()),

@@ -75,6 +75,7 @@ fn of_last_step(
             let (old, new) = views(to);
             (new.hw > old.hw && is_replicated(old, old.hw)).then_some(Milestone::Commit)
         }
+        // In this step the leader responds to its waiting produces. Error code 0 is a success.
         Action::Verdict { broker } => {
             let successes = outcome.answers.iter().filter(|answer| answer.error == 0);
             let mut offsets = successes.filter_map(|answer| answer.offset);

@@ -44,6 +44,7 @@ fn anomalies(sends: &[(u8, Outcome)], polls: &[&[Record]]) -> Vec<&'static str> 
 /// Each class has a history that shows it, and a nearly identical history that does not.
 #[test]
 fn each_class_is_distinguished_from_a_near_miss() {
+    // `Acknowledged` holds an offset. Here each value is acknowledged at the offset one below it.
     let acked = |values: &[u8]| -> Vec<(u8, Outcome)> {
         values.iter().map(|value| (*value, Acknowledged(value - 1))).collect()
     };
@@ -239,6 +240,7 @@ fn the_command_reports_what_clients_see() {
     trace.steps[0].action = Action::StepDown;
     refused(&trace, exit::NO_REPLAY, "step 1: not enabled in the model");
 
+    // `--broken` searches the model for the anomalies of a fault, within `--places` states.
     let fault = ["--fault", "acknowledge-on-append", "--places", "1000"];
     let ran = run("conform", &[&["anomalies", "--broken"], &fault[..]].concat());
     assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);

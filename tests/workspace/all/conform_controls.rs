@@ -135,6 +135,8 @@ fn the_python_replica_agrees_until_it_truncates_to_its_high_watermark() {
     expect(&ran, exit::NONCONFORMING, "It has the known bug truncate-to-hw:");
 }
 
+/// With `--protocol`, a replica is compared with a model that has a changed rule. The replicas here
+/// are edited copies of the Python example.
 #[test]
 #[ignore = "slow"]
 fn a_protocol_allows_a_harmless_difference_and_no_other() {
@@ -143,6 +145,9 @@ fn a_protocol_allows_a_harmless_difference_and_no_other() {
         let command = format!("python3 {}/replica.py", folder.path().display());
         run("conform", &["replay", "--exec", &command, "--protocol", protocol])
     };
+
+    // Like Kafka, this replica responds to a fetch with the high watermark from before that fetch.
+    // It passes only under the protocol `timing`, and the unchanged example only without it.
     let like_kafka = read("tests/examples/replica.py")
         .replace("self.fetched[follower] = fetch", "self.fetched[follower] = fetch; old = self.hw")
         .replace(r#""hw": self.hw, "records""#, r#""hw": old, "records""#);
@@ -159,6 +164,7 @@ fn a_protocol_allows_a_harmless_difference_and_no_other() {
         "Try it without --protocol",
     );
 
+    // That protocol allows neither another high watermark, nor a truncation to it.
     let too_high = like_kafka.replace("old = self.hw", "old = offset");
     expect(&replay(&too_high, timing), exit::NONCONFORMING, "DIFFERS");
     let truncating = like_kafka.replace("end = len(self.log)  #", "end = self.hw  #");
@@ -167,6 +173,8 @@ fn a_protocol_allows_a_harmless_difference_and_no_other() {
         exit::NONCONFORMING,
         "It has the known bug truncate-to-hw:",
     );
+
+    // A protocol with that truncation matches the replica, but then both lose a record.
     let excuse = format!("{timing}+(truncation_on_following: hw)");
     expect(&replay(&truncating, &excuse), exit::NONCONFORMING, "VIOLATES committed-survives");
 }
@@ -228,6 +236,9 @@ fn accept_fails_if_a_real_broker_restarts_without_acknowledged_records() {
         fs::copy(entry.path(), folder.path().join(entry.file_name())).unwrap();
     }
     expect(&conform(&folder, "accept ."), exit::OK, "6 records acknowledged, 0 lost");
+
+    // Let the second process of broker 2 start with 6 records instead of 8. The list has the log
+    // start, the LEO, the high watermark and the flushed offset.
     let file = folder.path().join("broker-2.2.jsonl");
     let log = fs::read_to_string(&file).unwrap();
     fs::write(&file, log.replacen(r#""log":[0,8,8,0]"#, r#""log":[0,6,6,0]"#, 1)).unwrap();
@@ -289,6 +300,7 @@ fn chaos_needs_each_kind_of_failure_in_its_schedule() {
     let pause = Step::Pause { broker: 2 };
     for (failures, code, words) in [
         (vec![pause.clone(), kill.clone()], exit::OK, "lost: 0 failures tried: kill, pause"),
+        // A dead broker cannot be paused.
         (vec![kill, pause], exit::VACUOUS, "never happened: pause;"),
         (Vec::new(), exit::VACUOUS, "no failure happened"),
     ] {
@@ -301,6 +313,8 @@ fn chaos_needs_each_kind_of_failure_in_its_schedule() {
 #[test]
 fn a_simulated_plan_needs_an_acknowledged_record_and_a_failure_that_strikes() {
     let line = "chaos --simulated --schedule plan --out .";
+    // Three brokers run for a second. For the first 900 ms, a flush of broker 1 fails once this
+    // many have succeeded.
     let failing_after =
         |flushes: u32| plan(3, 1000, &[(0, &json!({"fail-flush": {"after": flushes}}), 1, 900)]);
     let strikes = failing_after(0);
@@ -369,6 +383,8 @@ fn a_drill_passes_only_if_a_record_survives_a_failure() {
         exit::INCOMPLETE,
         "INCOMPLETE: 1 drill could not",
     );
+
+    // Replace the drill's only failure by a write, so that broker 1 stays the leader.
     let file = folder.path().join("toy.jsonl");
     let harmless = fs::read_to_string(&file).unwrap().replace(r#"{"stop":1}"#, r#""write""#);
     fs::write(&file, harmless.replace(r#""leader":2"#, r#""leader":1"#)).unwrap();

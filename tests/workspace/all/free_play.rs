@@ -60,7 +60,8 @@ impl Game {
         self.scene().view.controller.image.isr.clone()
     }
 
-    /// Lets this many steps pass, or fewer if the page would wait for the user.
+    /// Lets this many steps pass, or fewer if the page would wait for the user. It waits once a
+    /// follower is *exposed*: it has just truncated an acknowledged record, and can be elected.
     fn hesitate(&mut self, steps: usize) {
         let end = self.path.len() + steps;
         self.run(|game| {
@@ -106,6 +107,8 @@ fn any_broker_can_fail_at_any_moment_and_the_writes_go_on() {
                 game.obstacles.paused.insert(broker);
             }
             game.settle();
+
+            // Undo the failure. The broker must rejoin, and no record may have come to harm.
             game.obstacles.paused.clear();
             game.take(failure.map(|_| Action::Restart { broker }).as_slice());
             game.settle();
@@ -117,7 +120,9 @@ fn any_broker_can_fail_at_any_moment_and_the_writes_go_on() {
     }
 }
 
-/// Plays both recipes after each `first` wait, with each `later` wait between the moves.
+/// Plays both recipes with every combination of waits, counted in steps. `first` has the waits
+/// before the first crash, and `later` those before the second. Only a protocol whose followers
+/// truncate to their high watermark may lose a record.
 fn assert_recipes_work(first: &[usize], later: &[usize]) {
     for (rules, loses) in [("klog+truncate-to-hw", true), ("klog", false)] {
         let mut game = Game::new(rules);
@@ -131,14 +136,18 @@ fn assert_recipes_work(first: &[usize], later: &[usize]) {
                     game.take(&[Action::Crash { broker }]);
                 }
             };
-            // These are the moves that the page suggests.
+
+            // The first recipe crashes the leader, and then its successor.
             crash_in_turn(&mut game, [1, 2]);
             assert_eq!(game.ends_in_a_loss(), loses, "{rules}: {first}, {second}");
 
-            // A restart takes the high watermark back, as in KIP-101's first scenario.
+            // The second crashes both followers, and waits until they are fenced. A restart then
+            // takes the high watermark back, as in KIP-101's first scenario.
             crash_in_turn(&mut game, [3, 2]);
             game.run(|game| !game.scene().view.controller.image.is_active(2));
             assert!(!game.scene().view.controller.image.is_active(3), "b3 died first");
+
+            // From that state each time, wait, restart broker 2, wait again, and pause the leader.
             let fenced = game.path.len();
             for (third, fourth) in [(0, 0), (0, LONG), (LONG, 0), (second, second)] {
                 game.path.truncate(fenced);

@@ -114,8 +114,10 @@ fn no_step_of_any_story_contradicts_its_picture() {
         let story = models.story(&name).unwrap();
         for step in 0..=story.path.len() {
             let context = format!("{name}, step {step}");
+            // Check the page of this step alone, and then both sides of its comparison.
             let (alone, html) = page(&models, &name, step, None);
             assert_page_is_true(&alone.navigator.follow(alone.here(), 0).scene, &html, &context);
+
             let (compared, html) = page(&models, &name, step, Some(&story.compare_with));
             let sides =
                 html.split("<p class=\"divergence\">").next().unwrap().split("<h2>").skip(1);
@@ -172,9 +174,13 @@ fn a_comparison_that_ends_differently_names_the_difference() {
                     .collect()
             };
             let sides: Vec<_> = html.split("<h2>").skip(1).take(2).map(losses).collect();
+            // If the two sides lose different records, the page must not call the difference
+            // harmless.
             let differs = sides[0] != sides[1];
             let is_belittled = html.contains("in nothing that affects a record");
             assert!(!(differs && is_belittled), "{}, step {step}", story.name);
+
+            // If a heading says that a record is stalled, the text below says so too.
             let is_stalled = html.contains("is still not committed</h2>");
             assert!(
                 !is_stalled || html.contains("is still not committed</span>"),
@@ -272,6 +278,7 @@ fn assert_tells(account: &Account, output: &str, context: &str) {
 
 #[test]
 fn the_command_line_the_explorer_and_the_exports_give_one_account() {
+    // The static site opens with the main question.
     let models = models();
     let folder = tempfile::tempdir().unwrap();
     let site = folder.path().to_str().unwrap();
@@ -287,6 +294,7 @@ fn the_command_line_the_explorer_and_the_exports_give_one_account() {
     ];
     assert!(opening.map(|part| index.find(part).expect(part)).is_sorted());
 
+    // Each story has a page on that site, which loads no other file.
     let mut told = 0;
     for story in models.stories() {
         let navigator = models.open(&story.name, &story.rules).unwrap();
@@ -300,6 +308,8 @@ fn the_command_line_the_explorer_and_the_exports_give_one_account() {
                 && !exported.contains("src=")
                 && !exported.contains("<link")
         );
+
+        // If the story has an account, `check explain`, the site and the Explorer all give it.
         let Some((account, _)) = account::of_trace(&system, &trace) else { continue };
         let file = folder.path().join("trace.jsonl");
         std::fs::write(&file, trace.to_text()).unwrap();

@@ -46,7 +46,9 @@ pub fn replayed(system: &System, path: &[Action]) -> Trace {
     trace
 }
 
-/// Covers bug B113 (KAFKA-12803).
+/// Covers bug B113 (KAFKA-12803). Broker 2 copies a record, is removed, and is added again. If it
+/// applies those changes to the metadata one by one, it sees its removal and deletes its log. If it
+/// applies both as one image, it keeps the record.
 #[test]
 fn a_replica_that_is_put_back_keeps_its_log_only_within_one_image() {
     let system = System::new(Protocol::plain(), scenario::by_name("put-back").unwrap().bounds);
@@ -63,9 +65,12 @@ fn a_replica_that_is_put_back_keeps_its_log_only_within_one_image() {
         ];
         assert_eq!(impossible_steps(&system, &path), []);
         let trace = replayed(&system, &path);
-        assert_eq!(trace.steps[7].brokers[&2].log.len(), kept);
+        let last_step = &trace.steps[path.len() - 1];
+        assert_eq!(last_step.brokers[&2].log.len(), kept);
         crash_points::check(&trace).expect("a crash leaves the log, or none");
         assert!(check_size(&trace).is_err(), "not for Kafka's classes");
+
+        // The parser rejects a reassignment to a broker that does not exist.
         let error =
             Trace::parse(&trace.to_text().replace(r#""to":[1]"#, r#""to":[3]"#)).unwrap_err();
         assert_eq!((error.line, &*error.what), (6, "b3 is not one of the 2 brokers"));
@@ -85,6 +90,9 @@ fn a_replica_is_dropped_only_after_the_remaining_one_has_flushed() {
     let skipped = |next: &[Action]| impossible_steps(&system, &[&COPIED[..], next].concat());
     let complete = Action::CompleteReassignment;
     let loses = Action::PowerLoss { broker: 2, keep: 0 };
+
+    // Broker 2 flushes when it learns of the reassignment. Until then that cannot complete, and
+    // afterwards no power loss can take the record.
     assert_eq!(skipped(&[reassign(&[2]), complete]), [complete]);
     assert_eq!(skipped(&[reassign(&[2]), loses, complete]), [complete]);
     assert_eq!(skipped(&[reassign(&[2]), apply(2), complete, loses]), [loses]);

@@ -13,6 +13,9 @@ use klog_terms::{
 
 use crate::support::edited;
 
+/// Kafka's error code.
+const NOT_ENOUGH_REPLICAS: i16 = 19;
+
 /// Returns a trace of two steps that fills the optional parts of a step. The model could not take
 /// these steps.
 fn sample() -> Trace {
@@ -22,10 +25,13 @@ fn sample() -> Trace {
     view.epochs = vec![(0, 0).into()];
     let registered = vec![BrokerState { epoch: 1, state: Session::Active }];
     let image = Image::new(Assignment::of(vec![1]), 1, registered);
+
+    // One message, from broker 1 to the controller, which is node 0.
     let isr = vec![(1, Some(1))];
     let proposal =
         Message::AlterPartition { broker_epoch: 1, leader_epoch: 0, partition_epoch: 0, isr };
     let envelope = Envelope { from: 1, to: 0, message: proposal.into() };
+
     let mut step = Step::new(1, Action::Produce { broker: 1, acks: Acks::All });
     step.brokers.insert(1, view.clone());
     step.sent.push(envelope.clone());
@@ -33,9 +39,10 @@ fn sample() -> Trace {
         .push(DiscardedMessage { connection: Connection::Broken, envelope: envelope.clone() });
     step.idle = Some(1);
     step.published_to.push(1);
-    step.answers.push(ClientResponse { value: 1, error: 19, offset: None });
+    step.answers.push(ClientResponse { value: 1, error: NOT_ENOUGH_REPLICAS, offset: None });
     step.committed.push((0, 1));
     let second = edited(&step, |step| step.step = 2);
+
     let brokers = BTreeMap::from([(1, view)]);
     let start = Start::new(brokers, ControllerView::new(image, 1), vec![envelope]);
     let mut trace = Trace::new(header(), start, vec![step, second]);

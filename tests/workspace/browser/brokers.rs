@@ -1,4 +1,6 @@
 //! The menu of a broker in the picture, by mouse and by keyboard.
+//!
+//! `go` presses a key, and waits until the page shows the step with the given number.
 
 use crate::chromium::Chromium;
 use crate::{Explorer, go, screenshot_path};
@@ -24,6 +26,8 @@ fn a_broker_is_crashed_and_restarted_from_its_menu() {
     let explorer = Explorer::start();
     let mut chromium = explorer.page("?of=one-crash&rules=klog");
     chromium.resize(1280, 800);
+
+    // A click opens the broker's menu, which also says why an action is not offered.
     let offers = click_broker(&mut chromium, 2);
     assert!(offers.contains("Crash: b2 crashes") && !offers.contains("b1's"), "{offers}");
     assert!(
@@ -33,10 +37,13 @@ fn a_broker_is_crashed_and_restarted_from_its_menu() {
     chromium.screenshot(&screenshot_path("broker.png"), 1280, 800);
     chromium.screenshot(&screenshot_path("broker-390.png"), 390, 844);
     chromium.resize(1280, 800);
+
+    // Step 1 crashes b2.
     chromium.press("Tab");
     go(&mut chromium, "Enter", 1);
 
-    // The focus is back on b2, so the test can continue by keyboard alone.
+    // The focus is back on b2, so the test can continue by keyboard alone. Step 2 fences b2, and
+    // step 3 restarts it.
     chromium.press("Enter");
     let offers = menu(&mut chromium);
     assert!(offers.contains("No restart: the controller has to fence it first."), "{offers}");

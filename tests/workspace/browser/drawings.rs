@@ -36,6 +36,8 @@ fn nothing_leaves_its_border_and_no_text_covers_another() {
     let mut chromium = Chromium::start();
     let mut drawings = 0;
     for name in ["conform", "core", "diverge", "kafka"] {
+        // Put the exported pages of all traces in this folder into one file. Without the script
+        // that plays them, every frame can be shown at once.
         let files = fs::read_dir(root.join("traces").join(name)).expect("a folder of traces");
         let report = |file: std::io::Result<fs::DirEntry>| {
             let bytes = fs::read(file.expect("a name").path()).expect("a file");
@@ -46,6 +48,7 @@ fn nothing_leaves_its_border_and_no_text_covers_another() {
             |page: String| page.replace("<script type=\"module\">", "<script type=\"none\">");
         fs::write(&page, files.map(report).map(without_player).collect::<String>())
             .expect("written");
+
         chromium.open(&format!("file://{}", page.display()));
         chromium.resize(1280, 800);
         chromium.eval("document.querySelectorAll('.frame').forEach(frame => frame.hidden = false)");

@@ -75,6 +75,7 @@ fn collect_wrong_values(value: &Value, pointer: &str, found: &mut Vec<(String, V
 impl Sample {
     /// Writes a log and corrects its event count, which would otherwise reveal a missing line.
     fn write(&self, name: &str, mut lines: Vec<String>) {
+        // The header and the end are no events.
         let count = |lines: &[String]| format!("\"events\":{}}}", lines.len() - 2);
         let old = count(&self.logs[name]);
         let new = count(&lines);
@@ -135,6 +136,7 @@ fn each_kind_of_changed_field_is_refused_or_has_a_reason() {
 
     let used: BTreeSet<_> = passing.iter().filter_map(|field| reason(field)).collect();
     assert_eq!(used.len(), PASSING.len(), "a reason that is not needed");
+    // Of the fields that were tried, only these few pass with a wrong value.
     assert_eq!((tried.len(), passing.len()), (760, 16));
 }
 

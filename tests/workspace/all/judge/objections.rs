@@ -66,6 +66,9 @@ fn a_leader_deletes_only_what_the_controller_has_allowed() {
 fn a_wrong_leader_that_is_deposed_loses_nothing() {
     let mut shell = Shell::new();
     shell.safeguard();
+
+    // All brokers have two committed records. The followers are fenced, and the leader returns
+    // without those records.
     (0..2).for_each(|_| shell.commit(LEADER, &[FOLLOWER, THIRD]));
     for broker in [THIRD, FOLLOWER] {
         shell.announce(ControllerInput::SessionExpired { broker });
@@ -74,17 +77,23 @@ fn a_wrong_leader_that_is_deposed_loses_nothing() {
     for id in BROKERS {
         shell.unfence(id);
     }
+
+    // It still leads, and writes another record. The follower objects when it fetches.
     shell.produce(LEADER, 1, 1);
     shell.replicate(FOLLOWER);
     let objection = CheckInput::of(&shell.broker(FOLLOWER).replica).expect("it objects");
     shell.check(objection);
     shell.spread_metadata();
+
+    // Every replica reports its log, and the controller elects the follower.
     for id in BROKERS {
         let report = LogReport::of(&shell.broker(id).replica).expect("nobody leads");
         shell.report(report);
     }
     shell.spread_metadata();
     assert_eq!(shell.controller.partition().leader, Some(FOLLOWER));
+
+    // The former leader follows it, and the judge counts no loss.
     shell.replicate(LEADER);
     let allowed = shell.verdict().unwrap();
     assert_eq!((allowed.acknowledged, allowed.lost), (2, 0));

@@ -19,6 +19,10 @@ use klog_sim::judge::{JudgeError, ProcessLog, judge, judge_in_memory};
 use crate::process::{Process, eventually};
 use crate::support::{binary, run};
 
+// The versions of Kafka's requests that these tests send.
+const PRODUCE_VERSION: i16 = 9;
+const DELETE_RECORDS_VERSION: i16 = 2;
+
 /// A broker that `klog cluster` started.
 struct Broker {
     id: String,
@@ -67,7 +71,7 @@ fn produce(address: &str) -> bool {
     let Ok(mut connection) = Connection::open(address, Duration::from_secs(10)) else {
         return false;
     };
-    let response: Result<wire::ProduceResponse<'_>, _> = connection.call(9, &request);
+    let response: Result<wire::ProduceResponse<'_>, _> = connection.call(PRODUCE_VERSION, &request);
     response.is_ok_and(|response| response.topics[0].partitions[0].error == ErrorCode::None)
 }
 
@@ -76,7 +80,8 @@ fn delete_below(address: &str, offset: i64) -> bool {
     let partitions = vec![wire::DeleteRecordsPartition { partition: 0, offset }];
     let topics = vec![wire::DeleteRecordsTopic { name: "orders", partitions }];
     let mut connection = Connection::open(address, Duration::from_secs(30)).unwrap();
-    let response = connection.call(2, &wire::DeleteRecordsRequest { topics, timeout_ms: 20_000 });
+    let response = connection
+        .call(DELETE_RECORDS_VERSION, &wire::DeleteRecordsRequest { topics, timeout_ms: 20_000 });
     response.is_ok_and(|response: wire::DeleteRecordsResponse<'_>| {
         response.topics[0].partitions[0].error == ErrorCode::None
     })
@@ -106,6 +111,7 @@ fn a_run_of_real_processes_with_a_killed_leader_and_a_deletion_is_accepted() {
     // Wait until the broker serves. An earlier signal would leave its process log unfinished.
     restarted.lines().next();
 
+    // Its new segment begins with that batch, at offset 10.
     let segment = folder.path().join(format!("klog-data/broker-{id}/orders-0/{:020}.log", 10));
     eventually("the broker copies the log", || {
         segment.metadata().ok().filter(|file| file.len() > 0)
@@ -156,6 +162,7 @@ fn a_run_of_real_processes_that_compact_and_reassign_is_accepted_only_if_their_l
         run("klog", &[&command[..], &["--partition", "0", "--replicas", to]].concat());
     };
 
+    // Once every log is compacted, drop broker 3.
     produce_until(&[1, 2, 3], "compacted");
     reassign("2,1");
     produce_until(&[3], "removed");

@@ -139,6 +139,7 @@ pub(crate) fn core_set_of(
     }
     let classes = uncovered.iter().map(|(class, number)| (*class, counts[*number])).collect();
 
+    // First cover the classes that a walk finds nearby, and then search the graphs for the rest.
     let mut paths = greedy_paths(protocol, options, scenarios, &mut uncovered);
     paths.extend(guided_paths(
         protocol,

@@ -240,6 +240,7 @@ fn check_against_model(trace: &Trace) -> Detection {
         }
 
         let outcome = system.step(&state, step.action);
+        // Build the step that the model would record, and allow for what a trace may vary.
         let mut expected = step_of(&system, step.step, &state, step.action, &outcome);
         if expected.discarded != step.discarded {
             verdict = verdict.max(Detection::Doomed);
@@ -337,6 +338,7 @@ pub fn survey(trace: &Trace) -> Survey {
             }
         }
 
+        // Count by location, so that `/sent/0/to` in any step becomes `step.sent.*.to`.
         let section = match number {
             0 => "header",
             1 => "start",

@@ -166,6 +166,8 @@ pub fn run(args: &Args) -> u8 {
     let mut failures = Vec::new();
     let scope_count = scenarios.len();
     for (number, (name, scope)) in (1..).zip(scenarios) {
+        // The scopes of `--failures` share one scenario name, so each names its recorded trace
+        // after its own bounds.
         let file = if scope.failures.is_some() { scope.name() } else { name.to_owned() };
         let label = format!("{file} ({number} of {scope_count})");
         let system = Arc::new(System::new(Protocol::klog_with(&faults), scope));

@@ -104,11 +104,13 @@ impl<'a> Operator<'a> {
             let cut = Operation::Cut(Link::new(broker, None));
             let heal = Operation::Heal(Link::new(broker, None));
 
+            // When a withheld follower returns, heal its cut first, unless `next` does so itself.
             let returns = [heal, Operation::Resume(broker), Operation::Start(broker)];
             if returns.contains(&next) && self.withheld.remove(&broker) && next != heal {
                 self.take_alone(heal, is_hurried)?;
             }
 
+            // Before a write, cut off each paused follower.
             let follows = self.roles.is_paused(broker) && !self.roles.left_as_leader(broker);
             if next != Operation::Write || !follows || !self.can_take(cut) {
                 continue;
@@ -139,6 +141,7 @@ impl<'a> Operator<'a> {
         self.tell(&what);
         self.error = None;
         self.record.steps.steps.push(Step { act: self.roles.act(operation), is_hurried });
+        // `Ok(None)` is a step that had its effect, and `Ok(Some(..))` says why it had none.
         match self.operate(operation) {
             Ok(None) => self.record.failures_tried.extend(operation.failure()),
             Ok(Some(why)) => {
@@ -312,6 +315,7 @@ impl<'a> Operator<'a> {
     pub fn rest(&mut self, after: Operation) -> Result<(), Obstacle> {
         let is_anyone_busy = matches!(after, Operation::Stop(_))
             || (1..=BROKERS).any(|broker| self.roles.runs(broker));
+        // The brokers should get one pace. `rested` is how much of it can be left out.
         let rested = match after {
             Operation::Read => self.pace,
             _ if !is_anyone_busy => self.pace,

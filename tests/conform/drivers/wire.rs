@@ -321,6 +321,7 @@ impl Client {
         let request = request.raw(&[one_item, TOPIC.len() as u8 + 1]).raw(TOPIC.as_bytes());
         let request = request.raw(&[one_item]).i32(0).raw(&[replicas.len() as u8 + 1]);
         let request = replicas.iter().fold(request, |request, replica| request.i32(*replica));
+        // The partition, the topic and the request each end with their tagged fields.
         self.call(request.raw(&[no_tags; 3]))?.reassignment()
     }
 
@@ -350,6 +351,7 @@ fn message(value: &[u8]) -> Vec<u8> {
     let mut crc = flate2::Crc::new();
     crc.update(&body);
     let message = Writer::default().raw(&crc.sum().to_be_bytes()).raw(&body);
+    // In a set, each message follows its offset and its size.
     Writer::default().i64(0).bytes(&message.0).0
 }
 
@@ -358,6 +360,8 @@ fn message_values(set: Vec<u8>) -> io::Result<Vec<Vec<u8>>> {
     let mut set = Reader(io::Cursor::new(set));
     let mut values = Vec::new();
     while set.0.position() < end {
+        // These are the offset (8 bytes), size (4), CRC (4), magic (1), attributes (1) and
+        // timestamp (8).
         let _offset_to_timestamp = set.take(26)?;
         let _key = set.bytes()?;
         values.push(set.bytes()?);

@@ -212,6 +212,7 @@ pub fn run(
     on_result: impl Fn(&Verdict),
 ) -> Result<Vec<Verdict>, String> {
     let mut counts = StateCounts::new();
+    // Runs every check with the mutant of this fault, or with none, in the order of `Check`.
     let mut run_checks = |fault: Option<Fault>| -> Result<[Kill; Check::ALL.len()], String> {
         let graphs = match fault {
             Some(fault) => corpus.graphs_for(fault)?,

@@ -44,7 +44,7 @@ fn every_format_of_a_run_gives_the_same_verdict() {
         ("--records 1 --crashes 1 --fault acknowledge-on-append", exit::VIOLATION, "violated"),
         ("--records 1 --moves 1 --acks 1", exit::LOSS_OUTSIDE_GUARANTEE, "lost"),
         ("--records 0 --crashes 1", exit::VACUOUS, "vacuous"),
-        ("--brokers 1 --moves 1", 15, "vacuous"),
+        ("--brokers 1 --moves 1", exit::VACUOUS, "vacuous"),
         ("--records 0 --crashes 1 --property committed-survives", exit::VACUOUS, "vacuous"),
         ("--records 1 --crashes 1 --max-states 5", exit::INCOMPLETE, "incomplete"),
     ] {
@@ -95,6 +95,7 @@ fn a_run_in_which_no_write_succeeds_is_vacuous() {
         "--crashes 1 --brokers 1",
         "--crashes 1 --brokers 1 --sends 2",
     ] {
+        // The sentence begins with either `W` or `w`.
         assert_says(&check(&format!("run --records 1 {flags}")), exit::OK, "ithin these bounds");
         let refusing = check(&format!("run --records 1 {flags} --rule admits:refuse"));
         assert_says(&refusing, exit::VACUOUS, "VACUOUS: no write");
@@ -130,6 +131,8 @@ fn only_one_scenario_may_lack_a_write_and_it_claims_nothing_about_a_loss() {
 
 #[test]
 fn a_requested_failure_must_happen() {
+    // Each row has flags under which a requested failure cannot happen, the name of that failure,
+    // and nearly the same flags, which pass.
     for (flags, absent, remedy) in [
         ("--moves 1 --brokers 1", "moves", "--moves 1"),
         ("--moves 1 --leader-epochs 1", "moves", "--moves 1 --leader-epochs 2"),

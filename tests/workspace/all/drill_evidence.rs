@@ -104,6 +104,7 @@ fn a_successor_that_is_named_early_does_not_shorten_the_wait() {
 
     let seconds = |index: usize| attempt["events"][index]["seconds"].as_f64().unwrap();
     assert_eq!(attempt["events"][3]["step"], "heal b1's links");
+    // Event 1 is the cut. The heal must come at least two session timeouts after it.
     assert!(seconds(3) - seconds(1) >= 0.4, "{attempt}");
 }
 
@@ -251,6 +252,7 @@ fn a_system_that_pushes_gets_the_whole_pace() {
     let attempt = first_attempt(&run_in(folder.path(), "conform", &words));
 
     let seconds = |index: usize| attempt["events"][index]["seconds"].as_f64().unwrap();
+    // Event 1 is the typed write, and the next event comes at least one pace after it.
     assert!(seconds(2) - seconds(1) >= 0.15, "{attempt}");
 }
 

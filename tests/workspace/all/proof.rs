@@ -47,6 +47,7 @@ fn the_tie_runs_without_a_solver() {
 #[test]
 fn only_a_plain_unsat_counts() {
     let folder = tempdir().unwrap();
+    // Each mock solver answers every query with its shell script.
     for (name, script, code, said) in [
         ("unsure", "echo unknown", exit::NOT_PROVED, "the solver gave up"),
         ("confused", "echo '(error)'; echo unsat", exit::BAD_INPUT, "(error)"),

@@ -71,6 +71,8 @@ fn go(chromium: &mut Chromium, key: &str, step: usize) {
 fn a_story_is_stepped_by_keyboard_and_downloaded_as_a_trace() {
     let explorer = Explorer::start();
     let mut chromium = explorer.story();
+
+    // Step forward, with either key, until the page reports a violation.
     let violated = "document.querySelector('p.violated')?.innerText ?? ''";
     let mut step = 0;
     while chromium.text(violated).is_empty() {
@@ -81,10 +83,12 @@ fn a_story_is_stepped_by_keyboard_and_downloaded_as_a_trace() {
     assert_eq!(step, 14, "{reason}");
     assert!(reason.starts_with("✗ A committed record is at risk: "), "{reason}");
 
+    // From the next step, the key `.` leads back to the violation.
     go(&mut chromium, "ArrowRight", 15);
     go(&mut chromium, ".", 14);
     assert_eq!(chromium.text(violated), reason);
 
+    // The key `c` opens a comparison, and the browser's history closes it again.
     chromium.press("c");
     chromium.wait("document.querySelectorAll('.sides > div').length === 2");
     let divergence = chromium.text("document.querySelector('.divergence').innerText");
@@ -93,11 +97,13 @@ fn a_story_is_stepped_by_keyboard_and_downloaded_as_a_trace() {
     chromium.eval("history.back()");
     chromium.wait("!document.querySelector('.sides')");
 
+    // The address alone restores the page.
     let link = chromium.text("location.href");
     let shown = chromium.text("document.querySelector('main').innerText");
     chromium.open(&link);
     assert_eq!(chromium.text("document.querySelector('main').innerText"), shown);
 
+    // The same path downloads as a trace that the real code replays.
     let trace = chromium.download(&link.replace("/?", "/trace?"));
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("trace.jsonl");

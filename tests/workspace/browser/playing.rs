@@ -1,5 +1,8 @@
 //! Tests a new user's path: click a question on the first page, watch the trace, and read why the
 //! record was lost.
+//!
+//! In *free play* the cluster runs by itself, and the user makes *moves*, such as killing a broker.
+//! `go` presses a key, and waits for the step with the given number.
 
 use serde_json::json;
 
@@ -65,6 +68,7 @@ fn free_play_runs_by_itself_and_goes_on_after_each_move() {
     shows(&mut chromium, "v1–v7 acknowledged");
     assert!(chromium.text("document.querySelector('.consumer').innerText").contains("read v1–v"));
 
+    // A cut link shrinks the ISR, and a second click repairs it.
     click(&mut chromium, "[aria-label=\"Cut b1–b2\"]");
     shows(&mut chromium, "ISR b1 b3,");
     click(&mut chromium, "[aria-label=\"Cut b1–b2\"]");
@@ -74,6 +78,7 @@ fn free_play_runs_by_itself_and_goes_on_after_each_move() {
     );
     chromium.wait("document.querySelector('.steps').innerText.includes('breaks')");
 
+    // Each broker fails in another way, until nobody leads.
     for (button, text) in
         [("Kill b3", "ISR b1 b2,"), ("Cut power b2", "ISR b1,"), ("Pause b1", "leader none")]
     {
@@ -90,9 +95,11 @@ fn free_play_runs_by_itself_and_goes_on_after_each_move() {
         chromium.eval("document.querySelector('.broker.paused').ariaLabel"),
         "paused; what can happen to b1 now"
     );
+
     click(&mut chromium, "[aria-label=\"Resume b1\"]");
     shows(&mut chromium, "leader b1");
     chromium.wait("document.querySelector('[data-idle]')");
+
     // Neither a reload nor a double click stops the cluster.
     chromium.eval_and_navigate("location.reload()");
     let restart = r#"document.querySelector('[aria-label="Restart b3"]')"#;
@@ -203,6 +210,8 @@ fn the_shortest_loss_plays_step_by_step_and_can_be_paused() {
 fn the_picture_follows_the_timeline_while_it_is_dragged() {
     let explorer = Explorer::start();
     let mut chromium = explorer.story();
+    // The slider's track begins and ends 8 pixels inside its box. The story has 17 steps, and only
+    // the last shows a lost record.
     let timeline = chromium.eval(
         "(({x, y, width, height}) => [x + 8, y + height / 2, width - 16])\
          (document.querySelector('[name=to]').getBoundingClientRect())",

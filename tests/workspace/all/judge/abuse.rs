@@ -6,6 +6,10 @@
 //! The harness is `Shell`, which plays the part of three broker processes and writes the logs that
 //! the judge reads. A test misuses a step only if `is_honest` is false, so each one also shows that
 //! the honest run is accepted.
+//!
+//! Its `announce` takes a step of the controller and tells the brokers, and `decide` only takes the
+//! step. `restart(id, n)` starts a broker without its last `n` batches. `watch()` returns the
+//! writer of a broker's process log. A *proposal* is a leader's request to change the ISR.
 
 use klog::controller::{ControllerInput, LogReport, UncleanElection};
 use klog::replica::io::{AlterPartitionResponse, Effect, FetchRequest, Input};
@@ -90,6 +94,7 @@ fn a_follower_gets_a_prefix_of_what_was_read() {
     for kept in [0, 1] {
         only_honestly(NOT_SENT, |shell, is_honest| {
             let mut response = serve(shell, 2);
+            // The follower may get none or the first of two batches, but not the second alone.
             let kept = if is_honest { 0..kept } else { 1..2 };
             response.batches = response.batches[kept.clone()].to_vec();
             response.answer.batches = response.answer.batches[kept].to_vec();
@@ -226,20 +231,27 @@ fn a_failed_replica_acknowledges_nothing() {
 /// A later step, such as a lag check, shows that the write before it was complete.
 #[test]
 fn a_crash_takes_only_the_last_write_and_a_power_loss_nothing_that_is_flushed() {
+    // A crash may take the last batch, but not two.
     only_honestly("recovers", |shell, is_honest| {
         shell.kill(LEADER, End::Crash);
         shell.restart(LEADER, if is_honest { 1 } else { 2 });
     });
+
+    // After a later step, only a power loss may take that batch.
     only_honestly("recovers", |shell, is_honest| {
         shell.step(LEADER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
         shell.kill(LEADER, if is_honest { End::PowerLoss } else { End::Crash });
         shell.restart(LEADER, 1);
     });
+
+    // A power loss may take three of the four batches, but not the flushed one.
     only_honestly("recovers", |shell, is_honest| {
         shell.step(LEADER, Input::Flushed { upto: Offset(1) }, &[]);
         shell.kill(LEADER, End::PowerLoss);
         shell.restart(LEADER, if is_honest { 3 } else { 4 });
     });
+
+    // The recovered high watermark may not exceed the 2 that the leader had reached.
     only_honestly("recovers", |shell, is_honest| {
         shell.kill(LEADER, End::Crash);
         shell.restart_from(

@@ -2,6 +2,11 @@
 //!
 //! `only_honestly` runs each test twice: the judge must accept the honest run, and reject the other
 //! with the given words.
+//!
+//! Each such test starts with three brokers that have records. `shell.reassign` changes the
+//! assignment at the controller alone, and `&BROKERS[..2]` is the assignment without `THIRD`.
+//! `remove` deletes a broker's log, and `host` opens it. `restart(id, n)` starts a broker without
+//! its last `n` batches.
 
 use klog::controller::{ControllerInput, UncleanElection};
 use klog::replica::io::Input;
@@ -126,6 +131,7 @@ fn only_a_crash_undoes_a_deletion() {
 
 #[test]
 fn only_a_compacted_log_goes_while_it_is_added_and_only_in_a_new_leader_epoch() {
+    // Drops `THIRD` and adds it again, before any broker hears of the first change.
     let put_back = |shell: &mut Shell| {
         shell.reassign(Some(&BROKERS[..2]));
         shell.reassign(Some(&BROKERS));

@@ -248,6 +248,7 @@ fn more_epochs_and_delayed_produces_than_the_model_can_count_are_allowed() {
     shell.produce(one, 1, 1);
     shell.announce(ControllerInput::SessionExpired { broker: away });
 
+    // Two brokers take 300 turns as leader, each with one record, while the third is away.
     for (leader, follower) in [(other, one), (one, other)].into_iter().cycle().take(300) {
         shell.announce(ControllerInput::MoveLeader { to: leader });
         shell.replicate(follower);
@@ -266,6 +267,7 @@ fn more_epochs_and_delayed_produces_than_the_model_can_count_are_allowed() {
     let now_ms = shell.now_ms + LAG_MS - 1;
     assert_eq!(shell.step(one, Input::ExpireProduces { now_ms }, &[]).len(), 200);
 
+    // The other 400 produces, of two records each, are acknowledged.
     shell.now_ms = now_ms;
     shell.commit(one, &[other, away]);
     let allowed = shell.verdict().unwrap();

@@ -215,6 +215,9 @@ struct Partition {
     /// One entry for each loss of deleted records. A later snapshot can bring the same records
     /// back, and their deletion then still counts.
     lost_deletions: Vec<LostDeletion>,
+    /// A loss has freed offsets below this one that were deleted, or whose deletion was allowed.
+    /// The controller cannot tell those two apart, and counts both as used again (rule EP3).
+    reused_below: u64,
 
     // The rest are this partition's shares of the counts in `Survival`.
     /// How many batches lost their last good copy when a replica was dropped.
@@ -762,8 +765,7 @@ impl Partition {
     /// Whether every committed record is deleted, and a log from before a loss could look the same.
     /// An election by logs then prefers a shorter log that has records.
     fn is_emptied_at_reused_offsets(&self) -> bool {
-        let reused = self.lost_deletions.iter().map(|lost| lost.deleted).max().unwrap_or(0);
-        self.end <= self.deleted.min(reused)
+        self.end <= self.deleted.min(self.reused_below)
     }
 
     /// Tracks a broker's log and role. Returns the leader epoch if it becomes leader in this step.
@@ -922,6 +924,11 @@ impl Partition {
             let committed = self.committed.clone();
             self.lost_deletions.push(LostDeletion { committed, deleted: self.deleted });
         }
+        let deletable = self.deleted.max(self.allowed_below);
+        if end < deletable {
+            self.reused_below = self.reused_below.max(deletable);
+        }
+
         self.start = self.start.min(end);
         self.end = end;
         self.deleted = self.deleted.min(end);

@@ -244,6 +244,21 @@ fn a_lower_log_end_is_excused_only_if_reused_offsets_were_all_deleted_again() {
 }
 
 #[test]
+fn a_deletion_that_was_only_allowed_before_a_loss_makes_its_offsets_reused_too() {
+    // The records from offset 4 on are lost. A case has the offset below which the controller had
+    // allowed deletion before that, and the log start afterwards.
+    let is_excused = |(allowed, deleted)| {
+        let mut partition = Partition { end: 9, ..Partition::default() };
+        partition.allow_deletion(1, allowed);
+        partition.forget_from(Duration::ZERO, PARTITION_ID, 4);
+        partition.deleted = deleted;
+        partition.is_emptied_at_reused_offsets()
+    };
+    assert!(is_excused((5, 4)));
+    assert_eq!([(5, 3), (4, 4)].map(is_excused), [false; 2]);
+}
+
+#[test]
 fn a_leader_may_lack_a_front_only_if_a_failure_took_it_and_its_deletion_was_allowed() {
     // A case has the log that a failure leaves on broker 1, and the offset below which the
     // controller has allowed deletion.

@@ -252,7 +252,12 @@ impl Copies {
                 Line::Created { index, shows, .. } | Line::Decided(Decision { index, shows, .. }),
             ) if *index >= partition.assignment_index => {
                 let replicas = shows.image.partition.replicas.iter().map(|id| id.0 as MachineId);
-                partition.assign(*index, replicas.collect(), partition_id, disks);
+                let was_deleted = partition.replicas.is_empty() && partition.end > 0;
+                partition.assign(*index, replicas.collect(), partition_id, &disks);
+                if was_deleted {
+                    let loss = partition.recount_after_revival(now, partition_id, &disks());
+                    lock(&self.losses).extend(loss);
+                }
             }
 
             // No assignment counts after the partition's deletion.
@@ -536,6 +541,26 @@ impl Partition {
         lost.retain(|batch| self.deleted < batch.next);
         self.dropped_batches += lost.len() as u64;
         self.destroyed.extend(lost);
+    }
+
+    /// Counts the copies of a deleted partition that a lost majority has brought back. Nothing was
+    /// counted meanwhile, although brokers removed their logs and failures hit the remaining ones.
+    fn recount_after_revival(
+        &mut self,
+        now: Duration,
+        partition_id: PartitionId,
+        disks: &[Logs],
+    ) -> Option<Loss> {
+        let key = log_key(partition_id);
+        let log_of = |broker: &MachineId| disks[usize::from(*broker)].get(&key);
+        let copies: Vec<_> = self.replicas.iter().filter_map(log_of).collect();
+
+        let surviving_end = copies.iter().map(|log| self.matching_end(log)).max().unwrap_or(0);
+        if surviving_end == self.end {
+            return None;
+        }
+        let excused = self.forget_from(now, partition_id, surviving_end);
+        Some(Loss { left: self.surviving_batches(&copies), ..excused })
     }
 
     /// The committed batches that failures have taken from any broker's log.

@@ -304,3 +304,18 @@ fn the_committed_records_of_a_destroyed_front_count_as_having_no_copy() {
     };
     assert_eq!([2, 6].map(counted), [2, 4]);
 }
+
+#[test]
+fn a_deleted_partition_that_is_back_must_have_what_its_replicas_still_have() {
+    // Four records were committed. The result is the number that a new leader must have.
+    let required = |logs: [&str; 3]| {
+        let mut partition =
+            after_failure("1133", ["1133"; 4]).partitions.remove(&PARTITION_ID).unwrap();
+        let disks = ["", logs[0], logs[1], logs[2], "1133"].map(disk);
+        let loss = partition.recount_after_revival(Duration::ZERO, PARTITION_ID, &disks);
+        assert_eq!(loss.is_some(), partition.end < 4);
+        partition.end
+    };
+    assert_eq!(required(["11", "", "113"]), 3);
+    assert_eq!(required(["11", "", "1133"]), 4);
+}

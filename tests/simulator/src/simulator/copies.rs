@@ -391,16 +391,23 @@ impl Copies {
     /// Whether one replica has deleted all its records, while a longer log still has a record at
     /// that replica's last offset.
     pub fn cannot_be_compared(&self, partition_id: PartitionId) -> bool {
-        let Some(Partition { replicas, starts, ends, .. }) = self.partitions.get(&partition_id)
-        else {
-            return false;
-        };
-        let logs = || replicas.iter().filter_map(|broker| Some(*starts.get(broker)?..ends[broker]));
+        let Some(partition) = self.partitions.get(&partition_id) else { return false };
+        let logs = partition.offsets_of_logs();
 
-        let mut emptied_logs = logs().filter(|log| log.start == log.end);
+        let mut emptied_logs = logs.iter().filter(|log| log.is_empty());
         emptied_logs.any(|emptied| {
-            logs().any(|longer| longer.start < emptied.end && emptied.end < longer.end)
+            logs.iter().any(|longer| longer.start < emptied.end && emptied.end < longer.end)
         })
+    }
+
+    /// Whether one replica has deleted all its records, while a shorter log still has some. After a
+    /// lost majority, nothing shows that the emptied log continues the other (rule W7).
+    pub fn has_emptied_log_beyond_records(&self, partition_id: PartitionId) -> bool {
+        let Some(partition) = self.partitions.get(&partition_id) else { return false };
+        let logs = partition.offsets_of_logs();
+
+        let mut emptied_logs = logs.iter().filter(|log| log.is_empty());
+        emptied_logs.any(|emptied| logs.iter().any(|log| !log.is_empty() && log.end < emptied.end))
     }
 
     /// Whether every replica has opened an empty log.
@@ -541,6 +548,12 @@ impl Partition {
         lost.retain(|batch| self.deleted < batch.next);
         self.dropped_batches += lost.len() as u64;
         self.destroyed.extend(lost);
+    }
+
+    /// From the start to the end of each replica's log, as of its last step.
+    fn offsets_of_logs(&self) -> Vec<Range<u64>> {
+        let offsets = |broker| Some(*self.starts.get(broker)?..self.ends[broker]);
+        self.replicas.iter().filter_map(offsets).collect()
     }
 
     /// Counts the copies of a deleted partition that a lost majority has brought back. Nothing was

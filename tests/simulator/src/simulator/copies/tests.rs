@@ -319,3 +319,20 @@ fn a_deleted_partition_that_is_back_must_have_what_its_replicas_still_have() {
     assert_eq!(required(["11", "", "113"]), 3);
     assert_eq!(required(["11", "", "1133"]), 4);
 }
+
+#[test]
+fn an_emptied_log_is_beyond_records_only_if_a_shorter_log_has_some() {
+    // Broker 1 has deleted everything below offset 9. A case has the offsets of broker 2's log.
+    let is_beyond = |other: Range<u64>| {
+        let partition = Partition {
+            replicas: vec![1, 2],
+            starts: [(1, 9), (2, other.start)].into(),
+            ends: [(1, 9), (2, other.end)].into(),
+            ..Partition::default()
+        };
+        let copies = Copies { partitions: [(PARTITION_ID, partition)].into(), ..Copies::default() };
+        copies.has_emptied_log_beyond_records(PARTITION_ID)
+    };
+    assert!(is_beyond(0..3));
+    assert_eq!([3..3, 0..9].map(is_beyond), [false; 2]);
+}

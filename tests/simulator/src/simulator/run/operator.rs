@@ -88,6 +88,7 @@ pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
 /// Forces an election in each leaderless partition whose logs diverge, cannot be compared or may be
 /// outdated. Other leaderless partitions are left alone, so that the run reports them as stalled.
 async fn force_elections(cluster: &Cluster, clients: &Clients) {
+    let has_lost_majority = cluster.state().has_lost_majority;
     let metadata = cluster.state().metadata();
     for topic in metadata.topics() {
         for (partition_id, controller) in topic.partition_ids().zip(&topic.partitions) {
@@ -96,6 +97,7 @@ async fn force_elections(cluster: &Cluster, clients: &Clients) {
             let needs_forced_election = |copies: &mut Copies| {
                 copies.diverge(partition_id)
                     || copies.cannot_be_compared(partition_id)
+                    || (has_lost_majority && copies.has_emptied_log_beyond_records(partition_id))
                     || copies.are_all_empty(partition_id)
                     || copies
                         .excuses_outdated_logs(partition_id, controller.has_outgrown_kept_starts())

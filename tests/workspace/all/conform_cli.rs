@@ -349,5 +349,4 @@ fn the_worst_result_is_the_exit_code() {
     assert_eq!(code(), Some(exit::NO_REPLAY));
     put("d.jsonl", &mismatching.to_text());
     assert_eq!(code(), Some(exit::NONCONFORMING));
-    assert!(Path::new("a.jsonl").is_relative());
 }

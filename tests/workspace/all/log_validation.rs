@@ -285,9 +285,7 @@ fn a_missing_a_truncated_and_an_empty_log_are_no_run() {
         ),
     ];
     for (text, expected) in wrong {
-        if text == whole {
-            continue;
-        }
+        assert_ne!(text, whole, "nothing is damaged for: {expected}");
         fs::write(&log_file, &text).expect("it is written");
         let ran = accept();
         assert_eq!(ran.code, Some(exit::BAD_INPUT), "{expected}: {}", ran.err);

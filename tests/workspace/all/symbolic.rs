@@ -35,13 +35,20 @@ fn text(flags: &str) -> String {
     run("check", &line.split(' ').collect::<Vec<_>>()).out.replace('\n', " ")
 }
 
-/// What must not depend on the engine.
+/// The values in the report of one search that must not depend on the engine.
 fn results(run: &Value) -> Vec<Value> {
-    let rows = || run["properties"].as_array().unwrap().iter();
-    let traced = rows().filter(|row| row["kind"] == "always" || row["id"] == "data-loss");
-    let counts = ["unique", "outside_claim", "exempt", "tried", "verdict"].map(|field| &run[field]);
-    let results = rows().map(|row| &row["result"]).chain(traced.map(|row| &row["steps"]));
-    results.chain(counts).cloned().collect()
+    let properties = || run["properties"].as_array().unwrap().iter();
+    let outcomes = properties().map(|property| &property["result"]);
+
+    // For an invariant and for a loss, the engines must also find traces of the same length.
+    let traced = properties()
+        .filter(|property| property["kind"] == "always" || property["id"] == "data-loss");
+    let trace_lengths = traced.map(|property| &property["steps"]);
+
+    // The first three count the distinct states, those with more failures than the protocol claims
+    // to survive, and those after each exemption. `tried` lists the kinds of failure that happened.
+    let totals = ["unique", "outside_claim", "exempt", "tried", "verdict"].map(|field| &run[field]);
+    outcomes.chain(trace_lengths).chain(totals).cloned().collect()
 }
 
 #[test]
@@ -73,6 +80,7 @@ fn a_violation_has_a_trace_that_the_code_replays() {
 
 #[test]
 fn a_failure_that_cannot_happen_makes_the_search_vacuous() {
+    // A single broker has no other to move the leadership to.
     let runs = searches("--brokers 1 --records 1 --moves 1 --engine symbolic", exit::VACUOUS);
     assert_eq!(runs[0]["unreached"][0], "move");
 }
@@ -83,6 +91,8 @@ fn a_limit_bounds_the_search() {
         searches(&format!("{ENDLESS} --max-seconds 1"), exit::INCOMPLETE)[0]["bounded_by"],
         "time"
     );
+
+    // With these flags, `check run` makes only one search.
     let single_search = "--clock slow --sends 0 --deletions 0 --power-losses 0";
     let run =
         &searches(&format!("{ENDLESS} {single_search} --memory-limit 16M"), exit::INCOMPLETE)[0];
@@ -91,6 +101,7 @@ fn a_limit_bounds_the_search() {
 
 #[test]
 fn a_finding_without_a_trace_is_still_reported() {
+    // Each limit leaves enough memory to reach the finding, but not to build its trace.
     let violation = "--scenario two-crashes --protocol kafka-0.10 --property candidates-complete";
     for (flags, limit, finding) in [
         ("--scenario both-lose-power", "8M", "consumers could read is LOST."),
@@ -116,6 +127,7 @@ fn a_large_search_becomes_symbolic_by_itself() {
     let flags = "--brokers 3 --records 1 --failures 2 --min-isr 2 --acks all";
     let chosen = searches(flags, exit::LOSS_OUTSIDE_GUARANTEE);
     let explicit = searches(&format!("{flags} --engine levelwise"), exit::LOSS_OUTSIDE_GUARANTEE);
+    // The command makes several searches, and only the first is large enough.
     assert!(chosen[0]["symbolic"] == true && chosen[1]["symbolic"] == false);
     assert!(chosen.iter().map(results).eq(explicit.iter().map(results)));
 }
@@ -124,13 +136,17 @@ fn a_large_search_becomes_symbolic_by_itself() {
 #[ignore = "slow"]
 fn a_lesser_violation_does_not_hide_a_loss() {
     let out = text("--scenario two-crashes --protocol kafka-0.10");
+    // The trace of the loss is printed too, with a numbered line for its step 13.
     assert!(out.contains("  13  b") && out.contains("record is LOST: "), "{out}");
 }
 
-/// Searches symbolically under a rule that panics the first `times` that a follower's HW rises.
+/// Searches symbolically under a rule that panics the first `times` that a follower gets a high
+/// watermark above 0. A single panic hits only one engine, so that the two disagree. With
+/// `usize::MAX`, both of them panic.
 fn with_panics(times: usize, message: &'static str) -> Report {
     let calls = Arc::new(AtomicUsize::new(0));
-    // Under a one-line rule, `check` blames the user for any other panic.
+    // The protocol has a rule in the user's one-line form. `check` then blames the user for a
+    // panic, unless the panic is a disagreement between the engines.
     let protocol = names::protocol("klog+(joins: leo >= hw and eligible)").unwrap();
     let protocol = protocol.with_own("panics", move |rules| {
         let calls = Arc::clone(&calls);
@@ -151,6 +167,8 @@ fn a_disagreement_between_the_engines_is_an_internal_failure() {
         let report = refusal::review(with_panics(1, message)).unwrap();
         let notes = klog_studies::text::notes(&report);
         assert!(notes.contains(DISAGREEMENT) && notes.contains(message), "{notes}");
+
+        // These are the ways in which `check run`, a sweep and a suite choose their exit codes.
         for criterion in [Criterion::Properties, Criterion::Sweep, Criterion::Expectations] {
             assert_eq!(i32::from(criterion.verdict_of(&report).exit()), exit::INTERNAL_ERROR);
         }

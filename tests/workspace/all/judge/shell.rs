@@ -81,7 +81,8 @@ struct Process {
 
 /// Changes the CRC in a batch's header, so that it is another batch to the judge.
 pub fn change_crc((_, bytes): &mut (BatchShape, Vec<u8>)) {
-    bytes[17] ^= 1;
+    const CRC_POSITION: usize = 17;
+    bytes[CRC_POSITION] ^= 1;
 }
 
 /// A response on its way to a follower.
@@ -175,6 +176,7 @@ impl Shell {
 
     // ---- Processes ----
 
+    /// Ends the broker's process, if it runs. The controller does not notice yet.
     pub fn kill(&mut self, id: BrokerId, end: End) {
         let ending = if end == End::Crash { Ending::Crash } else { Ending::PowerLoss };
         self.end(id, ending);
@@ -217,6 +219,7 @@ impl Shell {
         let Disk { lost, hw, has_marker } = disk;
         self.start(id);
 
+        // The old session must end before the new process can register.
         let old = self.controller.brokers()[&id];
         if old.state != BrokerState::Fenced {
             self.decide(ControllerInput::SessionExpired { broker: id });
@@ -229,6 +232,7 @@ impl Shell {
         broker.fetch = None;
         broker.proposal = None;
 
+        // The partition may have been moved away from this broker while it was down.
         if self.is_assigned(id) {
             self.host(id, hw);
             self.apply_metadata(id);
@@ -294,7 +298,8 @@ impl Shell {
         }
     }
 
-    /// Upgrades the partition to metadata version 3.
+    /// Upgrades the partition to metadata version 3. Elections then compare the replicas' logs, and
+    /// the *safeguards* are on, under which a follower can object to its leader's log.
     pub fn safeguard(&mut self) {
         self.recover_by_logs(true);
         let index = self.next_index();
@@ -419,6 +424,8 @@ impl Shell {
         input: Input,
         payload: &[(BatchShape, Vec<u8>)],
     ) -> Vec<Effect> {
+        // `Input` and `Effect` are the released forms of what the replica takes and returns. An
+        // `Input` has no room for the controller's notice to this broker, so that is added here.
         let mut input = ReplicaInput::from(input);
         if let ReplicaInput::Metadata { notice, .. } = &mut input {
             *notice = self.controller.notice(id);
@@ -429,10 +436,12 @@ impl Shell {
         broker.replica.handle(input.clone(), &mut effects);
         broker.watch().handled(&input, &bytes(payload), &effects, &broker.replica);
 
+        // Play the broker: change its disk, and hold each request until the test delivers it.
         let effects: Vec<Effect> = effects.into_iter().flat_map(Effect::try_from).collect();
         for effect in &effects {
             match *effect {
                 Effect::Append { base, epoch, .. } => {
+                    // A leader gives the produced batch its offsets and its epoch.
                     let next = broker.replica.leo();
                     let (_, mut bytes) = payload[0].clone();
                     batch::stamp(&mut bytes, base, epoch);
@@ -459,6 +468,7 @@ impl Shell {
         let value = request.0.to_be_bytes();
         let record = |_| NewRecord { value: Some(&value), ..NewRecord::default() };
         let bytes = batch::build(&(0..records).map(record).collect::<Vec<_>>()).unwrap();
+        // This shape is a placeholder, which `step` replaces when it appends the batch.
         let shape = BatchShape { base: Offset(0), next: Offset(0), epoch: klog::types::Epoch(0) };
 
         let input = Input::Produce {
@@ -471,13 +481,13 @@ impl Shell {
         self.step(id, input, &[(shape, bytes)]);
     }
 
-    /// Serves a fetch, or re-evaluates the parked request `again`. The response has at most `most`
-    /// batches.
+    /// Has the leader `from` serve a fetch, or re-evaluate the parked request `again`. The response
+    /// has at most `max_batches` batches, and is not delivered yet.
     pub fn serve(
         &mut self,
         (from, fetch): (BrokerId, FetchRequest),
         again: Option<RequestId>,
-        most: usize,
+        max_batches: usize,
     ) -> Response {
         let input = match again {
             Some(request) => Input::Reread { request, fetch },
@@ -496,7 +506,7 @@ impl Shell {
                 .batches
                 .iter()
                 .filter(|(batch, _)| batch.next > range.from && batch.next <= range.upto);
-            batches = in_range.take(most).cloned().collect();
+            batches = in_range.take(max_batches).cloned().collect();
             leader.watch().read(request, &bytes(&batches));
         }
 

@@ -273,6 +273,7 @@ impl Log {
         };
         let header = read_header(name, first)?;
 
+        // A line with a state is an event, and any other line must be the footer.
         let mut events = Vec::new();
         let mut sent = Vec::new();
         let mut scratch = String::new();
@@ -298,6 +299,7 @@ impl Log {
                     sent.push((events.len() as u32, index));
                 }
 
+                // The state reaches from its key to the brace that closes the line.
                 let from = state + STATE_KEY.len();
                 let until = (line.len() - 1).max(from);
                 events.push(Event { did, state: line_start + from..line_start + until });
@@ -308,6 +310,7 @@ impl Log {
             line_start += line.len() + 1;
         }
 
+        // A complete log has a footer with the right count, and a line feed after it.
         match footer {
             Some(Footer { events: 0 }) if events.is_empty() => {
                 Err(error_at(name, 2, "the log has no events", RESTORE))
@@ -383,7 +386,7 @@ pub struct Run {
 
 impl Run {
     /// Builds a run from its logs. Fails with a one-line message unless there is exactly one log
-    /// per process, all from the same run. [`Run::check`] tests whether the logs are consistent.
+    /// per process, all from the same run. [`Run::cross_check`] tests their consistency.
     pub fn join(mut logs: Vec<Log>) -> Result<Self, String> {
         logs.sort_by_key(|log| log.header.process);
         let Some(first) = logs.first() else {
@@ -476,6 +479,8 @@ impl Run {
             for (index, event) in log.events.iter().enumerate() {
                 let reject = |why| Rejection::new(process, index, why);
                 let took = event.did.took;
+
+                // The event must make sense by itself.
                 if (took == EventKind::Start) != (index == 0) {
                     return Err(reject(Reason::Impossible(
                         "`start` must be the first event, and only the first".into(),
@@ -486,6 +491,7 @@ impl Run {
                     return Err(reject(Reason::Impossible(format!("there is no broker {other}"))));
                 }
 
+                // It must agree with the logs of the sender, or of the other participants.
                 if let EventKind::Message { from, number }
                 | EventKind::OldMessage { from, number } = took
                 {
@@ -503,6 +509,7 @@ impl Run {
                     return Err(reject(why));
                 }
 
+                // It must be within the budgets.
                 let clock = self.bounds().clock;
                 if let Some(budget) = budget_of(process, took, clock) {
                     used[budget as usize] += 1;

@@ -36,12 +36,14 @@ pub struct Simulation {
     cluster: Cluster<MemDisk>,
     recorder: Recorder,
     bounds: Bounds,
+    /// The latest view of each broker, b1 first.
     brokers: Vec<BrokerView>,
     controller: ControllerView,
     /// The remaining budgets.
     left: [u8; Budget::ALL.len()],
     /// The number of Produce requests sent, whether or not their records were appended.
     produce_requests: u32,
+    /// The number of records that were appended.
     produced: u8,
     /// Counters for the events that several processes log, indexed by a pair of ids. The pair is
     /// the two ends for a disconnect, (b, b) for a heartbeat of b, and (0, 0) for a clock change.
@@ -147,6 +149,7 @@ impl Simulation {
             }
             let may_lose = is_up(broker) || broker.life == ProcessState::Crashed;
             if may_lose && self.has_budget(Budget::PowerLosses) {
+                // Any prefix of the log may survive.
                 let keeps = 0..=broker.log.len() as u8;
                 actions.extend(keeps.map(|keep| Action::PowerLoss { broker: id, keep }));
             }
@@ -162,6 +165,7 @@ impl Simulation {
     }
 
     fn broker_actions(&self, id: Node, broker: &BrokerView, actions: &mut Vec<Action>) {
+        // The broker may apply any number of its unread metadata records as one update.
         let unread = self.cluster.unread(id) as u8;
         let at_once = if self.bounds.metadata == Metadata::OneByOne { 1 } else { unread };
         let records = 1..=unread.min(at_once);
@@ -169,6 +173,8 @@ impl Simulation {
         if let Role::Leader { .. } = broker.role {
             self.leader_actions(id, broker, actions);
         }
+
+        // Delayed produces may be completed, which is the action `Verdict`, or may time out.
         if !broker.waiting.is_empty() {
             actions.push(Action::Verdict { broker: id });
             if self.has_budget(Budget::Timeouts) {
@@ -185,6 +191,7 @@ impl Simulation {
             actions.push(Action::Crash { broker: id });
         }
         if self.has_budget(Budget::Resets) {
+            // Only nodes with a lower id are tried, so that each connection is listed once.
             let others = (0..id).filter(|other| self.cluster.is_running(*other));
             let busy = others.filter(|other| self.is_busy(*other, id));
             actions.extend(busy.map(|other| Action::Reset { one: other, other: id }));
@@ -199,6 +206,9 @@ impl Simulation {
             actions.extend(acks.map(|&acks| Action::Produce { broker: id, acks }));
         }
 
+        // With the exact clock, the leader decides by itself who lags. With the slow one, a check
+        // finds every follower lagging that is not at the log end. `pending` is a proposed ISR, and
+        // `proposed_at` is set while an AlterPartition request is in flight.
         let lags =
             |follower: &FollowerState| isr.contains(&follower.broker) && follower.leo != Some(end);
         match self.bounds.clock {
@@ -211,6 +221,7 @@ impl Simulation {
             }
         }
 
+        // A proposal without a request in flight has lost its request.
         if pending.is_some() && broker.proposed_at.is_none() {
             actions.push(Action::Resend { broker: id });
         }
@@ -233,6 +244,7 @@ impl Simulation {
         })
     }
 
+    /// Adds the actions that change the broker's session at the controller.
     fn session_actions(&self, id: Node, broker: &BrokerView, actions: &mut Vec<Action>) {
         let registered = self.controller.image.registered(id);
         let up = is_up(broker);
@@ -292,6 +304,7 @@ impl Simulation {
         let left: usize = self.left.iter().map(|left| usize::from(*left)).sum();
         let left = left + usize::from(self.bounds.records - self.produced);
 
+        // A budgeted action is taken with probability `left / steps`.
         if free.is_empty() || (!budgeted.is_empty() && rng.ratio(left, steps)) {
             // Pick a kind in proportion to its remaining budget, then one of its actions uniformly.
             let mut kinds: Vec<usize> = budgeted.iter().map(Action::kind_index).collect();
@@ -387,6 +400,7 @@ impl Simulation {
         participants: &[Node],
         effects: StepOutput,
     ) -> Result<bool, AdapterError> {
+        // Number the new messages, and find out whether the step has done anything.
         let is_silent = effects.sent.is_empty() && effects.answers.is_empty();
         let mut outputs = self.recorder.number(&effects.sent, self.cluster.in_flight_messages());
         let mut changed = false;
@@ -406,6 +420,9 @@ impl Simulation {
                 self.produced += 1;
             }
         }
+
+        // Each participant logs the same event, with its own outputs and state. Responses to
+        // clients are logged only if the step has a single participant.
         if let [process] = participants {
             outputs[usize::from(*process)].answers = effects.answers;
         }
@@ -450,22 +467,24 @@ impl Simulation {
         action: Action,
         delivered: Option<(Node, u32)>,
     ) -> Result<EventKind, AdapterError> {
-        let unread = || AdapterError::Internal(format!("{action}: no message is in flight"));
+        let no_message = || AdapterError::Internal(format!("{action}: no message is in flight"));
         let mut heartbeat = |broker, says| EventKind::Heartbeat {
             broker,
             time: self.count_shared(broker, broker),
             says,
         };
+
+        // `Known` has the variants of `Action`, in a form that can be matched exhaustively.
         Ok(match Known::of(action) {
             Known::DeliverFetch { .. }
             | Known::DeliverFetchAnswer { .. }
             | Known::DeliverAlterPartition { .. }
             | Known::DeliverAlterPartitionAnswer { .. } => {
-                let (from, number) = delivered.ok_or_else(unread)?;
+                let (from, number) = delivered.ok_or_else(no_message)?;
                 EventKind::Message { from, number }
             }
             Known::AskOldController { .. } => {
-                let (from, number) = delivered.ok_or_else(unread)?;
+                let (from, number) = delivered.ok_or_else(no_message)?;
                 EventKind::OldMessage { from, number }
             }
             Known::Produce { acks, .. } => {
@@ -501,6 +520,7 @@ impl Simulation {
             Known::ChangeMinIsr { to } => EventKind::ChangeMinIsr { to },
             Known::ControllerFailover => EventKind::TakeOver,
             Known::StepDown => EventKind::StepDown,
+            // `enabled` never offers these actions.
             Known::Truncate { .. }
             | Known::Reassign { .. }
             | Known::Send { .. }
@@ -647,6 +667,7 @@ impl Recorder {
             }
         }
 
+        // A reported message may be gone already. If it is still in flight, it keeps its number.
         for envelope in reported {
             let number = self.send(&mut outputs, envelope);
             if let Some(index) = new.iter().position(|(_, unnumbered)| *unnumbered == envelope) {

@@ -66,6 +66,7 @@ pub type StepVisitor<'s, 'a> = dyn FnMut(&Walk<'a>, Action, &WalkOutput<'a>) + '
 /// Validates runs of one system, caching the model's states from run to run.
 pub struct Validator<'a> {
     walk: Walk<'a>,
+    /// The model's initial state.
     start: Vec<u32>,
     bounds: &'a Bounds,
     json: JsonCache,
@@ -74,6 +75,7 @@ pub struct Validator<'a> {
 impl<'a> Validator<'a> {
     /// A validator for runs with the bounds of `system`.
     pub fn new(system: &'a System) -> Self {
+        // These logs are written under the recovery rules of metadata version 1, which are Kafka's.
         let walk = Walk::new(system.with_former_recovery());
         let nodes = usize::from(system.bounds.brokers) + 1;
         let json = JsonCache((0..nodes).map(|_| Vec::new()).collect());
@@ -94,6 +96,7 @@ impl<'a> Validator<'a> {
     ///
     /// `visit` is not called for steps taken while events are being reordered.
     pub fn validate(&mut self, run: &Run, visit: &mut StepVisitor<'_, 'a>) -> Verdict {
+        // First check the logs against each other, and then their first events against the model.
         if let Err(rejection) = run.cross_check() {
             return Verdict::Refused(Box::new(rejection));
         }
@@ -225,7 +228,9 @@ impl<'a> Validator<'a> {
         found.expect("some log has events left")
     }
 
-    /// Takes the next event of a process if the model allows it.
+    /// Takes the next event of a process if the model allows it. An event that cannot happen in the
+    /// current state may do so `Later`. One that happens with another result than in the model is
+    /// `Never` valid.
     fn try_event(
         &mut self,
         run: &Run,
@@ -236,6 +241,8 @@ impl<'a> Validator<'a> {
         let Some(EventData { took, .. }) = cursor.head(run, process) else {
             return Attempt::Later(Reason::Waits("its log has ended".to_owned()), None);
         };
+
+        // The causes of the event must have happened.
         let unread = match took {
             EventKind::Metadata { .. } => self.walk.unread(process),
             _ => 0,
@@ -244,6 +251,7 @@ impl<'a> Validator<'a> {
             return Attempt::Later(Reason::Waits(missing_cause), None);
         }
 
+        // The event must be an enabled action of the model.
         let action = match self.action(run, cursor, process, *took) {
             Ok(action) => action,
             Err(why) => return Attempt::Later(why, None),
@@ -260,6 +268,7 @@ impl<'a> Validator<'a> {
             return Attempt::Later(why, Some(action));
         }
 
+        // Each participant must have logged what the model computes, and no other node may change.
         let output = self.walk.try_step(action);
         let single = [(process, cursor.next[usize::from(process)] as usize)];
         let participants = if took.is_shared() { run.participants(*took) } else { &single };
@@ -280,6 +289,7 @@ impl<'a> Validator<'a> {
             }
         }
 
+        // Everything agrees, so the step is taken.
         visit(&self.walk, action, &output);
         self.walk.go();
         cursor.take(run, process, *took);
@@ -362,6 +372,7 @@ impl<'a> Validator<'a> {
         from: Node,
         number: u32,
     ) -> Result<Action, Reason> {
+        // The sender's event tells whether the connection has broken since the message was sent.
         let (event, SentMessage { message, .. }) =
             run.log(from).sent(number).expect("checked by Run::check");
         let kind = Kind::of(message);
@@ -438,6 +449,7 @@ impl<'a> Validator<'a> {
             }
         }
 
+        // Usually the outputs are equal, and the logged state is the same text as the model's.
         let answers = if node == CONTROLLER { &[][..] } else { &output.answers[..] };
         let expected = Outputs { sent, answers };
         let logged = || did.sent.iter().map(|sent| (sent.to, &*sent.message));
@@ -650,6 +662,7 @@ impl Cursor {
                 for &(other, event_index) in run.participants(took) {
                     let channel = self.channel(other, broker);
                     channel.reset = event_index as u32;
+                    // A process that sends its request again has given up the earlier one.
                     if !run.log(other).events[event_index].did.sent.is_empty() {
                         channel.gone = event_index as u32;
                     }
@@ -658,6 +671,8 @@ impl Cursor {
             _ => {}
         }
 
+        // An exit breaks every connection of the broker. A clean exit is a heartbeat, which the
+        // controller logs too, so `process` may not be that broker.
         if ends_incarnation(took) {
             let dead =
                 if let EventKind::Heartbeat { broker, .. } = took { broker } else { process };

@@ -115,6 +115,7 @@ const EPOCHS: &[&str] = &["older", "same", "newer"];
 pub struct Class {
     /// An index into [`Action::kinds`].
     pub(crate) kind: u8,
+    /// Set if the step is a produce.
     acks: Option<Acks>,
     response: Response,
     /// The acting broker's status before and after the step.
@@ -123,8 +124,11 @@ pub struct Class {
     isr: Option<[Option<Isr>; 2]>,
     /// The leader epoch of the delivered message, relative to the receiver's.
     epoch: Option<Ordering>,
+    /// Set if a leader gets a fetch in its own epoch.
     position: Option<FetchPosition>,
+    /// Set if a leader gets a fetch or an OffsetsForLeaderEpoch request in its own epoch.
     last: Option<LastEpoch>,
+    /// What the step does to the acting broker's log.
     log: LogChange,
     /// The new high watermark, relative to the old one.
     hw: Ordering,
@@ -137,6 +141,8 @@ impl Class {
         Self::between(before, &after.row, action, &after.sent, &after.answers)
     }
 
+    /// Classifies a step from the states around it, the messages that it `sent`, and its `answers`
+    /// to clients.
     pub(crate) fn between(
         before: &impl Snapshot,
         after: &impl Snapshot,
@@ -151,6 +157,7 @@ impl Class {
         let receiver = views.map(|(old, _)| old);
 
         let delivery = Delivery::of(before, action);
+        // An AlterPartition request goes to a controller, and everything else to the acting broker.
         let receiver_epoch = match action {
             Action::DeliverAlterPartition { .. } | Action::AskOldController { .. } => {
                 Some(before.image().leader_epoch)
@@ -197,7 +204,11 @@ impl Class {
     /// Returns the conditions that decided the step, other than the broker's status. Each entry has
     /// the condition's name, its value in this step, and all its possible values.
     fn causes(&self) -> Vec<(&'static str, &'static str, &'static [&'static str])> {
-        let label = |order: Ordering, labels: &'static [&str]| labels[(order as i8 + 1) as usize];
+        let label = |order: Ordering, labels: &'static [&str]| match order {
+            Ordering::Less => labels[0],
+            Ordering::Equal => labels[1],
+            Ordering::Greater => labels[2],
+        };
         let mut causes = Vec::new();
         if let Some([Some(isr), _]) = self.isr {
             causes.push(("ISR", isr.label(), Isr::LABELS));

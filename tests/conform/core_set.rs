@@ -2,8 +2,9 @@
 //!
 //! `class.rs` groups similar steps into classes. The classes are collected from every edge of every
 //! scenario. The paths run under wider bounds than any scenario, so that each can continue as long
-//! as an uncovered class is near. These paths have the rules of `plain-isr`, which any replica can
-//! follow; `shipped.rs` finds those with the rules of `klog serve`.
+//! as an uncovered class is near. These paths have the rules of the protocol `plain-isr`, which any
+//! replica can follow. The broker, `klog serve`, adds rules of its own, and `shipped.rs` finds the
+//! paths for those.
 //!
 //! *Bounds* give the cluster, and a *budget* for each kind of failure, which is how often it may
 //! happen. A *scenario* is a named set of bounds that is small enough to search exhaustively.
@@ -127,6 +128,7 @@ pub(crate) fn core_set_of(
     let mut finders = Vec::new();
     for scenario in scenarios {
         let system = System::new(protocol.clone(), scenario.bounds.clone());
+        // The graph stores with each edge what this closure returns: the number of its class.
         let graph = Graph::explore(&system, threads, Class::of_step, |class| {
             let number = *uncovered.entry(class).or_insert(counts.len());
             if number == counts.len() {
@@ -140,6 +142,7 @@ pub(crate) fn core_set_of(
     let classes = uncovered.iter().map(|(class, number)| (*class, counts[*number])).collect();
 
     // First cover the classes that a walk finds nearby, and then search the graphs for the rest.
+    // Both remove from `uncovered` what their paths cover.
     let mut paths = greedy_paths(protocol, options, scenarios, &mut uncovered);
     paths.extend(guided_paths(
         protocol,
@@ -185,6 +188,8 @@ fn guided_paths(
     classes: usize,
     uncovered: &mut BTreeMap<Class, usize>,
 ) -> Vec<ClassifiedPath> {
+    // The cost of a class is that of the cheapest separate trace to it, in any scenario. A path
+    // that covers the class saves this cost, which is therefore the value of the class.
     let mut costs = vec![u64::MAX; classes];
     for finder in &*finders {
         finder.lower_costs(&mut costs);
@@ -255,8 +260,10 @@ pub(crate) fn with_budgets(
         deletions: amount(Budget::Deletions),
         controller_failovers: amount(Budget::ControllerFailovers),
         flushes: amount(Budget::Flushes),
+        // An idempotent producer and reassignments stay off in a cluster that does not have them.
         sends: if bounds.sends == 0 { 0 } else { amount(Budget::Sends) },
         reassignments: if bounds.has_fixed_replicas() { 0 } else { amount(Budget::Reassignments) },
+        // Zero means that the leader epoch has no limit.
         leader_epochs: 0,
         ..bounds.clone()
     }

@@ -182,6 +182,9 @@ pub fn step_corruptions(trace: &Trace) -> Vec<(Change, Trace)> {
 }
 
 /// Which check detects a corruption, or why none does.
+///
+/// The order matters: every variant from `True` on is undetected, and of two reasons for that, the
+/// later one is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Detection {
     /// The parser detects the corruption.
@@ -207,6 +210,7 @@ pub fn detect(text: &str, original: &Trace) -> Option<Detection> {
     if trace == *original {
         return None;
     }
+    // A fingerprint that differs is itself the corruption, and is left as it is.
     if trace.header.fingerprint == original.header.fingerprint {
         trace.header.fingerprint = trace.fingerprint();
     }
@@ -222,7 +226,7 @@ pub fn detect(text: &str, original: &Trace) -> Option<Detection> {
     })
 }
 
-/// Classifies a trace that the implementation accepts by running the correct model on it.
+/// Says why a corrupted trace was not detected, by running the correct model on it.
 fn check_against_model(trace: &Trace) -> Detection {
     let system = System::new(Protocol::klog_for(trace), trace);
     let mut state = system.initial();
@@ -232,6 +236,7 @@ fn check_against_model(trace: &Trace) -> Detection {
         enabled.clear();
         system.enabled(&state, &mut enabled);
         if !enabled.contains(&step.action) {
+            // The model omits a step that changes nothing, so such a step is harmless.
             if has_effect(step) {
                 return Detection::Never;
             }
@@ -253,6 +258,7 @@ fn check_against_model(trace: &Trace) -> Detection {
                 expected.brokers.insert(*broker, view.clone());
             }
         }
+        // Some traces leave the last known ELR out of the controller's state.
         let mut controller = outcome.row.controller().clone();
         if !shows_last_known_elr(trace) {
             controller.last_known_elr.clear();

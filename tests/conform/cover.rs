@@ -62,6 +62,7 @@ const RESTART: u32 = u32::MAX;
 /// the graph, so that it has an Euler circuit (Hierholzer 1873), which is split at these edges.
 fn euler_paths(nodes: usize, edges: &[(u32, u32)], times: &[u64]) -> Vec<Vec<u32>> {
     let mut remaining = times.to_vec();
+    // For each node, how many paths end there: its incoming steps less its outgoing ones.
     let mut restarts = vec![0_i64; nodes];
     let mut outgoing = vec![Vec::new(); nodes];
     for ((number, &(from, to)), times) in (0..).zip(edges).zip(times) {
@@ -159,6 +160,7 @@ impl ShortestPaths {
             };
             let distance_at =
                 |position: &usize| (self.distance[source_at(*position) as usize], *position);
+            // Cut in the second half of the allowed length, where the next prefix is shortest.
             let end = match remaining.len() {
                 few if few <= longest => few,
                 _ => (longest.div_ceil(2)..=longest).min_by_key(distance_at).unwrap_or(longest),
@@ -301,6 +303,8 @@ mod tests {
 
     #[test]
     fn the_cover_is_minimal_on_every_graph_of_three_nodes_and_six_edges() {
+        // Three nodes have nine possible edges, so a number of six digits in base 9 is a graph.
+        // Only the sorted edge lists are taken, since the others repeat them.
         let pairs: Vec<(u32, u32)> = (0..9).map(|pair| (pair / 3, pair % 3)).collect();
         let mut graphs = 0;
         for number in 0..9_usize.pow(6) {
@@ -331,6 +335,9 @@ mod tests {
                 .wrapping_add(1_442_695_040_888_963_407);
             ((state >> 33) % end) as u32
         };
+
+        // Each graph has 7 nodes and up to 12 edges. `repeated` counts the covers that take an edge
+        // twice, so that the test does not pass on easy graphs alone.
         let mut repeated = 0;
         for _ in 0..2_000 {
             let edges: Vec<(u32, u32)> = (0..12).map(|_| (below(7), below(7))).collect();
@@ -343,6 +350,8 @@ mod tests {
                 "{edges:?}"
             );
             repeated += usize::from(found.least > edges.len() as u64);
+
+            // Paths that are cut into pieces of four steps still cover every edge.
             let split = cover(7, &edges, 4);
             check(&edges, &split);
             assert_eq!(split.least, found.least);

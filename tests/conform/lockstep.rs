@@ -96,13 +96,16 @@ pub fn walk_with_progress(
 }
 
 /// Compares the implementation with the model on every step of these sorted paths, and returns the
-/// shortest difference. `progress` gets the number of paths that were just compared.
+/// shortest difference. A path gives each action by its index among the enabled ones. `progress`
+/// gets the number of paths that were just compared.
 pub(crate) fn walk_paths(
     system: &System,
     paths: &[Indices],
     threads: usize,
     progress: &(dyn Fn(usize) + Sync),
 ) -> Result<Option<Difference>, AdapterError> {
+    const PATHS_PER_TASK: usize = 4096;
+
     let start = (system.initial().row(), cluster_for(system)?);
     let walk = |paths: &[Indices]| {
         let mut trail =
@@ -114,7 +117,8 @@ pub(crate) fn walk_paths(
     };
     let pool =
         ThreadPoolBuilder::new().num_threads(threads).build().expect("threads can be started");
-    let differing: Vec<_> = pool.install(|| paths.par_chunks(4096).filter_map(walk).collect());
+    let differing: Vec<_> =
+        pool.install(|| paths.par_chunks(PATHS_PER_TASK).filter_map(walk).collect());
     Ok(differing.iter().min_by_key(|path| path.len()).map(|path| difference_at(system, path)))
 }
 
@@ -376,7 +380,11 @@ pub(crate) fn agrees(
     outcome: &Outcome<'_>,
     cluster: &mut Cluster<MemDisk>,
 ) -> bool {
-    let Ok(output) = cluster.step(action, Some(outcome.idle.is_some())) else { return false };
+    // A fetch response is idle if it only makes the follower fetch again. The model delivers such a
+    // response in the step that sends it, and the cluster is told to do the same.
+    let is_idle = outcome.idle.is_some();
+    let Ok(output) = cluster.step(action, Some(is_idle)) else { return false };
+
     let brokers_agree = (1..=system.bounds.brokers).all(|broker| {
         let expected = outcome.row.broker(broker);
         if cluster.may_have_changed(broker) {

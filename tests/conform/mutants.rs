@@ -4,6 +4,9 @@
 //! description, as a mutant in `impl/mutated`. [`kill`] finds which checks kill (detect) each
 //! mutant. [`bugs`] checks that a mutant reproduces the faulty model's trace, down to the lost
 //! record. [`reasons`] lists the exceptions. [`syntax`] tests generated mutants instead.
+//!
+//! A *fault* is a deliberately broken rule. Each mutant is behind a *switch*, which has the fault's
+//! name and is turned on at run time.
 
 pub mod bugs;
 pub mod kill;
@@ -39,11 +42,13 @@ pub fn activate(faults: &[Fault]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns one line per inconsistency. Every mutant needs a fault of the model, unless it is a
-/// former fault of the broker. Every fault of the model needs either a mutant or an entry in
+/// Returns one line per inconsistency. Every mutant needs a fault of the model, unless it brings
+/// back a fixed bug of the broker. Every fault of the model needs either a mutant or an entry in
 /// [`reasons::NO_MUTANT`], but not both.
 pub fn inconsistencies() -> Vec<String> {
     let has_reason = |name: &str| reasons::NO_MUTANT.iter().any(|(fault, _)| *fault == name);
+
+    // `NAMES` lists every switch. `UNWATCHED` is no mutant, since it only turns off assertions.
     let unknown = NAMES
         .iter()
         .filter(|name| **name != UNWATCHED && !FORMER_FAULTS.contains(name))

@@ -165,7 +165,8 @@ pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> 
     check_under(Protocol::plain(), bounds, threads, make)
 }
 
-/// Like [`check`], against this version of `klog`.
+/// Like [`check`], but compares the brokers with the model of the protocol `klog`, which may be any
+/// version of klog's rules.
 pub(crate) fn check_under<B: Broker>(
     klog: Protocol,
     bounds: &Bounds,
@@ -176,6 +177,8 @@ pub(crate) fn check_under<B: Broker>(
     // An independent search counts the edges that the walk must take.
     let figures = search(&system, None, &Limits { threads, ..Limits::default() }).figures;
 
+    // Take every edge on the brokers too. `path` leads to the first difference, if there is one.
+    // The `fresh` brokers stay as they are, so that the diagnosis can start from them again.
     let fresh = Brokers::new(bounds.brokers, make);
     let mut total_skipped = SkippedChecks::default();
     let (mut walked, path) = match fresh.started(&system) {
@@ -184,6 +187,8 @@ pub(crate) fn check_under<B: Broker>(
         Err(_) => (WalkSummary::default(), Some(Vec::new())),
     };
 
+    // Explain the difference: by the model's step that is nearest to what the brokers did, and by a
+    // known bug, which is a faulty protocol that behaves as the brokers do along the path.
     let found = path.map(|path| {
         let (difference, nearest) =
             fresh.difference_at(&system, &path).expect("a broker must be deterministic");
@@ -199,6 +204,7 @@ pub(crate) fn check_under<B: Broker>(
         }
     });
 
+    // Report what was left out of the comparison, and how often.
     let with_count =
         |field: &&'static str| (*field, total_skipped.fields.get(field).copied().unwrap_or(0));
     let not_kept = B::NOT_KEPT.iter().map(with_count).collect();

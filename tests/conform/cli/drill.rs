@@ -265,6 +265,7 @@ fn chosen_protocol(args: &Args) -> Result<Option<Protocol>, String> {
 /// Runs the scripts, up to `--jobs` at once, prints the report, and returns the exit code.
 fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
     let protocol = chosen_protocol(args)?;
+    // Every attempt starts a driver of its own, so this builds the command each time.
     let driver: Box<dyn Fn() -> Command + Sync> = match (&args.driver, args.built_in.system) {
         (Some(line), _) => Box::new(|| shell(line)),
         (None, Some(system)) => {
@@ -282,9 +283,11 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
     write_junit(args, &Report::new(args, &scripts, protocol.as_ref()))?;
     let patience = Duration::from_secs(args.timeout_seconds);
     progress::status("starting the driver".into());
+    // This first driver is started only for its greeting, and ends at once.
     let greeting = Driver::start(driver(), patience, None)?.greeting;
 
-    // A driver is complete without the optional steps, unless the user asks for them.
+    // A driver need not offer the optional steps, so the drills that need one are left out. They
+    // stay if the user has chosen them, or if no drill would remain.
     let is_chosen = !args.names.is_empty() || args.steps.is_some();
     let needs_unoffered_step =
         |script: &Script| script.needs().into_iter().any(|need| greeting.lacks(need));
@@ -305,6 +308,7 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
         keep: args.keep.as_deref(),
     };
 
+    // The JUnit file is written again after each script, so that it is there if the command dies.
     let report = Mutex::new(report);
     let failure = OnceLock::new();
     let run_script = |index: usize| {
@@ -320,7 +324,9 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
     };
 
     let order: Vec<usize> = (0..scripts.len()).collect();
-    let ended = parallel_map(args.jobs.into(), "drill", &order, |index| {
+    // No further script starts after the first error, or once it is clear that no cluster starts.
+    // `completed` has one entry for each script that ran without an error.
+    let completed = parallel_map(args.jobs.into(), "drill", &order, |index| {
         if failure.get().is_some() || report.lock().expect("no holder panics").gives_up() {
             return None;
         }
@@ -329,10 +335,12 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
 
     let report = report.into_inner().expect("no holder panics");
     if let Some(error) = failure.into_inner() {
-        if ended.is_empty() || report.unfinished().is_empty() {
+        // The error stands alone if there are no results, or if the report would not show that
+        // something has failed, because every script has its row.
+        if completed.is_empty() || report.unfinished().is_empty() {
             return Err(error);
         }
-        // The results so far are still printed.
+        // Otherwise the results so far are still printed.
         complain(&format!("conform: {error}"));
     }
 

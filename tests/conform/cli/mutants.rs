@@ -50,6 +50,7 @@ pub fn run(args: &Args) -> u8 {
         return run_generated(args);
     }
 
+    // Start with every fault that has a mutant. Those of `--mutant` must be among them.
     let mut faults: Vec<_> = mutants().collect();
     let named = match super::faults(&args.mutant) {
         Ok(named) => named,
@@ -63,6 +64,8 @@ pub fn run(args: &Args) -> u8 {
         Err(what) => return complain(&what),
     };
 
+    // Without flags, test every mutant and the known bugs. `--mutant` tests only the named mutants,
+    // and `--bugs`, which names none, only the bugs.
     let threads = args.threads.count();
     let names_no_mutant = args.mutant.is_empty();
     let tests_every_mutant = names_no_mutant && !args.bugs;
@@ -78,6 +81,7 @@ pub fn run(args: &Args) -> u8 {
         Err(what) => return complain(&what),
     };
 
+    // The command fails if a result contradicts the lists of known survivors and exceptions.
     let mut unexpected = report::unexpected(&verdicts, &bugs);
     unexpected.extend(inconsistencies());
     let exit = if unexpected.is_empty() { 0 } else { NO_REPLAY };

@@ -219,6 +219,8 @@ fn validate(args: &Args, bounds: Vec<Bounds>) -> Result<u8, Failure> {
         }
     }
 
+    // A run is `reordered` if the model allows it only in another order than was tried first.
+    // `judging` is the CPU time of the validation, and `looked` counts the steps with a poll.
     let Tally { runs, steps, events, reordered, judging, looked, acknowledged, .. } = tally;
     let refused = tally.refused.len();
     let anomalies = tally.anomalies.len();
@@ -248,6 +250,7 @@ fn validate(args: &Args, bounds: Vec<Bounds>) -> Result<u8, Failure> {
     }
     text += &wrap("failures tried: ", &named(&reach.tried));
 
+    // Runs that pass are still vacuous if they have not tried the failures that were requested.
     let verdict = Verdict::of((refused + anomalies > 0).then_some(DIFFERS));
     let remedy = "give more --runs or --steps, or other bounds";
     Ok(verdict.reaching(&reach, &requested, remedy).report(args.format, &text, &document))

@@ -20,6 +20,8 @@ const OFFERS: [&str; 4] = ["cut", "heal", "drop-tail", "flush"];
 /// A reason may end with a server's output, or with a remedy.
 const MOST_REASON_CHARS: usize = 400;
 const MOST_SESSION_MS: u32 = 3_600_000;
+/// Starting a process may take this many times as long as any other request.
+const START_FACTOR: u32 = 5;
 
 /// Why an attempt cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +59,7 @@ impl Driver {
         scratch: Option<&Path>,
     ) -> Result<Self, String> {
         let mut pipe = Pipe::spawn(command, ("the driver", "docs/drivers.md"), scratch)?;
-        let mut greeting: Greeting = pipe.receive("its greeting", patience * 5)?;
+        let mut greeting: Greeting = pipe.receive("its greeting", patience * START_FACTOR)?;
 
         if !(1..=VERSION).contains(&greeting.protocol) {
             let theirs = greeting.protocol;
@@ -88,7 +90,7 @@ impl Driver {
         }
 
         let is_slow = matches!(request, Request::Create { .. } | Request::Start { .. });
-        let patience = self.patience * if is_slow { 5 } else { 1 };
+        let patience = self.patience * if is_slow { START_FACTOR } else { 1 };
         let json = serde_json::to_value(request).expect("plain data");
         let mut response: Response =
             self.pipe.ask(&json.to_string(), patience).map_err(Obstacle::Broken)?;

@@ -77,22 +77,24 @@ impl Table {
 
     fn render(&self, values: &Value) -> String {
         let entries = self.entries(values);
+        // A column of numbers is aligned to the right and can be summed. Any other holds names.
         let is_name = |pointer: &str| {
             entries.iter().any(|entry| !entry.pointer(pointer).is_some_and(Value::is_number))
         };
         let sum = |pointer: &str| column(entries, pointer).sum();
+        // `cell` gets the heading and the JSON pointer of each column, and returns the cell's text.
         let render_row = |cell: &dyn Fn(&str, &str) -> String| {
             let cells = self.columns.iter().map(|(name, pointer)| cell(name, pointer));
             format!("| {} |\n", cells.collect::<Vec<_>>().join(" | "))
         };
 
-        let mut lines = vec![
-            render_row(&|name, _| name.to_owned()),
-            render_row(&|_, pointer| if is_name(pointer) { "---" } else { "--:" }.to_owned()),
-        ];
-        lines.extend(
-            entries.iter().map(|entry| render_row(&|_, pointer| format_value(entry, pointer))),
-        );
+        let headings = render_row(&|heading, _| heading.to_owned());
+        let alignments =
+            render_row(&|_, pointer| if is_name(pointer) { "---" } else { "--:" }.to_owned());
+        let mut lines = vec![headings, alignments];
+        for entry in entries {
+            lines.push(render_row(&|_, pointer| format_value(entry, pointer)));
+        }
         if self.sums {
             let total = |pointer: &str| {
                 if is_name(pointer) { "all".to_owned() } else { thousands(sum(pointer)) }

@@ -99,6 +99,8 @@ pub fn replay(trace: Trace, driver: &mut impl Driver) -> Result<Replay, String> 
         return Ok(Replay { trace, run, verdict: Verdict::Agrees, under_kafka: None });
     };
 
+    // Replay the same actions with `kafka-4.x` as the model, unless that gives the same trace. This
+    // condition also ends the recursion.
     let kafka_trace = under(Protocol::kafka(), &trace, trace.steps.len());
     let is_same = kafka_trace.start == trace.start && kafka_trace.steps == trace.steps;
     let under_kafka = if is_same { None } else { Some(Box::new(replay(kafka_trace, driver)?)) };
@@ -183,9 +185,12 @@ fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
         return None;
     };
 
+    // `keeps_trace` says whether the model with exactly these faults follows the trace up to and
+    // including `step`.
     let mut faults = protocol.faults.clone();
     let keeps_trace = |faults: &[Fault]| {
-        let protocol = protocol.keeping(|_| false).with_faults(faults);
+        let without_faults = protocol.keeping(|_| false);
+        let protocol = without_faults.with_faults(faults);
         diverges_at(trace, &under(protocol, trace, step))
             .is_none_or(|diverging_step| diverging_step > step)
     };
@@ -193,6 +198,8 @@ fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
         return None;
     }
 
+    // Move from the trace's faults towards Kafka's, one fault at a time. A toggle that keeps the
+    // trace stays in place, and one that changes the trace is a cause.
     let kafka = Protocol::kafka().faults;
     let mut causes = Vec::new();
     for &fault in Fault::all() {

@@ -114,16 +114,21 @@ pub fn unexpected(verdicts: &[Verdict], bugs: &[Bug]) -> Vec<String> {
             format!("{name} is killed; remove it from SURVIVORS")
         }
     });
+
+    // A bug must be reproduced, or else have a reason in `NOT_REPRODUCED`, but not both.
     let bugs = bugs.iter().filter_map(|bug| {
         let name = &bug.trace;
-        match (&bug.parted, bug.is_reproduced(), reasons::of_trace(name).is_some()) {
-            (Err(what), ..) => Some(format!("{name}: the unmutated implementation: {what}")),
-            (_, false, false) => {
-                let what = bug.followed.as_ref().err().map_or("loses nothing", String::as_str);
-                Some(format!("{name}: the mutant does not reproduce the trace: {what}"))
-            }
-            (_, true, true) => Some(format!("{name} is reproduced; remove it from NOT_REPRODUCED")),
-            _ => None,
+        let is_reproduced = bug.is_reproduced();
+        let has_reason = reasons::of_trace(name).is_some();
+        if let Err(what) = &bug.parted {
+            Some(format!("{name}: the unmutated implementation: {what}"))
+        } else if !is_reproduced && !has_reason {
+            let what = bug.followed.as_ref().err().map_or("loses nothing", String::as_str);
+            Some(format!("{name}: the mutant does not reproduce the trace: {what}"))
+        } else if is_reproduced && has_reason {
+            Some(format!("{name} is reproduced; remove it from NOT_REPRODUCED"))
+        } else {
+            None
         }
     });
     verdicts.chain(bugs).collect()
@@ -175,6 +180,8 @@ pub fn markdown(verdicts: &[Verdict], bugs: &[Bug], corpus: &Corpus) -> String {
          |---|---|---|---|---|\n"
     );
     for bug in bugs.iter().filter(|bug| bug.is_reproduced()) {
+        // `report` is where the fault was reported, and `stopped` is the first of the code's own
+        // assertions that fails. A `|` in its message would end the table's cell.
         let report = bug.faults.first().map_or("-", |fault| fault.info().report);
         let parted = bug.parted.as_ref().map_or(0, |step| *step);
         let stopped = bug.stopped.as_deref().unwrap_or("-").replace('|', "/");
@@ -186,6 +193,7 @@ pub fn markdown(verdicts: &[Verdict], bugs: &[Bug], corpus: &Corpus) -> String {
         );
     }
 
+    // Three tables list the exceptions, each with its reason.
     let mut add_table =
         |title: &str, columns: &str, rows: &mut dyn Iterator<Item = (&str, &str)>| {
             let _ = write!(text, "\n{title}\n\n| {columns} | why |\n|---|---|\n");

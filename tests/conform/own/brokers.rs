@@ -147,6 +147,7 @@ impl<B: Broker> Brokers<B> {
             }
         }
 
+        // Compare the states, the messages, the responses to clients, and what consumers can read.
         let by_brokers = outcome.sent.iter().filter(|sent| sent.from != CONTROLLER);
         let sent: Vec<Envelope> = by_brokers.cloned().collect();
         let mut differences = self.compare(&outcome.row, &sent, &output.sent, skipped);
@@ -171,8 +172,9 @@ impl<B: Broker> Brokers<B> {
         for (id, broker) in (1..).zip(&self.by_id) {
             compare_field("", id, row.broker(id), &broker.view(), &mut differences);
         }
-        differences.retain(|row| {
-            let path = self.not_kept.iter().find(|path| is_under(&row.difference.field, path));
+        // A difference in a field that is not kept is only counted.
+        differences.retain(|found| {
+            let path = self.not_kept.iter().find(|path| is_under(&found.difference.field, path));
             let Some(path) = path else { return true };
             *skipped.fields.entry(path).or_default() += 1;
             false
@@ -211,6 +213,7 @@ impl<B: Broker> Brokers<B> {
         let is_delivered = message.connection == Connection::Open && row.is_reachable(from);
         match &responses[..] {
             [] => Ok(()),
+            // A stale fetch may get a response, which its sender must then ignore.
             [response] if message.kind() == Kind::Fetch && response.to == from => {
                 let sent = if is_delivered { self.dry_run(response)? } else { Vec::new() };
                 if sent.is_empty() {
@@ -304,7 +307,7 @@ impl<B: Broker> Brokers<B> {
                 .zip(&brokers.by_id)
                 .map(|(id, broker)| diff(outcome.row.broker(id), &broker.view()));
             let kept = |field: &str| !self.not_kept.iter().any(|outer| is_under(field, outer));
-            Some(views.flatten().filter(|row| kept(&row.field)).count())
+            Some(views.flatten().filter(|difference| kept(&difference.field)).count())
         };
         let nearest = path.last().and_then(|_| nearest::among(system, &before, enabled, distance));
         let failure = Failure::at(path.len(), path.last().copied(), why);
@@ -343,27 +346,31 @@ fn inputs<'a>(
     action: Action,
     after: &State<'_>,
 ) -> Option<Vec<(Node, Input<'a>)>> {
+    let deliver = |from, to, connection, kind| delivered(before, (from, to, connection, kind));
     // `to_one` and `to_all` address an input to one broker, or to every running one.
-    let delivered = |from, to, on, kind| delivered(before, (from, to, on, kind));
     let to_one = |broker, input| Some(vec![(broker, input)]);
     let to_all = |input| {
-        let up = (1..).take(after.actors() - 2).filter(|n| before.is_reachable(*n));
+        // Every actor of the model is a broker, except for the controller and the client.
+        let brokers = after.actors() - 2;
+        let up = (1..).take(brokers).filter(|n| before.is_reachable(*n));
         Some(up.map(|n| (n, input)).collect())
     };
+
+    // `Known` has the variants of `Action`, in a form that can be matched exhaustively.
     match Known::of(action) {
         Known::Produce { broker, acks } => {
-            // The first values belong to the idempotent producer, if there is one beside this one.
-            let batches = if bounds.has_two_producers() { bounds.records } else { 0 };
-            to_one(broker, Input::Produce { value: batches + before.client().produced + 1, acks })
+            // Values count up from 1. If the scenario also has an idempotent producer, the first
+            // `bounds.records` values are reserved for that one.
+            let reserved = if bounds.has_two_producers() { bounds.records } else { 0 };
+            let value = reserved + before.client().produced + 1;
+            to_one(broker, Input::Produce { value, acks })
         }
-        Known::DeliverFetch { from, to, connection } => {
-            delivered(from, to, connection, Kind::Fetch)
-        }
+        Known::DeliverFetch { from, to, connection } => deliver(from, to, connection, Kind::Fetch),
         Known::DeliverFetchAnswer { from, to } => {
-            delivered(from, to, Connection::Open, Kind::FetchAnswer)
+            deliver(from, to, Connection::Open, Kind::FetchAnswer)
         }
         Known::DeliverAlterPartitionAnswer { to } => {
-            delivered(CONTROLLER, to, Connection::Open, Kind::AlterPartitionAnswer)
+            deliver(CONTROLLER, to, Connection::Open, Kind::AlterPartitionAnswer)
         }
         Known::ApplyMetadata { broker, records } => {
             let newest = network::unread(before, broker).nth(usize::from(records) - 1)?;
@@ -374,6 +381,7 @@ fn inputs<'a>(
         Known::LagCheck { broker } | Known::Tick { broker } => to_one(broker, Input::CheckLag),
         Known::Resend { broker } => to_one(broker, Input::Resend),
         Known::Reset { one, other } => {
+            // A connection breaks, and each broker at one of its ends is told.
             let ends = [(one, other), (other, one)].into_iter().filter(|(me, _)| *me != CONTROLLER);
             Some(ends.map(|(me, from)| (me, Input::Disconnected { from })).collect())
         }
@@ -389,6 +397,7 @@ fn inputs<'a>(
             let broker_epoch = after.controller().image.registered(broker).epoch;
             to_one(broker, Input::Restart { broker_epoch })
         }
+        // The controller takes these steps, and the model plays it.
         Known::DeliverAlterPartition { .. }
         | Known::Fence { .. }
         | Known::Unfence { .. }

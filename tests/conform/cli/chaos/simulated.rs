@@ -2,8 +2,11 @@
 //!
 //! The simulator runs whole brokers on a simulated clock, network and disk. A seed generates a
 //! *plan* of failures, and so repeats a run exactly. A *finding* is something that went wrong in a
-//! run. The `Survival` counters say how close a run came to losing a record, and how often its
-//! checks excused a loss. To *shrink* a run is to find a smaller plan that still fails.
+//! run. To *shrink* a run is to find a smaller plan that still fails.
+//!
+//! A loss is *excused*, and does not fail the run, if no broker is to blame for it: failures have
+//! destroyed every copy, or an operator had to force an election among diverging logs. The
+//! `Survival` counters say how close a run came to a loss, and how often each excuse was used.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -25,13 +28,18 @@ use crate::cli::{Format, complain, progress};
 /// their seeds.
 const MAX_LISTED_FAILURES: usize = 8;
 
+/// The default value of `--patience`.
+const DEFAULT_PATIENCE_SECONDS: u16 = 60;
+
 const EXCUSED: &str =
     "records with no copy left, or lost in a forced election, are GONE but not counted as lost\n";
 
 /// The settings that all runs of one command share.
 pub struct Simulation<'a> {
     pub args: &'a Args,
+    /// The plan of `--schedule`, which then replaces those of the seeds.
     plan: Option<Plan>,
+    /// The folder in which kept runs get their own folders.
     out: PathBuf,
 }
 
@@ -40,10 +48,13 @@ pub struct SimulatedRun {
     #[serde(flatten)]
     pub result: RunResult,
     simulated_seconds: f64,
+    /// A hash of all network and disk writes, which is equal for identical runs.
     digest: String,
     #[serde(flatten)]
     survival: Survival,
+    /// How often the brokers reached each of their fixed limits, by name.
     limits_reached: BTreeMap<&'static str, u64>,
+    /// The counts of client operations and observations, by name.
     #[serde(skip)]
     tally: BTreeMap<&'static str, u64>,
     #[serde(skip)]
@@ -162,7 +173,8 @@ impl<'a> Simulation<'a> {
         Ok(folder.keep().display().to_string())
     }
 
-    /// Prints the summary, and returns the exit code.
+    /// Prints the summary as text or JSON, and returns the exit code. `seconds` is the wall time of
+    /// the whole command, while `real_seconds` adds up the time of runs that went on in parallel.
     fn conclude(
         &self,
         runs: &mut [SimulatedRun],
@@ -199,6 +211,7 @@ impl<'a> Simulation<'a> {
         let _ = writeln!(text, "simulated time: {simulated_seconds:.0} s, {pace}");
         text += &failures;
 
+        // For each counter of `Survival`, the document has the number of runs in which it is not 0.
         let count = |counter| runs_with(runs, counter);
         let document = json!({
             "schema": "klog-conform-chaos/1",
@@ -321,7 +334,7 @@ impl<'a> Simulation<'a> {
     fn base_command(&self) -> String {
         let program = std::env::args_os().next().map_or("conform".into(), PathBuf::from);
         let mut command = format!("{} chaos --simulated", quoted(&program));
-        if self.args.patience != 60 {
+        if self.args.patience != DEFAULT_PATIENCE_SECONDS {
             let _ = write!(command, " --patience {}", self.args.patience);
         }
         command

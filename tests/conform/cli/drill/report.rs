@@ -34,16 +34,20 @@ use crate::drill::trial::Trial;
 /// With more drills than this, only `--verbose` says where each has left its course.
 const MOST_EXPLAINED: usize = 3;
 
+/// The result of one script.
 pub struct Row<'a> {
     pub script: &'a Script,
     pub trial: Trial,
+    /// What the system's model predicts. Typed steps and systems without a model have none.
     pub prediction: Option<Prediction>,
 }
 
 pub struct Report<'a> {
     args: &'a Args,
     scripts: &'a [Script],
+    /// The system's name, from the driver's greeting.
     pub system: String,
+    /// The name of the model whose predictions are shown.
     protocol: Option<String>,
     /// By the index of the script.
     rows: BTreeMap<usize, Row<'a>>,
@@ -91,7 +95,8 @@ impl Row<'_> {
         }
     }
 
-    /// The drill whose causes would explain a loss, or why there is none.
+    /// Returns the drill if the loss happened as in the model, so that the faults that cause it
+    /// there are suspects here. Otherwise returns why they are not.
     fn suspect(&self) -> Result<&Drill, String> {
         let record = self.trial.decisive();
         if let Some(why) = &record.missed {
@@ -285,6 +290,7 @@ impl<'a> Report<'a> {
         let mut text = String::new();
         for row in self.inconclusive() {
             let record = row.trial.decisive();
+            // A long report skips a drill that merely went off course, unless a step had no effect.
             let is_notable = record.has_idle_step || record.outcome != Outcome::KeptOffCourse;
             if self.explains_every_drill() || is_notable {
                 text += &wrap("", &format!("{} {}.", row.script.name(), row.why_inconclusive()));
@@ -357,6 +363,7 @@ impl<'a> Report<'a> {
         let system = &self.system;
         let drills = counted(self.scripts.len() as u64, "drills");
         let lost = self.rows_with(Outcome::Lost).count();
+        // A drill is evidence if it kept every record on its course, and caused some failure.
         let evidence = self.rows_with(Outcome::Kept).filter(|row| !row.is_vacuous()).count();
 
         let mut text = if lost > 0 {
@@ -373,7 +380,7 @@ impl<'a> Report<'a> {
             )
         };
 
-        // The warning of an incomplete run lists them.
+        // Add the inconclusive drills, unless the warning of an incomplete run lists them already.
         if !matches!(verdict, Verdict::Incomplete(_)) {
             for doubt in self.doubts() {
                 let _ = write!(text, "; {doubt}");
@@ -408,7 +415,8 @@ impl<'a> Report<'a> {
             let drill = titled(self.args, row.script.name());
             rows.push([row.result(), row.predicted().into(), seconds, drill]);
         }
-        align(&rows, &[2])
+        let seconds_column = 2;
+        align(&rows, &[seconds_column])
     }
 
     /// Describes a loss: its events, the fault that would explain it, and how to repeat it.
@@ -495,13 +503,16 @@ impl<'a> Report<'a> {
         })
     }
 
-    /// An inconclusive drill is skipped, and one that has not ended is an error. If
-    /// the command does not pass although no drill fails, one more test case fails and says why.
+    /// The report as JUnit XML, with a test case for each drill. A loss is a failure, an
+    /// inconclusive drill is skipped, and one that has not ended is an error. If the command does
+    /// not pass although no drill fails, one more test case fails and says why.
     pub fn junit(&self) -> String {
         let verdict = self.verdict();
         let verdict_cases = usize::from(verdict.reason().is_some());
         let failures = self.rows_with(Outcome::Lost).count() + verdict_cases;
         let skipped = self.inconclusive();
+
+        // In this template, `name key=(value) { ... }` is an element, and `@` begins Rust code.
         let file = html! {
             (PreEscaped("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"))
             testsuite name=(self.system) tests=(self.scripts.len() + verdict_cases)

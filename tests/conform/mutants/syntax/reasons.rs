@@ -1,4 +1,11 @@
 //! Why some syntax mutants survive the traces, by function.
+//!
+//! A *syntax mutant* is the real code with one small generated change. It *survives* if every trace
+//! of the model still replays on it. Each reason begins with its kind:
+//!
+//! - `equivalent`: another rule covers the case, or the case cannot occur.
+//! - `code only`: the mutant changes a rule that the model does not have.
+//! - `weak`: the model has the case, but the traces do not reach it.
 
 /// Functions (as `file::name` under `impl/src`), and why their mutants can survive.
 const REASONS: &[(&[&str], &str)] = &[

@@ -786,6 +786,10 @@ impl Partition {
         if index > self.allowed_index {
             self.allowed_index = index;
             self.allowed_below = self.allowed_below.max(below.min(self.end));
+            if below > self.end {
+                // A leader asks only below its high watermark, so a loss has overtaken the entry.
+                self.reused_below = self.reused_below.max(below);
+            }
         }
     }
 

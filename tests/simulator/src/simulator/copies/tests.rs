@@ -259,6 +259,17 @@ fn a_deletion_that_was_only_allowed_before_a_loss_makes_its_offsets_reused_too()
 }
 
 #[test]
+fn a_deletion_that_is_allowed_only_after_a_loss_makes_the_lost_offsets_reused() {
+    // The committed records end at offset 4, and all of them are deleted.
+    let is_excused = |allowed| {
+        let mut partition = Partition { end: 4, deleted: 4, ..Partition::default() };
+        partition.allow_deletion(1, allowed);
+        partition.is_emptied_at_reused_offsets()
+    };
+    assert_eq!([5, 4].map(is_excused), [true, false]);
+}
+
+#[test]
 fn a_leader_may_lack_a_front_only_if_a_failure_took_it_and_its_deletion_was_allowed() {
     // A case has the log that a failure leaves on broker 1, and the offset below which the
     // controller has allowed deletion.

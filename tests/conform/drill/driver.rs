@@ -70,7 +70,7 @@ impl Driver {
         if let Some(offer) = greeting.offers.iter().find(|offer| !OFFERS.contains(&offer.as_str()))
         {
             return Err(pipe.error(&format!(
-                "offers `{}`, but only cut and drop-tail are optional",
+                "offers `{}`, but only cut, heal, drop-tail and flush can be offered",
                 shortened(offer)
             )));
         }

@@ -374,7 +374,7 @@ impl<'a> Validator<'a> {
     ) -> Result<Action, Reason> {
         // The sender's event tells whether the connection has broken since the message was sent.
         let (event, SentMessage { message, .. }) =
-            run.log(from).sent(number).expect("checked by Run::check");
+            run.log(from).sent(number).expect("checked by Run::cross_check");
         let kind = Kind::of(message);
         let channel = *cursor.channel(from, to);
         let event = event as u32;

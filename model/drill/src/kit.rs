@@ -1,8 +1,12 @@
-//! The sets of operations among which a search chooses. More systems can take a smaller one.
+//! The sets of operations among which the search for a drill chooses.
 //!
-//! A *drill* is a short list of an operator's steps that loses a record, and a [`Kit`] is such a
-//! set. A broker is *silent* if it is paused or cut off. `remedies` returns the operations that
-//! would undo the failures that still last.
+//! A *drill* is a short list of an operator's steps that loses a record. Its *cause* is the fault
+//! or gap in the model that it shows. Drills also run on real systems other than Kafka, and not
+//! each of those can take every step, such as a move of the leadership. So a drill uses only the
+//! operations of one [`Kit`], and the smaller that kit is, the more systems can run the drill.
+//!
+//! A broker is *silent* if it is paused or cut off. `remedies` returns the operations that would
+//! undo the failures that still last.
 
 use klog_terms::action::Node;
 
@@ -62,7 +66,8 @@ impl Kit {
         }
     }
 
-    /// A search adds a read wherever that shows something new.
+    /// The operations of this kit. They leave out reads, which the search adds by itself wherever
+    /// one shows something new.
     pub(crate) fn operations(self) -> Vec<Operation> {
         let kinds: &[fn(Node) -> Operation] = match self {
             Self::Moves => &[Pause, Resume, Stop, Kill, Start, ReplaceDisk, Move],
@@ -100,25 +105,24 @@ impl Kit {
             && (self.may_elect_silent_broker() || !drill.elects_silent_broker())
     }
 
-    /// Whether the search tries the operation `next` after those that are `done`. The first arm
-    /// that matches decides.
+    /// Whether the search tries the operation `next` after those that are `done`. Leaving out an
+    /// operation only makes the search smaller, and its drills easier to repeat on a real cluster.
     pub(crate) fn tries(self, cluster: &Cluster<'_>, done: &[Operation], next: Operation) -> bool {
+        if matches!(next, Kill(_) | Wait) {
+            return true;
+        }
+        if self == Self::Disks && next.damages_disk() {
+            return tries_disk_fault(cluster, done, next);
+        }
+
+        // Until a wait, a killed broker still has its session, and a step would race with the end
+        // of that session. Only the kits of kills try even so to restart a broker at once.
+        let is_quick_restart = self.is_of_kills() && matches!(next, Start(_));
+        if cluster.has_killed_session() && !is_quick_restart {
+            return false;
+        }
+
         match (self, next) {
-            (_, Kill(_) | Wait) => true,
-            // A disk is damaged only before any broker has returned.
-            (Self::Disks, _)
-                if next.damages_disk() && done.iter().any(|earlier| earlier.is_return()) =>
-            {
-                false
-            }
-            // A system that elects by majority can lose a record only if two replicas lack it.
-            (Self::Disks, DropTail(broker)) => cluster.is_another_behind(broker),
-            // Only this broker may be down. In an outage, a disk loses its tail instead.
-            (Self::Disks, ReplaceDisk(broker)) => remedies(done) == [Start(broker)],
-            (Self::Disks | Self::Kills, Start(_)) => true,
-            // A killed broker still has its session. Any other step would race with that session's
-            // end.
-            _ if cluster.has_killed_session() => false,
             // Only one broker is cut off at a time.
             (Self::Cuts, Cut(_)) => !remedies(done).iter().any(|remedy| matches!(remedy, Heal(_))),
             (Self::Links, Cut(_)) => {
@@ -126,5 +130,24 @@ impl Kit {
             }
             _ => true,
         }
+    }
+}
+
+/// Whether the kit `Disks` tries to replace a disk or drop its tail, after the operations `done`.
+fn tries_disk_fault(cluster: &Cluster<'_>, done: &[Operation], fault: Operation) -> bool {
+    // These drills are one wave of failures, followed by the brokers' return.
+    let has_any_broker_returned = done.iter().any(|earlier| earlier.is_return());
+    if has_any_broker_returned {
+        return false;
+    }
+
+    match fault {
+        // The drill is also for systems that elect by majority, as Raft does. Those can lose a
+        // record only if a second replica lacks it.
+        DropTail(broker) => cluster.is_another_behind(broker),
+        // A disk is replaced only if starting its broker is all that is left to undo, so if no
+        // other broker is down. With several down, the search drops a tail instead.
+        ReplaceDisk(broker) => remedies(done) == [Start(broker)],
+        _ => unreachable!("{fault:?} damages no disk"),
     }
 }

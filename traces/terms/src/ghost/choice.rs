@@ -2,8 +2,8 @@
 //!
 //! An operator can force the election of a log that may lack committed records. The ghost state
 //! (the history variables) then keeps that log as the [`Choice`]. The older records that it lacks
-//! are *given up*, and must not come back. Its own records are guaranteed to survive once a leader
-//! has committed them again.
+//! are *given up*, and no automatic step may bring them back. Only a later forced election can. The
+//! chosen log's own records must survive again once a leader's high watermark has passed them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,8 @@ impl Choice {
         record.epoch < self.epoch && chosen != Some(&record) && chosen != Some(&Record::DELETED)
     }
 
-    /// Whether this committed record has the whole guarantee, because it was committed since.
+    /// Whether this record must survive again: it was written after the election, or it is in the
+    /// elected log and a leader's high watermark has passed it since.
     #[inline]
     pub(super) fn keeps(&self, offset: u8, record: Record) -> bool {
         let is_inherited = offset < self.committed && self.log[usize::from(offset)] == record;
@@ -51,7 +52,8 @@ impl Choice {
 }
 
 impl Ghost {
-    /// Whether a committed record must survive in its last copy, despite any forced election.
+    /// Whether a committed record must survive as long as any replica has a copy of it. A forced
+    /// election suspends that promise for the older records.
     #[inline]
     pub fn is_kept_by_choice(&self, (offset, value): CommittedRecord) -> bool {
         let Some(choice) = &self.choice else { return true };
@@ -59,8 +61,8 @@ impl Ghost {
         latest.is_some_and(|record| choice.keeps(offset, record))
     }
 
-    /// Notes how far a leader of this epoch has committed the elected log. `committed_at` is the
-    /// record that the ghost state has as committed at an offset, and `commit` replaces it.
+    /// Notes how far the high watermark of a leader, in leader epoch `epoch`, has passed the
+    /// elected log. The caller then commits everything below that high watermark as usual.
     #[inline]
     pub(super) fn commit_choice(&mut self, epoch: u8, leader: &BrokerView) {
         let Some(choice) = self.choice.as_mut().filter(|choice| choice.epoch <= epoch) else {
@@ -74,8 +76,12 @@ impl Ghost {
             choice.committed = choice.committed.max(*last as u8 + 1);
         }
 
-        // A record that an earlier election gave up comes back. It may have only this one copy,
-        // so it is committed with a min ISR of 1. `is_news` says that it is committed in this step.
+        // The elected log can have a record that the ghost state does not have as committed. For
+        // example, a first forced election gave up v1, the next leader committed v2 at its offset,
+        // and the operator has now chosen the old log with v1. Or v1 was never committed at all.
+        //
+        // Such a record counts as committed in this step (`is_news`). The elected log may be its
+        // only copy, so a single failure may destroy it, as with a min ISR of 1.
         for (offset, record) in chosen {
             if self.committed_at(offset as u8) != Some(*record) {
                 let commit = super::Commit { epoch, min_isr: 1, is_news: true };

@@ -5,6 +5,9 @@
 //! number to its base offset, and `log.gaps` has the offsets that consumers found empty.
 //! `log.losses` lists the times when failures destroyed every copy of some records, which is no
 //! broker's fault.
+//!
+//! Here a record is *deleted* if the log start has passed it, by DeleteRecords or by retention.
+//! `may_start_at(offset + 1, time)` says whether that may have happened to `offset` by then.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -105,34 +108,30 @@ impl Ledger<'_> {
         let expected = self.last_records(offsets);
 
         for (key, LastRecord { offset, is_tombstone }) in expected {
-            let same_key = || candidates.get(&key).into_iter().flatten();
-            let may_be_deleted = is_tombstone
-                || same_key().any(|other| other.is_tombstone && other.may_follow(offset));
-            // A failure may have destroyed the record that superseded this one.
-            let is_excused = self.lost_after(offset).is_some_and(|lost_at| {
-                same_key().any(|other| other.may_supersede(offset, lost_at))
-            });
-            // If a loss lowers the log start again, the deleted records come back, except for those
-            // that the cleaner has removed.
-            let is_deleted = !self.log.losses.is_empty()
-                && self.deletions().any(|deletion| deletion.to > Some(offset));
+            let of_key = candidates.get(&key).map_or(&[][..], Vec::as_slice);
+            let found = read.get(&key);
+            if found.is_some_and(|found| found.offset == offset) {
+                continue;
+            }
 
-            // The first four arms are the cases in which the broker is not at fault.
-            let (class, what) = match read.get(&key) {
-                Some(found) if found.offset == offset => continue,
-                _ if is_excused => {
-                    self.verdict.note("keys not judged after a loss");
-                    continue;
-                }
-                None if is_deleted => {
-                    self.verdict.note("keys not judged after a lowered log start");
-                    continue;
-                }
-                None | Some(LastRecord { is_tombstone: true, .. })
-                    if may_be_deleted && tombstones_expire =>
-                {
-                    continue;
-                }
+            if self.may_have_lost_successor(offset, of_key) {
+                self.verdict.note("keys not judged after a loss");
+                continue;
+            }
+            if found.is_none() && self.may_have_returned_from_deletion(offset) {
+                self.verdict.note("keys not judged after a lowered log start");
+                continue;
+            }
+
+            // A key that ends in a tombstone may be gone entirely, once that tombstone has expired.
+            let may_end_in_tombstone = is_tombstone
+                || of_key.iter().any(|other| other.is_tombstone && other.may_follow(offset));
+            let has_no_value = found.is_none_or(|found| found.is_tombstone);
+            if has_no_value && may_end_in_tombstone && tombstones_expire {
+                continue;
+            }
+
+            let (class, what) = match found {
                 Some(LastRecord { offset: value_offset, is_tombstone: false }) if is_tombstone => (
                     "deleted-key-back",
                     format!("has a key's value at {value_offset}, but not its tombstone"),
@@ -141,5 +140,20 @@ impl Ledger<'_> {
             };
             self.report_missing(class, offset..offset + 1, &format!("broker {broker} {what}"));
         }
+    }
+
+    /// Whether a later record of the same key may have existed when failures destroyed the log's
+    /// end above `offset`. The cleaner may then have removed the record at `offset` in its favour,
+    /// so that neither is left. `of_key` has every record of that key.
+    fn may_have_lost_successor(&self, offset: u64, of_key: &[Candidate]) -> bool {
+        let Some(time_of_loss) = self.lost_after(offset) else { return false };
+        of_key.iter().any(|other| other.may_supersede(offset, time_of_loss))
+    }
+
+    /// Whether DeleteRecords was asked to pass `offset`, and a loss may have lowered the log start
+    /// again. The offset is then back in the log, but the cleaner may have removed its record.
+    fn may_have_returned_from_deletion(&self, offset: u64) -> bool {
+        let mut deleted_below = self.deletions().filter_map(|deletion| deletion.to);
+        !self.log.losses.is_empty() && deleted_below.any(|below| offset < below)
     }
 }

@@ -42,6 +42,7 @@ impl Broker {
     fn handle(&mut self, input: ReplicaInput, records: &[&'static str]) -> Option<Fetched> {
         let mut effects = Vec::new();
         self.replica.handle(input, &mut effects);
+        // A replica acknowledges an acks=all produce only on this input, so it follows every other.
         self.replica.handle(ReplicaInput::complete_produces(NOW_MS), &mut effects);
 
         let mut fetched = None;
@@ -113,18 +114,26 @@ impl Cluster {
         self.report();
     }
 
-    /// Reports are not effects: ask each replica for them, until the controller needs no more.
+    /// Passes on what the replicas have to tell the controller. Reports are not effects, so each
+    /// replica is asked for them. If the controller accepts one, the new metadata is published, and
+    /// the replicas are asked again.
     fn report(&mut self) {
         let controller = &mut self.controller;
         let effects = &mut Vec::new();
         let mut has_changed = false;
         for Broker { replica, .. } in self.running.values() {
+            // For example, where a newly elected broker's log ends. It leads only once that is
+            // known.
             if let Some(input) = CheckInput::of(replica) {
                 has_changed |= controller.check(input, effects);
             }
+
+            // Without a leader, a replica describes its log, so that the controller can elect by
+            // it.
             if let Some(log) = LogReport::of(replica) {
                 has_changed |= controller.recover(RecoveryInput::Report(log), effects);
             }
+            // A reassignment drops a replica only once the remaining ones report a flushed log.
             if let Some(flush) = FlushReport::of(replica) {
                 has_changed |= controller.confirm_flush(flush, effects);
             }
@@ -137,6 +146,9 @@ impl Cluster {
 
 fn main() {
     let ids @ [b1, b2, b3] = [1, 2, 3].map(BrokerId);
+
+    // These options turn on klog's newest rules: elections that compare logs, replicas that check
+    // their leader, and a record of where each leader epoch starts.
     let controller = Controller::new(ids.into(), MIN_ISR, Elr::On)
         .with_recovery_by_logs()
         .with_safeguards()

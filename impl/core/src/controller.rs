@@ -275,6 +275,7 @@ impl Controller {
         let before = (self.partition.clone(), self.brokers.clone());
         let mut responses = Vec::new();
         self.dispatch(input, &mut responses);
+        // Note which replicas have been in the ISR, in case an election must later compare logs.
         self.update_recovery();
         self.assert_invariants();
 
@@ -464,6 +465,7 @@ impl Controller {
                 self.is_current_epoch(request.broker, request.broker_epoch),
                 ErrorCode::StaleBrokerEpoch,
             ),
+            // An epoch that this controller does not know shows that there is a newer controller.
             (request.leader_epoch <= current.leader_epoch, ErrorCode::NotController),
             (request.partition_epoch <= current.partition_epoch, ErrorCode::NotController),
             (request.leader_epoch >= current.leader_epoch, ErrorCode::FencedLeaderEpoch),
@@ -529,12 +531,14 @@ impl Controller {
         election: Election,
     ) {
         // With the safeguards, a reassignment that removes replicas is completed by
-        // `confirm_flush`. Any other one is complete once its target is in the ISR.
+        // `confirm_flush`. Any other one ends here if its target is in the ISR, and the replicas
+        // that it drops then leave `isr`.
         if self.safeguards.is_none() || placement.reassignment.removing.is_empty() {
             placement.complete(&mut isr);
         }
 
-        // Store the assignment. `moved` says whether it has changed.
+        // Store the assignment. `moved` says whether it has changed. A dropped replica may be the
+        // leader, so a drop always checks whether another must be elected (rule J5).
         let drops = self.partition.replicas.iter().any(|id| !placement.replicas.contains(id));
         let election = if drops { Election::Online } else { election };
         let moved = self.place(placement);
@@ -567,7 +571,12 @@ impl Controller {
                 // No other replica is known to match this leader's log (rule O5).
                 isr = BTreeSet::from([leader]);
                 elr.clear();
+                // Having been in the ISR earlier no longer says anything about a replica's log.
                 self.forget_members();
+
+                // Tell the replicas that records before the new leader epoch may be gone, and that
+                // even an empty log is legitimate. Otherwise they would object to this leader
+                // (rules W1, W3).
                 if let Some(safeguards) = &mut self.safeguards {
                     safeguards.had_unclean_election = true;
                     safeguards.history.unclean_epoch = Epoch(self.partition.leader_epoch.0 + 1);
@@ -577,6 +586,7 @@ impl Controller {
             }
         };
 
+        // Without an ELR, the last member stays in the ISR, because only it may be elected later.
         if isr.is_empty() && self.elr == Elr::Off {
             isr.clone_from(&self.partition.isr); // Rule BR7
         }
@@ -590,6 +600,9 @@ impl Controller {
         self.partition.isr = isr;
         self.partition.elr = elr;
         self.bump_partition_epoch();
+
+        // A drop also begins a leader epoch, which fences the fetches that the dropped replica sent
+        // before it deleted its log (rule J6).
         if leader != old || drops {
             self.partition.leader_epoch = Epoch(self.partition.leader_epoch.0 + 1);
         }
@@ -635,6 +648,7 @@ impl Controller {
 
         let no_candidates = self.elr == Elr::On && candidates.is_empty() && !self.waits_for_logs();
         let last_known = current.last_leader.filter(|id| no_candidates && is_active(id));
+        // In a dispute the logs decide, so not even an unclean election takes just any replica.
         let any = || match self.unclean {
             UncleanElection::Allowed if !self.is_disputed() => {
                 current.replicas.iter().copied().find(is_active)

@@ -79,12 +79,15 @@ pub(super) struct History {
 impl CheckInput {
     /// What this replica has to tell the controller, apart from a deletion that it plans.
     pub fn of(replica: &Replica) -> Option<Self> {
+        // `checks` is what the metadata says of the `History`. Without it, nothing is reported. A
+        // replica reports one thing at a time, and repeats it until the metadata shows its effect.
         let checks = replica.checks()?;
         if let Some((leader_epoch, grounds)) = replica.objection() {
             let broker = replica.id();
             let broker_epoch = replica.config().broker_epoch;
             return Some(Self::Object(Objection { broker, broker_epoch, leader_epoch, grounds }));
         }
+        // The replica is elected, and may not lead until the start of its epoch is recorded.
         if let Some(partition) = replica.elected().filter(|_| checks.awaits_start) {
             let log = LogEnd::of(replica);
             return Some(Self::BeginEpoch { leader_epoch: partition.leader_epoch, log });
@@ -92,6 +95,7 @@ impl CheckInput {
 
         let (leader, partition) = replica.leader().zip(replica.registration())?;
         let leader_epoch = partition.leader_epoch;
+        // Once the controller knows of committed records, it no longer elects an empty log.
         if !checks.had_records && replica.hw() > Offset(0) {
             return Some(Self::HasRecords { leader_epoch });
         }
@@ -146,12 +150,15 @@ impl Controller {
         match input {
             CheckInput::AllowDeletion { below, .. } => history.deletable = Some(below),
             CheckInput::HasRecords { .. } => history.had_records = true,
+            // An election by logs no longer relies on this replica's log.
             CheckInput::Restored { broker, .. } => self.note_restored(broker),
+            // This lets the elected broker lead, or deposes it if its log is too old to be judged.
             CheckInput::BeginEpoch { log, .. } => self.begin_epoch(log),
             CheckInput::Object(objection) => self.on_objection(objection),
         }
 
         self.forget_needless_starts();
+        // The leader was deposed, or the epochs have skipped ahead.
         if self.partition.partition_epoch != partition_epoch {
             self.update_recovery();
             self.assert_invariants();
@@ -166,12 +173,14 @@ impl Controller {
         let Some(history) = self.history() else { return false };
         match input {
             CheckInput::AllowDeletion { leader_epoch, below } => {
+                // The offset only rises, and any offset is news while it is unknown (`None`).
                 self.is_led_in(leader_epoch) && history.deletable < Some(below)
             }
             CheckInput::HasRecords { leader_epoch } => {
                 self.is_led_in(leader_epoch) && !history.had_records
             }
             CheckInput::Restored { broker, broker_epoch } => {
+                // A backup matters only if an election would otherwise trust this replica's log.
                 self.is_current_epoch(broker, broker_epoch) && self.may_be_base(broker)
             }
             CheckInput::BeginEpoch { leader_epoch, .. } => {
@@ -196,9 +205,12 @@ impl Controller {
         }
         match grounds {
             Grounds::Committed { .. } | Grounds::EmptyLog => self.is_led_in(leader_epoch),
+            // The objector's metadata may be behind, and lack a deletion that was allowed since.
             Grounds::LogStart(start) => {
                 self.is_led_in(leader_epoch) && self.deletable().is_some_and(|below| below < start)
             }
+            // The objector's log has this epoch, so the metadata has lost the change that issued
+            // it. If the metadata has passed that epoch by now, nothing is left to do.
             Grounds::NewerEpoch(epoch) => {
                 (self.partition.leader_epoch.0..LAST_SKIPPED_EPOCH).contains(&epoch.0)
             }

@@ -65,10 +65,17 @@ impl Dispute {
 
     /// Whether the log has the record that the deposed leader is said to lack.
     pub(super) fn has_missing_record(&self, log: &LogReport) -> bool {
+        // Every log passes if the objection names no record.
         self.accusation.is_none_or(|record| log.reaches(record.hw, Some(record.epoch)))
     }
 
     /// Cuts off the records that the deposed leader has appended and not committed (rule W6).
+    ///
+    /// For example, b1 led epoch 5 from offset 3, and reports a high watermark of 4. Every log that
+    /// ends in epoch 5 is then cut at 4, so that an uncommitted record cannot make it look as if a
+    /// log without that record had lost one. `leaders_log` is `None` if the deposed leader has not
+    /// reported, or has restarted, after which its high watermark may be too low. Nothing is cut
+    /// then.
     pub(super) fn trim(&self, log: &LogReport, leaders_log: Option<&LogReport>) -> LogReport {
         let Some((leader, leaders_log)) = self.accused.zip(leaders_log) else {
             return log.clone();

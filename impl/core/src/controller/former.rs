@@ -19,14 +19,16 @@ impl Controller {
     pub(super) fn best_log(&self) -> Option<(BrokerId, bool)> {
         let Recovery { members, reports, has_forked, restored } = self.recovery.as_ref()?;
 
-        // The last leader's log, which counts as empty if it is a backup.
+        // Start from the last leader's log, which had every committed record, and may have lost its
+        // tail. A backup counts as empty, because it may end in records that were truncated since.
         let reported = self.partition.last_leader.and_then(|id| reports.get(&id));
         let backup = reported.filter(|log| restored.contains(&log.broker));
         let emptied = backup.map(|log| LogReport { leo: Offset(0), epochs: vec![], ..log.clone() });
         let last_leader = emptied.as_ref().or(reported);
 
         // Rule Y5: the *base* is the longest log of a member that continues the last leader's log.
-        // `longer` starts with the logs of all other replicas.
+        // A member has received every committed record, so it may have what the last leader has
+        // lost. `longer` starts with the logs of all other replicas. The first log wins a tie.
         let is_known = |id: &BrokerId| members.contains(id) && !restored.contains(id);
         let (known, mut longer): (Vec<_>, Vec<_>) =
             self.reported().partition(|log| is_known(&log.broker));
@@ -40,6 +42,9 @@ impl Controller {
             let is_unknown = |log: &LogReport| *has_forked && log.epochs.is_empty();
             longer.retain(|log| log.leo > base.leo && log.continues(base) && !is_unknown(log));
         }
+
+        // The choice is clear if all the longer logs are prefixes of the longest, or if there is
+        // none.
         let best = longer.iter().copied().min_by_key(|log| Reverse(log.leo)).or(base)?;
 
         if longer.iter().all(|log| best.continues(log)) {
@@ -55,7 +60,9 @@ impl Controller {
             return Some((best.broker, !overlaps));
         }
 
-        // Rule Y7: the longer logs diverge from each other, so only an operator may elect one.
+        // Rule Y7: the longer logs diverge from each other, and any of them may be the committed
+        // one. So only an operator may elect one, and gets the log with the newest last epoch (rule
+        // Y8).
         let newest = longer.iter().min_by_key(|log| Reverse((log.last_epoch(), log.leo)))?;
         Some((newest.broker, false))
     }

@@ -114,15 +114,20 @@ impl Controller {
             Some(target) if self.is_valid_target(target) => self.placement().towards(target),
             Some(_) => return Err(ReassignmentError::InvalidTarget),
             None if self.safeguards.is_some() => {
-                // The added replicas stay until the original ones have flushed (rule J12).
+                // A cancellation drops replicas too, so the added ones must stay until the original
+                // ones have flushed (rule J12). It therefore becomes a move back to the original
+                // replicas. `reverted` only finds those, on a copy of the ISR.
                 let original = self.placement().reverted(&mut isr.clone())?;
                 self.placement().towards(&original.replicas)
             }
+            // Without the safeguards, the added replicas are dropped at once.
             None => self.placement().reverted(&mut isr)?,
         };
+        // No broker has lost records (`None`), and the leader stays unless it is dropped.
         self.apply_record(placement, isr, None, Election::Online);
         self.update_recovery();
         self.assert_invariants();
+        // A request that changes nothing has written no record.
         if self.partition.partition_epoch != version {
             effects.push(ControllerEffect::Metadata(self.image()));
         }
@@ -165,6 +170,7 @@ impl Controller {
         if self.safeguards.is_none() || removing.is_empty() {
             return BTreeSet::new();
         }
+        // A cancellation removes exactly the replicas that were being added.
         let is_cancelled = adding == removing;
         if !is_cancelled && !self.placement().is_in_sync(&self.partition.isr) {
             return BTreeSet::new();
@@ -193,6 +199,7 @@ impl Controller {
     }
 
     fn is_valid_target(&self, target: &[BrokerId]) -> bool {
+        // The count falls short if the target names an unknown broker, or one broker twice.
         let registered = self.brokers.keys().filter(|id| target.contains(id)).count();
         registered > 0 && registered == target.len()
     }

@@ -195,11 +195,14 @@ impl Controller {
                 self.sure_leader().map(Election::To)
             }
             RecoveryInput::ElectAnyway => {
+                // The operator takes the best log so far, whether or not it is sure to be complete.
                 let Some((leader, _)) = self.choice() else { return false };
                 Some(Election::Anyway(leader))
             }
         };
 
+        // The winner becomes the only member of the ISR, which is empty so far. `Election::To` is a
+        // clean election, and `Anyway` an unclean one. Without a winner, the report is only stored.
         if let Some(election @ (Election::To(leader) | Election::Anyway(leader))) = election {
             self.settle_on(leader);
             self.apply_change(BTreeSet::new(), None, election);
@@ -212,16 +215,22 @@ impl Controller {
 
     /// Returns the replica that the reports so far show to have every surviving committed record.
     fn sure_leader(&self) -> Option<BrokerId> {
+        // The deposed leader has the record after all, and is elected again at once (rule W8).
         if let Some((leader, _)) = self.false_alarm() {
             return Some(leader);
         }
 
+        // A member of the ELR has every committed record, so it is elected when it returns. And a
+        // replica that has not reported may have the last copy of a record (rule Y4).
         let awaits_replica = !self.partition.elr.is_empty() || !self.unreported().is_empty();
         if awaits_replica || self.is_choice_pending() {
             return None;
         }
 
         let (leader, is_sure) = self.choice()?;
+
+        // If even the best log is empty although records were committed, an operator must accept
+        // that loss. Records that a later leader has lacked do not count.
         let is_empty = self.valid_part(self.report_of(leader)?).leo == Offset(0);
         let has_lost_all = is_empty && self.had_records(); // Rule W3
         (is_sure && !has_lost_all).then_some(leader)
@@ -230,6 +239,8 @@ impl Controller {
     /// The replica with the best of the reported logs, and whether that log is sure to have every
     /// surviving committed record.
     fn choice(&self) -> Option<(BrokerId, bool)> {
+        // Below metadata version 4 no epoch starts are recorded, and the former election applies,
+        // which trusts the logs of former ISR members. A dispute trusts no log in any version.
         if self.epoch_starts().is_none() && !self.is_disputed() {
             return self.best_log();
         }
@@ -248,6 +259,7 @@ impl Controller {
         if history.dispute.take().is_none() {
             return;
         }
+        // After a false alarm, the objector must obey in the next epoch, or it would object again.
         history.must_follow = must_follow;
         if !is_refuted {
             history.deletable = history.deletable.map(|deletable| deletable.max(start));

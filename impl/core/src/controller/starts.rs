@@ -92,7 +92,12 @@ impl EpochStarts {
         self.divergence(log) < log.hw
     }
 
-    /// Starts an epoch at the valid end of its leader's log (rule EP1).
+    /// Records where an epoch starts, given its leader's log (rule EP1).
+    ///
+    /// That is usually the LEO, but a later leader may have lacked the log's tail. For example, the
+    /// log has records of epoch 1 up to offset 5, and epoch 2 started at 3. The new epoch then
+    /// starts at 3 too, and its leader truncates to there. `deletable` is the offset below which
+    /// records may have been deleted, and `horizon` is `None` at metadata version 4.
     fn record(
         &mut self,
         epoch: Epoch,
@@ -102,13 +107,18 @@ impl EpochStarts {
     ) {
         let is_outdated =
             horizon.as_ref().is_some_and(|horizon| horizon.has_outdated(log.last_epoch));
+        // The starts do not describe a log that they would cut below its own high watermark, or one
+        // that may diverge at a start that is forgotten.
         let forks = self.contradicts(log) || is_outdated;
         let start = if forks { log.leo } else { self.divergence(log) };
+        // An epoch that started at or above the new start has no record left.
         self.entries.retain(|(_, earlier)| !forks && *earlier < start);
         self.entries.push((epoch, start));
         self.begun = epoch;
 
-        // After a fork, the deleted offsets may hold other records than those that were deleted.
+        // Note if offsets that were deleted now get other records. That is so if the epoch starts
+        // among them, and may be so after any fork. An election by logs must know it, because a log
+        // that has deleted everything does not show which of the two it had (rule EP3).
         let replaces_history = forks && horizon.is_some();
         if let Some(deleted) = deletable.filter(|deleted| start < *deleted || replaces_history) {
             self.reused = deleted;
@@ -120,13 +130,16 @@ impl EpochStarts {
             self.entries.drain(..surplus);
             return;
         };
+        // Every earlier epoch is now outdated, except the one in which this leader's log ends.
         if forks {
             horizon.oldest = epoch;
             horizon.chosen = log.last_epoch;
         }
 
-        // Rule EP4: of the starts beyond those that are always kept, one below the high watermark
-        // is needed by no member of the ISR.
+        // Rule EP4: the newest starts are always kept. Of the older ones, a start below the high
+        // watermark is needed by no member of the ISR, because each has the committed record there.
+        // A replica outside the ISR may need it, so it is only marked here, and is forgotten once
+        // the ISR is full.
         let surplus = self.entries.len().saturating_sub(horizon.kept.get().into());
         let committed = self.entries[..surplus].iter().rfind(|(_, start)| *start < log.hw);
         horizon.forgettable = committed.map(|(epoch, _)| *epoch);
@@ -214,6 +227,7 @@ impl Controller {
     /// much of its log is valid (rules EP1, EP5).
     pub(super) fn begin_epoch(&mut self, log: LogEnd) {
         if self.is_outdated(log.last_epoch) && !self.is_choice_pending() {
+            // An election by logs follows, in which no particular record is in dispute.
             return self.depose_leader(None);
         }
 

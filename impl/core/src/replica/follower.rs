@@ -35,6 +35,9 @@ impl Replica {
         effects: &mut Vec<ReplicaEffect>,
     ) {
         let Some(epoch) = self.epoch_if_current(from, request) else { return };
+
+        // The follower objects if the response would cost it a committed record, or has a log start
+        // that no deletion explains. The controller learns of that, and deposes the leader.
         self.objection = self.grounds_against(&response).map(|grounds| (epoch, grounds));
         match (response.error, response.diverging) {
             _ if self.objection.is_some() => {}
@@ -129,6 +132,10 @@ impl Replica {
     ) {
         let FetchResponse { hw, log_start, batches, .. } = response;
         let Some(batches) = self.validate_batches(epoch, log_start, batches) else { return };
+
+        // Two cases empty the log first. If the first batch straddles the LEO, the log starts over
+        // at that batch (rule T12). And if the leader's log continues in a newer epoch exactly at
+        // its log start, it could not check this log's records, which are then dropped (rule T9).
         let leo = self.log.leo;
         let next_epoch = batches.first().map_or(epoch, |batch| batch.epoch);
         let is_new_epoch = self.log.epochs.latest() < Some(next_epoch);

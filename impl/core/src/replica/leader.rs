@@ -57,6 +57,7 @@ impl Replica {
         let Some(partition) = &self.registration else { return };
         let epoch = partition.leader_epoch;
         let base = self.log.append(request, records, epoch, effects);
+        // While a reassignment waits to drop another replica, every append is flushed (rule J11).
         self.flush_if_relied_on(effects);
         let Role::Leader(leader) = &mut self.role else { return };
         match acks {
@@ -198,7 +199,8 @@ impl Replica {
             return FetchCheck::Rejected(error);
         }
 
-        // The sender is outside the assignment, as far as this leader knows (rule F3).
+        // The sender is outside the assignment, as far as this leader knows (rule F3). A
+        // reassignment may have added it in metadata that has not arrived here yet (rule J8).
         if let Some(follower) = follower_in(fetch)
             && let Role::Leader(leader) = &self.role
             && !leader.isr.followers.contains_key(&follower)
@@ -212,10 +214,16 @@ impl Replica {
         }
 
         let log = &self.log;
+
+        // Rule F5: look up the leader's largest epoch not above the sender's last one, and its end.
+        // An epoch above the leader's latest has no end.
         if let Some(last) = fetch.last_fetched_epoch {
             let Some((epoch, end)) = log.epochs.end_offset_for_peer(last, log.leo) else {
                 return FetchCheck::OutOfRange;
             };
+
+            // The logs diverge if the leader never had that epoch, or has fewer records of it.
+            // Below the log start no divergence is reported, and the fetch is out of range.
             let is_in_log = fetch.offset >= log.start;
             let has_diverged = epoch < last || end < fetch.offset;
             if is_in_log && has_diverged {
@@ -338,15 +346,21 @@ impl Replica {
         let Membership::Pending { isr, proposal, outcome } = &mut leader.isr.membership else {
             return;
         };
+        // Rule R0: this is the response to an earlier proposal, which metadata has cleared since.
         if proposal != request {
             return;
         }
 
+        // The ISR that is now known to be committed. An arm that returns leaves the proposal
+        // pending, so that the high watermark still waits for the members of both ISRs.
         let committed = match response {
             AlterPartitionResponse::Accepted { leader: _, leader_epoch, partition_epoch, isr } => {
                 let is_current = leader_epoch == partition.leader_epoch
                     && partition_epoch >= partition.partition_epoch;
                 let is_assigned = isr.iter().all(|member| partition.replicas.contains(member));
+
+                // Such a state does not fit this leader, for example after a reassignment that has
+                // removed it (rule J7). Only metadata can say what holds now.
                 if !is_current || !is_assigned || !isr.contains(&self.id) {
                     *outcome = Outcome::Unknown;
                     return;
@@ -354,11 +368,13 @@ impl Replica {
                 partition.partition_epoch = partition_epoch;
                 isr
             }
+            // Rule R2: the proposal was not applied and never will be, so the old ISR stands.
             AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica) => std::mem::take(isr),
             AlterPartitionResponse::Refused(error) if is_ambiguous(error) => {
                 *outcome = Outcome::Unknown;
                 return;
             }
+            // Rule R4: a timer sends the proposal again.
             AlterPartitionResponse::Refused(_) | AlterPartitionResponse::Lost => return,
         };
         leader.isr.membership = Membership::Committed { isr: committed };

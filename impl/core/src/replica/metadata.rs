@@ -62,11 +62,14 @@ impl Replica {
         let brokers_changed = self.brokers != brokers;
         self.brokers = brokers;
         self.checks = notice.checks;
+        // The checks and the duty to flush can change while the partition state does not.
         self.update_reliance(&partition, notice, effects);
 
         match self.classify_update(&partition) {
             PartitionUpdate::Ignored if !brokers_changed => return,
             PartitionUpdate::Ignored => {}
+            // The metadata has lost the change that issued this epoch. If replicas check it
+            // (`checks` is set), this one objects, and the controller skips ahead (rule W4).
             PartitionUpdate::BehindLog(epoch) => {
                 let objection = (partition.leader_epoch, Grounds::NewerEpoch(epoch));
                 self.objection = self.checks.and(Some(objection));
@@ -97,9 +100,13 @@ impl Replica {
         self.flush_if_relied_on(effects);
     }
 
-    /// An unclean election may reuse offsets that this replica has deleted, and a fetch from an
-    /// empty log would skip the new records (rule T11). So such a log starts over, unless the
-    /// replica has been in the ISR since.
+    /// Decides whether the log start may stem from records that an unclean election gave up (rule
+    /// T11).
+    ///
+    /// For example, this replica has deleted offsets 0 to 4 and was down while an empty log was
+    /// elected, which has written them again. A fetch from offset 5 would skip the new records. So
+    /// an empty log starts over at 0, and any other stays in doubt until a fetch succeeds. A member
+    /// of the ISR or the ELR has matched a leader since that election.
     fn doubt_log_start(
         &mut self,
         image: &PartitionImage,
@@ -123,6 +130,8 @@ impl Replica {
     /// partition epoch. Its leader epoch must be at least the log's latest epoch, and strictly
     /// greater if this broker is to become the leader (rule W4).
     fn classify_update(&self, image: &PartitionImage) -> PartitionUpdate {
+        // An elected replica enters its epoch a second time once the start has been recorded, and
+        // only then leads. That update need not have a newer partition epoch.
         if self.brings_epoch_start(image) {
             return PartitionUpdate::NewEpoch;
         }
@@ -134,12 +143,14 @@ impl Replica {
                 return PartitionUpdate::Ignored;
             }
             if image.leader_epoch == known.leader_epoch {
+                // The leader never changes within a leader epoch, so this image is inconsistent.
                 if image.leader != known.leader {
                     return PartitionUpdate::Ignored;
                 }
                 return PartitionUpdate::SameEpoch;
             }
         }
+        // An election issues a new epoch, so the log of its winner cannot have that epoch yet.
         let leads = image.leader == Some(self.id);
         match self.log.epochs.latest() {
             Some(last) if image.leader_epoch < last => PartitionUpdate::BehindLog(last),
@@ -199,11 +210,17 @@ impl Replica {
         }
 
         self.fail_produces(ErrorCode::NotLeaderOrFollower, effects);
+
+        // The recorded start is below the LEO if a leader in between has lacked this log's tail.
+        // That tail must not come back, so the new leader truncates it.
         let checks = self.checks.unwrap_or_default();
         if let Some(start) = checks.epoch_start.filter(|start| leads && *start < self.log.leo) {
             self.log.truncate(start, effects); // Rule EP2
         }
 
+        // An elected replica stays idle in two cases. If its log ends at 0 although the partition
+        // has had records, it objects to its own election (rule W3). And until the start of its
+        // epoch is recorded, it waits (rule EP1).
         if leads && self.has_lost_its_log() {
             self.role = Role::Idle;
             self.objection = Some((epoch, Grounds::EmptyLog));

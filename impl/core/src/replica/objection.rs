@@ -50,30 +50,38 @@ impl Replica {
     ///
     /// [`CheckInput::AllowDeletion`]: crate::controller::CheckInput::AllowDeletion
     pub fn may_delete_below(&self, to: Offset) -> bool {
+        // While the allowed offset is unknown (`None`), nothing may be deleted.
         self.checks.is_none_or(|checks| Some(to) <= checks.deletable)
     }
 
     /// Returns the grounds on which a follower must ignore this response, if any (rules W1, W2).
     pub(super) fn grounds_against(&self, response: &FetchResponse) -> Option<Grounds> {
         let checks = self.checks?;
+        // After any other error the follower leaves its log alone, so there is nothing to refuse.
         if !matches!(response.error, ErrorCode::None | ErrorCode::OffsetOutOfRange) {
             return None;
         }
 
-        // Rule W2: the leader's log starts above what was deleted.
+        // Rule W2: the follower would have to raise its log start, beyond the offset below which
+        // the controller has allowed deletions. So the leader has lost the front of its log.
         if let Some((start, deletable)) = response.log_start.zip(checks.deletable)
             && start > deletable.max(self.log.start)
         {
             return Some(Grounds::LogStart(start));
         }
 
-        // Rule W1: the truncation would remove a record below the high watermark.
+        // Rule W1: would the truncation remove a record below the high watermark? There is none to
+        // remove if the log start has reached the high watermark.
         let diverging = response.diverging.filter(|_| response.error == ErrorCode::None)?;
         let hw = self.log.hw;
         let to = truncation_offset(diverging, &self.log.epochs, self.log.leo);
         if to.max(self.log.start) >= hw {
             return None;
         }
+
+        // The follower obeys all the same if its last committed record is from before an unclean
+        // election. It also obeys if `defends_from` is `None`, which means that its last objection
+        // to this leader was a false alarm (rule W8).
         let epoch = self.log.epochs.epoch_for_offset(Offset(hw.0 - 1))?;
         (epoch >= checks.defends_from?).then_some(Grounds::Committed { epoch, hw })
     }

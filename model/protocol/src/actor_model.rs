@@ -83,14 +83,15 @@ impl Host {
         let acknowledged = sent.iter().filter_map(acknowledged_end).max();
         self.send(me, local, sent, msg.incarnation, out);
 
-        // Remember what a leader has committed, for the property `committed-survives`.
+        // Remember what a leader has committed, for the property `committed-survives`. A record
+        // counts if it is below the high watermark, or was acknowledged, as a fault may do earlier.
         let Some(broker) = local.node.broker() else { return };
         let end = usize::from(broker.hw.max(acknowledged.unwrap_or(0))).min(broker.log.len());
         if broker.leads().is_some() && end > local.committed.len() {
             local.committed = broker.log[..end].to_vec();
         }
 
-        // Under one fault, a follower truncates in a step of its own.
+        // `diverged` holds a truncation that the follower has put off. Only one fault does that.
         if broker.diverged.is_some() {
             out.set_timer(Event::Truncate, model_timeout());
         }
@@ -151,6 +152,7 @@ impl Host {
         let mut heartbeat = None;
         match &msg.event {
             Event::Registered { .. } => local.is_registered = true,
+            // Metadata that was queued before the registration was meant for the former process.
             Event::Metadata(_) if !local.is_registered => return,
             Event::Metadata(image) if image.registered(node(me)).state == Session::Fenced => {
                 heartbeat = Some(Event::Unfence { broker: node(me) });
@@ -226,6 +228,7 @@ impl Actor for Host {
             out.set_timer(timer.clone(), model_timeout());
         }
 
+        // A process counts only its own failures. `is_within` limits the sum over all processes.
         let is_spent = |budget| state.count(budget) == self.bounds.budget(budget);
         if budget_of(timer).is_some_and(is_spent) || !is_enabled(state, timer) {
             return;

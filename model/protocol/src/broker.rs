@@ -45,6 +45,7 @@ pub fn on_event(
     event: Event,
     out: &mut Outbox,
 ) {
+    // This only lets a custom rule read the broker's id.
     let actor = &*actor.at_broker(me);
     match event {
         Event::Peer(message) => on_message(actor, me, broker, src, &message, out),
@@ -63,12 +64,14 @@ pub fn on_event(
             isr::shrink(actor, me, broker, out);
             isr::maybe_advance_hw(actor, me, broker, Trigger::Tick);
         }
+        // After a jump of the clock, no follower's fetch counts as recent any more.
         Event::ClockJump => isr::age(broker, |_| false),
         Event::ClockSetback => {
             let facts = actor.facts(broker);
             isr::age(broker, |was| actor.rules.recent_after_setback(was, facts));
         }
         Event::Resend => isr::resend(actor, me, broker, out),
+        // The page cache survives a crash, so the whole log is kept.
         Event::Crash => die(actor, broker, ProcessState::Crashed, leo(broker)),
         Event::PowerLoss { keep } => {
             // The clean shutdown marker is durable, even if part of the log is not.
@@ -79,11 +82,15 @@ pub fn on_event(
         Event::Stop => {
             // Rule D3: the log and the checkpoint are both on disk.
             broker.hw_checkpoint = broker.hw;
+
+            // Under a fault, the final flush may be skipped. The earlier flush is then remembered,
+            // because a power loss can still destroy what it did not cover.
             let incomplete_flush = not_flushed(actor, broker);
             die(actor, broker, ProcessState::Stopped, leo(broker));
             broker.flushing = incomplete_flush;
         }
         Event::Flush => {
+            // `uncut` is how much of the flush is still valid. A later truncation lowers it.
             broker.flushing = Some(PendingFlush { upto: leo(broker), uncut: leo(broker) });
         }
         Event::Restart => restart(actor, broker, out),
@@ -203,6 +210,9 @@ fn apply_delta(
     out: &mut Outbox,
 ) {
     let rules = &actor.rules;
+
+    // klog applies a new min ISR together with the partition. Kafka applies it afterwards, so the
+    // high watermark is recomputed under the old value (gaps X3, X8).
     let applies_min_isr_at_once = if image.min_isr < before.min_isr {
         rules.applies_lower_min_isr()
     } else {
@@ -247,15 +257,22 @@ fn apply_metadata(
     let is_new_epoch =
         broker.role.epoch().is_none_or(|mine| image.leader_epoch > mine) || awaits_start(broker);
     let is_named_leader = image.leader == Some(me);
+
+    // The delayed produces fail with their epoch. Only under a fault of Kafka does a re-elected
+    // leader keep them (`continues`).
     if is_new_epoch && !(is_named_leader && leader::continues(actor, broker)) {
         leader::resign(actor, broker, out);
     }
+    // The checks say which missing records are legitimate, and whether this broker may lead yet.
     broker.checks = checks_of(image, me);
     if is_new_epoch {
         enter_epoch(actor, broker);
     }
 
     let facts = actor.facts(broker);
+
+    // Within a leader epoch, the image replaces a leader's ISR only if its partition epoch is newer
+    // than the leader's. Kafka also accepts an equal one (gap X2).
     let overwrites_isr =
         actor.rules.overwrites_isr(image.partition_epoch, broker.partition_epoch, facts)
             && update != Update::DeltaWithoutPartition;
@@ -264,12 +281,14 @@ fn apply_metadata(
     if !image.is_replica(me) {
         stop_replica(actor, broker, image, out);
     } else if is_named_leader && checks::refuses_to_lead(actor, broker) && is_new_epoch {
-        // Rule W3: the broker has lost its whole log, so it objects to its own election.
+        // Rule W3: the log ends at 0 although the partition has had records. So the broker has lost
+        // them all, and objects to its own election.
         broker.role = idle_role(image);
         broker.objection = Some(Grounds::EmptyLog);
     } else if broker.objection == Some(Grounds::EmptyLog) {
         // The broker has no role until the next leader epoch.
     } else if awaits_start(broker) {
+        // The broker is elected, and idles until the start of its epoch is recorded.
         leader::resign(actor, broker, out);
         broker.role = idle_role(image);
     } else if is_named_leader {
@@ -281,6 +300,8 @@ fn apply_metadata(
         }
         brokers_changed = leader::apply_broker_states(broker, image);
     } else if is_new_epoch || (follows_nobody && is_added(me, image)) {
+        // After an unclean election, the log start may stem from records that were given up, in
+        // which case the follower may have to fetch from offset 0 (rule T11).
         follower::doubt_log_start(actor, me, broker, image);
         follower::follow(actor, broker, image, out);
     }
@@ -296,6 +317,8 @@ fn apply_metadata(
     // keeps that epoch, but still applies this record's broker states.
     broker.partition_epoch = broker.partition_epoch.max(image.partition_epoch);
 
+    // A new ISR may let the high watermark advance. So may a broker's new state, because the high
+    // watermark does not wait for a fenced follower outside the ISR (gap X5).
     if is_new_partition_state || (overwrites_isr && update == Update::DeltaWithPartition) {
         isr::maybe_advance_hw(actor, me, broker, Trigger::Registration);
     } else if brokers_changed {
@@ -467,6 +490,7 @@ fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<PendingFlush> {
 /// clean shutdown, since nothing on disk marks them as truncated.
 fn die(actor: &NodeActor, broker: &mut BrokerView, life: ProcessState, keep: u8) {
     let keep = keep.max(broker.log_start);
+    // What the broker was telling the controller, such as an objection, may still arrive.
     if actor.delays_reports {
         broker.late_report = report(broker).map(Box::new);
     }
@@ -480,6 +504,7 @@ fn die(actor: &NodeActor, broker: &mut BrokerView, life: ProcessState, keep: u8)
     let keeps_whole_log = keep == leo(broker);
     shorten_log(actor, broker, keep);
     broker.epochs.retain(|entry| entry.offset < keep);
+    // The truncated records lie behind the log's end on disk, so a lost tail takes them along.
     if keeps_whole_log {
         append(broker, &truncated_on_disk);
     }

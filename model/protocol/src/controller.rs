@@ -58,7 +58,9 @@ pub fn on_event(
     let is_forced = matches!(event, Event::ForceElection(_));
     dispatch(actor, controller, src, event, out);
     if controller.dispute.is_some() || is_forced {
-        // Rules W5, Y2: having been in the ISR proves nothing.
+        // The last known ELR has the former ISR members whose logs an election trusts. In a
+        // dispute, or after a forced election, having been in the ISR proves nothing (rules W5,
+        // Y2).
         controller.last_known_elr.clear();
     } else if actor.elects_by_logs() {
         update_last_known_elr(controller, &before);
@@ -81,6 +83,7 @@ fn dispatch(
             }
             out.send(id(src), Event::Peer(response.into()));
         }
+        // `old` is the image of a replaced controller that still believes that it is active.
         Event::TakeOver => controller.old = Some(controller.image.clone()),
         Event::AskOld(message) => {
             let response =
@@ -103,12 +106,15 @@ fn dispatch(
         }
         Event::Move { to } => elect(actor, controller, Election::This(to), out),
         Event::Report(report) => {
+            // A report that is current and says something new becomes one of the events below:
+            // `Object`, `BeginEpoch` or `HasRecords`.
             if let Some(event) = checks::effect_of(&controller.image, src, &report) {
                 dispatch(actor, controller, src, event, out);
             }
         }
         Event::ElectByLogs(reports) => {
             if let Some(leader) = winner_by_logs(actor, controller, &reports) {
+                // The election ends a dispute, if there is one.
                 checks::settle(controller, &reports, leader);
                 elect(actor, controller, Election::This(leader), out);
             }
@@ -119,6 +125,7 @@ fn dispatch(
             elect(actor, controller, Election::Forced(leader), out);
         }
         Event::BeginEpoch { epoch, last_epoch, leo, hw } => {
+            // The elected broker may lead once its start is recorded. A late report is ignored.
             if starts::record(actor, controller, epoch, Tail { last_epoch, leo, hw }) {
                 publish(controller, out);
             }
@@ -174,6 +181,9 @@ fn winner_by_logs(
     for report in &mut valid_parts {
         report.epochs.truncate(starts::count(actor, image, report).end.into());
     }
+
+    // Wait for every report. With epoch starts, or in a dispute, no single log is trusted. The
+    // older election starts from the last leader's log instead.
     let logs = awaited_logs(actor, controller, &valid_parts)?;
 
     let leader = if starts::are_recorded(actor) || controller.dispute.is_some() {
@@ -181,6 +191,7 @@ fn winner_by_logs(
     } else {
         leader_by_logs(actor, image, &logs)?
     };
+    // Rule W3: an empty log does not win if the partition has had records.
     let log = logs.iter().find(|log| log.replica() == leader)?;
     (!checks::has_lost_all(actor, image, log)).then_some(leader)
 }
@@ -285,14 +296,21 @@ fn change_to(
 ) {
     let before = controller.image.clone();
     let facts = ControllerFacts::of(&before);
+
+    // A reassignment whose replicas are all in sync ends with this change, unless it must wait for
+    // them to flush.
     if reassignment::completes_at_once(actor, &assignment, &target, facts) {
         target = minus(&target, &assignment.removing);
         assignment = Assignment::of(assignment.target());
     }
     let dropped = minus(&before.assigned().replicas, &assignment.replicas);
+    // The image stores `None` if all brokers are replicas, in order, and nothing is being moved.
     controller.image.assignment = assignment.unless_all(actor.brokers);
 
     let min_isr = before.min_isr.min(controller.image.replica_count());
+
+    // A replica that leaves an ISR below the min ISR stays eligible. `None` means that there is no
+    // ELR, by configuration or under a fault.
     let isr_change =
         IsrChange { isr: &before.isr, elr: &before.elr, target: &target, unclean, min_isr };
     let new_elr = match actor.policy.elr {
@@ -311,12 +329,14 @@ fn change_to(
 
     let leader = match elect {
         Election::This(broker) | Election::Forced(broker) => Some(broker),
+        // Only an election by logs, or an operator, ends a dispute.
         Election::IfNeeded if controller.dispute.is_some() => None,
         Election::IfNeeded => choose_leader(actor, &controller.image),
     };
     if let Some(leader) = leader.filter(|leader| !controller.image.isr.contains(leader)) {
         elect_outside_isr(actor, &mut controller.image, leader, elect, min_isr);
     }
+    // With a full ISR, no log dates from before the last unclean election any more.
     checks::note_full_isr(&mut controller.image);
 
     if leader != before.leader {
@@ -329,9 +349,12 @@ fn change_to(
         controller.image.last_leader = if keeps_last_leader { last_leader } else { None };
         controller.image.leader = leader;
     } else if !dropped.is_empty() && actor.rules.removal_bumps_epoch() {
+        // Rule J6: the new epoch fences the fetches that a dropped replica sent earlier.
         bump(&mut controller.image.leader_epoch);
     }
 
+    // The leader of a new epoch waits until its start is recorded (rule EP1). Old starts are
+    // dropped once no replica can need them (rule EP4).
     if controller.image.leader_epoch != before.leader_epoch {
         starts::await_start(actor, &mut controller.image);
     }
@@ -351,6 +374,7 @@ fn elect_outside_isr(
     min_isr: u8,
 ) {
     let is_from_elr = image.elr.contains(&leader);
+    // `Election::This` from outside the ISR is the winner of an election by logs, which is clean.
     let is_unclean = !is_from_elr && election != Election::This(leader);
     if is_unclean {
         if actor.rules.announces_unclean_election() {

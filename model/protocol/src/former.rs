@@ -35,7 +35,9 @@ const VERSION_4_RULES: &[Fault] = &[Fault::ForgottenEpochStart];
 impl Protocol {
     /// The rules that the protocol is based on, apart from its other faults.
     pub fn rule_set(&self) -> RuleSet {
-        // A former version is a set of faults, any of which a caller may have removed.
+        // `base` names the version that the protocol was built from. A former version is only a set
+        // of faults, so if a caller has removed any of them, the protocol counts as a later version
+        // with the remaining faults. `V1` is built as `V2` plus Kafka's recovery.
         let has_all = |faults: &[Fault]| faults.iter().all(|fault| self.faults.contains(fault));
 
         let mut rule_set = self.base;
@@ -120,10 +122,16 @@ impl Protocol {
 
     /// Returns the protocol that a trace was recorded under, or `None` if a fault in it is unknown.
     pub fn of_trace(trace: &Trace) -> Option<Self> {
-        // Start from the protocol that the header names, as it was when the trace was recorded.
+        // Start from the protocol that the header names, as it was when the trace was recorded. The
+        // models of some Kafka releases have been corrected since, and `former_model_of` returns
+        // the old one if the header's faults fit only that. An unknown name is a label for
+        // `plain-isr`.
         let name = trace.header.protocol_name();
         let named = Self::former_model_of(trace).or_else(|| Self::by_name(name));
         let named = named.unwrap_or_else(Self::plain).named(name);
+
+        // Every release of Kafka has the rules from before `V3`. So has a trace of klog whose steps
+        // would depend on the rules of `V3`, but whose format is older than those.
         let is_before_v3 = named.rule_set().metadata < V3 || trace.lacks_latest_rules();
 
         // Its faults are those that the header lists, and those that older programs left out.
@@ -131,7 +139,8 @@ impl Protocol {
         let faults = listed.collect::<Option<_>>()?;
         let protocol = Self { faults, ..named }.with_faults(Self::implied_by(trace));
 
-        // Add the faults of the metadata version, which a header does not list.
+        // Add the faults of the metadata version, which a header does not list. The trace's format
+        // implies that version, and its header says whether the safeguards were on.
         let recorded = RuleSet::of(trace);
         let protocol = match recorded.metadata {
             _ if is_before_v3 => protocol.with_former_rules(),

@@ -103,12 +103,15 @@ impl Protocol {
     /// that model, under a name that [`Self::by_name`] knows.
     #[doc(hidden)]
     pub fn former_model_of(trace: &Trace) -> Option<Self> {
+        // A model fits if the header has all of its faults. Those that the trace's format implies
+        // are left out, because a header need not list them.
         let matches_header = |model: &Self| {
             let listed = model.without_former_rules().keeping(|fault| !fault.is_of_recovery());
             listed.fault_names().iter().all(|name| trace.header.faults.contains(name))
         };
 
         let name = trace.header.protocol_name();
+        // Today's model of that name fits, so no former one is needed.
         if matches_header(&Self::by_name(name)?) {
             return None;
         }
@@ -133,6 +136,7 @@ impl Protocol {
         if let Some(place) = faults.iter().position(|fault| *fault == Fault::HwUnderMinIsr) {
             faults.swap(place, place + 1);
         }
+        // Release 0.4 gave this version one of the faults of `KAFKA_ALONE` too.
         if name == "kafka-3.7" {
             faults.push(Fault::ReElectionContinuesLeadership);
         }

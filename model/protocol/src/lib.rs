@@ -115,6 +115,9 @@ impl Protocol {
 
     /// Sets when the safeguards are in force. `klog` and `plain-isr` differ in nothing else, so
     /// those labels change with them.
+    ///
+    /// The safeguards are the recorded epoch starts and the replicas' objections to their leader.
+    /// Those that are `Always` in force also stay when a fault or a custom rule is added.
     #[doc(hidden)]
     #[must_use]
     pub fn with_safeguards(mut self, safeguards: Safeguards) -> Self {
@@ -131,7 +134,8 @@ impl Protocol {
         self
     }
 
-    /// See [`RuleSet::facing`].
+    /// Turns the safeguards on if there is a budget of wrong disks, even one of 0. A wrong disk has
+    /// lost records without its broker knowing it. With `None`, the protocol stays as it is.
     #[doc(hidden)]
     #[must_use]
     pub fn facing(self, wrong_disks: Option<u8>) -> Self {
@@ -139,7 +143,8 @@ impl Protocol {
         self.with_safeguards(safeguards)
     }
 
-    /// The protocol to which a fault or a custom rule applies.
+    /// The protocol to which a fault or a custom rule applies. The safeguards could mask the
+    /// change, so they are turned off unless the protocol is meant to keep them.
     fn changeable(self) -> Self {
         if self.keeps_safeguards { self } else { self.with_safeguards(Safeguards::Off) }
     }

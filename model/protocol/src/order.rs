@@ -20,7 +20,9 @@ const PLACES: [[Node; NODES]; ORDERS] = {
     let mut all = [[0, 1, 2, 3, 4, 5]; ORDERS];
     let mut order = 0;
     while order < ORDERS {
-        // Read `order` as a number in the bases 2, 3 and 4. Each digit selects one swap.
+        // Read `order` as a number in the bases 2, 3 and 4, with one digit for each of the brokers
+        // 3 to 5. A digit `d` swaps that broker's position with that of the broker `d` before it,
+        // so broker 1 never moves. Order 1 swaps the brokers 2 and 3, and order 0 swaps nothing.
         let mut digits = order;
         let mut broker = 3;
         while broker < NODES {

@@ -47,6 +47,9 @@ impl TwoProducers<'_> {
             }
             Event::Send { value } => leader::send_among(actor, me, view, (value, batches), out),
             event => {
+                // The event may delete records, which blanks their values. `take_snapshot` puts
+                // back those of the idempotent producer, unless the event is a fetch response that
+                // makes the follower discard its whole log (`restarts_at`).
                 let before = view.clone();
                 let restart = follower::restarts_at(actor, view, &event);
                 broker::on_event(actor, me, view, src, event, out);

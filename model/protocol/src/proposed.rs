@@ -26,10 +26,13 @@ impl ProposedFix {
     }
 
     pub(crate) fn amend(self, rules: &mut Rules) {
+        // The rules before the fix, which still decide wherever it does not apply.
         let kafka = rules.clone();
         match self {
             Self::ResetAfterSkippedEpoch => {
                 rules.progress_at_start = Arc::new(move |before, in_isr, skipped_epochs, at| {
+                    // Another broker may have led in a skipped epoch, and made the followers
+                    // truncate. So use the correct rule, which forgets their LEOs.
                     if skipped_epochs > 0 {
                         return leader::progress_at_start(before, in_isr);
                     }
@@ -37,6 +40,7 @@ impl ProposedFix {
                 });
             }
             Self::JoinAtLogStart => {
+                // Restore the correct rule of the leader. The follower's half of the gap stays.
                 rules.reached_log_start = Arc::new(|follower_start, leader_start, _| {
                     isr::reached_log_start(follower_start, leader_start)
                 });

@@ -152,8 +152,10 @@ impl Release {
     pub fn protocol(self) -> Protocol {
         let faults = self.faults();
 
-        // The format of a trace implies Kafka's recovery, which does nothing without an ELR. A
-        // search for a cause drops faults from the front, so there it cannot get the blame.
+        // Every release gets Kafka's recovery, because the format of a trace implies it. But it
+        // does nothing without an ELR, and must not be blamed for a loss then. The search for the
+        // fault that causes a loss drops faults from the front of the list, so such a release lists
+        // them first. The others list them last: `with_faults` skips what is already there.
         let lacks_elr = faults.contains(&Fault::LastReplicaStanding);
         let without_effect = if lacks_elr { KAFKA_RECOVERY } else { &[] };
 

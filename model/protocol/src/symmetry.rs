@@ -71,7 +71,8 @@ impl Protocol {
     /// Returns a rule that this protocol replaces and that may make symmetry reduction unsound.
     pub fn asymmetric_rule(&self) -> Option<&'static str> {
         let rules = self.rules();
-        // The reduction erases the progress of followers outside the maximal ISR.
+        // A custom rule that reads the followers' progress is unsound even if it is in the list,
+        // because the reduction erases the progress of followers outside the maximal ISR.
         let reader = rules.readers(Knowledge::Progress).next();
         rules.replaced().into_iter().find(|rule| !is_replaceable(rule)).or(reader)
     }

@@ -23,15 +23,19 @@ pub(super) fn grounds_against(
     // Nobody objects unless the controller can act on it, by comparing the replicas' logs.
     let checks = broker.checks.filter(|_| are_heard(actor))?;
 
-    // Rule W2: a follower does not adopt a log start that no deletion explains.
+    // Rule W2: the leader's log starts above this follower's, and above the offset below which the
+    // controller has allowed deletions. So the leader has lost the front of its log. Only a
+    // successful response (error 0) and an out-of-range one carry a log start.
     let has_log_start = [0, OFFSET_OUT_OF_RANGE].contains(&response.error);
     let is_unexplained = checks.deletable.is_some_and(|below| below < response.log_start);
     if has_log_start && is_unexplained && broker.log_start < response.log_start {
         return Some(Grounds::LogStart(response.log_start));
     }
 
-    // Rule W1: it keeps its committed records, unless an unclean election came after them.
-    // `defends_from` is the first leader epoch whose records no such election can have given up.
+    // Rule W1: the follower refuses a truncation that would remove its last committed record,
+    // unless an unclean election came after that record. `defends_from` is the first leader epoch
+    // whose records no such election can have given up. Each `?` means that the follower obeys: it
+    // is not told to truncate, or has no committed record left, or defends none.
     let diverging = response.diverging.filter(|_| response.error == 0)?;
     let last_committed = broker.hw.checked_sub(1).filter(|last| *last >= broker.log_start)?;
     let epoch = broker.epochs.iter().rfind(|entry| entry.offset <= last_committed)?.epoch;

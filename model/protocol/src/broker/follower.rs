@@ -110,12 +110,17 @@ pub fn on_fetch_response(
     response: &FetchResponse<'_>,
     out: &mut Outbox,
 ) {
+    // A follower that is `truncating` waits for an OffsetForLeaderEpoch response instead.
     let Role::Follower { epoch, leader, truncating: false } = broker.role else {
         return;
     };
     let current_fetch = EpochStart { epoch, offset: leo(broker) };
     let rules = &actor.rules;
     let diverging = response.diverging.filter(|_| response.error == 0);
+
+    // Rule Q2: ignore a response unless it answers the fetch of this epoch and this LEO. The two
+    // rules are the same, but a fault can break the check for diverging responses alone. A follower
+    // that has put off a truncation (`diverged`) has no fetch in flight.
     let is_current =
         if diverging.is_some() { Rules::diverging_is_current } else { Rules::response_is_current };
     if leader != Some(src)
@@ -125,11 +130,14 @@ pub fn on_fetch_response(
         return;
     }
 
+    // Rules W1, W2: if the leader seems to have lost committed records, the follower objects. It
+    // keeps its log and fetches again, until the controller deposes that leader.
     broker.objection = grounds_against(actor, broker, response);
     if broker.objection.is_some() {
         return send_request(actor, broker, LastResponse::None, out);
     }
 
+    // The next fetch depends on `outcome` only under a fault (KAFKA-15510).
     let mut outcome = LastResponse::None;
     if let Some(end) = diverging {
         match rules.on_diverging(broker.hw, response.hw, leo(broker), actor.facts(broker)) {
@@ -137,6 +145,8 @@ pub fn on_fetch_response(
                 Some(start) => truncate_fully(actor, broker, start),
                 None => truncate_divergent(actor, broker, end),
             },
+            // The bug KAFKA-14704: the follower takes the leader's high watermark now, and
+            // truncates in a later step, which also sends the next fetch.
             DivergenceAction::CutLater(hw) => {
                 broker.hw = hw;
                 broker.diverged = Some(end);
@@ -175,14 +185,17 @@ fn restart_offset(
     broker: &BrokerView,
     response: &FetchResponse<'_>,
 ) -> Option<u8> {
+    // A follower without a cached epoch has nothing that could diverge.
     let last_epoch = broker.epochs.last().filter(|_| response.error == 0)?;
 
-    // Rule T11: no record is left to confirm the log start.
+    // Rule T11: the log start may date from before an unclean election, and the truncation would
+    // leave no record that could confirm it. So the follower fetches everything again.
     let empties_log = |end| divergence_offset(actor, broker, end) <= broker.log_start;
     if broker.doubts_log_start && response.diverging.is_some_and(empties_log) {
         return Some(0);
     }
 
+    // Kafka has neither of the rules below (gap X7).
     if !actor.rules.drops_uncomparable_log(actor.facts(broker)) {
         return None;
     }
@@ -199,6 +212,7 @@ fn restart_offset(
         end.offset
     } else {
         // The follower's last epoch ends at its LEO if the leader's log continues in a newer epoch.
+        // That is the epoch of the first fetched record, or the current one if there is no record.
         let next_epoch = response.records.first().map_or(u8::MAX, |record| record.epoch);
         if last_epoch.epoch >= next_epoch.min(response.of.epoch) {
             return None;
@@ -207,7 +221,8 @@ fn restart_offset(
     };
 
     // Rule T9: if that is the leader's log start, the leader has deleted the records to compare.
-    // The logs are then known to agree only if the follower's high watermark is there too.
+    // The logs are then known to agree only if the follower's high watermark is there too. `doubts`
+    // is true if it is not, and the follower then drops its records below that offset.
     let keeps_records = end > broker.log_start;
     (keeps_records && doubts(end, response.log_start, broker.hw)).then_some(end)
 }

@@ -33,6 +33,7 @@ pub fn maybe_expand(
         return;
     }
 
+    // The correct rule does not ask whether the follower is caught up, but a custom rule may.
     let heard = FetchRecency {
         caught_up: is_caught_up(actor, broker, follower),
         previous: follower.heard.and_then(|heard| heard.previous),
@@ -208,6 +209,7 @@ pub fn on_alter_partition_response(
     new_partition_epoch: u8,
     new_isr: &[Node],
 ) {
+    // The request has ended even if the broker no longer leads, or its proposal is obsolete.
     if broker.proposed_at == Some(proposed_at) {
         end_request(actor, broker, Some(error));
     }
@@ -224,6 +226,8 @@ pub fn on_alter_partition_response(
         return;
     }
 
+    // Error 0 is success. `Void` means that the proposal will never be applied (rule R2), and
+    // `Again` that it is sent again in a later step (rule R4).
     let trigger = match (error, actor.rules.status_after_error(error, facts)) {
         (0, _) => {
             *isr = new_isr.to_vec();
@@ -252,6 +256,9 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
     let Role::Leader { isr, pending, followers, known, .. } = &broker.role else { return };
     let Some(min_isr) = broker.known_min_isr(actor.brokers) else { return };
     let facts = actor.facts(broker);
+
+    // The maximal ISR has the committed members and the proposed ones. klog recomputes on every
+    // trigger, and each of the four rules below is off under one of Kafka's bugs.
     let maximal = rules.maximal_isr(isr, pending.as_ref(), facts);
 
     let recomputes = match trigger {
@@ -261,11 +268,14 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
         Trigger::Brokers => rules.recomputes_hw_on_brokers(),
         Trigger::Tick => rules.recomputes_hw_on_tick(),
     };
+    // Rule H1: nothing is committed while the committed ISR is below the min ISR.
     if !recomputes || !rules.hw_may_move(isr.len(), maximal.len(), min_isr, facts) {
         return;
     }
 
-    // A rule that counts a quorum decides for itself whether to wait for a silent follower.
+    // A custom `advanced_hw` may read the followers' progress, to commit by a quorum. A follower
+    // that has not fetched yet must not block such a rule, so it counts as being at the high
+    // watermark.
     let counts_quorum = rules.readers(Knowledge::Progress).any(|rule| rule == "advanced_hw");
     let leo_if_unknown = counts_quorum.then_some(broker.hw);
     let mut candidate = leo(broker);
@@ -273,6 +283,7 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
         let index = usize::from(follower.broker).checked_sub(1);
         let known = index.and_then(|index| known.get(index)).copied();
         let caught_up = is_caught_up(actor, broker, follower);
+        // Rule H2: wait for the maximal ISR, and for a caught-up follower that may join it.
         if !rules.counts_for_hw(HwFacts { follower, maximal: &maximal, known, caught_up }, facts) {
             continue;
         }

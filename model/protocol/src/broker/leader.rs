@@ -147,6 +147,7 @@ pub fn produce(
         return;
     };
 
+    // Rule A3: only acks=all needs an ISR of at least the min ISR.
     let admission = match acks {
         Acks::All => actor.rules.admits(isr.len(), min_isr, facts),
         Acks::None | Acks::Leader => Admission::Append,
@@ -159,6 +160,7 @@ pub fn produce(
     let epoch = *epoch;
     append(broker, &[Record { epoch, value }]);
     match (admission, acks) {
+        // Only a fault checks the min ISR after the append.
         (Admission::AppendAndRefuse(error), _) => out.send(client, response(error, Some(offset))),
         (_, Acks::None) => {}
         (_, acks) if actor.rules.waits(acks, facts) => {
@@ -186,7 +188,9 @@ pub(crate) fn send_among(
     let rules = &actor.rules;
     let facts = actor.facts(broker);
 
-    // A batch's value is also the sequence of the batch that follows it.
+    // A batch's value is also the sequence of the batch that follows it. So the last value in the
+    // log is the sequence that the leader expects next. The highest value differs from it only if a
+    // fault has appended batches out of order.
     let values = broker.log.iter().map(|record| record.value);
     let producers_values = values.filter(|value| (1..=batches).contains(value));
     let next_sequence = producers_values.clone().next_back().unwrap_or(0);
@@ -199,12 +203,15 @@ pub(crate) fn send_among(
         }
         _ => None,
     };
+    // Rule A8: a retry repeats one of the last five batches, and refers to its first copy.
     let earlier_copy = broker.log.iter().rposition(|record| record.value == value);
     let retried_offset = earlier_copy.filter(|_| rules.is_retry(value - 1, highest_value, facts));
 
     let client = id(actor.brokers + 1);
     let response = |error, offset| Event::Answer(ClientResponse { value, error, offset });
     match (admitting_epoch, retried_offset.map(|offset| offset as u8)) {
+        // A retry appends nothing, and waits until the first copy is committed. Only a fault
+        // acknowledges it at once.
         (Some(epoch), Some(offset)) if rules.retry_waits() => {
             broker.waiting.push(DelayedProduce { offset, value, epoch });
         }
@@ -284,12 +291,17 @@ pub fn fetch(
 ) -> Message {
     let checked = check_fetch(actor, broker, src, fetch);
     let old_hw = broker.hw;
+
+    // Rule F6: only a valid fetch shows the follower's LEO. A failed one changes nothing, unless a
+    // fault makes the leader forget that LEO.
     if actor.rules.counts_as_progress(checked, actor.facts(broker)) {
         update_progress(actor, me, broker, src, fetch, out);
     } else if matches!(checked, FetchCheck::OutOfRange | FetchCheck::Refused(_)) {
         on_failed_fetch(actor, broker, src);
     }
 
+    // klog responds with the high watermark that this fetch has advanced, and Kafka with the old
+    // one.
     let hw = if actor.rules.responds_with_new_hw() { broker.hw } else { old_hw };
     let is_served = checked == FetchCheck::Good;
     let (error, diverging) = match checked {
@@ -326,12 +338,14 @@ pub fn epoch_end(actor: &NodeActor, broker: &BrokerView, epoch: u8, requested: u
 fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) -> FetchCheck {
     let rules = &actor.rules;
     let facts = actor.facts(broker);
+    // Rule F1: the fetch must have this broker's leader epoch.
     if let Some(error) = rules.fence(fetch.epoch, broker.role.epoch()) {
         return FetchCheck::Refused(error);
     }
     let Role::Leader { known, followers, .. } = &broker.role else {
         return FetchCheck::Refused(NOT_LEADER_OR_FOLLOWER);
     };
+    // Rule F3: the sender is outside the assignment, as far as this leader knows.
     if !followers.iter().any(|follower| follower.broker == src) {
         return FetchCheck::Refused(UNKNOWN_LEADER_EPOCH);
     }
@@ -353,6 +367,7 @@ fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) 
         return FetchCheck::OutOfRange;
     }
 
+    // Rule U1: the follower has restarted since it sent this fetch, and may have lost records.
     let known = known[usize::from(src) - 1];
     if rules.is_stale_broker_epoch(fetch.broker_epoch, known.epoch, facts)
         && rules.checks_broker_epoch(known.state, facts)
@@ -393,6 +408,9 @@ fn update_progress(
     let before = *follower;
     follower.leo = Some(fetch.offset);
     follower.broker_epoch = Some(fetch.broker_epoch);
+
+    // `heard` stands in for the timestamps of the follower's fetches, if the clock is exact.
+    // `previous` is the leader's LEO at the last fetch: reaching that counts as caught up too.
     if let Some(heard) = &mut follower.heard {
         if actor.rules.shows_caught_up(fetch.offset, facts.log_end, heard.previous, facts) {
             heard.caught_up = true;
@@ -400,9 +418,14 @@ fn update_progress(
         heard.previous = Some(facts.log_end);
     }
 
+    // The ISR check uses this fetch's offset. Under KAFKA-15221 it uses the LEO from before the
+    // follower's restart.
     let same_incarnation = before.broker_epoch == follower.broker_epoch;
     let leo = actor.rules.leo_for_expansion(before.leo, follower.leo, same_incarnation, facts);
     let candidate = FollowerState { leo, ..*follower };
+
+    // Gap X7: the follower may hold divergent records below the leader's log start, so it joins
+    // only once it has deleted them too.
     if actor.rules.reached_log_start(fetch.log_start, broker.log_start, facts) {
         maybe_expand(actor, me, broker, candidate, out);
     }

@@ -118,7 +118,8 @@ impl Released for Protocol {
 
     #[inline]
     fn to_open(&self) -> today::Protocol {
-        // Start from the open protocol of this name. An unknown name is only a label.
+        // Start from the open protocol of this name. An unknown name is only a label for `klog`,
+        // with Kafka's two faults of recovery if it starts with `kafka`.
         let implied = if self.is_kafka() { today::KAFKA_RECOVERY } else { &[] };
         let unknown = || today::Protocol::klog_with(implied).named(&self.name);
         let mut protocol = today::Protocol::by_name(&self.name).unwrap_or_else(unknown);

@@ -107,7 +107,8 @@ pub(super) fn winner(
     logs: &[Holding],
     reports: &[LogReport],
 ) -> Option<Node> {
-    // Rule EP6: nobody is elected until the winner of an unclean election has its start recorded.
+    // Rule EP6: an unclean or forced election has chosen a log, and its broker has not yet reported
+    // where that ends. No election by logs may overrule the choice until then.
     let history = controller.image.history.filter(|history| !history.is_choice_pending)?;
 
     // Collect what the controller knows. `Election::elects` then chooses the longest log that has
@@ -115,11 +116,14 @@ pub(super) fn winner(
     let mut election = Election {
         deletable: history.deletable.map(usize::from),
         unclean_epoch: history.unclean_epoch.into(),
+        // Some replica has been outside the ISR ever since the unclean election.
         has_forked: history.has_forked,
+        // Offsets below this one were deleted and then written again. Only starts show that.
         reused: super::starts::are_recorded(actor).then_some(history.reused.into()),
         first_started: controller.image.epoch_starts.first().map(|start| start.epoch.into()),
         ..Election::default()
     };
+    // A log that ends in an epoch below `oldest`, other than `chosen`, is too old to be judged.
     election.horizon.oldest = history.horizon.oldest.into();
     election.horizon.chosen = history.horizon.chosen.map(i32::from);
     if let Some(dispute) = controller.dispute {
@@ -129,7 +133,9 @@ pub(super) fn winner(
         election.lacks = dispute.lacks.map(|record| (record.epoch.into(), record.offset.into()));
     }
 
-    // `logs` lacks the records that a later leader has lacked, and `reports` has the whole logs.
+    // `logs` are cut where a later leader has lacked their records, and `reports` has the whole
+    // logs. Only an operator may elect one that is too old to be judged, or one whose committed
+    // records an unclean election has given up.
     let reported = |log: &Holding| {
         let report = report_of(reports, log.replica());
         let needs_operator = super::starts::count(actor, &controller.image, report).needs_operator;

@@ -37,12 +37,17 @@ pub(super) fn reassign(
 ) {
     let old = controller.image.assigned();
     let original = minus(&old.replicas, &old.adding);
+
+    // Rule J2: a replica that the running reassignment was adding may already be in the ISR, or
+    // lead. So it stays, and is marked as removing. KAFKA-14808 drops it at once.
     let kept = if actor.rules.keeps_adding_replicas() { &old.replicas } else { &original };
 
     let mut removing = minus(kept, &replicas);
     removing.sort_unstable();
     replicas.extend(&removing);
 
+    // Whatever the partition did not have at first counts as added, even if it is being removed
+    // again. A cancellation can then restore the original replicas.
     let mut adding = minus(&replicas, &original);
     adding.sort_unstable();
 
@@ -78,6 +83,8 @@ fn is_in_sync(
         return false;
     }
 
+    // klog waits for the whole target. Kafka 4.4 waits only for the added replicas, unless the
+    // partition shrinks, so the rule gets those two facts as well.
     let missing = minus(&assignment.target(), isr);
     let has_added = !missing.iter().any(|replica| adding.contains(replica));
     let shrinks = adding.len() < removing.len();

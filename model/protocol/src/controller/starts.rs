@@ -45,23 +45,29 @@ pub(super) fn record(
         return false;
     }
 
-    // Rule EP5: an outdated log may not lead, unless an unclean or forced election has chosen it.
+    // Rule EP5: the starts that would show where an outdated log diverges are forgotten. So its
+    // broker is deposed, and the logs decide the next leader. The exception is a log that an
+    // unclean or forced election has just chosen.
     if starts.is_outdated(log) && !history.is_choice_pending {
         checks::depose_leader(controller, None);
         return true;
     }
 
+    // The epoch starts at the LEO, or lower if a leader in between has lacked the log's tail.
     let beginning = starts.begin(epoch, log);
     history.awaits_start = false;
     history.is_choice_pending = false;
 
-    // Rule EP3: the new leader may write other records at offsets that were deleted.
+    // Rule EP3: records below `deletable` may have been deleted. Those offsets get other records if
+    // the epoch starts among them, or if the earlier starts do not describe this log
+    // (`rewrites_history`). An election by logs must know that they were `reused`.
     if let Some(deletable) = history.deletable
         && (beginning.start < deletable || beginning.rewrites_history)
     {
         history.reused = deletable;
     }
-    // Rule T11: an absent replica's log start may then date from the former records.
+    // Rule T11: an absent replica's log start may then date from the former records. The flag makes
+    // such a replica doubt its log start, even if no election was unclean.
     if history.reused > 0 {
         image.had_unclean_election = true;
     }

@@ -106,15 +106,20 @@ impl Election {
 
         let last_epoch = log.holding.last_epoch();
         let other_epoch = other.holding.last_epoch();
-        // A log without records may end where the history before an unclean election did.
+        // A log that has deleted all its records has only its end to show, and that may date from
+        // before the unclean election. Unless the controller knows which deleted offsets were
+        // written again, such a log replaces none that has records.
         let is_reuse_unknown = self.reused.is_none() || self.deletable.is_none();
         if self.has_forked && is_reuse_unknown && last_epoch.is_none() && other_epoch.is_some() {
             return false;
         }
 
+        // Whether the records that only `other` has are known to be given up. A log without records
+        // has the epoch `None`, which is below every other.
         let is_superseded = match other_epoch {
             None => false,
-            // Rule EP5: a log that the starts cover has all that remains of earlier epochs.
+            // Rule EP5: `other` is too old to be judged by the starts. A log with a later last
+            // epoch has all that remains of the earlier epochs.
             Some(_) if is_outdated(other_epoch, self.horizon) && other_epoch < last_epoch => true,
             // An unclean election has given up the rest of `other`. If starts are recorded, `log`
             // must date from that election or later, and from a known start (rule EP3).
@@ -139,7 +144,9 @@ impl Election {
         let mut logs: Vec<_> = logs.iter().map(|log| self.without_uncommitted(log, logs)).collect();
         let has_records = |log: &ReportedLog| log.holding.last_epoch().is_some();
         if logs.iter().any(has_records) {
-            // Rule EP3: a log without records does not show which use of an offset it has deleted.
+            // Rule EP3: if offsets were deleted and then written again, a log without records that
+            // ends among them may have had either set of records. It must not win by its length, so
+            // it is left out. Without recorded starts, `reused` is `None` and every log stays.
             logs.retain(|log| has_records(log) || Some(log.holding.end()) > self.reused);
         }
 

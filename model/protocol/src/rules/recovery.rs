@@ -114,6 +114,9 @@ impl Holding {
 
         // An offset that either log has deleted cannot be compared, and counts as equal.
         let mut comparable = self.epochs.iter().zip(&other.epochs).filter_map(|(a, b)| a.zip(*b));
+
+        // Epochs never decrease along a log, so what follows `other` must not be older than its
+        // end.
         comparable.all(|(one, other)| one == other)
             && appended.iter().flatten().all(|epoch| Some(*epoch) >= other.last_epoch())
     }
@@ -146,6 +149,7 @@ pub fn elects(logs: &[Holding]) -> Option<Node> {
     let base = base(logs)?;
     let mut others = extending(logs, base);
     let best = longest(base, others.clone());
+    // The winner must continue every other log that is longer than the base.
     let is_covered = |log: &Holding| log.end() == base.end() || best.continues(log);
     let is_decided = others.all(is_covered) && !best.may_diverge_from(base);
     is_decided.then_some(best.replica)

@@ -105,9 +105,13 @@ impl<E: Ord + Copy, O: Ord + Copy> Starts<E, O> {
     /// Rule EP1: records the start of an epoch whose leader has this log. If the earlier starts do
     /// not describe that log, it is kept whole, and they are forgotten.
     pub fn begin(&mut self, epoch: E, log: Tail<E, O>) -> Beginning<O> {
+        // For example, the log has records of epoch 1 up to offset 5, and epoch 2 started at 3. Its
+        // reach is 3, and the new epoch starts there. But if the log knows offset 3 to be
+        // committed, or is outdated, the starts do not describe it.
         let reach = log.reach(&self.entries);
         let is_described = reach >= log.hw && !self.is_outdated(log);
         let start = if is_described { reach } else { log.leo };
+        // An epoch that started at or above the new start has no record left.
         self.entries.retain(|(_, earlier)| is_described && *earlier < start);
         self.entries.push((epoch, start));
 
@@ -117,12 +121,14 @@ impl<E: Ord + Copy, O: Ord + Copy> Starts<E, O> {
             self.entries.drain(..surplus);
             return Beginning { start, rewrites_history: false };
         };
+        // Every earlier epoch is now outdated, except the one in which this log ends.
         if !is_described {
             horizon.oldest = epoch;
             horizon.chosen = log.last_epoch;
         }
 
-        // Rule EP4: the record at such a start is committed, so every member of the ISR has it.
+        // Rule EP4: of the starts beyond those that are always kept, mark the ones below the high
+        // watermark. The record at such a start is committed, so every member of the ISR has it.
         let below_hw = self.entries.iter().take(surplus).filter(|(_, start)| *start < log.hw);
         horizon.forgettable = below_hw.map(|(epoch, _)| *epoch).max();
         Beginning { start, rewrites_history: !is_described }

@@ -23,7 +23,10 @@ pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
     let ghost = world.ghost();
     let image = &world.controller().image;
 
-    // An unclean election that was allowed or forced may give up records. Only the others count.
+    // First select the records that must survive. `surviving` has the committed ones whose last
+    // copy no failure has destroyed. After a forced election, only those count that were written
+    // since, or that the chosen log has committed again. After an unclean election that the
+    // configuration allows, only those count that the guarantee still covers.
     let had_allowed_unclean_election = ghost.unclean && world.policy().unclean == Unclean::Allowed;
     let mut promised = ghost.surviving().filter(|record| match ghost.choice {
         Some(_) => ghost.is_kept_by_choice(*record),
@@ -36,8 +39,9 @@ pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
             return true;
         }
 
-        // A copy on a replica that is being added, or was dropped, counts only if reassignments
-        // wait for a flush (rule J11).
+        // A leader can be blamed only for a copy that its election could rely on. One on a replica
+        // that is being added, or was dropped, counts only if reassignments wait for a flush (rule
+        // J11) and no disk has gone back.
         let has_usable_copy = |node: Node| {
             has_copy(node) && (flushes_outlast_a_drop(world) || image.is_settled_replica(node))
         };
@@ -119,8 +123,13 @@ impl Appended {
             }
 
             let Some(leader) = leader else { continue };
+
+            // A committed record is not lost if it was deleted on purpose. The leader's log start
+            // alone does not show that, so it counts only as far as some leader has deleted
+            // records.
             let deleted_below = after.broker(leader).log_start.min(after.ghost.deleted);
             let is_deleted = record.readable && offset < deleted_below;
+            // A producer with acks=0 gets no response, and so relies on every record that it sends.
             let is_relied_on = record.acknowledged || record.readable || record.acks == Acks::None;
             // Step 0 means that the record is not missing.
             if has_record(leader) || is_deleted {

@@ -206,7 +206,9 @@ impl Ghost {
         let new_image = &after.controller().image;
         let mut ghost = self.clone();
 
-        // What the action itself destroys, deletes or appends.
+        // What the action itself destroys, deletes or appends. A power loss counts towards the min
+        // ISR copies whose loss excuses a record, unless the protocol never elects such a log
+        // cleanly.
         if let Action::PowerLoss { broker, keep } = action
             && !after.elects_only_intact_logs()
         {
@@ -222,7 +224,8 @@ impl Ghost {
             ghost.sequences.note_append(before.broker(broker), value);
         }
 
-        // What the controller has decided.
+        // What the controller has decided: a second leader in one epoch is a violation, and an
+        // unclean election excuses the records of earlier epochs.
         if shares_epoch(old_image, new_image) {
             ghost.epoch_shared = true;
         }
@@ -242,7 +245,8 @@ impl Ghost {
         }
         ghost.track_holders(after);
 
-        // The metadata has a history in every run in which a disk may be wrong.
+        // Note the disks that lose records unnoticed, and whether the replicas keep their committed
+        // records despite that. The metadata has a history in every run in which that can happen.
         if new_image.history.is_some() {
             ghost.follow_disks(before, after, action);
         }
@@ -332,15 +336,21 @@ impl Ghost {
     /// Records a successful acks=all produce, which commits `value` at `offset`. `acker` is the
     /// acknowledging broker's state before and after the step.
     fn acknowledge(&mut self, brokers: Node, acker: [&BrokerView; 2], offset: u8, value: u8) {
+        // The defaults apply to a broker that acknowledges without leading, which takes a fault.
         let min_isr = acker.iter().find_map(|view| view.known_min_isr(brokers)).unwrap_or(1);
         let epoch = acker.iter().find_map(|view| view.leads()).unwrap_or(0);
         let mut at_offset = acker.iter().filter_map(|view| view.log.get(usize::from(offset)));
+
+        // If the record is not at its offset, the acknowledgement is flagged below, and still
+        // counts.
         let in_log = at_offset.find(|record| record.value == value).copied();
         let record = in_log.unwrap_or(Record { epoch, value });
         let [acker_before, _] = acker;
         let is_deleted = offset < acker_before.log_start;
 
-        // The placeholder of a deleted record commits nothing.
+        // The placeholder of a deleted record commits nothing. `is_news` is for a high watermark
+        // that passes the record, so an acknowledgement alone does not cover an excused record
+        // again.
         if !is_deleted || self.committed_at(offset).is_none() {
             self.commit(offset, record, Commit { epoch, min_isr, is_news: false });
         }
@@ -354,6 +364,7 @@ impl Ghost {
             Some(&min_isr_at_commit) if is_deleted => min_isr.min(min_isr_at_commit),
             _ => min_isr,
         };
+        // One bit for each broker that has held the record.
         let holders = self.held.get(usize::from(value) - 1).copied().unwrap_or(0);
         // A follower whose log start was altered vouches for offsets that it never had.
         let is_replicated =
@@ -378,8 +389,9 @@ impl Ghost {
 
             let (offset, _) = record;
             let mut holders = before.nodes().filter(|node| has_copy(before, *node));
-            // The elected log may bring back a record that a leader before the election has told a
-            // follower to truncate. No rule can stop a response that is on its way.
+            // After a forced election, an older record may lose its last copy to a fetch response:
+            // a leader from before the election has told the follower to truncate, and no rule can
+            // stop a response that is on its way. The election excuses that.
             let is_response = matches!(action, Action::DeliverFetchAnswer { .. });
             let by_choice =
                 (is_response && self.predates_choice(offset)).then_some(Exemption::UncleanElection);
@@ -417,13 +429,17 @@ impl Ghost {
         let records_below =
             |end: u8| view.records().take_while(move |(offset, _)| *offset < end.into());
         if let Some((epoch, min_isr)) = leads.zip(view.known_min_isr(world.brokers())) {
-            // After an unclean election, the records that the new leader has are covered again.
+            // An unclean election excuses all earlier records. Those with which a later leader
+            // begins its epoch are covered again.
             if leads != old.leads() && epoch >= self.unclean_epoch {
                 self.inherit(view);
             }
+            // After a forced election, note how much of the chosen log is committed again.
             self.commit_choice(epoch, view);
 
-            // Everything below a leader's high watermark is committed.
+            // Everything below a leader's high watermark is committed. `is_news` says that the high
+            // watermark has passed the record in this step. Only then can an excused record be
+            // covered again.
             for (offset, record) in records_below(view.hw) {
                 let is_news = offset >= old.hw.into();
                 self.commit(offset as u8, *record, Commit { epoch, min_isr, is_news });
@@ -434,6 +450,7 @@ impl Ghost {
             }
         }
 
+        // Consumers must never see two values at one offset, on whichever broker they read.
         let mut read = std::mem::take(&mut self.read);
         for (offset, record) in records_below(world.readable(broker)) {
             let is_consistent = self.show(&mut read, offset as u8, *record);

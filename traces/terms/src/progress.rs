@@ -185,12 +185,13 @@ impl Progress {
 fn must_settle<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
 
-    // After a wrong disk, the logs may not determine a leader.
+    // If a disk has lost records unnoticed, the logs may not determine a leader. So the partition
+    // must settle only while the ISR or the ELR has a member.
     if world.ghost().disks.is_any_wrong() {
         return !image.has_no_candidate();
     }
 
-    // Rule W3: no empty log is elected once the partition has had records.
+    // Rule W3: once the partition has had records, only an operator may elect an empty log.
     let had_records = image.history.is_some_and(|history| history.had_records);
     if had_records
         && image.has_no_candidate()
@@ -199,14 +200,17 @@ fn must_settle<W: World>(world: &W) -> bool {
         return false;
     }
 
-    // Rules EP5, EP6: only an operator may elect a log that is older than the controller's epoch
-    // starts, or than the last forced election.
+    // Rules EP5, EP6: only an operator may elect a log that is older than the epoch starts that the
+    // controller remembers, or than the last forced election (`choice`). The first takes a
+    // controller that has forgotten a start, and a power loss that took a record's last copy.
     let has_forgotten = image.history.is_some_and(|history| history.horizon.oldest > 0);
     let may_be_outdated = has_forgotten && world.ghost().has_exempted(Exemption::LastCopyLostPower);
     if image.has_no_candidate() && (may_be_outdated || world.ghost().choice.is_some()) {
         return false;
     }
 
+    // A controller that compares logs can always elect a leader. Any other needs a member of the
+    // ISR or the ELR that is running or was shut down cleanly.
     let mut members = image.isr.iter().chain(&image.elr);
     world.always_recovers()
         || (!world.ghost().outside_claim() && members.any(|member| world.is_intact(*member)))
@@ -262,6 +266,7 @@ fn agreed_leader<W: World>(world: &W) -> Option<Node> {
     let knows_leader = |node: Node| match world.broker(node).role {
         Role::Leader { epoch, .. } => node == leader && epoch == image.leader_epoch,
         Role::Follower { epoch, leader: followed, .. } => {
+            // A follower that has not learned of a deletion objects to the leader's log start.
             let deletable = world.broker(node).checks.and_then(|checks| checks.deletable);
             let knows_deletion = deletable.is_none_or(|below| view.log_start <= below);
             followed == Some(leader) && epoch == image.leader_epoch && knows_deletion
@@ -282,7 +287,8 @@ fn agreed_leader<W: World>(world: &W) -> Option<Node> {
     let has_min_isr = image.isr.len() >= usize::from(world.min_isr());
 
     // The high watermark also waits for eligible followers outside the ISR that were caught up
-    // recently (rule H2), so these followers must be able to fetch too.
+    // recently (rule H2), so these followers must be able to fetch too. The leader must also know
+    // their current registrations, or it could wait for one that is fenced by now.
     let Role::Leader { followers, known, .. } = &view.role else { return None };
     let is_joining =
         |follower: &&FollowerState| follower.heard.is_some_and(|heard| heard.caught_up);

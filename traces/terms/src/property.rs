@@ -609,6 +609,8 @@ properties! {
             let ghost = world.ghost();
             let has_copy =
                 |record| world.nodes().any(|node| ghost.has_copy(world.broker(node), record));
+            // If the search names this loss, the ghost state has noted it and dropped the record.
+            // Otherwise the record still counts as surviving, and has no copy.
             let is_gone = ghost.has_exempted(Exemption::StaleTruncation)
                 || (!world.names_stale_truncation() && !ghost.surviving().all(has_copy));
             is_gone.then_some(Reason::LastCopyTruncated)
@@ -641,6 +643,8 @@ properties! {
         check: |world| {
             let deletable = world.controller().image.history?.deletable;
             let alarms = |node: &Node| match world.broker(*node).objection {
+                // An objection to a log start is no false alarm if the controller has allowed that
+                // deletion, of which the replica has yet to learn.
                 Some(Grounds::LogStart(start)) => deletable < Some(start),
                 objection => objection.is_some(),
             };
@@ -781,13 +785,14 @@ impl Property {
 /// Returns the id of each invariant that a state violates, with the reason. In a run with a budget
 /// of wrong disks, the invariants are those that [apply](Property::applies_with) so far.
 pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Reason)> {
-    // The metadata has a history in every run in which a disk may be wrong.
+    // The metadata has a history in every run in which a disk may be wrong. Without one, or if
+    // `applies_with` does not decide, exactly the invariants are checked.
     let has_history = world.controller().image.history.is_some();
     // Only whether there has been a wrong disk matters, so the count is 0 or 1.
     let wrong_disks_so_far = has_history.then(|| u8::from(world.ghost().disks.is_any_wrong()));
     let applies = move |property: &Property| {
         let decided = wrong_disks_so_far.and_then(|count| property.applies_with(count));
-        // Without a forced election, that property holds trivially.
+        // This one is always checked, because it holds trivially without a forced election.
         *property == Property::ForcedChoiceStands || decided.unwrap_or(property.is_invariant())
     };
     Property::all()

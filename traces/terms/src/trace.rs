@@ -315,6 +315,7 @@ impl Trace {
         }
 
         let mut trace = Self { header, start, steps };
+        // Formats 1 and 2 write the election by logs as a tick of the controller.
         if trace.header.version < LAST_KNOWN_ELR_VERSION {
             trace.replace_action(FORMER_ELECTION, Action::ElectByLogs);
         }
@@ -329,7 +330,8 @@ impl Trace {
     /// The steps do not always show under which rules a reassignment was recorded, so the recorder
     /// asks for [`LATEST_VERSION`] in the header.
     pub fn needed_version(&self) -> u32 {
-        // From the newest format down, take the first whose rules can make a difference here.
+        // From the newest format down, take the first whose rules can make a difference here. From
+        // format 4 on, the header must also say that the recorder has run those rules.
         if self.header.version == LATEST_VERSION && self.meets_the_horizon() {
             return LATEST_VERSION;
         }
@@ -354,6 +356,9 @@ impl Trace {
         for step in &self.steps {
             let restarts = |node: &Node| step.action == Action::Restart { broker: *node };
             let was_in_state = |node: &Node, life| process_states.get(node) == Some(&life);
+
+            // By Kafka's rules, a member leaves the ELR when it restarts without a clean shutdown.
+            // klog keeps one that has only crashed, and compares logs if nobody is left.
             let leaves_elr =
                 |node: &Node| restarts(node) && !was_in_state(node, ProcessState::Stopped);
             let ends_crash =

@@ -28,6 +28,7 @@ pub fn plain_text(bytes: &[u8]) -> Result<String, usize> {
     };
 
     let text = text.trim_start_matches('\u{feff}').trim_end();
+    // A file without any line feed may end its lines with carriage returns alone.
     let lines = text.split_terminator(if text.contains('\n') { '\n' } else { '\r' });
     let mut plain = String::with_capacity(text.len() + 1);
     plain.extend(lines.flat_map(|line| [line.trim_end(), "\n"]));

@@ -117,11 +117,14 @@ impl MetadataVersion {
     /// The version at which to replay a trace. That is the newest, unless the trace depends on
     /// rules that it was recorded without.
     pub fn of(trace: &Trace) -> Self {
-        // `VERSION` is format 1. It lacks the recovery rules, on which these steps would depend.
+        // `VERSION` is format 1, which lacks the recovery rules. They would have made a difference
+        // if the ISR and the ELR are ever both empty, or if a member of the ELR restarts after a
+        // crash.
         if trace.header.version == VERSION && trace.needed_version() == RECOVERY_VERSION {
             return Self::V1;
         }
-        // The steps would depend on the rules of format 4, and the trace has an older format.
+        // The format is older than 4, whose rules would have made a difference, for example to a
+        // reassignment or an unclean election.
         if trace.lacks_latest_rules() {
             return Self::V2;
         }
@@ -129,7 +132,8 @@ impl MetadataVersion {
         if trace.header.version < STARTS_VERSION && trace.header.has_safeguards() {
             return Self::V3;
         }
-        // The horizon, which limits how far back epoch starts reach, is the subject of `V5`.
+        // `V5` changes which epoch starts the controller may forget. That makes a difference only
+        // if it forgets one or has more than it must keep, or after an unclean election.
         let is_older = trace.header.version < LATEST_VERSION;
         if is_older && trace.meets_the_horizon() { Self::V4 } else { Self::V5 }
     }

@@ -265,6 +265,8 @@ witnesses! {
         sentence: "a leader learns that it leads a newer epoch",
         occurs: |step| {
             applies_metadata(step, |old, new| {
+                // A broker that waits for the start of its epoch to be recorded does not lead yet,
+                // but has been elected.
                 let is_elected = new.checks.is_some_and(|checks| checks.awaits_start);
                 let leads = new.leads().or(new.role.epoch().filter(|_| is_elected));
                 old.leads().is_some_and(|was| leads.is_some_and(|is| is > was))
@@ -397,6 +399,8 @@ witnesses! {
             let proposed = || pending.iter().flat_map(|proposal| &proposal.isr);
             let in_maximal_isr =
                 |node: Node| isr.contains(&node) || proposed().any(|(id, _)| *id == node);
+            // A follower that is about to join: it is outside the maximal ISR, eligible and was
+            // caught up recently, and it lacks the record at the high watermark.
             let is_waited_for = |follower: &FollowerState| {
                 let registered = || known.get(usize::from(follower.broker) - 1);
                 !in_maximal_isr(follower.broker)
@@ -443,6 +447,9 @@ witnesses! {
             let view = step.before.broker(broker);
             let leo = view.log.len();
             let Some(flush) = view.flushing else { return false };
+
+            // The flush began with the log's end at `upto`, and a truncation then went down to
+            // `uncut`. So its result seems to cover the whole log, and does not.
             usize::from(flush.uncut) < leo && leo <= flush.upto.into()
         },
     }

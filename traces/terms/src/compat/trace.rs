@@ -110,6 +110,7 @@ impl Released for Trace {
             start: released(&open.start),
             steps: released(&open.steps),
         };
+        // Formats 1 and 2 have no field that the conversion drops.
         if open.header.version <= RECOVERY_VERSION {
             return trace;
         }

@@ -104,6 +104,9 @@ impl Ghost {
 
     /// Whether neither a deletion nor an operator's choice allows a record to be given up.
     fn must_be_kept<W: World>(&self, world: &W, (offset, record): (u8, Record)) -> bool {
+        // `unclean_epoch` began with the latest unclean election, and `choice` is set if an
+        // operator forced that one. Either may give up the records of earlier epochs. Leaders have
+        // deleted the records below `deleted`.
         let is_given_up =
             world.policy().unclean == Unclean::Allowed && record.epoch < self.unclean_epoch;
         let predates_choice =

@@ -231,15 +231,18 @@ impl Ghost {
 
         if let Some(former) = self.committed_at(offset) {
             // An excused record that merely stays below a high watermark is not committed again.
+            // Nor does anything replace a record that is still covered: if this one differs, the
+            // properties must find the first one missing.
             let is_old_news = !by.is_news && self.is_excused(offset, record);
             if is_superseded || is_old_news || self.is_covered_at(offset) {
                 return;
             }
 
             if former != record && offset < self.deleted {
-                // `self.deleted` says that leaders have deleted the records below it. From this
-                // offset on, that holds only for the former records. They are gone, whereas the new
-                // ones must be checked.
+                // For example, a leader deleted offsets 0 and 1, an empty log was elected
+                // uncleanly, and a new record is now committed at 0. Properties skip the offsets
+                // below `self.deleted`, so that must fall to 0. The former records must not then
+                // count as lost, so they stop being tracked.
                 let deleted = self.surviving.iter_mut().take(self.deleted.into()).skip(index);
                 deleted.for_each(|value| *value = None);
                 self.deleted = offset;

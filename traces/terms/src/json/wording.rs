@@ -113,7 +113,8 @@ fn of_syntax(message: &str, place: Place<'_>) -> String {
         return "JSON needs straight double quotes".to_owned();
     }
 
-    // An unquoted release such as 3.6.1 fails at its second dot, where no comma is missing.
+    // An unquoted release such as 3.6.1 fails at its second dot. serde_json then reports a missing
+    // comma, which would mislead, so the last arm below asks for quotes instead.
     let is_release = word.split('.').count() > 1 && word.starts_with(char::is_numeric);
     let known = SYNTAX.iter().find(|(start, _)| message.starts_with(start));
     match known {
@@ -167,6 +168,7 @@ fn of_content(message: &str, place: Place<'_>) -> String {
     let typed = field.map(|field| field.typed).filter(|typed| !typed.is_empty());
     let wanted = wanted(expected);
     match typed {
+        // A release such as 3.6 was typed without quotes, so show it with them.
         Some(number) if wanted == TEXT && number.starts_with(char::is_numeric) => {
             format!("{subject} must be {TEXT}, as in \"{}\"", shortened(number))
         }

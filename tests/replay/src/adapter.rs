@@ -166,6 +166,7 @@ impl<D: Storage> Cluster<D> {
         wrong_disks: u8,
         elections: Elections,
     ) -> Result<Self, AdapterError> {
+        // klog's safeguards need the ELR, so the bounds decide whether they are in force.
         let rule_set = rule_set.within(bounds);
         let &Bounds { brokers, interleaving, clock, .. } = bounds;
         let storage_root = D::home()?;
@@ -195,6 +196,7 @@ impl<D: Storage> Cluster<D> {
         // Start each broker on an empty disk, with the first image waiting for it.
         for id in 1..=brokers {
             let disk = D::fresh(&cluster.storage_root, id)?;
+            // As in the model, a broker's first broker epoch is its id.
             let replica = cluster.time.config(BrokerEpoch(id.into()));
             let node = open_node(disk, config(id, replica), rule_set.metadata)?;
             let notice = cluster.controller.controller().notice(BrokerId(id.into()));
@@ -244,6 +246,8 @@ impl<D: Storage> Cluster<D> {
         let mut output = StepOutput::default();
         self.act(action, &mut output)?;
 
+        // To save states, the model may merge two steps: if a fetch's response only makes the
+        // follower fetch again, it is delivered at once. It does not with full interleaving.
         let is_idle = match is_idle {
             Some(is_idle) => is_idle,
             None => self.interleaving == Interleaving::Merged && self.is_idle(action)?,
@@ -252,6 +256,7 @@ impl<D: Storage> Cluster<D> {
             self.deliver_idle_response(action, &mut output)?;
         }
 
+        // If the controller's metadata has changed, queue the new image for the brokers.
         self.publish(&mut output)?;
         Ok(output)
     }
@@ -266,6 +271,7 @@ impl<D: Storage> Cluster<D> {
             Known::DeliverFetchAnswer { from, to } => {
                 self.deliver(Channel::open(from, to, Kind::FetchAnswer), output)
             }
+            // The leader responds to the delayed acks=all produces that are ready.
             Known::Verdict { broker } => {
                 self.dispatch(broker, BrokerInput::CompleteProduces, output)
             }
@@ -274,6 +280,7 @@ impl<D: Storage> Cluster<D> {
             }
             Known::ElectByLogs => self.elect_by_logs(),
             Known::ForceElection { to } => self.force_election(to),
+            // Both run the ISR shrink task. A scenario has one of them, depending on its clock.
             Known::LagCheck { broker } | Known::Tick { broker } => {
                 self.time.check_enabled(action)?;
                 self.dispatch(broker, BrokerInput::CheckLag, output)
@@ -299,6 +306,7 @@ impl<D: Storage> Cluster<D> {
             Known::ChangeMinIsr { to } => self.change_min_isr(to),
             Known::Reassign { to } => self.reassign(to),
             Known::CompleteReassignment => self.complete_reassignment(),
+            // Only a faulty protocol puts a truncation off to a later step.
             Known::Truncate { broker } => Err(AdapterError::not_enabled(format!(
                 "b{broker} has already truncated its log: truncation is not a separate step here"
             ))),
@@ -318,6 +326,7 @@ impl<D: Storage> Cluster<D> {
             Known::AlterDisk { broker, start, end } => self.alter_disk(broker, start, end),
             Known::Snapshot { broker } => self.take_snapshot(broker),
             Known::RollBack { broker, end } => self.roll_back(broker, end),
+            // A replica has one report at a time, so its state decides which of these is sent.
             Known::BeginEpoch { broker }
             | Known::Object { broker }
             | Known::ReportRecords { broker } => self.deliver_report(broker),

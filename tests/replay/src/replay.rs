@@ -126,7 +126,8 @@ pub fn follow<D: Storage>(
     enable_bugs();
     run.is_mutated = true;
 
-    // This property is checked only on request, which a trace about it makes.
+    // `acknowledged-survives` needs a history of the acknowledgements, which is not kept by
+    // default. So it is checked only if the trace is about it.
     let requested = Property::by_id(&trace.header.property)
         .filter(|property| *property == Property::AcknowledgedSurvives);
     if requested.is_some() {
@@ -232,13 +233,18 @@ impl<'t, D: Storage> Run<'t, D> {
 
     /// Executes the step on the implementation and updates the observed and expected states.
     fn step(&mut self, step: &'t Step) -> Result<StepOutput, Box<Failure>> {
-        // Where the code diverges, the trace cannot say whether a fetch response is idle, which
-        // means that it only makes the follower fetch again, and is delivered in the same step.
+        // A fetch response is *idle* if it only makes the follower fetch again, and is then
+        // delivered in the same step. Usually the trace says whether it is (`AsTold`). In the step
+        // in which the code must diverge, the trace may be wrong about that, so a dry run on the
+        // real follower decides (`AsFound`).
         let diverges_here = predicted_at(self.trace, step).is_some();
         let idle = if diverges_here { IdleSource::AsFound } else { IdleSource::AsTold };
         let output = self.cluster.apply(step, idle).and_then(|output| {
             self.observe()?;
             self.observed.controller = self.cluster.observe_controller()?;
+
+            // A trace does not show what consumers can read, so ask the real leaders, and compare
+            // that with what their views imply.
             self.cluster.check_consumers(&self.observed)?;
             Ok(output)
         });
@@ -251,7 +257,9 @@ impl<'t, D: Storage> Run<'t, D> {
             self.expect_controller(view);
         }
 
-        // A mutant need not keep a last known ELR, so none can be derived for it.
+        // The last known ELR has the replicas that left the ISR and the ELR while the ISR was too
+        // small. Code with a planted bug need not keep it as the model's rule does, so it is
+        // compared only if the trace has it.
         if self.is_mutated && !self.shows_last_known_elr {
             self.expected_controller.last_known_elr.clear();
             self.observed.controller.last_known_elr.clear();
@@ -348,8 +356,11 @@ impl<'t, D: Storage> Run<'t, D> {
         committed.collect()
     }
 
-    /// The properties that the observed state violates. A trace of the stale truncation expects the
-    /// code to give up a last copy too.
+    /// The invariants that the observed state violates, and `one-copy-suffices` if it is promised.
+    ///
+    /// That property says that a committed record survives as long as any replica has a copy. It
+    /// needs the ELR and elections by logs, which metadata version 1 lacks. A trace about
+    /// `no-stale-truncation` shows a known exception, in which the code too gives up a last copy.
     fn violations(&self) -> impl Iterator<Item = (&'static str, String)> {
         let is_one_copy_promised = || {
             self.observed.policy.elr == Elr::On

@@ -209,6 +209,7 @@ impl<D: Storage> Broker<D> {
             }
             BrokerInput::Disconnected(peer) => node.disconnected(peer, now_ms, out),
             BrokerInput::Metadata(records) => {
+                // Each image is complete, so the last one stands for the whole batch.
                 let image = self.unread.drain(..usize::from(records)).next_back();
                 let (image, notice) = image
                     .ok_or_else(|| AdapterError::not_enabled("no metadata record to apply"))?;
@@ -223,7 +224,9 @@ impl<D: Storage> Broker<D> {
             BrokerInput::DeleteRecords(to) => node.delete_records(Offset(to.into()), out),
         }
 
-        // Only a flush for a reassignment counts, and a truncation takes it back (rule J11).
+        // Update how much of the log a power loss must spare. Only a flush for a reassignment
+        // counts, which the replica makes while it is *relied on* (rule J11). At other times the
+        // offset can only fall, with a truncation.
         let log = node.log();
         self.flushed = if node.replica().is_relied_on() {
             observe::offset(log.flushed().max(log.start()))?
@@ -309,6 +312,7 @@ impl<D: Storage> Shared<Broker<D>, BrokerCache> {
         view.flushed = self.flushed;
         view.snapshot = self.snapshot_view();
 
+        // The cache can be set only once, so a view for another time is not stored.
         if caching == Caching::Off || cached.get().is_some() {
             return Ok(Cow::Owned(view));
         }

@@ -53,6 +53,7 @@ impl<D: Storage> Cluster<D> {
         output: &mut StepOutput,
     ) -> Result<(), AdapterError> {
         self.budget.check_produce(self.clients.produced(), acks)?;
+        // The lowest values are reserved for the idempotent producer, if there is one.
         let value = to_u8("value", self.budget.sequenced_values() + self.clients.next_value)?;
         let is_appended = self.request(broker, value, acks, None, output)?;
 
@@ -99,10 +100,14 @@ impl<D: Storage> Cluster<D> {
 
         let after = self.running(broker)?.replica();
         let is_appended = after.leo() > leo_before;
+
+        // Note where the record is, because an error response will not say. A trace shows it even
+        // then.
         let offset = if is_appended {
             Some(leo_before)
         } else {
-            // A retry appends nothing, but may be delayed until its original is committed.
+            // A retry appends nothing, but may be delayed until its original is committed. It is
+            // then the one new entry in `waiting`, which has the original's offset.
             let retry =
                 after.leader().and_then(|leader| leader.waiting.values().nth(delayed_before));
             retry.map(|produce| produce.base)
@@ -272,6 +277,7 @@ impl Clients {
         // A retry that is acknowledged at once leaves no new record and no delayed produce, so its
         // offset is known only from the response.
         let offset = produce.offset.or(reported.filter(|_| produce.is_sequenced));
+        // A response must not name another offset, and a successful one must name one.
         let is_wrong = reported.is_some() && reported != offset;
         let is_missing = error == 0 && reported.is_none();
         if is_wrong || is_missing {

@@ -35,9 +35,11 @@ impl<D: Storage> Cluster<D> {
     /// The process crashes or, with `keep`, the machine loses power and that many records survive.
     /// A broker that has already crashed can still lose power.
     pub(super) fn crash(&mut self, id: Id, keep: Option<u8>) -> Result<(), AdapterError> {
+        // A power loss cannot destroy what was flushed for a reassignment or a snapshot.
         if keep.is_some_and(|keep| keep < self.broker(id).flushed) {
             return Err(AdapterError::not_enabled(format!("b{id} has flushed more records")));
         }
+        // What the broker was telling the controller, such as an objection, may still arrive.
         self.delay_report(id);
 
         let kept = keep.map(|keep| Offset(keep.into()));
@@ -52,6 +54,7 @@ impl<D: Storage> Cluster<D> {
             Some(Process::Down(disk, view))
                 if view.life == ProcessState::Crashed && kept.is_some() =>
             {
+                // No node is running that could map offsets to bytes, so open one on a copy.
                 let epoch = BrokerEpoch(view.broker_epoch.into());
                 let bytes = disk.with_copy(|copy| {
                     let (node, _) = Node::open(copy, config(id, Config::new(epoch)))?;
@@ -147,6 +150,9 @@ impl<D: Storage> Cluster<D> {
         };
 
         let broker = BrokerId(id.into());
+
+        // Reading the clean shutdown marker removes it. The registration may be refused, so read it
+        // from a copy first.
         let marker = disk.with_copy(|mut copy| Ok(take_clean_shutdown(&mut copy)?))?;
         // Rule Y1: the log is intact if only the process crashed. A real broker detects that by
         // comparing boot ids; here the adapter decides.
@@ -278,6 +284,9 @@ impl<D: Storage> Cluster<D> {
                 controller.confirm_flush(report, &mut self.controller_out);
             }
         }
+
+        // The controller publishes metadata only once it drops the replicas. Until then it is left
+        // unchanged, because the model has all reports and the drop in one step.
         if self.controller_out.is_empty() {
             return Err(AdapterError::not_enabled("no reassignment has every report it waits for"));
         }
@@ -337,6 +346,9 @@ impl<D: Storage> Cluster<D> {
         let below = Offset(to.into());
         // As a broker does, ask only for committed records. The replica must refuse the others.
         let asks = self.rule_set.has_safeguards() && below <= replica.hw();
+
+        // Rule W2: with the safeguards, the controller must allow a deletion first. Otherwise the
+        // followers would take the new log start for a loss, and object.
         if asks && let Some(partition) = replica.registration() {
             let leader_epoch = partition.leader_epoch;
             self.tell_controller(CheckInput::AllowDeletion { leader_epoch, below });
@@ -354,6 +366,7 @@ impl<D: Storage> Cluster<D> {
         if self.old_controller.is_some() {
             return Err(AdapterError::not_enabled("there is an old controller already"));
         }
+        // The copy is the replaced controller. It goes on responding, but can commit nothing.
         let mut old = self.controller.clone();
         old.replace();
         self.old_controller = Some(old);

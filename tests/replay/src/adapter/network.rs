@@ -164,6 +164,9 @@ impl<D: Storage> Cluster<D> {
         let message = self.network.pop(channel).ok_or_else(missing)?;
 
         old.receive(BrokerId(from.into()), &message.frame, &mut self.controller_out)?;
+
+        // If the request needed a metadata record, the controller has found out that it is
+        // replaced.
         if old.leadership() != Leadership::Resigned {
             self.old_controller = Some(old);
         }
@@ -255,7 +258,8 @@ impl<D: Storage> Cluster<D> {
     fn can_apply_alone(&self, id: Id, image: &MetadataImage, notice: Notice) -> bool {
         let broker = &self.brokers[usize::from(id) - 1];
 
-        // What the broker will know once it has applied everything that is queued for it.
+        // What the broker will know once it has applied everything that is queued for it. `unread`
+        // is that queue, and with an empty queue the replica itself is asked.
         let before = broker.unread.back().map(|(image, _)| image).or(broker.applied.as_ref());
         let was_relied_on = match broker.unread.back() {
             Some((_, notice)) => notice.is_relied_on,
@@ -266,8 +270,9 @@ impl<D: Storage> Cluster<D> {
             None => self.running(id).ok().and_then(|node| node.replica().checks()),
         };
 
-        // Only an elected broker reads `had_records`. From metadata version 4 on, the model
-        // therefore wakes no follower for it.
+        // `had_records` says that the partition has had committed records, and only an elected
+        // broker reads it. From metadata version 4 on, the model therefore queues no image for a
+        // follower if nothing else has changed, so the comparison below ignores that field.
         let read_by_follower = |mut checks: klog::replica::io::Checks| {
             if self.rule_set.metadata >= klog_terms::MetadataVersion::V4 {
                 checks.had_records = false;
@@ -334,6 +339,8 @@ impl<D: Storage> Cluster<D> {
                 continue;
             }
 
+            // Tell a copy of the follower that its connection broke, and keep the fetches that it
+            // repeats.
             let mut retries = self.retries(other, node, id)?;
             for message in self.network.take_all(channel) {
                 if let Some(index) = retries.iter().position(|retry| *retry == message.envelope) {

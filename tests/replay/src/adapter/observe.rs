@@ -119,7 +119,9 @@ pub(super) fn broker_view<D: Disk>(
     view.flushes_appends = node.replica().is_relied_on();
     view.doubts_log_start = node.replica().doubts_log_start();
 
-    // A trace of plain-isr shows no checks, and does not say what may be deleted.
+    // `checks` is what the metadata tells a replica so that it can notice a leader's lost records.
+    // The real controller sends them even for a trace without klog's safeguards, which shows none.
+    // In such a replay `deletable`, the offset below which records may be deleted, stays unknown.
     let shown = node.replica().checks().filter(|checks| checks.deletable.is_some());
     view.checks = shown.map(checks).transpose()?;
     view.objection = node.replica().objection().map(|(_, why)| grounds(why)).transpose()?;
@@ -404,9 +406,14 @@ fn controller_view(
 fn check_unshown(whole: &WholeController) -> Result<(), AdapterError> {
     let is_fenced = |id| whole.brokers[id].state == BrokerState::Fenced;
     check(!whole.sessions.keys().any(is_fenced), "a fenced broker has a session")?;
+    // The model has all reports and their effect in one step, so none may be left between steps.
     check(whole.reports.is_empty(), "the controller has kept a log report")?;
+    // A flush report counts only in its own partition epoch.
     let is_void = |epoch: &_| *epoch < whole.partition.partition_epoch;
     check(whole.flushing.values().all(is_void), "the controller has kept a flush report")?;
+
+    // No broker of the model knows that it runs on a backup, and only compaction, which the model
+    // lacks, causes a false alarm.
     check(whole.restored.is_empty(), "a log counts as restored")?;
     check(whole.must_follow.is_none(), "an objection was a false alarm")
 }
@@ -421,6 +428,8 @@ fn dispute(controller: &Controller) -> Result<Option<Dispute>, AdapterError> {
 }
 
 fn history(controller: &Controller) -> Result<Option<History>, AdapterError> {
+    // This offset is known exactly if the replay has klog's safeguards. Other traces have no
+    // history.
     let Some(deletable) = controller.deletable() else { return Ok(None) };
     let mut history = History::default();
     history.unclean_epoch = epoch(controller.unclean_epoch())?;
@@ -466,6 +475,7 @@ fn controller_image(controller: &Controller) -> Result<Image, AdapterError> {
     image.isr = brokers(isr)?;
     image.elr = brokers(elr)?;
     image.last_leader = last_leader.map(broker).transpose()?;
+    // Every broker's notice has the same value here.
     image.had_unclean_election = controller.notice(BrokerId(1)).had_unclean_election;
     image.history = history(controller)?;
     for &(epoch, start) in controller.epoch_starts().iter().flat_map(|starts| &starts.entries) {

@@ -23,6 +23,9 @@ impl<D: Storage> Cluster<D> {
     pub(super) fn is_idle(&self, action: Action) -> Result<bool, AdapterError> {
         let Some(channel) = response_channel(action) else { return Ok(false) };
         let Some(response) = self.network.only(channel) else { return Ok(false) };
+
+        // The response is idle if the follower stays the same, and sends one request to that
+        // leader.
         match self.dry_run_delivery(response).as_deref() {
             Ok([Outbound::ToNode(_, sent)]) => {
                 let Envelope { to, message, .. } = &sent.envelope;

@@ -49,7 +49,9 @@ impl SentReport {
                 committed: Some((_, hw)),
                 ..
             }) => {
-                // The real report has epoch starts, and a trace has the epoch of each record.
+                // The real report has each epoch with its first offset, and a trace has the epoch
+                // of each record. The epochs ascend, so each overwrites the tail of the one before.
+                // The offsets below the log start stay `None`.
                 let mut log = vec![None; offset(leo)?.into()];
                 for &(record_epoch, start) in epochs {
                     log[offset(start)?.into()..].fill(Some(epoch(record_epoch)?));
@@ -71,6 +73,9 @@ impl<D: Storage> Cluster<D> {
             return self.brokers[usize::from(id) - 1].late_report.clone();
         };
         let replica = node.replica();
+
+        // A replica reports nothing before its first metadata, and its log only while it has no
+        // leader.
         let partition = replica.registration()?;
 
         if let Some(log) = LogReport::of(replica) {

@@ -162,6 +162,9 @@ impl Cluster<MemDisk> {
             let controllers = [Some(&self.controller), self.old_controller.as_ref()];
             controllers.map(|node| node.map(Shared::<ControllerNode, _>::fingerprint)).hash(bytes);
 
+            // Correlation ids only count up, and would make equal states differ. `Whole` still
+            // tells which outstanding request a message belongs to. `Core` takes an error response
+            // in the trace format, which leaves out the fields that its receiver ignores.
             for message in self.network.messages() {
                 match scope {
                     FingerprintScope::Whole => {
@@ -198,7 +201,8 @@ impl Cluster<MemDisk> {
     }
 
     fn hash_node(&self, node: &Node<MemDisk>, scope: FingerprintScope, hasher: &mut impl Hasher) {
-        // What the metadata has told the replica.
+        // What the metadata has told the replica, and what the replica objects to. `Whole` here is
+        // the replica's list of all its fields, and has nothing to do with the scope of that name.
         let Whole { parts, is_relied_on, doubts_log_start, checks, objection } =
             node.replica().whole();
         (is_relied_on, doubts_log_start, checks, objection).hash(hasher);
@@ -224,6 +228,8 @@ impl Cluster<MemDisk> {
         let IsrState { leader, membership, followers } = isr;
         (epoch_start, leader, membership, brokers).hash(hasher);
 
+        // A rule asks of a timestamp only whether it is within `replica.lag.time.max.ms`. With the
+        // slow clock there is no exact time, and none is.
         let is_recent = |time_ms: &Option<i64>| {
             let lag_window = self.time.exact_ms().map(|now_ms| now_ms - config.lag_max_ms..=now_ms);
             lag_window.is_some_and(|lag_window| {

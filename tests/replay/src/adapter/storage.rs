@@ -83,6 +83,7 @@ impl Storage for MemDisk {
                 None => Survival::FLUSHED,
             }
         });
+        // The power loss has spared what was flushed, which may be more than the trace keeps.
         truncate_all(self, kept)
     }
 
@@ -353,6 +354,7 @@ impl CrashKind {
             SurvivingBytes::NotTheLast => DataFate::Written(file.written.saturating_sub(1)),
             SurvivingBytes::HalfAndZeros => DataFate::ZeroFilled(file.written / 2),
         };
+        // Every file is treated in the same way. `file.written` counts only its unflushed bytes.
         after_crash.power_loss(|file| Survival { data: data(file), entry });
         after_crash
     }

@@ -91,6 +91,8 @@ pub(super) fn search(system: &System, target: Target, limits: &Limits) -> Search
 
     let mut paths = Vec::new();
     let mut without_path = Vec::new();
+    // The engine reports each goal by its number, with the first hit if there was one. Progress
+    // properties are left out, because they need the whole state graph.
     for (number, goal) in safety_goals(system) {
         let (_, Some(hit)) = &outcome.goals[number] else { continue };
         match &hit.ordinals {
@@ -100,9 +102,13 @@ pub(super) fn search(system: &System, target: Target, limits: &Limits) -> Search
         }
     }
 
+    // The engine has also counted the states that follow more failures than replication tolerates,
+    // and (for `exempt`) those in which a property has excused the loss of a record.
     let tally = outcome.counts.tallies.get(Partition::OUTSIDE_CLAIM);
     SearchResult {
         paths,
+        // The goals without a path. The next four fields serve only the symbolic search and the
+        // checks of progress.
         unled: without_path,
         reached: Vec::new(),
         is_symbolic: false,

@@ -87,6 +87,7 @@ impl Space for WithSteps<'_> {
 
     fn visit(&self, worker: &mut Worker, row_with_path: &[u32], sink: &mut impl Sink<Action>) {
         let (row, path) = split(row_with_path);
+        // This is a distinct step, which the engine visits once, by a shortest path to it.
         if row.is_empty() {
             let path = path.iter().map(|index| *index as u16).collect();
             return self.paths.lock().expect("not poisoned").push(path);
@@ -147,6 +148,8 @@ impl<K: Sink<Action>> Relay<'_, K> {
 
     /// Emits the action's distinct step, and moves on to the next action.
     fn end_action(&mut self, action: Action) {
+        // This hash of the action, its nodes and its message serves as the fingerprint. So the
+        // engine's own set of seen states drops every repetition of the step.
         let step = self.partition.distinct_step(&self.state, action);
         self.emit(TO_STEP, step, &[], action);
         self.index += 1;

@@ -80,8 +80,9 @@ impl Identity {
             (stored != ours).then(|| (name.clone(), ours.clone(), stored.to_owned()))
         })?;
 
-        // A checkpoint of a former model has the plain name, and the former rules as faults. Report
-        // that as a different protocol.
+        // A checkpoint of a former model has the plain name, and lists the rules that have since
+        // been corrected as faults. The user never asked for those faults, so a message about them
+        // would confuse. Report a different protocol instead.
         let protocol = stored_value("protocol").unwrap_or_default();
         if let Some(former) = Protocol::by_name(&format!("{FORMER}{protocol}")) {
             let faults = former.fault_names().join(", ");

@@ -332,16 +332,24 @@ pub fn search(
 
     // A lost record must be reported even if the one requested property holds. Look for the loss in
     // a second search, because a combined search would continue after finding a violation.
+    //
+    // Such a loss needs acks below `all`, or more failures than replication tolerates, such as an
+    // unclean election. `outside_claim` counts the states that follow such failures.
     let has_untolerated_failures = found.outside_claim > 0;
     let may_lose = has_untolerated_failures || weak_acks(&job.bounds.acks).is_some();
     let is_exhausted = found.figures.bound.is_none();
     if may_hide_a_loss(target) && may_lose && is_exhausted {
+        // The checkpoint, `kept`, belongs to the first search.
         let files = Files { kept: None, ..files.clone() };
         let second = search(Target::One(DATA_LOSS), &files)?;
         if second.has_hit(DATA_LOSS) {
             goals.push(DATA_LOSS);
         }
+        // `bound` says why a search ended early. Finding the loss leaves nothing undecided, so only
+        // a real limit counts.
         found.figures.bound = second.figures.bound.filter(|bound| *bound != Bound::Goal);
+        // A hit is listed with its path, or else without one: in `reached` by a symbolic search,
+        // and in `unled` by a distributed one that has lost a worker.
         found.paths.extend(second.paths);
         found.reached.extend(second.reached);
         found.unled.extend(second.unled);

@@ -442,6 +442,7 @@ pub(crate) fn search_for(
     limits: &Limits,
     files: &Files,
 ) -> Result<SearchResult, ResumeError> {
+    // Some properties have a number in the engine only once they are asked for.
     let system = &match target.goal() {
         Some(goal) => system.with_goal(goal),
         None => Arc::clone(system),
@@ -467,12 +468,16 @@ pub(crate) fn search_for(
         Engine::Levelwise => {
             let options = limits.options(goals, until);
             // Use the most specific reduced space that applies, or else the system's own.
+            // `Undecided::of` returns one only if crashes and power losses are the only failures,
+            // among other conditions.
             let outcome = match (target, Undecided::of(system), reductions) {
                 // This space does not expand the states after which the property cannot fail.
                 (Target::One(Goal::Violate(Property::OneCopySuffices)), Some(space), _) => {
                     files.search(&space, options, &limits.watch)?
                 }
                 (.., Some(reductions)) => {
+                    // This space tries elections in every order of the brokers. So it builds the
+                    // paths itself, with the brokers renamed to suit the protocol's order.
                     let space = Reduced::new(system, reductions);
                     let outcome = files.search(&space, options, &limits.watch)?;
                     return Ok(result_of(system, &outcome, &|hit| space.path(&outcome, hit)));

@@ -82,12 +82,18 @@ fn assemble(
     steps: Vec<Step>,
 ) -> Trace {
     let path: Vec<Action> = steps.iter().map(|step| step.action).collect();
+    // A header has no field for a limit on all failures together. If the search had one, the header
+    // gets the budgets that this path has spent.
     let mut header = Header::new(purpose.scenario, system.scope().bounds_for(&path));
     header.wrong_disks = system.scope().wrong_disks;
     header.elections = system.scope().elections;
+    // These two are variants of klog, and keep the header's default name. Whether the header has a
+    // budget of wrong disks tells them apart.
     if ![PLAIN, FULL_KLOG].contains(&system.protocol.name.as_str()) {
         header.protocol.clone_from(&system.protocol.name);
     }
+    // The rules of an older metadata version are modelled as faults. The format version implies
+    // those, so they are not listed.
     header.faults = system.protocol.without_former_rules().fault_names();
     header.version = system.rule_set().metadata.trace_format();
     header.property = purpose.property.into();
@@ -141,6 +147,7 @@ pub fn step_of(
 /// The faulty run decides which stale messages both runs drop. So the correct protocol may receive
 /// a stale message, which it ignores.
 pub fn diverges_at(system: &System, path: &[Action]) -> Option<Divergence> {
+    // The same bounds and safeguards, without the faults and custom rules.
     let correct = system.under(system.protocol.corrected());
     let mut faulty_state = system.initial();
     let mut correct_state = correct.initial();
@@ -173,8 +180,9 @@ fn first_difference(
         Some((n, difference))
     });
     let in_controller = || {
-        // The last known ELR follows from the images, so it differs first only if the faulty
-        // protocol keeps none. Its trace then does not say what the code must have there.
+        // Leave the last known ELR out of the comparison. It follows from the controller's images,
+        // so it can be the first difference only if the faulty protocol does not track it at all.
+        // Such a trace then says nothing about what the real code must have there.
         let mut expected = correct.row.controller().clone();
         expected.last_known_elr.clone_from(&faulty.row.controller().last_known_elr);
         first_field(faulty.row.controller(), &expected).map(|difference| (CONTROLLER, difference))

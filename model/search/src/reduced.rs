@@ -102,9 +102,9 @@ impl Reductions {
         }
 
         // Decide whether safe states can be skipped. That assumes that only a failure deposes a
-        // leader, but one that is elected while it is fenced can be deposed without any. Its
-        // successor is another broker only in an unclean election, so only that combination is
-        // ruled out.
+        // leader. Under one fault a fenced broker can be elected, and then deposed without any
+        // failure. Another broker can succeed it only in an unclean election, so the assumption
+        // fails only if that fault and unclean elections come together.
         let elects_fenced =
             bounds.elr == Elr::On && protocol.faults.contains(&Fault::ElectInactiveLastLeader);
         let has_safe_states = !rule_set.within(bounds).has_safeguards()
@@ -117,6 +117,8 @@ impl Reductions {
         let forbids_postponing =
             AGAINST_LAZY_FOLLOWERS.iter().any(|fault| protocol.faults.contains(fault));
         let is_lazy = loss.is_some() && !forbids_postponing && !elects_fenced;
+        // If the min ISR equals the number of brokers, every broker must acknowledge the record,
+        // which makes more states safe.
         let needs_full_isr = loss == Some(Promise::Commit { min_isr: bounds.brokers })
             && bounds.elr == Elr::On
             && bounds.unclean == Unclean::Forbidden
@@ -362,6 +364,7 @@ impl<'a> Reduced<'a> {
 
         let mut step = self.space.step(&mut worker.steps, before, after);
         partition.take_in_order(&mut step, action, order);
+        // Count the requests that this step has rejected, for the report.
         partition.refusals(&step, &mut |guard| sink.refused(guard));
         // No loss can follow a safe state, so it is not explored.
         if self.reductions.loss.is_some_and(|promise| safe::is_safe(step.state, promise)) {
@@ -376,6 +379,8 @@ impl<'a> Reduced<'a> {
         } else if !partition.admits(&mut (), after) {
             sink.leaves(kind, || action);
         } else {
+            // A follower that has just read a response or metadata must take part in the next step
+            // too. Otherwise it could have put the reading off.
             let turn = lazy::turn_after(action, after).filter(|_| self.reductions.is_lazy);
             after.view(&mut worker.row);
             worker.row.push(Tag { orders, turn }.word());
@@ -415,6 +420,8 @@ impl Space for Reduced<'_> {
         let (row, tag) = Tag::split(row);
         let before = self.space.state(row);
         let leader = before.controller().image.leader;
+        // Both branches leave in `worker.actions` what the loop below has to execute. In a search
+        // for a loss that is every action that the reductions keep.
         if self.reductions.loss.is_some() {
             self.judge_and_choose(worker, &before, tag, sink);
         } else {

@@ -56,6 +56,8 @@ pub(crate) fn search(
         let limits = Limits { states, ..limits.clone() };
         search_for(system, (target, None), &limits, &Files::default()).expect("only files can fail")
     };
+    // `bound` says why a search ended early. Unless that was the limit on states, the explicit
+    // search has finished, or has met a limit that would stop the symbolic one too.
     let first = search_explicitly(Some(head_start));
     if first.figures.bound != Some(Bound::States) {
         return first;
@@ -107,6 +109,7 @@ fn complete(first: SearchResult, system: &System, target: Target, limits: &Limit
     let is_enough = |hit: &[Goal], states: u64| {
         let is_past_limit = |(goal, limit): &(Goal, u64)| {
             let is_loss = *goal == Goal::Violate(Property::CommittedSurvives);
+            // A lost record is the worst finding. After a lesser one, go on for longer.
             let factor = if is_loss { 1 } else { PATIENCE };
             (found_explicitly.contains(goal) && states >= *limit)
                 || (hit.contains(goal) && states >= limit.saturating_mul(factor))
@@ -114,6 +117,7 @@ fn complete(first: SearchResult, system: &System, target: Target, limits: &Limit
         let limits_after = &system.space().system().limits_after;
         (ends_at_goal && !hit.is_empty()) || limits_after.iter().any(is_past_limit)
     };
+    // This explores all states again from the start, as sets, until `is_enough` says so.
     let reached = phases::reach(system, open_goals, limits, &is_enough);
     paths.extend(reached.paths);
 

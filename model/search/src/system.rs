@@ -93,6 +93,8 @@ impl System {
     /// Like [`Self::new`], with this fingerprint seed.
     pub fn with_seed(protocol: Protocol, scope: impl Into<Scope>, seed: u64) -> Self {
         let scope = scope.into();
+        // A budget of wrong disks, even one of 0, turns on the *safeguards*: klog's defences
+        // against a disk that is rolled back or altered unnoticed.
         let protocol = protocol.facing(scope.wrong_disks);
         let partition = Partition::within(&protocol, &scope);
         Self::of(protocol, partition, seed)
@@ -268,12 +270,17 @@ impl System {
 
     /// Whether a search for all properties includes this one.
     pub fn checks(&self, property: Property) -> bool {
+        // For a few properties, the budgets of wrong disks and forced elections decide alone.
         if let Some(applies) = self.space.system().applies(property) {
             return applies;
         }
+        // A version that elects its last known leader, whatever that one has lost, never promised
+        // that one surviving copy is enough.
         if property == Property::OneCopySuffices && !self.protocol.promises_one_copy() {
             return false;
         }
+        // This one is about a late fetch response that truncates a last copy. Unless the system
+        // tells that case apart, it counts as a violation of `one-copy-suffices`.
         if property == Property::NoStaleTruncation {
             return self.space.system().names_stale_truncation;
         }
@@ -356,6 +363,7 @@ impl System {
     ) -> Outcome<'_> {
         // Poisoning is harmless: a rule that panics leaves no partial memo entry.
         let mut worker = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
+        // `take` turns a copy of the state into the successor.
         let before = self.space.state(&before.row());
         let mut after = before.clone();
         let mut step = self.space.step(&mut worker, &before, &mut after);
@@ -450,9 +458,12 @@ impl<'a> Walk<'a> {
     pub fn try_step(&mut self, action: Action) -> WalkOutput<'a> {
         self.next.clone_from(&self.here);
         let mut step = self.space.step(&mut self.worker, &self.here, &mut self.next);
+        // `act` only runs the actors. Unlike a step of a search, it merges no steps, drops no
+        // messages and leaves the history variables as they are.
         self.space.system().act(&mut step, action);
 
-        // Only a new epoch or a leader's death can make a follower give up its fetch.
+        // A fetch is abandoned if its leader is dead and its follower is in a newer epoch, because
+        // the follower then stops retrying it. Only these actions can bring that about.
         let may_abandon_fetches = matches!(
             action,
             Action::ApplyMetadata { .. }

@@ -176,6 +176,8 @@ impl Walks {
         // The goals that were hit already, and are not sought again.
         let mut settled = Vec::new();
 
+        // `first_find` runs the next batches until one hits a goal or panics, and counts them in
+        // `walked`. It returns `None` once the walks are used up, or a limit is reached.
         while let Some((scope, find)) = self.first_find(&settled, limits, &mut walked) {
             let (goals, path) = match find {
                 Find::Hit { goals, path } => (goals, path),
@@ -194,6 +196,7 @@ impl Walks {
             if self.is_shared(&finding.scope, goal, path) {
                 walked.shared.push(goal);
             } else if self.ends_at(goal) {
+                // A lost record says more than, say, a wrong ISR, so look a little further for one.
                 let finding = Some(self.go_on_to_loss(finding, limits));
                 return Walked { finding, bound: Some(Bound::Goal), ..walked };
             } else {

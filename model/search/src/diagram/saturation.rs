@@ -184,6 +184,7 @@ impl<O: Operations> Explorer<O> {
             edges.map(|edge| heap_entry(&self.operations, *edge)).collect();
 
         // The stack gets an edge for each value that is reached. Its child is filled in at the end.
+        // `reached_by_value` holds the children meanwhile, in a buffer that the level reuses.
         let mut reached_by_value = std::mem::take(&mut self.reached[level]);
         let base = self.forest.stack.len();
         let first_arrival = self.arrivals.len();
@@ -193,6 +194,8 @@ impl<O: Operations> Explorer<O> {
             if reached_by_value[index] == EMPTY {
                 self.forest.stack.push((value, EMPTY));
             }
+            // Add the child to what is known under this value, and take the steps from there. Their
+            // results are appended to `arrivals`.
             self.absorb_at(level, (value, child), &mut reached_by_value[index]);
 
             // A step that needs a higher level is no part of the closure. `exits` lists those.
@@ -211,6 +214,7 @@ impl<O: Operations> Explorer<O> {
         }
         self.reached[level] = reached_by_value;
 
+        // Make a node of the edges on the stack, and remember it as the closure of both sets.
         let closed = self.forest.pop_unsorted(base);
         *self.forest.closure(set) = closed;
         *self.forest.closure(closed) = closed;

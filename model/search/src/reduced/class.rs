@@ -218,8 +218,9 @@ impl Classes {
 
         let budgets = Budgets::in_state(budget_words);
         let leader = nodes[usize::from(CONTROLLER)].leader;
-        // Once no further election can happen, the order in which elections prefer brokers does not
-        // matter.
+        // If the leader runs, and no budget is left that could depose it, no further election can
+        // happen. The order in which elections prefer brokers then does not matter. So the tag gets
+        // the set of all orders, and states that differ only in their orders become one.
         if leader.is_some_and(|n| nodes[usize::from(n)].is_up) && !may_depose(budgets) {
             tag.orders = hashes.renamings;
         }

@@ -70,6 +70,7 @@ pub fn search_confined(
     property: Property,
     limits: &Limits,
 ) -> (Outcome, Option<Vec<Action>>) {
+    // `None` means that not even renaming brokers is known to be sound for this protocol.
     let reductions =
         Reductions::sound_for(&system.protocol, &system.bounds, Target::One(Violate(property)));
     let has_no_prefix = || {
@@ -126,6 +127,7 @@ impl<'a> Confined<'a> {
         let mut next_words = SmallVec::<[(u32, Orders); 4]>::new();
         // Asks the automaton under one order, and takes its answer for all orders in `covered`.
         let mut ask = |order: Order, covered: Orders| {
+            // The automaton names a broker by its place in the order, so translate to the id.
             let broker_at = |place| {
                 let id = (1..=Node::MAX).find(|id| order.place(*id) == place).expect("it is taken");
                 (state.broker(id).life, state.controller().image.registered(id).state)
@@ -198,6 +200,7 @@ impl Space for Confined<'_> {
     fn visit(&self, (worker, next): &mut Self::Worker, row: &[u32], sink: &mut impl Sink<Action>) {
         let (row, tag, word) = split(row);
         let before = self.system.state(row);
+        // Report the goals that this state hits, and list its actions in `worker.actions`.
         self.reduced.judge_and_choose(worker, &before, tag, sink);
         if self.survives_last_failure(&before, word) {
             return;
@@ -206,12 +209,14 @@ impl Space for Confined<'_> {
         let mut after = before.clone();
         for index in 0..worker.actions.len() {
             let action = worker.actions[index];
+            // An action that the automaton forbids has no next word, and is skipped.
             for (next_word, orders) in self.words_after(&before, word, tag.orders, action) {
                 // Only a failure spends a budget, and it starts from the capped ones.
                 let capped =
                     Budget::spent_by(action).map(|spent| self.capped(&before, spent, next_word));
                 let before = capped.as_ref().unwrap_or(&before);
                 let sink = &mut WithWord { sink, word: next_word, row: next };
+                // This emits one successor for each broker that the action can elect.
                 self.reduced.execute_each(worker, before, &mut after, action, orders, sink);
             }
         }

@@ -33,6 +33,9 @@ pub fn retain_needed(actions: &mut Vec<Action>, state: &State<'_>, turn: Option<
     let image = &state.controller().image;
     let final_leader =
         image.leader.filter(|leader| state.is_reachable(*leader) && !may_depose(state.budgets()));
+    // For example, b2 could read its fetch response now or many steps later, and no other node
+    // could tell before b2's next fetch arrives. Only the path in which b2 reads it just before its
+    // own next step is kept.
     actions.retain(|&action| {
         turn.is_none_or(|follower| concerns(action, follower))
             && !is_outdated(state, turn, action)

@@ -161,6 +161,8 @@ fn is_gone(state: &State<'_>) -> bool {
 /// already read, will make it truncate the record.
 fn keepers(state: &State<'_>) -> Set {
     let truncations = network::messages(state).filter(|flight| match *flight.envelope.message {
+        // The only record is at offset 0. So a divergence that is reported to a follower with that
+        // record removes it, and so does an epoch that ends at 0 or is unknown.
         Message::FetchAnswer { of_offset, diverging, .. } => of_offset > 0 && diverging.is_some(),
         Message::EpochEndAnswer { error: 0, end, .. } => end.is_none_or(|end| end.offset == 0),
         _ => false,
@@ -289,6 +291,7 @@ impl Ending {
     /// Whether this deposed leader is unable to cause a loss. Either it cannot commit the record,
     /// or a commit implies that every later leader keeps the record.
     fn cannot_cause_loss(&self, state: &State<'_>, ended: &EndedEpoch) -> bool {
+        // Every ISR that it can have is below the min ISR, so it commits nothing.
         if ended.members == NO_ISR {
             return true;
         }
@@ -322,8 +325,9 @@ impl Ending {
         let departed_members = ended.members & self.having_left(ended.epoch);
         let cannot_commit = !is_subset(departed_members, acknowledged);
 
-        // A commit is harmless if each later leader is a member that it needs, unless that member
-        // has acknowledged a record that it lacks or may still truncate.
+        // A commit needs an acknowledgement from each of `members`. It is harmless if every later
+        // leader is among those, because each then has the record. That fails for a member that has
+        // acknowledged the record, and has lost it since or may still truncate it.
         let later_epochs = self.deposed.iter().filter(|other| other.epoch > ended.epoch);
         let later_leaders = set(later_epochs.map(|other| other.leader)) | self.last_leaders;
         let unreliable = acknowledged & !self.keepers_in(ended.epoch);

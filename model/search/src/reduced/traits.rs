@@ -122,6 +122,7 @@ impl Traits {
         self.mentions([me]);
 
         broker.broker_epoch = normalize(broker.broker_epoch);
+        // Neither the delayed produces nor a follower's partition epoch can affect a loss.
         if self.detail == Detail::Loss {
             broker.waiting.clear();
             if broker.leads().is_none() {
@@ -135,6 +136,8 @@ impl Traits {
             Role::Leader { isr, pending, followers, known, .. } => {
                 self.mentions(take(isr));
                 let proposed = pending.as_mut().map(|proposal| take(&mut proposal.isr));
+                // The pending proposal's members, the registrations that the leader knows, and each
+                // follower's progress all go into the hash of the broker that they are about.
                 self.members(proposed.unwrap_or_default());
                 self.sessions(take(known));
                 self.field(followers.drain(..).map(|mut follower| {

@@ -92,6 +92,8 @@ impl Parts<'_> {
 
         let next = match op {
             AtBroker::Start => return self.steps_without_budget(n, value),
+            // The budgets are in the controller's part, so `take` hands each failure there to be
+            // charged.
             AtBroker::Fail { budgets, may_go_wrong } => {
                 let actions = self.budgeted_actions(n, broker, budgets, may_go_wrong);
                 return actions.into_iter().map(take).map(go_on).collect();
@@ -100,11 +102,15 @@ impl Parts<'_> {
                 let op = Op::Controller(AtController::Take { action, checked: checked + 1 });
                 if condition.holds(broker) { Some(go_on(op)) } else { None }
             }
+            // `report` and `log_report` derive from the broker's state what it is telling the
+            // controller now, if anything.
             AtBroker::ReportRecords { epoch } => report(broker)
                 .filter(|report| *report == Report::Records { epoch })
                 .map(|report| go_on(Op::Controller(AtController::Report(n, report)))),
             AtBroker::ReportToOperator => log_report(n, broker)
                 .map(|report| go_on(Op::Controller(AtController::ForceElection(report)))),
+            // For an election that compares logs, the list of reports passes from broker to broker.
+            // The last one hands it to the controller.
             AtBroker::ReportLog(epoch, mut reports) => {
                 reports.extend(log_report(n, broker).filter(|log| log.leader_epoch == epoch));
                 let op = if n < self.partition.bounds.brokers {
@@ -132,6 +138,8 @@ impl Parts<'_> {
                 self.sight_response(n, value, response);
                 Some((value, Vec::new()))
             }
+            // Only under bug B08: this broker is the sender, and replaces the response's records
+            // with what its log has at those offsets now.
             AtBroker::ReadAgain(item) => {
                 let response = self.message(item);
                 let item = match response.reread(|_| broker) {
@@ -346,7 +354,8 @@ impl Parts<'_> {
             ops.push(Op::Controller(AtController::Copy { broker: n, is_up, has_snapshot }));
         }
 
-        // Tell the history of the step. A registration reaches the controller first, which then
+        // `sight` notes the witnesses, and returns whether the history variables can change. If so,
+        // tell the history of the step. A registration reaches the controller first, which then
         // tells the history of both changes.
         let affects_ghost = self.sight(action, n, [old, new], &effects, &change.answers);
         if affects_ghost || registration.is_some() || !change.answers.is_empty() {

@@ -232,12 +232,15 @@ impl Parts<'_> {
             return ops;
         }
 
+        // An action raises one event at each of a few nodes. The controller reacts here, and a
+        // broker in its own part.
         for (n, event) in self.partition.events(image, action) {
             if n == CONTROLLER {
                 ops.extend(self.tell_controller(control, n, event, Change::by(action)));
                 continue;
             }
             if ends_process(&event) {
+                // The broker's connections break. Its fetches may be queued at any broker.
                 let lines = self.brokers().map(Line::FetchesTo);
                 let lines = lines.chain([Line::Records(n), Line::Proposals(n)]);
                 ops.extend(lines.map(|line| Op::Queue(line, AtQueue::Exit(n, control.down))));
@@ -298,6 +301,8 @@ impl Parts<'_> {
         // Note the witnesses that the reaction shows, and tell the history if it must know.
         let affects_ghost = self.sight(action, CONTROLLER, [old, new], &effects, &[]);
         let mut ops = Vec::new();
+        // `change.nodes` already has a broker if this is its registration. The history must also
+        // hear of a new assignment, because it keeps a copy of that.
         if affects_ghost || !change.nodes.is_empty() || before.assignment != after.assignment {
             change.nodes.push((CONTROLLER, [old, new]));
             ops.push(Op::History(AtHistory::Observe(Change { down: control.down, ..change })));
@@ -321,6 +326,8 @@ impl Parts<'_> {
             }
         }
 
+        // A proposal for an older partition epoch will now be rejected. If its connection is
+        // broken, nobody gets that rejection either, so the proposal can go.
         if before.partition_epoch != after.partition_epoch {
             ops.extend(self.brokers().map(|n| self.drop_stale_proposals(n, after)));
         }

@@ -144,6 +144,7 @@ impl<'a> Parts<'a> {
 
     /// The vector of a state. Different states have different vectors.
     pub fn split(&mut self, state: &State<'_>) -> Vec<Value> {
+        // With symmetry reduction, shift all partition epochs so that the controller's is `NOW`.
         let renaming = self.counting_back_from(state.controller());
         let is_renamed = self.partition.up_to_symmetry;
         let canonical_number = |parts: &mut Self, n: Node| {

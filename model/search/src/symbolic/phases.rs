@@ -76,8 +76,9 @@ pub fn reach(
             watch(&search.progress(started));
         }
 
-        // Check the phase's states, and find the paths to the violated invariants at once. The
-        // losses that the configuration may allow are left for the end.
+        // Check the phase's states, and find the paths to the violated invariants at once, because
+        // a limit may leave no time later. The losses that the configuration may allow are left for
+        // the end, when their paths are cheaper to find.
         let mut hits = search.finish_phase();
         hits.retain(|goal| matches!(goal, Goal::Violate(_)) && !is_loss(*goal));
         if !hits.is_empty() {
@@ -87,6 +88,7 @@ pub fn reach(
         // Stop if a limit is reached, or if the caller has seen enough while states remain.
         let reached = &mut search.reached;
         let ends_early = !search.waiting.is_empty() && is_enough(&reached.goals, reached.states);
+        // `bound` says why the search ends early: time, memory, an interruption, or a goal.
         reached.bound = search.explorer.operations.bound.or(ends_early.then_some(Bound::Goal));
     }
 
@@ -165,6 +167,7 @@ impl<'a> Search<'a> {
         let parts = &self.explorer.operations;
         let reached = &mut self.reached;
         reached.kinds = parts.sightings.kinds;
+        // A witness without a view has occurred if the steps have struck it off their list.
         let is_hit = |goal: &mut Goal| match (*goal, View::of(*goal)) {
             (Goal::Witness(witness), None) => !parts.sightings.open.contains(&witness),
             _ => hits.contains(goal),

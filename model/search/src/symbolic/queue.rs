@@ -130,6 +130,7 @@ impl<'a> Parts<'a> {
         let mut queue = self.queues.get(value).clone();
         let mut ops = Vec::new();
         match op {
+            // Steps that begin here: a broker applies metadata, or a message is delivered.
             AtQueue::Start if matches!(line, Line::Records(_)) => return self.read(line, &queue),
             AtQueue::Start => return self.deliveries(line, &queue),
             AtQueue::Push(item) => queue.items.push(item),
@@ -151,6 +152,8 @@ impl<'a> Parts<'a> {
             }
             AtQueue::Reset(one, other) => ops = self.reset(line, &mut queue, one, other),
             AtQueue::DropStale(ends) => {
+                // A message is stale if, say, both ends have left its epoch. Removing it may leave
+                // only fetches that the leader will reject in its channel, so check those next.
                 let [(one, _), (other, _)] = ends;
                 let state = self.state_with(&ends);
                 let length_before = queue.items.len();
@@ -165,6 +168,8 @@ impl<'a> Parts<'a> {
                 }
             }
             AtQueue::DropOvertaken(leader) => {
+                // An AlterPartition response has told the leader of a newer ISR than some of its
+                // queued records have. `overtake` blanks or drops those.
                 let mut records =
                     queue.items.drain(..).map(|item| self.item(item).clone()).collect();
                 self.partition.overtake(&leader, &mut records);

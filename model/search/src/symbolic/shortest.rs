@@ -27,7 +27,10 @@ pub fn paths(
     doomed: Option<Ghosts>,
     limits: &Limits,
 ) -> Vec<(Goal, Vec<Action>)> {
+    // Saturation does not tell how far a state is from the start, so take one step at a time.
     let mut sets = Explorer::stepwise(Parts::new(system, limits));
+    // The doomed values of the history variables are those from which a record can be lost without
+    // a further failure.
     sets.operations.doomed = doomed;
     let start = sets.operations.split(&system.initial());
     let mut reached = sets.forest.single(&start);
@@ -41,6 +44,7 @@ pub fn paths(
         let frontier = layers[layers.len() - 1];
         for goal in judge.hits(&mut sets, frontier, &open_goals) {
             open_goals.retain(|other| *other != goal);
+            // Going back fails only if a limit has stopped the search meanwhile.
             if let Some(states) = states_to(&mut sets, &layers, goal) {
                 paths.push((goal, replay(system, &mut sets.operations, &states, goal)));
             }
@@ -49,6 +53,7 @@ pub fn paths(
             return paths;
         }
 
+        // The caller has reached every goal, so the layers cannot run out before they do.
         assert!(frontier != EMPTY, "{DISAGREEMENT}: only saturation reaches {open_goals:?}");
         let next = successors(&mut sets, frontier);
         layers.push(sets.forest.minus(next, reached));

@@ -224,9 +224,12 @@ impl Judge {
             let new_views = explorer.forest.minus(views, *seen);
             *seen = explorer.forest.union(*seen, new_views);
 
+            // Turn each view into a state whose other fields are blank, and check it with the same
+            // code as the explicit search.
             explorer.forest.for_each(new_views, &mut Vec::new(), &mut |vector| {
                 let state = explorer.operations.state_of_view(vector);
                 let hit = partition.judge(&mut (), &state, goals);
+                // The later search for a path to the loss steers towards these histories.
                 if hit & loss_goals != 0 {
                     self.losing.insert(state.world_number());
                 }

@@ -154,6 +154,7 @@ impl Budgets {
         }
 
         let Some(kind) = Budget::spent_by(action) else { return };
+        // The first send of a batch is free. From now on, sending that value again is a retry.
         if let Action::Send { value, .. } = action
             && self.is_first_send(value)
         {
@@ -162,7 +163,9 @@ impl Budgets {
         }
 
         self.0[kind as usize] -= 1;
-        // With a total, this failure also leaves less for the other kinds.
+        // With a total, this failure also leaves less for the other kinds. For example, after a
+        // crash out of a total of 1, every budget drops to 0. A total of 0 here means that the
+        // search has none, because a spent total would have left no budget for this action.
         if self.0[TOTAL] > 0 {
             self.0[TOTAL] -= 1;
             self.0[RESERVED] &= !reserved_bit(kind);

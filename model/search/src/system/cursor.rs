@@ -110,8 +110,9 @@ impl<'a> Cursor<'a> {
 
         self.before.clone_from(&self.here);
         let mut step = self.space.step(&mut self.worker, &self.before, &mut self.here);
+        // This turns `here` into the successor. `step.told` collects what the step has shown.
         partition.take_step(&mut step, action);
-        // Undo a step that leaves the bounds.
+        // Undo a step that exceeds the limit on leader epochs.
         if !partition.admits(&mut (), step.state) {
             step.state.clone_from(step.before);
             return taken;
@@ -124,7 +125,8 @@ impl<'a> Cursor<'a> {
         }
         drop(step);
 
-        // No property reads the network.
+        // No property reads the network, so a step that only moves messages cannot hit a goal on
+        // states. Nodes and history variables (the *world*) are interned, and compared by number.
         let changes_a_node = (0..self.here.actors()).any(|node| self.has_changed(node));
         let changes_history = self.here.world_number() != self.before.world_number();
         if changes_a_node || changes_history {

@@ -64,6 +64,7 @@ impl Partition {
             if broker.life == ProcessState::Up {
                 self.enabled_up(state, budgets, n, broker, each);
             } else {
+                // Under the correct rules, a broker restarts only once its old session has ended.
                 if self.may_restart(&state.controller().image, n) {
                     each(Action::Restart { broker: n });
                 }
@@ -85,14 +86,20 @@ impl Partition {
         }
         let image = &state.controller().image;
         for n in 1..=self.bounds.brokers {
+            // A snapshot is a saved state of a broker's disk, to which that disk can later go back.
             if self.may_go_wrong(budgets, n, |other| state.broker(other).snapshot.is_some()) {
                 self.enabled_disk(n, state.broker(n), each);
             }
+            // Reports are not queued. `report` derives from the broker's state what it is telling
+            // the controller now: an objection to its leader, the end of its log once it is
+            // elected, or that the partition has had records.
             if let Some(report) = report(state.broker(n))
                 && let Some(arrival) = self.arrival(image, budgets, n, &report)
             {
                 each(arrival);
             }
+            // An operator may force the election of an active replica that knows that there is no
+            // leader, unless its report would get it elected anyway.
             if Self::may_be_forced(image, budgets)
                 && let Some(report) = log_report(n, state.broker(n))
                 && controller::may_force(&self.actor, state.controller(), &report)
@@ -191,6 +198,7 @@ impl Partition {
             each(Action::ApplyMetadata { broker: n, records });
         }
 
+        // The plain records are those that do not come from the idempotent producer.
         let has_more = state.client().produced < self.bounds.plain_records();
         if broker.leads().is_some() && has_more {
             self.bounds.acks.iter().for_each(|&acks| each(Action::Produce { broker: n, acks }));
@@ -202,6 +210,8 @@ impl Partition {
         });
 
         if budgets.has(Budget::Resets) {
+            // Each pair of nodes is listed once, by its higher id, and 0 is the controller. Only a
+            // connection with a message in flight is reset.
             let others = (0..n).filter(|other| state.is_reachable(*other));
             let busy = others.filter(|other| network::is_busy(state, *other, n));
             busy.for_each(|other| each(Action::Reset { one: other, other: n }));
@@ -263,12 +273,18 @@ impl Partition {
         each: &mut dyn FnMut(Action),
     ) {
         let actor = self.actor_of(n);
+        // Under an exact clock the shrink task is free to run (`Tick`), because time passes only in
+        // clock jumps. Under a slow one, any follower that is behind may be found lagging, so a run
+        // that would shrink the ISR counts as a failure.
         if self.bounds.clock == Clock::Exact {
             each(Action::Tick { broker: n });
         } else if budgets.has(Budget::LagChecks) && isr::shrunk_isr(actor, broker).is_some() {
             each(Action::LagCheck { broker: n });
         }
 
+        // A budget of sends means that the producer is idempotent. It may send any of its batches,
+        // for the first time or again. A leader that has deleted all it knew of the producer would
+        // accept any sequence number, so that one gets only the first batch.
         if self.bounds.sends > 0 {
             let values = 1..=producers::last_to_send(broker, self.bounds.records);
             let values = values.filter(|value| budgets.allows_send(*value));
@@ -286,6 +302,7 @@ impl Partition {
             }
         }
 
+        // A proposal is still pending, but neither it nor its response is on the way.
         if isr::lost_its_proposal(broker) {
             each(Action::Resend { broker: n });
         }
@@ -306,6 +323,8 @@ impl Partition {
             let up = is_up(n);
             let in_session = registered.state != Session::Fenced;
             let active = registered.state == Session::Active;
+            // A dead broker's session can always expire. Expiring that of a running broker is a
+            // failure of its own, with a budget.
             if in_session && !up {
                 each(Action::Fence { broker: n });
             }
@@ -329,6 +348,7 @@ impl Partition {
             }
         }
 
+        // With the ISR and the ELR both empty, the controller may compare the replicas' logs.
         if image.has_no_candidate() {
             each(Action::ElectByLogs);
         }
@@ -340,12 +360,16 @@ impl Partition {
             reassignment::targets(&self.actor, image).for_each(|to| each(Action::Reassign { to }));
         }
 
+        // A reassignment that removes replicas completes once the remaining ISR members have
+        // reported that they flush. `relied_on` lists them if nothing else is missing.
+        //
         // The reports and the completion are one step. A change of the partition voids a report,
         // and a failure that the controller has not noticed commutes with the completion.
         if !reassignment::relied_on(&self.actor, image).is_empty() {
             each(Action::CompleteReassignment);
         }
 
+        // `old` is a deposed controller that has not noticed yet. There is at most one at a time.
         match controller.old {
             Some(_) => each(Action::StepDown),
             None if budgets.has(Budget::ControllerFailovers) => each(Action::ControllerFailover),

@@ -95,6 +95,9 @@ impl Partition {
                 let client = node_bit(self.bounds.brokers + 1);
                 (node_bit(broker) | client, 0)
             }
+            // With the safeguards against wrong disks, the controller keeps a history of the
+            // epochs. These actions then reach it too, and can make it publish metadata. Without
+            // them, a deletion is a step of the leader alone, as in the next arm.
             Known::BeginEpoch { broker }
             | Known::Object { broker }
             | Known::ReportRecords { broker }
@@ -114,6 +117,8 @@ impl Partition {
             | Known::Resend { broker }
             | Known::Truncate { broker } => (node_bit(broker), 0),
             Known::ApplyMetadata { broker, records } => {
+                // The second mask stands for the image that the broker has applied last, which is
+                // stored as a queue to the dummy node `APPLIED`.
                 consumes = Some((network::records_of(broker), records.into()));
                 (node_bit(broker), link(broker, network::APPLIED))
             }
@@ -143,6 +148,7 @@ impl Partition {
                 let all_brokers = (1..=self.bounds.brokers).map(node_bit).sum();
                 (all_brokers, 0)
             }
+            // These actions are not memoized.
             Known::ElectByLogs
             | Known::ForceElection { .. }
             | Known::CompleteReassignment

@@ -95,9 +95,12 @@ impl InFlight {
     pub(crate) fn after_exit(&self, broker: Node, reaches: impl Fn(Node) -> bool) -> AfterBreak {
         let Envelope { from, to, .. } = self.envelope;
         let is_open = self.connection == Connection::Open;
+        // The broker's own request has left already. It can still arrive if its receiver runs.
         if from == broker && is_open && self.kind().is_request() {
             return if reaches(to) { AfterBreak::Orphaned } else { AfterBreak::Lost };
         }
+        // A message to the broker is lost, except for a fetch: the follower keeps retrying it, so
+        // it stays in its queue until the broker is back.
         let is_retried = is_open && self.kind() == Kind::Fetch;
         if to != broker || is_retried { AfterBreak::Kept } else { AfterBreak::Lost }
     }
@@ -120,6 +123,8 @@ impl InFlight {
         let Envelope { from, to, ref message } = self.envelope;
         let mut response = Message::clone(message);
         let Message::FetchAnswer { of_offset, records, .. } = &mut response else { return None };
+        // The sender's log may have been truncated and rewritten since it built the response. The
+        // follower then gets whatever is at those offsets now.
         let sender = broker(from);
         if records.is_empty() || self.is_out || *of_offset < sender.log_start {
             return None;

@@ -193,6 +193,8 @@ impl Partition {
         let Scope { ref bounds, failures, .. } = *scope;
         let &Bounds { brokers, min_isr, .. } = bounds;
         let wrong_disks = scope.wrong_disks.unwrap_or(0);
+        // The rule set says which metadata version and which safeguards are in force. That depends
+        // on the bounds too, because klog has its safeguards only while the ELR is on.
         let rule_set = protocol.rule_set().within(bounds);
 
         // Configure the actor, which holds the rules of every node.
@@ -214,8 +216,11 @@ impl Partition {
 
         // Find out whether an election by logs may be unable to choose, so that the partition need
         // not recover. With the safeguards, that takes a wrong disk or unrecorded epoch starts.
+        //
         // Without them (rule Y7), it takes two replicas outside the last known ELR, or one if
-        // records can be deleted.
+        // records can be deleted. For example, b1 and b2 each write a record and leave the ISR. b3
+        // commits one of the two alone and loses it, and no log shows which one that was. If the
+        // min ISR or the replicas can change, the count assumes the worst: a min ISR of 1.
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
         let outside_elr = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
         let may_be_undecided = if rule_set.has_safeguards() {
@@ -262,6 +267,7 @@ impl Partition {
         let is_default_goal = |goal: &Goal| match goal {
             Goal::Violate(property) => {
                 let is_on_request = matches!(property.checked(), Checked::OnRequest);
+                // `applies` returns `None` unless the safeguards and their budgets decide.
                 partition.applies(*property).unwrap_or(!is_on_request)
             }
             // Forced elections add a property, and the engine has only 64 goals. This witness makes
@@ -443,6 +449,8 @@ impl Partition {
             }
             Stimulus::Message(QueueItem::Applied(..)) => unreachable!("it is never delivered"),
             Stimulus::Event(LocalEvent::Protocol { peer, event, order, logs }) => {
+                // What an election needs besides the controller's state travels with the event, so
+                // that the engine's memo of reactions depends on it too.
                 if !logs.is_empty() {
                     actor.to_mut().logs.clone_from(logs);
                 }
@@ -463,11 +471,13 @@ impl Partition {
         actor.on_msg(id(me), &mut state, id(sender), event, &mut out);
         self.push_effects(me, out, effects);
 
+        // A reduction: clear a leader's notes on its followers that no rule will read again.
         if self.erases_unread
             && let Cow::Owned(NodeState::Broker(broker)) = &mut state
         {
             unread::forget_fetches(broker);
         }
+        // `None` tells the engine that the node's state is unchanged.
         let local = match state {
             Cow::Owned(state) if !keeps_old_state => Some(state),
             _ => None,
@@ -516,6 +526,8 @@ impl Partition {
     pub(crate) fn finish(&self, step: &mut Step<'_, '_, Self>) {
         if self.up_to_symmetry {
             self.clear_dead_values(step);
+            // Renumbering reads the whole state, which a memoized step must not depend on. For such
+            // a step, the engine does it afterwards.
             if !step.is_memoized() {
                 self.canonicalize(step);
             }

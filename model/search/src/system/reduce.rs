@@ -41,6 +41,8 @@ impl Partition {
 
     /// Takes an enabled action and updates the history variables, but keeps stale messages.
     pub(super) fn step_keeping_stale(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
+        // Run the actors. If a leader has thereby learned a partition epoch from an AlterPartition
+        // response, erase what its queued metadata records would only repeat.
         self.act(step, action);
         self.drop_overtaken(step, action);
         if self.bounds.interleaving == Interleaving::Merged
@@ -73,6 +75,8 @@ impl Partition {
             return;
         }
 
+        // Try the response on the follower without applying it. It is idle if the follower's state
+        // stays the same and it sends something, which can only be its next fetch.
         let reaction = step.peek_reaction(follower.into(), response);
         if !reaction.changes() && !reaction.effects().is_empty() {
             step.remove(index);
@@ -120,6 +124,8 @@ impl Partition {
                 // A request is stale if its receiver will reject it for its epoch, and nobody will
                 // act on that rejection.
                 let newer_epoch_of = |n: Node| newer_than(state.broker(n), epoch);
+                // `fence` returns the error for a request from another epoch, if the rules have
+                // one.
                 let is_fenced = |own_epoch| rules.fence(epoch, Some(own_epoch)).is_some();
                 let response_ignored =
                     in_flight.connection == Connection::Broken || newer_epoch_of(from).is_some();
@@ -128,7 +134,9 @@ impl Partition {
             }
             Message::FetchAnswer { of_epoch, of_offset, diverging, .. } => {
                 // A response is stale if the follower is in a newer epoch, and will ignore it even
-                // if its log still ends at the offset of the request.
+                // if its log still ends at the offset of the request. `EpochStart` serves here as a
+                // plain pair of an epoch and an offset. Diverging responses have a rule of their
+                // own, so that a fault can break one check without the other.
                 let request = EpochStart { epoch: of_epoch, offset: of_offset };
                 let is_current = match diverging {
                     Some(_) => Rules::diverging_is_current,
@@ -143,6 +151,8 @@ impl Partition {
             // A proposal on an open connection is never stale, because the leader needs the
             // response before it can propose again (rule S3).
             Message::AlterPartition { partition_epoch, .. } => {
+                // On a broken connection the response is lost, so the proposal matters only while
+                // the controller could accept it.
                 let is_outdated = partition_epoch < state.controller().image.partition_epoch;
                 in_flight.connection == Connection::Broken && is_outdated
             }

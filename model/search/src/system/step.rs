@@ -45,12 +45,16 @@ impl Partition {
             Action::AskOldController { from } => self.ask_old_controller(step, from),
             Action::ElectByLogs => {
                 let reports = self.log_reports(step.before);
+                // The controller compares the replicas' logs. `react_electing` is `react` with the
+                // order in which this step's election prefers the brokers.
                 self.react_electing(step, Event::ElectByLogs(reports));
             }
             Action::ForceElection { to } => {
                 let report = log_report(to, step.before.broker(to)).expect("one is on its way");
                 self.react(step, CONTROLLER, CONTROLLER, Event::ForceElection(report));
             }
+            // The three reports: a broker objects that its leader contradicts its own log, says
+            // that the partition has had records, or says where its log ends once it is elected.
             Action::Object { broker }
             | Action::ReportRecords { broker }
             | Action::BeginEpoch { broker } => {
@@ -58,6 +62,8 @@ impl Partition {
                 self.react(step, CONTROLLER, broker, Event::Report(report));
             }
             _ => {
+                // Every other action is a timer, a failure or an operator's request. It raises an
+                // event at one node, or at a few.
                 for (node, event) in self.events(&step.before.controller().image, action) {
                     self.raise(step, node, event);
                 }
@@ -69,6 +75,9 @@ impl Partition {
     /// The events of an action that carries no message, each with the node that it reaches.
     pub(crate) fn events(&self, image: &Image, action: Action) -> SmallVec<[(Node, Event); 2]> {
         let everywhere = |event: Event| (1..=self.bounds.brokers).map(move |n| (n, event.clone()));
+        // Only a controller with a history, which the safeguards against wrong disks add, must
+        // permit a deletion. `deletable` is the offset up to which it has done so, and `None`
+        // permits nothing.
         let is_deletable = |to| image.history.is_none_or(|history| Some(to) <= history.deletable);
         match action {
             Action::ClockJump => everywhere(Event::ClockJump).collect(),

@@ -168,6 +168,9 @@ impl Partition {
     /// `flags` is the bitwise OR of the flags of all the state's components.
     #[inline]
     pub(crate) fn history(&self, flags: u64, budgets: Budgets) -> CanonicalForm {
+        // The engine asks this of each memoized successor, to avoid reading the whole state. The
+        // answer is that it is canonical as it is, that a known renaming makes it so, or that
+        // `drop_history` has to run.
         let drops_losses = flags & LOSSES != 0 && !budgets.has(Budget::PowerLosses);
         let by = Renaming {
             base: 0,
@@ -189,6 +192,8 @@ impl Partition {
     /// Makes a state canonical: renumbers its epochs, and then drops stale fetches and the history
     /// of power losses if they can no longer matter. This reads the whole state.
     pub(crate) fn drop_history(&self, step: &mut Step<'_, '_, Self>) {
+        // For example, if the oldest partition epoch still in use is 3, every partition epoch
+        // becomes 3 less. The default renaming means that nothing needs renumbering.
         let by = self.renaming(step.state);
         if by != Renaming::default() {
             for actor in 0..=usize::from(self.bounds.brokers) {

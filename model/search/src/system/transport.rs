@@ -27,7 +27,8 @@ impl Partition {
     ) {
         let message = network::take(step, from, to, on, kind);
         let message = message.expect("an enabled action delivers a message");
-        // Under bug B08, the leader reads a response's records again at delivery.
+        // Under bug B08 (KAFKA-18723), the leader reads a response's records from its log only at
+        // delivery, when that log may have changed.
         let message = if self.actor.rules.sends_what_was_read() {
             message
         } else {
@@ -35,6 +36,7 @@ impl Partition {
             network::read_again(step, message, |broker| before.broker(broker))
         };
 
+        // A request on a broken connection is still handled, but `send` drops its response.
         step.told.response_lost = on == Connection::Broken;
         if to == CONTROLLER && self.actor.rules.reads(Knowledge::Logs) {
             // A proposal that completes a reassignment can cause an election. Only an event can
@@ -89,6 +91,7 @@ impl Partition {
                 Effect::Send(number) => self.send(step, number),
                 Effect::Event(LocalEvent::Rename(_)) => unreachable!("no actor sends it"),
                 Effect::Event(LocalEvent::Protocol { peer, event, .. }) => {
+                    // A produce response goes to the client's actor, and into the step's output.
                     if let Event::Answer(response) = event {
                         step.told.answers.push(response);
                     }
@@ -116,6 +119,9 @@ impl Partition {
             QueueItem::Applied(..) => unreachable!("it is never sent"),
             // The controller publishes a record to every running broker.
             QueueItem::Record(n, image) => {
+                // To save states, a record that the broker would not act on is left out, and
+                // `as_read` erases the fields that it would not read. The engine caches that
+                // erasure under the key `READ`.
                 if step.state.is_reachable(*n) && self.concerns(step, *n, image) {
                     let read = step.map_message(number, network::READ, |whole| self.as_read(whole));
                     step.send(read);

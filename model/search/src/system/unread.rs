@@ -82,7 +82,8 @@ impl Partition {
             return image;
         }
 
-        // Being a candidate matters only after an unclean election (rules T11, W1).
+        // A follower reads whether it is in the ISR or the ELR only after an unclean election
+        // (rules T11, W1), and never which of the two. So the ELR alone stores that fact.
         let was_unclean = whole.had_unclean_election || history.unclean_epoch > 0;
         image.elr = if was_unclean && whole.is_candidate(n) { vec![n] } else { Vec::new() };
         // The assignment is erased if it only says that the broker keeps its replica.
@@ -130,6 +131,8 @@ impl Partition {
             }
 
             let image = Arc::make_mut(image);
+            // The leader will ignore this record's ISR, because it knows a newer one. So give all
+            // such records the same outdated epoch and a dummy ISR, which makes more states equal.
             image.partition_epoch = leader.partition_epoch - 1;
             image.isr = vec![*n];
             image.assignment = None;
@@ -177,7 +180,8 @@ pub(super) fn forget_fetches(broker: &mut BrokerView) {
         heard.previous.take_if(|_| heard.caught_up && !is_noticed);
 
         // A follower outside the maximal ISR that has restarted or lags does not hold back the HW,
-        // and its next fetch overwrites its progress.
+        // and its next fetch overwrites its progress. In both comparisons, an unknown value
+        // (`None`) counts as less than any known one.
         let has_restarted = follower.broker_epoch < Some(known[usize::from(n) - 1].epoch);
         let lags = !heard.caught_up && follower.leo < Some(leo);
         if !members.contains(&n) && (has_restarted || lags) {

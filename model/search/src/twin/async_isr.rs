@@ -88,10 +88,12 @@ impl AsyncIsr {
         blocked: &mut impl FnMut(),
     ) {
         let VersionedIsr { isr, version } = state.controller;
+        // The controller may remove any follower on its own.
         for id in isr.without(LEADER).members() {
             each(Action::ControllerShrinkIsr(id), state.controller_writes(isr.without(id)));
         }
 
+        // It may also handle any request that was ever sent, if that is based on its version.
         let skips_version_check = self.without == Some(Guard::VersionCheck);
         for request in state.requests.iter() {
             if skips_version_check || request.version == version {
@@ -104,6 +106,7 @@ impl AsyncIsr {
 
         self.leader_requests(state, each);
         each(Action::LeaderWrite, state.append(LEADER));
+        // The leader may apply any newer update, and skip those in between.
         for update in state.updates.iter().filter(|update| update.version > state.leader.version) {
             each(Action::LeaderHandleUpdate(update), state.leader_applies(update));
         }

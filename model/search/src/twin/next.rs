@@ -199,6 +199,8 @@ fn truncate_by_epoch(state: &State, each: &mut impl FnMut(Arguments, State)) {
     for_each_role_change(state, |change| {
         let replica = state.replica(change.id);
         let leader = state.replica(change.leader);
+        // The arms are: the follower's log is empty, the leader's is, both end in the same epoch,
+        // and otherwise the epoch ends at the leader's first record of a later one.
         let to = match (replica.log.last(), leader.log.last()) {
             (None, _) => 0,
             (Some(_), None) => replica.hw,

@@ -165,6 +165,7 @@ impl<'a> Batch<'a> {
         while self.landmarks[group].is_empty() {
             group = self.random.below(3);
         }
+        // At those, a follower is about to truncate a record that another broker could bring back.
         let is_at_stake = !self.at_stake.is_empty() && self.random.one_in(3);
         let landmarks = if is_at_stake { &mut self.at_stake } else { &mut self.landmarks[group] };
         let landmark = landmarks.pick(&mut self.random);

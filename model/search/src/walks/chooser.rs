@@ -141,7 +141,8 @@ impl Chooser {
     /// Picks the next action. By chance that is a failure, a write or a held action, and otherwise
     /// a prompt one.
     fn choose(&mut self, cursor: &Cursor<'_>) -> Option<Action> {
-        // Draw the kind of failure, if any, that this step may have.
+        // Draw the kind of failure, if any, that this step may have. A kind that the last step has
+        // suggested is taken two times out of three.
         let kind = match self.burst.take() {
             Some(kind) if !self.random.one_in(3) => Some(kind),
             _ if self.random.one_in(self.mood.fails) => self.random.pick_any(&self.mood.kinds),
@@ -163,6 +164,7 @@ impl Chooser {
         {
             return Some(released);
         }
+        // If every enabled action is held or stutters, force a failure, a write or a release.
         self.prompt().or_else(|| self.stir(cursor))
     }
 

@@ -54,6 +54,7 @@ impl Walks {
                     return;
                 }
 
+                // `reach` counts what the batch has covered, such as its walks and their steps.
                 let (reach, find) = self.run(batch as usize, settled, limits, &goes_on);
                 if find.is_some() {
                     last_batch.fetch_min(batch, Relaxed);
@@ -90,6 +91,8 @@ impl Walks {
         goes_on: &dyn Fn() -> bool,
     ) -> (Reach, Found<'_>) {
         let quota = self.walks_of(batch);
+        // For example, a changed rule about deletions never runs in a cluster without any. More
+        // walks there would be wasted.
         let may_change_cluster =
             quota >= LARGE_BATCH && self.scopes.len() > 1 && !self.protocol.is_correct();
         // The initial state has depth 1.

@@ -28,7 +28,8 @@ pub fn situations(state: &State<'_>, brokers: Node) -> SmallVec<[u64; 6]> {
     let mut cluster = u64::from(state.ghost().committed.is_empty());
 
     for n in 1..=brokers {
-        // The cluster's hash sums up each broker's first traits, so it ignores their order.
+        // The cluster's hash sums up each broker's first traits, so it ignores their order. The
+        // traits that are added after that go only into the broker's own hash.
         let mut traits = Traits(1);
         traits.of_copy(state, n);
         traits.of_history(state, n);

@@ -50,6 +50,8 @@ fn candidates(state: &State<'_>) -> Option<Set> {
     let mut members = set(image.isr.iter().chain(&image.elr).copied());
     let intact = brokers_that_are(ProcessState::Up) | brokers_that_are(ProcessState::Stopped);
     let deaths_left = budgets.left(Budget::Crashes) + budgets.left(Budget::PowerLosses);
+    // A member is intact if it runs or has stopped cleanly. After an unclean shutdown it would
+    // leave the ISR and the ELR, so at least one must outlast the remaining deaths.
     if (members & intact).count_ones() <= deaths_left.into() {
         return None;
     }

@@ -68,6 +68,8 @@ impl Renaming {
                 for image in iter::once(image).chain(old) {
                     self.rebase(&mut image.partition_epoch);
                 }
+                // The controller's id, 0, stands for no broker. A registration has raised the
+                // counter of broker epochs, so lower it again along with that broker's epochs.
                 if self.registered != CONTROLLER {
                     *last_broker_epoch -= 1;
                 }
@@ -92,6 +94,8 @@ impl Renaming {
             checks.had_records = false;
         }
 
+        // `proposed_at` has the leader epoch and partition epoch of the AlterPartition request in
+        // flight.
         if let Some((_, partition_epoch)) = &mut broker.proposed_at {
             self.rebase(partition_epoch);
         }
@@ -108,7 +112,8 @@ impl Renaming {
             let mut members = pending.iter().flat_map(|proposal| &proposal.isr);
             members.any(|(member, _)| *member == n)
         };
-        // With an exact clock, `heard` is set, and the progress of such a follower is kept here.
+        // `heard` says how recent a follower's fetches are, and is set only under an exact clock.
+        // There the HW may wait for a caught-up follower outside the ISR, so its progress is kept.
         for follower in followers.iter_mut().filter(|follower| follower.heard.is_none()) {
             if !isr.contains(&follower.broker) && !is_proposed(follower.broker) {
                 follower.leo = None;

@@ -43,9 +43,10 @@ pub fn add(
     protocol: &Protocol,
     kit: Kit,
 ) -> Vec<String> {
-    // A drill of kills that ends with every broker's return is stored as an outage, in each order
-    // of return. An outage waits for the sessions to expire before it starts the brokers. That
-    // spoils a loss that needs a quick restart, so check that the record is still lost.
+    // If a drill of kills takes all brokers down and ends with their return, it is stored as an
+    // outage: once for each order of return. An outage waits for the sessions to expire before it
+    // starts the brokers. That spoils a loss that needs a quick restart, so check that the record
+    // is still lost.
     if let Some(outage) = outage(&drill)
         && kit.is_of_kills()
         && predict(&outage, protocol) == Prediction::Lost
@@ -53,13 +54,16 @@ pub fn add(
         return add_outage(drills, &outage, protocol);
     }
 
-    // The drill needs no cut, so the search with kills alone covers it.
+    // The search with cuts has found a drill that only kills and starts. The search with kills
+    // alone covers that one.
     if kit == Kit::Cuts && Kit::Kills.has(&drill) {
         return Vec::new();
     }
 
-    // Look for an earlier drill that loses a record under this protocol too. It must have the same
-    // operations, or else be of this kit, have a part of this cause, and be at least as useful.
+    // Look for an earlier drill that loses a record under this protocol too, because each further
+    // drill takes time on a real cluster. One with the same operations will do. So will one that
+    // uses only this kit, whose cause is a part of this one, and that breaks as strong a promise
+    // with no more demands on the system.
     let cause = drill.causes[0].clone();
     let shows_same_loss = |earlier: &&mut Drill| {
         let is_as_good = earlier.operations() == drill.operations()

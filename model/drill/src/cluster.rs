@@ -317,6 +317,7 @@ impl<'a> Cluster<'a> {
         let Outside { paused, cut, acknowledged, read, .. } = self.outside;
         match operation {
             Operation::Write => self.running_leader().is_some(),
+            // A read counts only if it shows a record that no client has been promised yet.
             Operation::Read => !self.readable().is_within(acknowledged.union(read)),
             Operation::Pause(broker) => self.runs(broker),
             Operation::Resume(broker) => paused.has(broker),
@@ -342,6 +343,7 @@ impl<'a> Cluster<'a> {
 
     /// Carries out an operation, if it has an effect. The brokers have not reacted yet.
     pub fn operate(&mut self, operation: Operation) {
+        // A write uses up its record's number even if no leader takes it.
         if operation == Operation::Write {
             self.outside.writes += 1;
         }
@@ -354,6 +356,8 @@ impl<'a> Cluster<'a> {
                 let broker = self.running_leader().expect("the guard");
                 let before = self.walk.here().client().produced;
                 self.take(Action::Produce { broker, acks: Acks::All });
+                // The leader may refuse the write, as below the min ISR. The model's client counts
+                // only the records that were appended.
                 let is_appended = self.walk.here().client().produced > before;
                 self.outside.appended.set(self.outside.writes, is_appended);
             }
@@ -407,6 +411,7 @@ impl<'a> Cluster<'a> {
     fn spontaneous(&self, timers: Timers) -> Vec<Action> {
         let mut actions = self.walk.enabled();
         actions.retain(|action| match Known::of(*action) {
+            // The model offers batches of every size. Keep those that this system can have.
             Known::ApplyMetadata { broker, records } => {
                 let is_batch = match self.backlog {
                     Backlog::AtOnce => usize::from(records) == self.walk.unread(broker),
@@ -428,13 +433,17 @@ impl<'a> Cluster<'a> {
             | Known::ReportRecords { broker }
             | Known::Unfence { broker } => self.is_heard(broker),
             Known::DeliverAlterPartition { from, .. } => self.are_linked(from, CONTROLLER),
+            // A dead broker's session may end at any time, unless the drill is about to restart it
+            // within that session.
             Known::Fence { broker } => {
                 !(timers.restarts.has(broker) && self.can_resume_session(broker))
             }
+            // An election that compares logs waits while a running broker is silent.
             Known::ElectByLogs => (1..=BROKERS)
                 .all(|broker| self.is_heard(broker) || self.life(broker) != ProcessState::Up),
             Known::FenceRunning { broker } => timers.sessions && !self.is_heard(broker),
             Known::Checkpoint { broker } => timers.checkpoints.has(broker) && self.runs(broker),
+            // The others are the operator's steps, or failures that no drill has.
             Known::Produce { .. }
             | Known::ForceElection { .. }
             | Known::LagCheck { .. }

@@ -149,6 +149,8 @@ impl Drill {
     pub fn elects_silent_broker(&self) -> bool {
         let operations = self.operations();
         (1..self.steps.len()).any(|index| {
+            // A step's `then` lists every situation that can follow it. The broker must lead in all
+            // of them after this step, and in none before it.
             let has_led =
                 |broker| self.steps[index - 1].then.iter().any(|before| before.leader == broker);
             let must_lead =

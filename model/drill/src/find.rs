@@ -164,6 +164,7 @@ impl Finder<'_> {
             return;
         };
         cause.drilled = Some(promise);
+        // The cause may still get a drill for a stronger promise, with a new allowance of races.
         cause.racy = 0;
         let name = name_of(&cause.names, promise);
         let causes = vec![cause.names.clone()];
@@ -252,8 +253,12 @@ impl Finder<'_> {
         promise: Promise,
         cause: &[String],
     ) -> Option<Vec<Step>> {
+        // For each operation, whether it is a pause or kill that must follow an acknowledgement at
+        // once, before the brokers write their checkpoints.
         let at_once = hurried(Cluster::new(self.system, self.backlog), operations)?;
         let script = Script { operations, at_once: &at_once };
+        // A backlog says how a resumed broker applies the metadata that it has missed. There is no
+        // forecast if the brokers never come to rest.
         let forecast = |protocol: &Protocol, backlog| Forecast::of(protocol, backlog, script).ok();
 
         // In every order of messages, the protocol must lose the record, and `plain-isr` must keep
@@ -270,8 +275,10 @@ impl Finder<'_> {
         let fixed = forecast(&without(&self.system.protocol, cause), self.backlog);
         let fixed = fixed.filter(|fixed| fixed.always_ends(Ending::Kept));
 
-        // Each step lists the situations on the way to the loss in `then`, and those that only a
-        // correct system reaches in `or`.
+        // A situation is what an operator sees: the leader, the ISR and the acknowledged records.
+        // Each step lists those on the way to the loss in `then`, and those that only a correct
+        // system reaches in `or`. So a correct system that elects another leader does not look as
+        // if the drill had gone off course.
         let step = |(index, operation): (usize, &Operation)| {
             let then = &faulty.situations[index];
             let correct = [&klog].into_iter().chain(&fixed);

@@ -160,6 +160,8 @@ fn advance(
         [&operation].into_iter().chain(later).take_while(|next| **next != Operation::Wait);
     let starts = before_wait.filter(|next| matches!(next, Operation::Start(_)));
     let restarts = starts.filter_map(|start| start.broker()).collect();
+    // Timers say what may happen by itself meanwhile. The sessions of paused brokers expire only
+    // after a `Wait`.
     let timers = Timers { restarts, ..Timers::after(operation) };
 
     // First case: the next step comes at any moment after the cue, but before any checkpoint.
@@ -180,6 +182,8 @@ fn advance(
     let timers = Timers { checkpoints, ..timers };
     for moment in cluster.passages(operated, timers)? {
         cluster.go_to(&moment);
+        // Only states in which nothing but fetches, expiries and elections is left are run to rest.
+        // Every run passes through one.
         if !cluster.may_be_at_rest() {
             continue;
         }

@@ -139,6 +139,8 @@ impl Line {
         {
             let is_hurried = drill.steps.get(index + 1).is_some_and(|next| next.at_once);
             line.steps.push(Step { act: roles.act(operation), is_hurried });
+            // A role depends on what has happened. For example, after `kill leader` and an
+            // election, `leader` means the successor.
             roles.note(operation);
 
             // Nobody looks at the cluster between two failures that come at once.
@@ -149,7 +151,9 @@ impl Line {
             }
         }
 
-        // Name the session timeout only if the line's own steps would imply another.
+        // Name the session timeout only if the line's own steps would imply another. A silence is
+        // the number of steps for which an absent broker must keep its session, and the timeout is
+        // computed from the longest.
         let silence = drill.longest_silence();
         if silence != line.longest_silence() {
             line.session = Some(timing::session(silence, pace));
@@ -190,7 +194,8 @@ impl Line {
         };
 
         let words: Vec<&str> = text.split_whitespace().collect();
-        // The wording of a table, such as `replace b1's disk`, is accepted too.
+        // The wording of a table, such as `replace b1's disk`, is accepted too. A session timeout
+        // is no step, and is allowed only while the line is still empty.
         let act = match prose::as_typed(&words)[..] {
             ["session", ..] if is_hurried => {
                 return Err("is a setting, and takes no time; leave the ! out".into());

@@ -142,11 +142,14 @@ impl Roles {
             Act::On { verb, role, peer } => (verb, role, peer),
         };
 
+        // A peer, as in `cut leader from follower`, is a role too, and is resolved the same way.
         let on_broker = |broker: Node| -> Vec<Operation> {
             let Some(peer) = peer else { return self.on(verb, broker, None) };
             let towards = |peer| self.on(verb, broker, Some(peer));
             chosen(peer, self.candidates(peer, Prefer::Present).into_iter().map(towards))
         };
+        // `start leader` means the broker that left as the leader, but `kill leader` the one that
+        // leads now. `chosen` takes the first candidate whose state allows the operation.
         let is_for_absent = verb.is_return() || verb.damages_disk();
         let prefer = if is_for_absent { Prefer::Absent } else { Prefer::Present };
         chosen(role, self.candidates(role, prefer).into_iter().map(on_broker))
@@ -229,6 +232,8 @@ impl Roles {
         // once.
         let (present, absent) = match role {
             Role::Leader => (vec![self.meant_leader()], reversed(left_as(&[role]))),
+            // In `pause follower, resume follower`, both steps must mean the same broker. So one
+            // that left in the role comes first. `other` counts from the opposite end.
             Role::Follower => return [left_as(&[role]), self.followers(), followers_away].concat(),
             Role::Other => return [left_as(&[role]), reversed(self.followers())].concat(),
             Role::Followers => (self.followers(), followers_away),

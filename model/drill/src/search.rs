@@ -180,6 +180,7 @@ pub fn search(
         return Figures { restless: 1, ..Figures::default() };
     }
 
+    // A kit of kills gets more steps, because each kill must be followed by a wait.
     let steps = steps + if kit.is_of_kills() { STEPS_FOR_WAITS } else { 0 };
     let left = Allowance { writes: MOST_WRITES, disks: 1 };
     let start = Position { moment: cluster.moment(), left, is_hurried: false, waits: 0 };
@@ -200,6 +201,8 @@ pub fn search(
             continue;
         }
 
+        // Keep the operations that would have an effect here. The kit leaves out some more, such as
+        // those that would race with the end of a killed broker's session.
         let mut choices = operations.clone();
         choices.retain(|next| cluster.allows(*next) && kit.tries(&cluster, &path, *next));
         let former_leader = cluster.leader();
@@ -226,6 +229,7 @@ pub fn search(
                 continue;
             }
 
+            // For the report: `failure` gives the operation's name, unless it is harmless.
             if cluster.acknowledged_records().next().is_some() {
                 tried.extend(operation.failure());
             }
@@ -237,7 +241,8 @@ pub fn search(
             }
 
             // Give the path up if it has neither a step left nor a record in danger. A wait stands
-            // for any further step.
+            // for any further step. A very short path is kept in any case, because its next step
+            // may have to be the first write, which rules a wait out.
             let may_go_on = (prepares && may_prepare(&path, Operation::Wait, steps))
                 || path.len() < FIRST_WRITE.into()
                 || cluster.endangered_promise().is_some();

@@ -17,6 +17,7 @@ pub const PACE_MS: u64 = 1500;
 /// The session timeout that outlasts a silence of this many steps. It is 2.4 paces and 1.6 more for
 /// each step, and at least 3.2 paces, in whole milliseconds.
 pub fn session(silence: usize, pace: Duration) -> Duration {
+    // The session is four fifths of this number, which gives the factors above.
     let paces = (3 + 2 * silence as u32).max(4);
     let session = pace * paces * 4 / 5;
     Duration::from_millis(session.as_millis() as u64)

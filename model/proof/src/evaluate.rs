@@ -291,6 +291,7 @@ impl<'a> Tables<'a> {
             Op::Literal(value) => value as i32,
             Op::Variable(variable) => variables[variable.level],
             Op::Apply(id) => {
+                // No symbol of the specification has more than three arguments.
                 let mut args = [0; 3];
                 (0..term.args.len()).for_each(|index| args[index] = arg(index));
                 self.get(world, id, &args)
@@ -312,6 +313,8 @@ impl<'a> Tables<'a> {
                 };
 
                 let sort = variable.sort;
+                // A quantifier over messages ranges over those in flight. Any other ranges up to
+                // the bound that this state has for the sort.
                 if sort.is_message() {
                     return self.in_flight(world, sort).iter().copied().all(holds_for).into();
                 }

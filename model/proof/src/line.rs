@@ -133,6 +133,8 @@ impl Line {
             facts.iter().map(Value::is_natural).fold(Term::truth(true), Term::and);
         let is_in_range = facts_are_natural.implies(value.is_natural());
 
+        // Each arm gives the result and its condition of validity. A truth value or a number must
+        // be present. An error code must be one of the rule's, or 0 for none.
         Ok(match self.gives {
             Gives::Truth => (value.is_true().into(), value.is_some),
             Gives::Number => (value.part(0).into(), value.is_some.and(is_in_range)),
@@ -156,6 +158,7 @@ fn translate(syntax: &Syntax, facts: &[Value]) -> Translated<Value> {
         Syntax::Value(Literal::Bool(truth)) => Term::truth(*truth).into(),
         Syntax::Value(Literal::Number(number)) => Term::int(*number).into(),
         Syntax::Value(Literal::Word(text)) => Term::int(word(text).into()).into(),
+        // The only other literal is `none`.
         Syntax::Value(_) => Value { is_some: Term::truth(false), parts: Vec::new() },
         Syntax::Fact(index) => facts[*index].clone(),
         Syntax::If(operands) => {

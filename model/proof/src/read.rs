@@ -128,6 +128,8 @@ impl Reader<'_> {
             }
             "theorem" => {
                 let mut theorem = self.claim(name)?;
+                // A theorem may call rules, which a user can replace. So it also claims that each
+                // of them returns a value in its allowed range.
                 theorem.term = theorem.term.and(self.take_validity());
                 self.spec.theorems.push(theorem);
             }
@@ -278,6 +280,8 @@ impl Reader<'_> {
         let is_quantified = update.terms().any(Term::has_quantifier);
         self.ensure(!is_quantified, "an update must not contain a quantifier")?;
 
+        // History variables serve only the proof, so the protocol's own state must not depend on
+        // them. Constants and fields cannot be assigned at all.
         let reads_ghost = update.terms().any(|term| self.spec.reads_ghost(term));
         let is_allowed = *kind == Kind::Ghost || (*kind == Kind::State && !reads_ghost);
         self.ensure(is_allowed, "only a ghost may depend on a ghost")?;

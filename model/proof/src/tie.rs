@@ -89,7 +89,8 @@ pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
     // The states that follow a violated assumption, each with the name of that assumption.
     let mut after_violation = VecDeque::new();
 
-    // The search runs over pairs of a model state and a state of the specification.
+    // The search runs over pairs of a model state and a state of the specification. Each pair is
+    // given as its hash, by which the search recognizes it, and as its contents.
     let start = (fingerprint(&initial.row(), twin.key()), (initial.row(), twin.here.clone()));
     let mismatch = Bfs::default().explore(start, |(row, spec_state), visit| {
         let before = &system.state(&row);
@@ -103,6 +104,8 @@ pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
             twin.here.clone_from(&spec_state);
             // Match the transition, and check the invariant if it leads to a new pair.
             let followed = twin.follow(&Edge { before, action, outcome }).and_then(|()| {
+                // `admits` is the model's limit on leader epochs, and `discover` returns a number
+                // only for a pair that was not seen before.
                 if system.admits(&next)
                     && let Some(number) = visit.discover(action, fingerprint(&next, twin.key()))
                 {

@@ -200,6 +200,9 @@ impl Reader<'_> {
         let facts_match = facts.len() == line.facts.len() && facts.len() == arguments.len();
         self.ensure(facts_match, &format!("the facts of `{name}` are {:?}", line.facts))?;
 
+        // Substitute the arguments into the rule's expression. A user's rule could return a value
+        // out of range, such as a negative offset. So the condition that it does not becomes a
+        // further claim to prove, for all values of the variables that are bound here.
         let (value, is_valid) = line.apply(&facts)?;
         self.add_validity(is_valid.for_all(&self.bound));
         self.spec.rules.insert(line.rule);

@@ -56,10 +56,12 @@ impl Twin<'_> {
             Known::DeliverFetch { from, .. } => self.count_fetch(edge, n, from)?,
             Known::DeliverFetchAnswer { .. } => self.take_response(edge, n)?,
             Known::DeliverAlterPartitionAnswer { .. } | Known::Reset { .. } => {
+                // A response or a broken connection may end the leader's pending ISR proposal.
                 self.close_proposal(edge, n)?;
             }
             Known::DeleteRecords { to, .. } => {
-                // Remember the longest deleted prefix, from which later logs are reconstructed.
+                // Remember the longest deleted prefix, from which later logs are reconstructed. The
+                // model's brokers forget deleted records, but the specification's keep whole logs.
                 if i32::from(to) > get!(self, length(self.here.deleted)) {
                     self.here.deleted = self.log_below(old, to)?;
                 }
@@ -153,11 +155,14 @@ impl Twin<'_> {
                 take!(self, lead_from_start, kept = self.log(new)?)
             } else {
                 let is_newer = image.partition_epoch > old.partition_epoch;
+                // The broker already leads in this epoch. It may take over the metadata's ISR.
                 take!(self, settle, is_changed = is_newer || pending(new).is_none())
             }
         } else if !is_new_epoch {
             take!(self, keep_following)
         } else if image.leader == Some(n) {
+            // The broker is elected, but leads only once the controller has recorded the offset at
+            // which its epoch starts. It reports its log and its HW for that.
             take!(self, await_start, x = self.log_below(old, old.hw)?)
         } else {
             choose!(self, has_leader = image.leader.is_some());
@@ -230,6 +235,8 @@ impl Twin<'_> {
                 let to = divergence_offset(&self.actor, old, end);
                 take!(self, truncate, upto = self.up_to(n, end.epoch.into()), to = to)
             }
+            // The offset was out of range, or the divergence has raised the log start. The follower
+            // has then discarded its log, and starts over at the leader's log start.
             _ => take!(self, restart_log),
         }
     }

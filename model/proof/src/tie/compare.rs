@@ -77,12 +77,18 @@ impl Twin<'_> {
         let image = &controller.image;
         same!(self, records_starts() = image.history.is_some(););
         let Some(history) = image.history else { return Ok(()) };
+        // A dispute is a broker's objection to its leader, and `reused` counts offsets that were
+        // deleted and then written again. The proof rules out both.
         if controller.dispute.is_some() || history.reused > 0 {
             return Err(Stop::Differs("the proof has no disputes and no reused offsets".into()));
         }
 
         // The specification has no value for "none", so it uses -1 where the model has `None`. The
         // model's `unclean_epoch` is 0 if there has been no unclean election.
+        //
+        // `deletable` is the offset below which the controller permits deletions. The kept starts
+        // describe a log whose last epoch is at least `oldest`, or is `chosen`: the last epoch of
+        // the log that an unclean election chose.
         let last_started = image.epoch_starts.last().map_or(0, |start| start.epoch);
         same! { self,
             unclean_epoch() = or_none(Some(history.unclean_epoch).filter(|epoch| *epoch > 0));

@@ -78,6 +78,7 @@ impl Twin<'_> {
             }
             Action::ElectByLogs => self.elect_by_logs(edge, old, new),
             Action::ForceElection { .. } => {
+                // An operator's forced election is an unclean one, with an empty last known ELR.
                 self.choose_record(old, new);
                 choose!(self, known = self.set(&[]));
                 take!(self, elect_uncleanly)
@@ -107,6 +108,7 @@ impl Twin<'_> {
         match ActionKind::of(action) {
             ActionKind::ChangeMinIsr => take!(self, change_min_isr),
             ActionKind::CompleteReassignment => {
+                // The step needs one ISR member that stays, and has flushed its log. Any will do.
                 take!(self, complete_reassignment, n_kept = relied_on(&self.actor, old)[0])
             }
             _ if new.leader_epoch != old.leader_epoch => take!(self, elect),

@@ -135,7 +135,8 @@ impl Twin<'_> {
         let symbols = &self.names.symbols;
         let networks = [symbols.fetch, symbols.response, symbols.proposal];
 
-        // For each network, compute the table of the messages that stay.
+        // For each network, compute the table of the messages that stay. A message stays if the
+        // model still has one that it stands for.
         let remaining = networks.map(|network| {
             let stays = |message: &i32| {
                 live_proposals.contains(message)
@@ -206,6 +207,8 @@ fn fields(envelope: &Envelope, log: i32) -> Option<[i32; 9]> {
             Some([from, epoch, log, or_none(last_epoch), life, start, 0, 0, 0])
         }
         Message::FetchAnswer { of_epoch, of_offset, error, hw, log_start, diverging, .. } => {
+            // The content is the diverging epoch, its end offset and the HW. What a kind of
+            // response does not carry is 0.
             let (kind, content) = match (error, diverging) {
                 (0, None) => ("good", [0, 0, hw]),
                 (0, Some(end)) => ("diverging", [end.epoch, end.offset, 0]),

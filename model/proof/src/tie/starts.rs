@@ -59,7 +59,8 @@ impl Twin<'_> {
         let valid_parts: Vec<i32> = self.nodes().map(valid_part).collect();
 
         // The step needs three prefixes of the winner's log: up to its valid end, its HW and its
-        // log start.
+        // log start. The specification has no offsets, so it is given each of these as a log, and
+        // its guards check their lengths. `valid` is the table of every broker's valid part.
         let Reported { log, hw } = self.reported(m);
         choose!(self, x_cut = self.below(log, self.valid_end(edge.before, m)));
         choose!(self, x_shown = self.below(log, hw));

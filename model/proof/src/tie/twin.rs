@@ -225,7 +225,8 @@ impl<'a> Twin<'a> {
         self.describe_logs()?;
 
         // The model starts later than the specification: its leader knows the broker epochs, and
-        // fetches may be in flight.
+        // fetches may be in flight. So after its initial step, the specification takes the steps
+        // that catch up with that. Then both must be in the same state.
         self.machine.start(&mut self.here.world);
         self.learn_lives(leader, &image.brokers)?;
         for sent in messages(state) {

@@ -53,6 +53,7 @@ fn verdict(protocol: &Protocol) -> Verdict {
 /// Searches symbolically where that is possible. A search for progress is always explicit.
 fn search(job: Job) -> Report {
     let checks = if job.failures == Some(1) { Checks::Progress } else { Checks::Safety };
+    // Symmetry reduction erases values, so it is off if a changed rule may read one of them.
     let is_reduced = checks == Checks::Safety && job.protocol.asymmetric_rule().is_none();
     let job = job.asked(checks).symmetry(is_reduced).method(Method::Symbolic);
     let mut limits = Limits { memory: Some(MEMORY), threads: 1, ..Limits::default() };

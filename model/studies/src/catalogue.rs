@@ -220,6 +220,8 @@ fn witness_entries() -> Vec<Entry> {
                 wrong_disks: None,
                 elections: Elections::USUAL,
             };
+            // Record the witness once under `klog` too, unless that has no safeguards in this
+            // scenario, and would give the same trace.
             let is_first = *times == 1 && scenario.suite == Suite::Ci;
             if is_first && RuleSet::KLOG.within(&scenario.bounds).has_safeguards() {
                 let name = format!("klog-{}", witness.id());
@@ -317,6 +319,8 @@ impl Entry {
                 let witnessed = record(&system, &path, &purpose("witnessed"));
                 vec![in_folder(folder, "", witnessed)]
             }
+            // A violation gives a second trace: the same actions under the correct rules, without
+            // those that are not enabled there. The real code must match that one.
             Kind::Always | Kind::Progress => {
                 let violated = record(&system, &path, &purpose("violated"));
                 let corrected = record_corrected(&system, &path, &purpose("holds"));

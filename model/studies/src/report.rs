@@ -424,6 +424,8 @@ fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {
         expected: expected.map(|(outcome, _)| outcome),
         expected_steps: expected.and_then(|(_, steps)| steps),
         steps,
+        // A counterexample to progress may end in a cycle. `stem` is the number of steps before it,
+        // and steps count from 1.
         round_from: cycle.map(|(_, stem)| stem + 1),
         trace: None,
         told: path.as_ref().map(|path| path.iter().map(ToString::to_string).collect()),
@@ -438,12 +440,14 @@ fn expected(expectation: &Expectation, goal: Goal) -> Option<(Outcome, Option<us
     match goal {
         // Nothing is expected of a loss that the configuration may allow.
         Goal::Violate(property) if property.kind() == Kind::Witness => None,
-        // A violation elsewhere may entail this one.
+        // The run is expected to violate something else, which may entail a violation of this
+        // property. So expect nothing of it, unless it is one that every search checks.
         Goal::Violate(property)
             if !property.is_invariant() && !is_listed && !expectation.violated.is_empty() =>
         {
             None
         }
+        // The run stops at its only goal, so it settles no other.
         Goal::Violate(_) | Goal::Lose(_) if expectation.only.is_some_and(|only| only != goal) => {
             None
         }

@@ -80,6 +80,7 @@ pub fn expectation(name: &str, protocol: &Protocol, bounds: &Bounds) -> Option<E
     }
 
     let scenario = by_name(name).filter(|scenario| scenario.bounds == *bounds)?;
+    // A run counts as the same even if its protocol has the former rules in addition.
     let faults = |protocol: &Protocol| protocol.without_former_rules().faults;
     let is_same =
         |run: &&SuiteRun| run.scenario == name && faults(&run.protocol) == faults(protocol);

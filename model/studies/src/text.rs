@@ -83,6 +83,9 @@ pub fn findings(report: &Report) -> String {
 /// Says whether a run meets its expectation. If a search stopped at a limit, a goal that it did not
 /// find does not count as a mismatch.
 pub fn status(report: &Report) -> &'static str {
+    // The first test that applies decides. A contradiction counts even in an unfinished run. A run
+    // that has reached its planned depth is not complete, so a goal that it has not found proves
+    // nothing. Only in a complete run is such a goal a mismatch.
     let differs = |row: &Row| !row.as_expected() && row.result != Outcome::NotFound;
     if report.properties.iter().any(differs) {
         "NOT AS EXPECTED"
@@ -346,12 +349,14 @@ pub fn scope(scope: &Scope) -> String {
 fn budgets(scope: &Scope) -> String {
     let Some(total) = scope.failures else { return within(&scope.bounds) };
     let mut words = vec![within(&scope.bounds.with_budgets(|_| 0)), any_failures(total)];
+    // A search for retries or deletions keeps one failure of its total for each of those.
     if let Some(required) = required(scope) {
         words.push(format!("among them {required}"));
     }
 
     let unrestricted = Scope::each_kind(&scope.bounds, total);
     for kind in Budget::ALL {
+        // This is how many failures of the kind a run may have, if it has no others.
         match scope.most(kind) {
             // Other searches have the runs with a retry or a deletion.
             0 if matches!(kind, Budget::Sends | Budget::Deletions) => {}

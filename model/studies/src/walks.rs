@@ -28,6 +28,7 @@ pub const ALL_TAKEN: &str = "walks";
 pub fn run(scenario: &str, walks: &Walks, limits: &Limits) -> Report {
     let started = Instant::now();
     let walked = walks.take(limits);
+    // Batch n runs in scope n, and the list repeats, so the first scopes are those in use.
     let used_scopes = &walks.scopes[..walked.batches.clamp(1, walks.scopes.len())];
 
     let scope = match (&walks.scopes[..], &walked.finding) {
@@ -42,6 +43,8 @@ pub fn run(scenario: &str, walks: &Walks, limits: &Limits) -> Report {
     let names = (Action::kinds(), &[][..]);
     let mut report = Report::new(subject, statistics(&walked), names, rows, started);
     report.walks = Some(figures(walks, &walked, used_scopes));
+    // Walks never exhaust a state space, so the report always names a bound. Walks that seek every
+    // property end at a goal only if they have found a violation.
     report.bounded_by = Some(match walked.bound {
         None => ALL_TAKEN,
         Some(Bound::Goal) if walks.only.is_none() => "violation",

@@ -196,6 +196,7 @@ fn outcome(
         };
         differs.get_or_insert((*name, steps));
 
+        // If nothing kills the mutant here, or a limit ends the search, try the next scenario.
         match find_kill(&mutant.rules(), &scenario, limits) {
             Ok(Some(Kill::Broken(goal, _))) if !may_kill(goal) => {}
             Ok(Some(kill)) => return Outcome::Noticed(name, kill),

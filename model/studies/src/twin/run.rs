@@ -160,6 +160,7 @@ where
         if checked.contains(&property.name) { 1 << n } else { 0 }
     };
     let goals: u64 = properties.iter().enumerate().map(goal_bit).sum();
+    // A search for one property stops at its first violation.
     let until = if job.only.is_some() { Until::AllHit } else { Until::Exhausted };
     let options = limits.options(goals, until);
 

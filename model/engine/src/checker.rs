@@ -35,6 +35,8 @@ pub fn check<'a, S: ModelSpace>(space: &'a S, options: &Options) -> CheckResult<
 
     let started = Instant::now();
     let (outcome, eventually) = if needs_graph {
+        // The search only marks the states that satisfy each `eventually` property. The graph is
+        // then searched for a run that never reaches such a state.
         let (outcome, graph) = explore_graph(space, options);
         (outcome, graph.check_eventually())
     } else {
@@ -80,16 +82,21 @@ impl<S: ModelSpace> CheckResult<'_, S> {
         self.eventually.iter().find(|(other, _)| other == name).map(|(_, answer)| answer)
     }
 
+    /// Whether the property has a counterexample or a witness, from the graph or from the search.
     fn has_discovery(&self, name: &str) -> bool {
         let lasso = self.answer(name).and_then(Answer::violation);
         lasso.is_some() || self.outcome.hit(name).is_some()
     }
 
+    /// Returns the property's discovery as stateright's `Path`, or `None` if it has none. The
+    /// search keeps no old states, so the path is found again by running the model along the
+    /// recorded actions.
     fn path(&self, name: &str) -> Option<PathOf<S>>
     where
         StateOf<S>: PartialEq,
         ActionOf<S>: PartialEq,
     {
+        // Only an `eventually` property has an answer from the graph. Any other may have a hit.
         let path = match self.answer(name) {
             Some(answer) => {
                 let run = answer.violation()?.replay(self.space);
@@ -99,6 +106,7 @@ impl<S: ModelSpace> CheckResult<'_, S> {
         };
         let path = path.unwrap_or_else(|error| panic!("{name}: {error}"));
 
+        // Unpack the initial state, and let stateright compute the others from the actions.
         let start = self.space.state(&path.start);
         let found = Path::from_actions(self.space.model(), start, &path.into_actions());
         Some(found.unwrap_or_else(|| panic!("{name}: the model is not deterministic")))
@@ -159,11 +167,14 @@ impl<S: ModelSpace> Checker<S::Model> for CheckResult<'_, S> {
 
     /// Whether every property is decided: it has a counterexample or witness, or provably has none.
     fn is_done(&self) -> bool {
+        // An answer is `Open` if the graph has no counterexample, but lacks some reachable states.
         let is_inconclusive =
             |(_, answer): &(String, Answer<Lasso>)| matches!(answer, Answer::Open(_));
         let explored = self.all_selected && self.outcome.exhausted();
         let properties = self.model().properties();
         let all_found = properties.iter().all(|property| self.has_discovery(property.name));
+
+        // A search that stopped early is done too if it has nothing left to discover.
         (explored && !self.eventually.iter().any(is_inconclusive))
             || (all_found && !properties.is_empty())
     }

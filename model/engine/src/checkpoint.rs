@@ -168,6 +168,7 @@ impl CheckpointWriter {
         levels: Vec<LevelSummary>,
     ) -> Result<Self, DiskError> {
         let states: u64 = levels.iter().map(|level| level.states).sum();
+        // All files count against one quota, with which tests simulate a full disk.
         let quota = Quota::new(checkpoint.quota);
 
         // Cuts a file back to the complete levels, and appends from there.
@@ -217,6 +218,7 @@ impl CheckpointWriter {
     /// Syncs the data files and writes the manifest, unless it is up to date.
     pub fn write(&mut self) -> Result<(), DiskError> {
         let Some(snapshot) = &self.latest else { return Ok(()) };
+        // The data must be durable first, so that no manifest lists a level that a crash has lost.
         self.fingerprints.file.sync()?;
         self.links.file.sync()?;
 
@@ -643,6 +645,8 @@ impl Header {
         let mut lines = Lines { file, unread: text.lines(), number: 1 };
         // `verify` has checked the first line.
         lines.unread.next();
+        // The manifest must repeat this search's header line by line. A difference means that
+        // another search wrote it, because damage would have failed the checksum.
         for (what, expected) in &self.lines {
             let got = lines.raw()?;
             if got.split_once(' ') != Some((what, expected)) {
@@ -655,6 +659,8 @@ impl Header {
             }
         }
 
+        // The rest follows in the order of `render`: the counts, one hit per goal, and one line per
+        // level up to the checksum. `left_bounds` counts the steps out of the model's bounds.
         let counts = Counts {
             generated: lines.value("generated", |value| value.parse().ok())?,
             left_bounds: lines.value("left_bounds", |value| value.parse().ok())?,
@@ -693,6 +699,7 @@ fn verify<'a>(bytes: &'a [u8], file: &Path) -> Result<&'a str, ResumeError> {
     if first != FORMAT.as_bytes() {
         let expected = FORMAT.to_owned();
         let got = excerpt(&String::from_utf8_lossy(first));
+        // Our name with another number is another version of the format. Anything else is damage.
         let version = got.strip_prefix(NAME).and_then(|version| version.parse::<u32>().ok());
         return Err(match version {
             Some(_) => ResumeError::Version { file: file.to_owned(), expected, got },
@@ -700,6 +707,7 @@ fn verify<'a>(bytes: &'a [u8], file: &Path) -> Result<&'a str, ResumeError> {
         });
     }
 
+    // The last line has a fixed length, and holds the checksum of everything before it.
     let last_line_bytes = format!("check {}\n", hex(0)).len();
     let (body, got) = bytes.split_at(bytes.len().saturating_sub(last_line_bytes));
     let expected = format!("check {}\n", hex(xxh3_64(body)));

@@ -134,6 +134,8 @@ impl AppendFile {
         if self.buffer.len() + bytes.len() > BUFFER {
             self.flush()?;
         }
+        // Bytes that would fill the buffer on their own bypass it. The buffer is allocated on first
+        // use, and never grows, because it counts towards the search's memory limit.
         if bytes.len() < BUFFER {
             if self.buffer.capacity() == 0 {
                 self.buffer.reserve_exact(BUFFER);
@@ -177,6 +179,7 @@ impl AppendFile {
 
     /// Fills `out` with the bytes from `offset` on, which may still be in the buffer.
     pub fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), DiskError> {
+        // The front of the range may be in the file, and the rest in the buffer.
         let in_file = self.written.saturating_sub(offset).min(out.len() as u64) as usize;
         let (written, buffered) = out.split_at_mut(in_file);
         read_at(&self.file, written, offset).map_err(|e| self.failed("read", &e))?;

@@ -39,7 +39,8 @@ impl Block {
         self.ends.push(self.words.len() as u32);
     }
 
-    /// Appends the row that results from applying `edits` to `before`.
+    /// Appends the row that results from applying `edits` to `before`. The edits set, insert and
+    /// remove words.
     #[inline]
     pub fn push_edited(&mut self, before: &[u32], edits: &[u32]) {
         apply_edits(edits, before, &mut self.words);
@@ -106,8 +107,11 @@ impl Frontier {
         self.blocks[self.written..].iter().map(StoredBlock::len).sum()
     }
 
+    /// Appends a block of states, which count as unconfirmed. An empty block is dropped.
     pub fn push(&mut self, block: Block) {
         self.len += block.len() as u64;
+        // A small block is merged into the last one, but not into a confirmed one, because a block
+        // is confirmed as a whole.
         let is_last_unconfirmed = self.blocks.len() > self.confirmed;
         match self.blocks.last_mut() {
             Some(StoredBlock::InMemory(last))
@@ -156,6 +160,8 @@ impl Frontier {
                 StoredBlock::OnDisk(spilled) if spilled.len() > 0 => {
                     self.len += spilled.len() as u64;
                     self.heap_bytes += spilled.bytes();
+                    // The blocks on disk come first, so `written` is again the length of that
+                    // prefix.
                     if block_index < written_before {
                         self.written += 1;
                     }
@@ -238,6 +244,7 @@ impl Queue {
 
     /// Loads at least the next `count` states. Returns how much memory they take.
     pub fn load(&mut self, count: usize) -> Result<u64, DiskError> {
+        // Blocks are loaded whole, so count from the start of the first one.
         let mut count = count + self.next_in_block;
         let mut bytes = 0;
         for stored in &mut self.blocks {

@@ -66,6 +66,7 @@ pub fn explore_graph_with_progress<S: Space>(
     let kinds = space.kinds().len();
     assert!(kinds <= usize::from(STAYS), "a graph has at most 32,768 kinds of action");
 
+    // Record the state predicates that the options select. Bit n stands for the n-th goal.
     let mut counted = 0;
     for (n, goal) in space.goals().iter().enumerate() {
         if goal.sort == GoalKind::Tally {
@@ -75,6 +76,8 @@ pub fn explore_graph_with_progress<S: Space>(
     let tallied = options.goals & counted;
 
     let mut recorder = Recorder::new(space, tallied);
+    // This is the ordinary search, which also passes every edge to the recorder. `Erased` hides the
+    // space's type behind a trait object.
     let outcome = run(&Erased(space), options, Some(&mut recorder), watch);
     let graph = recorder.finish(outcome.exhausted());
     (outcome, graph)
@@ -341,8 +344,8 @@ impl Graph {
         let mut steps = Vec::new();
         let mut current = state;
         while current as usize >= self.starts.len() {
-            // States discovered from the same predecessor have consecutive numbers, in action
-            // order.
+            // `known` ascends, so the state that discovered `current` is the first after whose
+            // expansion more than `current` states were known.
             let from = self.known.partition_point(|known| *known <= current) as u32;
             let step = self.steps(from).find(|step| step.to == current);
             steps.push(step.expect("a state is found from another one"));
@@ -390,6 +393,7 @@ impl Graph {
             let mut next = Rows::default();
             for row in level.iter() {
                 each(state, row);
+                // A state that discovered nothing need not be expanded again.
                 self.discovering_actions(state, &mut wanted);
                 if !wanted.is_empty() {
                     let rows = &mut next;
@@ -420,6 +424,8 @@ impl Graph {
             let Some(&known) = self.known.get(state as usize - 1) else { return };
             known
         };
+        // New states are numbered in the order of the actions, so an action discovered its target
+        // if that has the next number.
         for (ordinal, action) in self.span(state).enumerate() {
             if self.targets[action] == next_new_state {
                 ordinals.push(ordinal);

@@ -40,6 +40,8 @@ pub struct Interner<T> {
     ambiguous: AtomicBool,
 }
 
+/// Converts an index to a number. The top bit stays free, because some users pack a number and a
+/// flag into one word.
 fn number_of(index: usize) -> u32 {
     let number = u32::try_from(index).ok().filter(|number| number >> 31 == 0);
     number.expect("fewer than 2,147,483,648 distinct values")
@@ -58,6 +60,9 @@ impl<T: Hash + PartialEq> Interner<T> {
     /// incomplete `Hash` therefore costs determinism, but never loses a state.
     pub fn intern(&self, value: T) -> u32 {
         let hash = of_value(&value, self.seed);
+        // Equal values have the same shard, and its lock is held to the end, so two threads cannot
+        // both add a value. All hashes in a shard agree in their low bits, so its table is keyed by
+        // `mix(hash)`, which scrambles them.
         let shard = &self.numbers[hash as usize % SHARDS];
         let mut numbers = shard.lock().expect("not poisoned");
         let matches = |&(stored_hash, number): &(u64, u32)| {

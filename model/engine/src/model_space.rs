@@ -112,10 +112,12 @@ where
     fn visit(&self, worker: &mut InternedWorker<M>, row: &[u32], sink: &mut impl Sink<M::Action>) {
         let state = self.state(row);
         report_hits(&worker.properties, &self.model, state, sink);
+        // At the depth limit, the search wants the properties checked, but no successors.
         if !sink.expands() {
             return;
         }
 
+        // This space has one kind of action, whose index is 0.
         self.model.actions(state, &mut worker.actions);
         for action in worker.actions.drain(..) {
             match self.model.next_state(state, action.clone()) {
@@ -303,6 +305,7 @@ where
                 }
             }
         };
+        // The guards that refuse an action are reported afterwards, because `emit` holds the sink.
         self.model.steps(&state, &mut emit, &mut |guard| refused.push(guard));
         refused.drain(..).for_each(|guard| sink.refused(guard));
     }
@@ -405,6 +408,7 @@ impl<M: Symmetric> ReducedSpace<M> {
         let mut actions = Vec::with_capacity(path.steps.len());
         for ((action, applied), _) in path.steps {
             actions.push(self.model.rename_action(action, &self.model.renaming(&order)));
+            // The search went on from a renamed successor, so undo that renaming too from now on.
             order = compose(&order, &inverse(&self.orders[usize::from(applied)]));
         }
         Ok(actions)
@@ -490,6 +494,8 @@ where
             return;
         }
 
+        // From here on, `row` is the buffer for a successor, which is packed in the form of its
+        // representative. An action without a successor gets permutation 0, the identity.
         let PackedWorker { row, refused, .. } = packed;
         let mut emit = |action, next| {
             let kind = self.model.kind(&action);
@@ -504,6 +510,7 @@ where
                 }
             }
         };
+        // The guards that refuse an action are reported afterwards, because `emit` holds the sink.
         self.model.steps(&state, &mut emit, &mut |guard| refused.push(guard));
         refused.drain(..).for_each(|guard| sink.refused(guard));
     }
@@ -536,6 +543,7 @@ fn report_hits<M: Model, A>(
     sink: &mut impl Sink<A>,
 ) {
     for (n, property) in properties.iter().enumerate() {
+        // Bit n is set while the search still needs property n, usually until its first hit.
         if sink.open() & 1 << n != 0 && is_hit(property, model, state) {
             sink.hit(n);
         }

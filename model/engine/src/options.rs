@@ -98,7 +98,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The limit that is reached, if one is.
+    /// The limit that is reached with `unique` distinct states in `bytes` of memory, if one is. Of
+    /// several, the first one below is reported.
     pub(crate) fn reached(&self, unique: u64, bytes: u64) -> Option<Bound> {
         if self.interrupted.load(Relaxed) {
             Some(Bound::Interruption)

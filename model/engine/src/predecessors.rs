@@ -190,6 +190,8 @@ impl Predecessors {
 
     /// Completes the level that is being discovered, and starts a new one.
     pub fn close(&mut self, dir: Option<&SpillDir>) -> Result<(), DiskError> {
+        // A level is wholly in memory or wholly on disk, so if a part was spilled, the rest
+        // follows. Its links are then the last ones in the file.
         if self.open_on_disk > 0 {
             self.spill_open(dir.expect("a spilled level has a folder"))?;
             let len = std::mem::take(&mut self.open_on_disk);
@@ -246,6 +248,8 @@ impl Predecessors {
 
     /// Writes everything to the file.
     pub fn spill(&mut self, dir: &SpillDir) -> Result<(), DiskError> {
+        // The complete levels go first, so that the open level stays in one piece at the file's
+        // end.
         if self.complete_bytes > 0 {
             for level in &mut self.complete {
                 if let Level::InMemory(links) = level {

@@ -61,6 +61,8 @@ impl Outcome {
     /// Returns the path to a hit as *ordinals*: the index of the initial state, followed by the
     /// index of the action taken in each state.
     pub fn ordinals(&self, hit: Hit) -> Result<Vec<u16>, DiskError> {
+        // Collect them backwards. If a step hits the goal, that step is the last of the path. Each
+        // state's link has its predecessor's index in the level before, and the action taken there.
         let mut ordinals = Vec::from_iter(hit.ordinal);
         let mut index = hit.index;
         for level in (0..=hit.level as usize).rev() {
@@ -99,7 +101,8 @@ pub(crate) fn replay_with_fingerprints<S: Space>(
         let mut picker = Picker::new(*ordinal);
         let visit = || space.visit(&mut worker, path.last(), &mut picker);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(visit)) {
-            // Ignore a panic that occurs after the wanted action has been generated.
+            // Ignore a panic that occurs after the wanted action has been generated. A search keeps
+            // the hits that a state's actions made before its panic, so their paths must replay.
             if picker.picked.is_none() {
                 resume_unwind(panic);
             }

@@ -177,6 +177,8 @@ impl<'a> Search<'a> {
     /// Searches from the start.
     fn run(&mut self, watch: &mut dyn FnMut(&Progress)) -> Verdict {
         let mut frontier = Frontier::default();
+        // The initial states are level 0. `inserted` is an error if the visited set ran out of
+        // memory.
         let inserted = self.workers.start(&mut self.store.visited);
         let started = self.collect(inserted, &mut frontier).and_then(|()| self.check_goals());
         let mut stopped_by = started.err().map(|stop| self.record_stop(stop));
@@ -213,6 +215,8 @@ impl<'a> Search<'a> {
             let mut next = Frontier::default();
             let level = self.visit_level(std::mem::take(&mut frontier), &mut next, watch);
             stopped_by = level.stopped_by;
+            // States at the depth limit are checked, but not expanded. `next` is then empty, which
+            // must not pass for an exhausted search.
             if stopped_by.is_none() && self.at_last_level() {
                 stopped_by = Some(Bound::Depth);
             }
@@ -227,6 +231,8 @@ impl<'a> Search<'a> {
                 return Verdict::Bounded { by, left: level.unexpanded + next.len() };
             }
 
+            // If `next` is empty, the search is over, and the checkpoint keeps ending with the
+            // level before. After an error, the next turn of the loop returns the verdict.
             let is_resumable = next.len() > 0;
             stopped_by = self.close_level(is_resumable).err().map(|stop| self.record_stop(stop));
             frontier = next;
@@ -263,7 +269,8 @@ impl<'a> Search<'a> {
             };
         }
 
-        // Check for duplicates on disk first, so that no duplicate is reported as a new state.
+        // After spilling, `next` may have states that were visited long ago and are known only on
+        // disk. Drop them now, before the level is counted or expanded.
         if let Err(error) = self.store.confirm(next, self.workers.pool()) {
             let by = self.record_stop(error.into());
             stopped_by = stopped_by.or(Some(by));
@@ -292,6 +299,7 @@ impl<'a> Search<'a> {
             records_graph: self.graph.is_some(),
         };
         let limits = &self.options.limits;
+        // A round has a fixed number of states, except that it shrinks near the limit on states.
         let round = limits.round(self.store.unique) as u64;
         let left_after_round = queue.left().saturating_sub(round);
 
@@ -300,6 +308,8 @@ impl<'a> Search<'a> {
             if self.store.spiller.is_some() {
                 self.step_and_spill(queue, next, max_states, config)?;
             } else {
+                // There is one slice per block. A single thread takes one at a time, and several
+                // threads take them all. They leave their results in chunks, which `collect` reads.
                 let mut slices = queue.slices(max_states);
                 slices.truncate(self.workers.blocks_per_batch());
                 let inserted = self.workers.round(&mut self.store.visited, &slices, config);
@@ -399,6 +409,7 @@ impl<'a> Search<'a> {
             }
             self.counts.add(&chunk.counts);
             for &(goal, hit) in &chunk.hits {
+                // Chunks come in breadth-first order, so the first hit has a shortest path.
                 self.hits[goal].get_or_insert(hit);
             }
             self.store.add(chunk, next)?;
@@ -418,6 +429,7 @@ impl<'a> Search<'a> {
     fn check_goals(&self) -> Result<(), Stop> {
         let all_hit = self.options.until == Until::AllHit && self.open_goals() == 0;
         let hit = (0..self.hits.len()).filter(|goal| self.hits[*goal].is_some());
+        // A space may say that once a goal is hit, so many states in all are enough.
         let limit = hit.filter_map(|goal| self.space.limit_after(goal)).min();
         let is_enough = all_hit || limit.is_some_and(|limit| self.store.unique >= limit);
         if is_enough { Err(Stop::Bound(Bound::Goal)) } else { Ok(()) }
@@ -436,6 +448,8 @@ impl<'a> Search<'a> {
 
     /// Completes a level. If `resumable` is set, a checkpoint may end with this level.
     fn close_level(&mut self, resumable: bool) -> Result<(), Stop> {
+        // A space stops being repeatable once two unequal values have had the same hash. Another
+        // run could then give its states other fingerprints, so the checkpoint is deleted.
         if let Some(writer) = self.store.checkpoint.take_if(|_| !self.space.is_repeatable()) {
             let error = writer.abandon();
             // A resumed search must stop, because the fingerprints that it loaded from the

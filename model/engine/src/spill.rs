@@ -136,6 +136,7 @@ impl Spiller {
     /// whether the buffers exceeded 1/16 of the memory limit.
     pub fn adapt(&mut self, taken: u64) -> bool {
         let Some(limit) = self.limit else { return false };
+        // Aim for buffers between 1/64 and 1/16 of the limit.
         if taken < limit / 64 {
             self.step = (self.step * 2).min(self.max_step);
         } else if taken > limit / 16 {
@@ -216,6 +217,8 @@ impl Candidates {
         let duplicates = (0..self.len().div_ceil(64)).map(|_| AtomicU64::new(0)).collect();
         let duplicates = Duplicates(duplicates);
 
+        // Each group is one range of fingerprints, and so one part of every run. Threads can sort
+        // and look up the groups independently.
         let (order, ends) = self.by_group();
         let find_duplicates = |group: usize| {
             let from = if group == 0 { 0 } else { ends[group - 1] };
@@ -265,6 +268,7 @@ impl Candidates {
         runs: &Runs,
         duplicates: &Duplicates,
     ) -> Result<(), DiskError> {
+        // The visited set stores fingerprint 0 as 1, and so do the runs.
         let state = |&n: &u32| (nonzero(self.fingerprints[n as usize]), n);
         let mut wanted: Vec<(u64, u32)> = group.iter().map(state).collect();
         wanted.sort_unstable();
@@ -323,6 +327,8 @@ impl Runs {
         }
         self.all.push(writer.finish()?);
 
+        // Merging is like a carry in counting: `fan_in` runs of one tier become one run of the
+        // next, which may complete a set in that tier too.
         while let Some(last) = self.all.last()
             && self.all.iter().rev().take_while(|run| run.tier == last.tier).count() >= self.fan_in
         {

@@ -171,6 +171,7 @@ where
         let actor = usize::from(envelope.dst);
         let reaction = step.react_to_message(actor, message_ref);
         let ignored = reaction.flag;
+        // On an ordered network the message must go even so, or it would block its queue.
         if ignored && !self.ordered {
             return StepOutcome::Stays;
         }
@@ -295,9 +296,12 @@ where
         let mut state = Cow::Borrowed(&*local.state);
         let mut out = Out::new();
         let mut next = local.clone();
+        // stateright ignores a message whose handler changes nothing and issues no command, and a
+        // timeout whose handler only sets the same timer again.
         let mut is_ignored = false;
 
         match stimulus {
+            // `Last` only remembers what a duplicating network delivered last.
             Stimulus::Message(NetworkEntry::Last(_)) => unreachable!("it was delivered"),
             Stimulus::Message(NetworkEntry::Sent(envelope)) => {
                 behaviour.on_msg(id, &mut state, envelope.src, envelope.msg.clone(), &mut out);
@@ -308,6 +312,7 @@ where
                 is_ignored = is_no_op_with_timer(&state, &out, timer);
                 next.timers.remove(timer);
             }
+            // As in stateright, the actor's state stays as it is until recovery replaces it.
             Stimulus::Event(Event::Crash) => {
                 next.timers.clear();
                 next.random.clear();
@@ -327,6 +332,7 @@ where
         if let Cow::Owned(state) = state {
             next.state = Arc::new(state);
         }
+        // This comes last, so that a handler can set again the timer or choice that was just used.
         apply_commands(&mut next, id, out, effects);
         LocalUpdate { local: Some(next), flag: is_ignored }
     }

@@ -491,7 +491,8 @@ impl<S: System> Space for Actors<S> {
         let system = &self.system;
         let store = &self.store;
 
-        // A decomposable system and one with footprints each have a faster way.
+        // There are two faster ways, which give the same successors from cached steps. The first is
+        // for a system in which each choice depends on only one message or one actor.
         if let Some(decomposable) = system.apart() {
             return expander.visit(
                 &mut Visit { system, decomposable, store, row, memos },
@@ -499,6 +500,8 @@ impl<S: System> Space for Actors<S> {
                 sink,
             );
         }
+        // The second is for a system that declares what each choice reads. A state `fits` unless it
+        // has too many actors or messages for that cache's bit masks.
         let visit = memo::Visit { system, store, row, state: OnceCell::new() };
         if system.has_footprints() && visit.fits() {
             let steps = steps.get_or_insert_with(|| self.step_memo());
@@ -507,6 +510,7 @@ impl<S: System> Space for Actors<S> {
 
         // Otherwise decode the state, evaluate its goals, and execute each of its choices.
         let before = self.state(row);
+        // Some goals are about a step rather than a state, and are evaluated after each choice.
         let step_goals = system.step_goals();
         let open = sink.open() & !step_goals;
         if open != 0 {
@@ -518,12 +522,14 @@ impl<S: System> Space for Actors<S> {
 
         choices.clear();
         system.choices(&before, &mut |choice| choices.push(choice));
+        // All choices reuse one copy of the state, which `Step::new` resets.
         let mut after = before.clone();
         for &choice in choices.iter() {
             let kind = system.kind(choice);
             let action = || system.action(&before, choice);
             let mut step = Step::new(system, memos, &before, &mut after);
             match system.take(&mut step, choice) {
+                // The successor is outside the model's bounds, and is not explored.
                 StepOutcome::Leads if !system.admits(scratch, step.state) => {
                     sink.leaves(kind, action);
                 }
@@ -534,6 +540,7 @@ impl<S: System> Space for Actors<S> {
                 StepOutcome::Stays => sink.stays(kind, action),
             }
 
+            // For coverage, count each guard of the model that rejected something in this step.
             system.refusals(&step, &mut |guard| sink.refused(guard));
             let open = sink.open() & step_goals;
             if open != 0 {

@@ -72,6 +72,7 @@ impl VisitedSet {
             let capacity = shard.capacity_with(*more);
             slots += capacity;
             if capacity > shard.words.as_slice().len() {
+                // A shard grows by a third, so it had three quarters of the new capacity.
                 largest_copy = largest_copy.max(capacity / 4 * 3);
             }
         }
@@ -178,6 +179,8 @@ impl Shard {
             if fingerprint == 0 {
                 continue;
             }
+            // The slots below `from` still have their old entries, which are about to leave. An
+            // entry that probed past them could not be found again once they are empty.
             let mut to = ideal_slot(fingerprint, capacity);
             if to < from {
                 deferred.push(fingerprint);

@@ -109,6 +109,7 @@ impl Lasso {
             space.visit(&mut space.worker(), path.last(), &mut end);
         }
 
+        // Fingerprints are compared, because equal states may be packed into different rows.
         let is_closed = fingerprints[self.stem] == fingerprints[path.steps.len()];
         if !is_closed || end.has_successor {
             return Err(ReplayError { step: self.walk.steps.len() });
@@ -231,10 +232,12 @@ impl Graph {
         let might_reach_goal =
             |state: &u32| *state as usize >= self.expanded() || can_leave(*state);
         reaching += reverse.mark_ancestors(&mut seen, states.clone().filter(might_reach_goal));
+        // From a state that is still not in `seen`, every path is known, and none reaches the goal.
         if let Some(first) = states.clone().find(|state| !seen.contains(*state as usize)) {
             return Answer::Violated(StuckStates { first, count: (self.len() - reaching) as u64 });
         }
 
+        // No state is stuck for certain, but the answer depends on states that the graph lacks.
         let leaving = states.filter(|state| can_leave(*state)).count() as u64;
         Answer::Open(Unexplored { unexpanded: self.unexpanded(), leaving })
     }
@@ -321,8 +324,12 @@ impl Graph {
         selected.map(|(n, goal)| (goal.name.clone(), answer(n))).collect()
     }
 
-    /// Looks for the nearest terminal state or cycle in which a run violates the property.
+    /// Looks for the nearest terminal state or cycle in which a run violates the property. A cycle
+    /// or terminal state violates it if it lies in the region and meets every acceptance condition.
+    /// There is one condition for each fair kind of action, and for ◇□goal one more, that the goal
+    /// is false somewhere.
     fn find_lasso(&self, query: &Query<'_>) -> Answer<Lasso> {
+        // For ◇goal, say, the region has the states that a run can reach without passing the goal.
         let region = self.region(query);
         let acceptance = Acceptance::new(self, query);
 
@@ -504,6 +511,7 @@ impl<'a> Region<'a> {
                 return region;
             }
 
+            // Expand the states at this distance. Their successors join the next level's.
             let end_of_level = region.states.len();
             for n in first_unexpanded..end_of_level {
                 let state = region.states[n];
@@ -612,6 +620,8 @@ impl<'a> Components<'a> {
     fn walk(&mut self, each: &mut impl FnMut(&Self, &[u32])) {
         while let Some((state, next_edge)) = self.path.last_mut() {
             let state = *state;
+            // `span` is the range of the state's edges in `targets`, and `OUTSIDE` is the target of
+            // an edge that leaves the bounds.
             if *next_edge < self.graph.span(state).end {
                 let target = self.graph.targets[*next_edge];
                 *next_edge += 1;
@@ -702,6 +712,7 @@ impl<'a> Acceptance<'a> {
     ///
     /// An action that leaves the model's bounds counts as enabled, unless `scope` ignores it.
     fn met_in(&self, state: u32) -> u128 {
+        // With `changing`, as in `WF_vars`, an action that leads back to `state` is not enabled.
         let counts = |edge: &Edge| !self.changing || edge.target != Some(state);
         let edges = self.graph.enabled_edges(state, self.scope).filter(counts);
         let enabled = edges.fold(0, |all, edge| all | self.bits[edge.kind]);

@@ -152,6 +152,7 @@ impl Recorder {
             self.graph.mark(self.visited_count, marks);
             let state = self.visited_count as u32;
             self.visited_count += 1;
+            // At the depth limit, predicates are evaluated, but no edge is generated.
             if !chunk.edges.expands {
                 continue;
             }
@@ -159,6 +160,7 @@ impl Recorder {
             for &(kind, edge) in &chunk.edges.actions[actions_start..actions_end as usize] {
                 let target = match edge {
                     EdgeTarget::Successor => {
+                        // A lookup is likely to miss the CPU cache, so start a later one now.
                         if let Some(next) = fingerprints.get(successor_index + PREFETCH_DISTANCE) {
                             numbers.prefetch(*next);
                         }
@@ -168,6 +170,7 @@ impl Recorder {
                         if is_new { numbers.add(fingerprint) } else { numbers.get(fingerprint) }
                     }
                     EdgeTarget::NoOp => state,
+                    // The successor is beyond the model's bounds, and so gets no number.
                     EdgeTarget::OutOfBounds => OUTSIDE,
                 };
                 // The graph stores whether an action is a no-op in the top bit of its kind.

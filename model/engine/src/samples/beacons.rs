@@ -118,6 +118,7 @@ impl Actor for Node {
 
     fn on_timeout(&self, id: Id, state: &mut Cow<State>, timer: &Timer, o: &mut Out<Self>) {
         let &(_, alarm) = timer;
+        // `Lamp` changes nothing, so only a station's `Call` and `Late` get past this match.
         let setup = match self {
             Self::Beacon => return o.set_timer(*timer, model_timeout()),
             Self::Station(setup) if alarm != Alarm::Lamp => setup,

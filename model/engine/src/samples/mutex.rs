@@ -63,6 +63,7 @@ impl Model for Mutex {
             At::Waiting => {
                 let other_wants_in = last.at[other] != At::Away;
                 let has_turn = self.polite && last.turn == me;
+                // A process that must go on waiting has no step.
                 if self.careful && other_wants_in && !has_turn {
                     return None;
                 }

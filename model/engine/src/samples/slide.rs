@@ -42,6 +42,7 @@ impl Model for Slide {
     }
 
     fn next_state(&self, last: &Vec<u8>, action: Gap) -> Option<Vec<u8>> {
+        // `None` means that the gap would leave the board, so that the action does nothing.
         let from = last.iter().position(|tile| *tile == 0)?;
         let column = from % self.width;
         let to = match action {

@@ -47,6 +47,8 @@ impl Actor for Neighbour {
     }
 
     fn on_msg(&self, _: Id, state: &mut Cow<u8>, _: Id, Level(level): Level, o: &mut Out<Self>) {
+        // Outbid a higher bid, repeat an equal one, and ignore a lower one. Levels and messages
+        // therefore grow until the boundary cuts the run off.
         if level > **state {
             *state.to_mut() = level + 1;
             o.broadcast(&self.others, &Level(level + 1));

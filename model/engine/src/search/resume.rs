@@ -51,6 +51,7 @@ fn resume_erased(
 ) -> Result<Outcome, ResumeError> {
     options.check()?;
     let checkpoint = options.checkpoint.as_ref().ok_or(ResumeError::Unnamed)?;
+    // The header identifies this search. Opening fails unless the checkpoint has the same one.
     let header = Header::new(space, options.goals, checkpoint);
     let saved = CheckpointReader::open(checkpoint, &header)?;
     check_limits(&saved, options)?;
@@ -58,6 +59,7 @@ fn resume_erased(
     let failed = |stop| resume_error(stop, checkpoint);
     let may_spill = true;
     let mut search = Search::new(space, options, may_spill).map_err(failed)?;
+    // Only after all of the checkpoint has loaded may the writer cut off its incomplete level.
     let frontier = search.restore(&saved, checkpoint)?;
     search.resumed = saved.levels.len() as u64;
     search.store.checkpoint = Some(CheckpointWriter::resume(checkpoint, header, saved)?);
@@ -148,6 +150,9 @@ impl Search<'_> {
                 return Ok(());
             }
 
+            // The visited set is split into shards that grow separately, so the forecast of its
+            // memory needs the number of fingerprints for each. `make_room` spills if they do not
+            // fit.
             let mut pending =
                 PendingStates { states: batch.len(), ..PendingStates::none(self.space.bytes()) };
             for fingerprint in &batch {
@@ -231,11 +236,14 @@ impl Search<'_> {
                     jobs.push(PickJob { slice, indices, wanted });
                 }
 
-                // A state that differs from the checkpoint means that the model has changed.
+                // A state that differs from the checkpoint means that the model has changed. The
+                // error then says that the checkpoint is `foreign`, that is, from another search.
                 let visited = slices.iter().map(|slice| slice.range.len()).sum();
                 for block in self.pick_all(jobs) {
                     frontier.push(block.map_err(|mismatch| foreign(saved, level, &mismatch))?);
                 }
+
+                // Drop the parents that are done, and move rows to disk if memory runs short.
                 queue.advance(visited);
                 self.make_room_for(&mut queue, &mut frontier, ancestors)
                     .map_err(|stop| resume_error(stop, checkpoint))?;

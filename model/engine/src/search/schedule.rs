@@ -154,6 +154,8 @@ impl Schedule {
         let _end_round = EndRoundOnDrop(self);
         let mut board = self.lock();
         let mut spins = 0;
+        // Compaction is a chunk's last task, so once all have started, nothing is left to take. A
+        // thread that finds no task ready first yields for a while, and then sleeps.
         while board.uncompacted > 0 {
             if let Some(task) = board.take(thread) {
                 drop(board);

@@ -104,6 +104,8 @@ impl Store {
     /// Adds a chunk's new states to the next frontier.
     pub fn add(&mut self, chunk: &mut Chunk, next: &mut Frontier) -> Result<(), DiskError> {
         chunk.blocks.drain(..).for_each(|block| next.push(block));
+        // Once there is a run, any of these states may be in it. They then wait as candidates, and
+        // `confirm` counts and links the new ones later.
         if self.has_runs() {
             self.candidates.append(chunk.new_fingerprints(), &chunk.links);
             return Ok(());
@@ -138,6 +140,7 @@ impl Store {
                 self.candidates.clear();
             })?;
 
+        // The other candidates are new states, and are recorded in discovery order, as in `add`.
         self.levels.reserve(self.candidates.len());
         // A failed write to the checkpoint is reported only after all states are counted.
         let mut logged = Ok(());
@@ -153,6 +156,7 @@ impl Store {
             }
         }
 
+        // The candidates' rows are at the end of `next`, in the same order. Keep the new ones.
         next.confirm_where(|n| !duplicates.contains(n));
         self.candidates.clear();
         logged
@@ -171,6 +175,9 @@ impl Store {
     }
 
     /// Writes the visited set to disk as a sorted run, and clears it.
+    ///
+    /// The candidates are confirmed first. They are in the visited set, so afterwards each would
+    /// find itself in the new run, and be dropped as a duplicate.
     fn spill_visited(
         &mut self,
         next: &mut Frontier,
@@ -205,7 +212,8 @@ impl Store {
             return Ok(());
         }
 
-        // The visited set may take only its share of the memory, even if everything would fit.
+        // The visited set may take only half of the memory, even if everything would fit. The rest
+        // is for the candidates, which pile up once there is a run.
         let forecast = self.forecast(pending, frontiers);
         let spiller = self.spiller.as_mut().expect("checked above");
         if spiller.visited_is_full(&forecast) && spiller.is_worth_a_run(self.visited.len()) {

@@ -171,6 +171,8 @@ impl<'a> WorkerPool<'a> {
             let mut spare = SpareBuffers::default();
             schedule.work(thread, |task| match task {
                 Task::Generate { chunk } => {
+                    // Without a `config`, the search may spill, and has generated the chunk already
+                    // to learn how much memory it needs.
                     if let Some(config) = config {
                         let slice = &slices[chunk];
                         let mut chunk = lock_chunk(chunk);
@@ -185,6 +187,8 @@ impl<'a> WorkerPool<'a> {
                     let chunk = chunks[index].read().expect("not poisoned");
                     let locked =
                         groups[group].iter().map(|shard| shard.lock().expect("not poisoned"));
+                    // A group gets the chunks in order. So of two equal successors, the one that a
+                    // single thread would have generated first counts as fresh.
                     let first_shard = group * shards_per_group;
                     match chunk.insert_some(
                         &mut locked.collect::<Vec<_>>(),
@@ -406,6 +410,7 @@ impl Chunk {
             self.recent.start(slice.range.len());
         }
 
+        // `n` is a state's position in its block, and `index` that in the whole level.
         let visits = catch_unwind(AssertUnwindSafe(|| {
             for (n, index) in slice.range.clone().zip(slice.first..) {
                 self.parent = index;
@@ -420,6 +425,7 @@ impl Chunk {
                 }
 
                 space.visit(worker, slice.block.row(n), self);
+                // If the graph is recorded, this ends the state's list of edges.
                 self.edges.close();
             }
         }));
@@ -536,6 +542,8 @@ impl Chunk {
                 let successor = self.successors[n];
                 let words = &self.words[self.start_of(n)..successor.end as usize];
                 match parents {
+                    // Here `words` is a list of changes to the parent's row. Only now that the
+                    // state is known to be new is its own row built.
                     Some(parents) if successor.edited => {
                         block.push_edited(parents.row_of(successor.parent), words);
                     }

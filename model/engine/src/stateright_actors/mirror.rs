@@ -187,6 +187,7 @@ where
     {
         let is_first_update = self.locals.is_empty();
         if is_first_update {
+            // No local state has this number, so every actor is set below.
             self.locals.resize(self.cache.len(), u32::MAX);
         }
 
@@ -224,6 +225,7 @@ where
                 cache.timers.swap_in(cached.timers, &mut state.timers_set[actor]);
                 cache.random.swap_in(cached.random, &mut state.random_choices[actor]);
             }
+            // The number is too high for the cache.
             _ => cache.copy_in(view.local(actor), state, actor),
         }
     }

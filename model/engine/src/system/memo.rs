@@ -534,12 +534,16 @@ impl<S: System> StepMemo<S> {
         sink: &mut impl Sink<S::Action>,
     ) {
         let system = visit.system;
+        // This also looks up the state's choices, which are `enabled[first..shape.end]`, and
+        // computes the cache key of each from the parts of the state in its footprint.
         let (hits, first) = self.begin(visit, tools.scratch, sink.open(), sink.expands());
         each_bit(hits, |goal| sink.hit(goal));
 
         for n in 0..self.shape.end as usize - first {
             let enabled = self.enabled[first + n];
             let key = self.current.keys[n];
+            // Take the step from the cache, or else execute it. A cached step hits no goal, but
+            // remembers which guards rejected something, so that coverage is counted either way.
             let (mut target, hits) = match self.reuse(visit, enabled.messages, key) {
                 Some(target) => {
                     // Each four bits hold a guard's index plus one.
@@ -552,12 +556,15 @@ impl<S: System> StepMemo<S> {
                 }
                 None => self.execute(visit, tools, enabled, key, &mut |guard| sink.refused(guard)),
             };
+            // Replace the successor with the representative of all equivalent states.
             if system.canonicalizes() {
                 target = self.canonicalize(visit, tools.memos, target);
             }
 
             let choice = enabled.choice;
             let kind = system.kind(choice);
+            // The sink calls this only if it needs the action itself, as for a path. So the state
+            // is usually not decoded.
             let action = || {
                 system
                     .plain_action(choice)
@@ -565,9 +572,11 @@ impl<S: System> StepMemo<S> {
             };
             match target {
                 Target::Outside => sink.leaves(kind, action),
+                // An equal sum means an equal state, so the step is a no-op.
                 Target::Edited(sum) | Target::Written(sum) if sum == self.current.sum => {
                     sink.stays(kind, action);
                 }
+                // The sink calls `edit` only if the fingerprint may be new.
                 Target::Edited(sum) => {
                     let edit = |edits: &mut Edits<'_>| self.next.edit(edits, visit, &self.shared);
                     sink.edited(kind, fingerprint_of(sum), (visit.row, edit), action);
@@ -592,6 +601,7 @@ impl<S: System> StepMemo<S> {
         if of_steps != self.goals.open {
             self.goals = StepGoals::new(&self.shared, of_steps);
         }
+        // Usually `announce` has loaded this state already.
         if self.current.row != visit.row {
             self.load_current(visit);
         }
@@ -605,6 +615,8 @@ impl<S: System> StepMemo<S> {
             self.current.fetch_steps(&self.enabled, &self.steps);
         }
 
+        // Now evaluate the goals on the state. A cached verdict serves only if it covers every goal
+        // that is open.
         let open = open & !of_steps;
         let first = self.shape.first as usize;
         self.is_summarized = open & !visit.system.summarized_goals() == 0;
@@ -776,7 +788,8 @@ impl<S: System> StepMemo<S> {
     #[inline]
     fn reuse(&mut self, visit: &Visit<'_, S>, removable: u32, key: Key) -> Option<Target> {
         let delta = self.steps.get(key)?;
-        // The step must be known to miss every goal that is still open.
+        // A step is cached only if it hit none of the goals that were open at that time, and
+        // `missed` identifies that set. The entry is of no use if another goal is open now.
         if self.goals.within.get(usize::from(delta.missed)) != Some(&true) {
             return None;
         }
@@ -800,6 +813,8 @@ impl<S: System> StepMemo<S> {
         // `delta.removed` has one bit per removable message. Spread those bits over the positions
         // of these messages.
         let mut removed = deposit_bits(delta.removed, removable);
+        // After some steps, the system drops further messages. Which ones depends on all actors, so
+        // they are not part of the delta.
         if delta.end == End::Discards {
             removed |= self.discards(visit, removed);
         }
@@ -938,6 +953,7 @@ impl<S: System> StepMemo<S> {
         }
 
         if discards {
+            // The delta was taken before these discards, because `reuse` works them out separately.
             for n in (0..after.in_flight().len()).rev() {
                 if system.discards(&after, after.in_flight()[n].message()) {
                     after.remove(n);

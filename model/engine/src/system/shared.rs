@@ -33,6 +33,8 @@ fn table<V, A>(slots: usize) -> Table<V, A> {
 
 /// Tries to insert an entry, and returns whether it was added.
 fn put<V: Copy, A>(table: &[Slot<V, A>], key: Key, value: V) -> bool {
+    // Use the first slot that is empty or has this key. If two threads race for an empty one, the
+    // loser sees the winner's entry, and probes on unless that has the same key.
     let mut is_new = false;
     for probe in 0..PROBES {
         let slot = &table[(key.0 as usize).wrapping_add(probe) & (table.len() - 1)];
@@ -90,6 +92,7 @@ impl<V: Copy, A> Handle<V, A> {
     #[inline]
     pub fn get(&self, key: Key) -> Option<&V> {
         for probe in 0..PROBES {
+            // Nothing is ever removed, so an empty slot ends the search.
             let (found, value) = self.slot(key, probe).0.get()?;
             if *found == key {
                 return Some(value);
@@ -120,6 +123,7 @@ impl<V: Copy, A> Handle<V, A> {
         if entries.load(Relaxed) >= newest.len() / 2 {
             let next = table((newest.len() * GROWTH).min(*max));
             let mut copied = 0;
+            // At the size limit, the new table is no larger, and starts empty.
             if next.len() > newest.len() {
                 for &(key, value) in newest.iter().filter_map(|slot| slot.0.get()) {
                     if put(&next, key, value) {

@@ -156,6 +156,7 @@ impl<'a, S: System> State<'a, S> {
             changed: false,
         };
         state.sum = state.sum_of_terms();
+        // Each `send` sorts the message into its queue, and adds its term to the sum.
         for message in messages {
             state.send(store.intern_message(system, message));
         }
@@ -413,7 +414,8 @@ pub(super) fn word_term(n: usize, word: u32, seed: u64) -> u64 {
     mix((u64::from(word) ^ seed).wrapping_add(WORD.wrapping_mul(n as u64 + 1)))
 }
 
-/// Hashes a message together with `ahead`, the number of messages before it in its queue.
+/// Hashes a message together with `ahead`, the number of messages before it in its queue. The
+/// position must count, or two orders of one queue would give the same sum.
 #[inline]
 pub(super) fn message_term(fingerprint: u64, ahead: usize) -> u64 {
     let behind = mix(fingerprint.wrapping_add(POSITION.wrapping_mul(ahead as u64)));

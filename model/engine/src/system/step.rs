@@ -321,8 +321,10 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
 
         let store = self.state.store();
         let local = local.map(|local| store.locals[actor].intern(Box::new(local)));
+        // A new state that equals the old one counts as no change.
         let local = local.filter(|local| *local != self.state.local_number(actor));
 
+        // The effects of all reactions share one list, so that a `Reaction` is small and `Copy`.
         let first_effect = self.memos.effects.len() as u32;
         self.memos.effects.extend(effects.drain(..).map(|effect| match effect {
             Effect::Send(message) => Effect::Send(store.intern_message(self.system, message)),
@@ -409,6 +411,8 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
     /// Applies `change` to the world. If `change` returns `None`, the world stays the same. The
     /// result is memoized by the world and `key`, so different changes need different keys.
     pub fn change_world(&mut self, key: u64, change: impl FnOnce(&S::World) -> Option<S::World>) {
+        // If the whole step is being cached, it notes only the key, and so can later be applied to
+        // any world for which this change is memoized.
         self.note(|record| record.worlds.push(key));
         let store = self.state.store();
         let before = self.state.world_number();

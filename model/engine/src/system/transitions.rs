@@ -68,6 +68,8 @@ impl Expander {
         sink: &mut impl Sink<S::Action>,
     ) {
         let Self { current, cache } = self;
+        // Loading fails at the first local state or message that this thread has not seen yet. Ask
+        // the system about that one, and start over.
         while let Err(missing) = current.load(visit, &cache.components) {
             cache.components.fill(&mut cache.deltas, visit, missing);
         }
@@ -87,6 +89,8 @@ impl Expander {
             return;
         }
 
+        // The messages' choices come first, and then each actor's own. This must be the order of
+        // the system's `choices`, because a path names an action by its position.
         for &candidate in &current.candidates {
             cache.emit(visit, current, candidate, sink);
         }
@@ -112,6 +116,8 @@ impl TransitionCache {
         let Some(delta) = self.deltas.all.get(candidate.delta as usize) else {
             return self.add_delta(visit, current, candidate, sink);
         };
+        // A choice is disabled if it needs a global budget that is used up. For example, no actor
+        // can crash while as many are down as the model allows.
         if current.weight >= delta.weight_limit {
             return;
         }
@@ -124,6 +130,8 @@ impl TransitionCache {
                 let context =
                     Context { current, row: visit.row, components: &self.components, candidate };
                 let successor = self.deltas.successor_sum(visit.store, visit.memos, context, delta);
+                // `None` means that the step's change has not been applied to this world yet, so
+                // the step is executed below.
                 if let Some((sum, world)) = successor {
                     let edit =
                         |edits: &mut Edits<'_>| self.deltas.edit(edits, context, delta, world);
@@ -743,6 +751,8 @@ impl Deltas {
             let fingerprint = |number: u32| store.worlds.get(number).mark;
             sum = sum.wrapping_add(fingerprint(world)).wrapping_sub(fingerprint(before));
         }
+        // `delta.sum` assumes that the step sends only to empty queues. Correct it if one of them
+        // may have messages.
         if delta.queues & current.queues != 0 {
             sum = sum.wrapping_add(self.queue_correction(context, delta));
         }
@@ -829,6 +839,7 @@ impl Deltas {
         delta.status = match outcome {
             StepOutcome::Stays => DeltaStatus::Stays,
             StepOutcome::Leads if is_confined => DeltaStatus::Leads,
+            // The step did more than a `Delta` can describe, such as changing a second actor.
             StepOutcome::Leads => DeltaStatus::Uncacheable,
         };
         if delta.status != DeltaStatus::Leads {

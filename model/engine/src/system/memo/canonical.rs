@@ -36,6 +36,8 @@ impl<S: System> StepMemo<S> {
                 (sum, flags)
             }
             Target::Edited(sum) if sum != self.current.sum => {
+                // The flags and the words alone can show that no message is to be dropped and that
+                // the state is canonical. Its row is then never built here.
                 let flags = self.flags_of_next(visit);
                 let words = self.next.words(&self.shared).unwrap_or(&visit.row[word_range.clone()]);
                 if !system.may_drop(flags, words)
@@ -50,13 +52,15 @@ impl<S: System> StepMemo<S> {
             _ => return target,
         };
 
+        // Dropping messages can change the flags, so it precedes the prediction.
         let (sum, flags) = self.drop_messages(visit, flags).unwrap_or((sum, flags));
         let form = system.canonical_form(flags, &self.row[word_range]);
         if form == CanonicalForm::Same {
             return Target::Written(sum);
         }
 
-        // Keep a copy, because a renaming that fails leaves the row partly renamed.
+        // Keep a copy, because a renaming that fails leaves the row partly renamed. It fails if
+        // this thread has not yet seen what the renaming makes of one of the components.
         self.spare.clone_from(&self.row);
         if let CanonicalForm::Renamed(renaming) = form
             && self.components.rename(visit, renaming, &mut self.row).is_some()

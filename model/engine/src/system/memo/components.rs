@@ -97,6 +97,9 @@ impl Components {
         number: u32,
     ) -> &Known<LocalKeys> {
         known(&mut self.locals[actor], number, || {
+            // A summary has the parts of the state that different cached answers depend on: the
+            // enabled choices (`enabling`), other actors' steps (`narrow`), and the next world
+            // (`wide` and `exposed`). An entry's `mark` is its fingerprint.
             let entry = visit.store.locals[actor].get(number);
             let Summary { enabling, narrow, wide, exposed } = visit.system.summary(&entry.value);
             let goal_summary = visit.system.goal_summary(&entry.value);
@@ -149,6 +152,7 @@ impl Components {
             flags |= local.flags;
         }
 
+        // A message's hash also covers its position in its queue, which `QueueSum` keeps track of.
         let mut queues = QueueSum::default();
         for number in &row[visit.first_message()..] {
             let message = self.message(visit, *number);

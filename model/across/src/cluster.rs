@@ -309,6 +309,8 @@ impl<'a> Connector<'a> {
             })
         };
 
+        // The peer must have a valid index other than ours, and be the process that was dialled. If
+        // there are several differences, only the first one below is reported.
         let is_another_member = theirs.process != ours.process && theirs.process < ours.processes;
         if theirs.version != ours.version {
             let remedy = "start all processes from the same build";

@@ -112,6 +112,8 @@ fn run_workers(
         }
     };
 
+    // Workers that have ended all have the same result. After a failure, some may have added up one
+    // level more than others. A worker that panicked has no result.
     let results = joined.into_iter().filter_map(Result::ok);
     let result = results.max_by_key(|result| (result.ended, result.totals.depth)).unwrap_or(empty);
     monitor.disconnect(result.ended);
@@ -146,6 +148,8 @@ fn run_worker(worker: &mut Worker, shard: Shard, monitor: &Monitor) -> WorkerRes
 fn build_dataflow(worker: &mut Worker, shard: &Rc<RefCell<Shard>>) {
     let shard = Rc::clone(shard);
     worker.dataflow::<u64, _, _>(|scope| {
+        // A message that goes round the loop has its timestamp raised by 1, and is routed to the
+        // worker in its `to` field.
         let (feedback, messages) = scope.feedback::<Vec<Envelope>>(1);
         let by_receiver = Exchange::new(|envelope: &Envelope| u64::from(envelope.to));
         let messages = messages.unary_frontier(by_receiver, "level", |capability, info| {
@@ -183,6 +187,8 @@ fn build_dataflow(worker: &mut Worker, shard: &Rc<RefCell<Shard>>) {
                             activator.activate();
                             return;
                         }
+                        // Giving up the old level tells timely that this worker will send nothing
+                        // more in it, so that the others can begin the next.
                         Next::Level => {
                             shard.level += 1;
                             current.downgrade(&shard.level);
@@ -256,6 +262,7 @@ impl Outcome {
 
         // A search that has not `ended` was aborted by the failure of a connection or a worker.
         let abort_cause = if ended { None } else { monitor.first_failure() };
+        // After a failure, the whole last level counts as not expanded.
         let verdict = match totals.verdict {
             Some(verdict) if ended => verdict,
             _ => Verdict::Bounded { by: Bound::Worker, left: totals.last_level_size },
@@ -278,6 +285,7 @@ impl Outcome {
         let hits = hits.map(|(goal, first)| first.map(|first| with_path(goal, first)));
 
         let panic = match &totals.stop {
+            // `state` is `None` if the model panicked while listing its initial states.
             Some((_, StopReason::Panic(state, message))) => {
                 let ordinals = if state.is_some() { path_to(None) } else { None };
                 Some(Panic { message: message.clone(), ordinals })
@@ -285,7 +293,9 @@ impl Outcome {
             _ => None,
         };
 
-        // A worker can also report a failure, and then all workers stop in an orderly way.
+        // A worker can also report a failure, and then all workers stop in an orderly way. Either
+        // it could not unpack a state, or two unequal values had the same hash, so that processes
+        // may disagree on fingerprints.
         let reported_failure = match totals.stop {
             Some((worker, StopReason::Unpack)) => {
                 Some(Failure::Garbled { process: worker / per_process })

@@ -215,6 +215,8 @@ impl Shard {
     /// Begins a level. All messages sent in the previous one must have arrived.
     pub fn begin(&mut self) {
         let mut envelopes = self.inbox.remove(&self.level).unwrap_or_default();
+        // Rows must be unpacked in the order in which their sender packed them, because a value is
+        // sent only with its first use. `Totals` also expects the reports in worker order.
         envelopes.sort_by_key(|envelope| (envelope.from, envelope.sequence));
 
         let mut reports = Vec::new();
@@ -238,6 +240,7 @@ impl Shard {
             Stage::Search if self.level == 0 => self.start(),
             Stage::Search => self.begin_level(reports, batches),
             Stage::CountRemaining(by) => self.count_remaining(by, reports),
+            // The search is over, and these levels only carry the steps of the paths to its hits.
             Stage::Backtrace | Stage::Ended => self.end_if_traced(),
         }
     }
@@ -263,6 +266,8 @@ impl Shard {
         }
 
         self.report.new = self.frontier.left();
+        // Nothing is hit yet, so this holds only if the search is to stop once all goals are hit,
+        // and has no goal to find.
         if self.totals.all_hit(&self.options) {
             self.stage = Stage::CountRemaining(Bound::Goal);
         }
@@ -273,6 +278,7 @@ impl Shard {
         let previous_level = self.level as u32 - 1;
         let unique_before = self.totals.unique;
         self.totals.add(previous_level, reports);
+        // A bound is a reason to stop early. Every worker has the same totals, and finds the same.
         let bound = self.totals.bound_after(previous_level, &self.options);
         // No worker found a new state in the previous level, so nothing is left to explore.
         if bound.is_none() && self.totals.unique == unique_before {
@@ -380,6 +386,8 @@ impl Shard {
     /// During the search, a slice visits up to [`STATES_PER_SLICE`] states. In the later stages,
     /// one call does all that a level needs.
     pub fn work(&mut self, send: &mut impl FnMut(Envelope)) -> Next {
+        // `visit` does this slice's work, and leaves the successors in `out`. A worker that has met
+        // a limit or a panic visits no more, but still ends the level with its report.
         let has_more_to_visit =
             self.stage == Stage::Search && self.report.stop.is_none() && self.visit();
         let from = self.topology.index as u32;
@@ -392,6 +400,7 @@ impl Shard {
             Stage::Ended => Next::Done,
             Stage::Backtrace => {
                 // Each level extends every path by one step, which only that state's owner knows.
+                // It tells all workers, so that all have the same paths, and end in the same level.
                 for (n, backtrace) in self.backtraces.iter().enumerate() {
                     let Some(state) = backtrace.state else { continue };
                     if self.topology.owner(state) == self.topology.index {
@@ -445,9 +454,13 @@ impl Shard {
     fn finish_report(&mut self) -> LevelReport {
         let mut report = std::mem::take(&mut self.report);
         report.counts = std::mem::take(&mut self.counts).into();
+        // Unless `work` has set it, count the states that a stop has left unvisited. At the depth
+        // limit, all are visited but none is expanded.
         if report.left == 0 {
             report.left = if self.expands() { self.frontier.left() } else { report.new };
         }
+        // A space stops being repeatable once two unequal values have had the same hash. Processes
+        // may then disagree on fingerprints.
         if report.stop.is_none() && !self.space.is_repeatable() {
             report.stop = Some(StopReason::Unrepeatable);
         }
@@ -494,6 +507,7 @@ impl Shard {
 
     fn reached_limit(&self) -> Option<StopReason> {
         let limits = &self.options.limits;
+        // The memory limit is per process, and its workers get equal shares.
         let share = |limit: u64| limit / self.topology.per_process as u64;
         if limits.interrupted.load(Relaxed) {
             Some(StopReason::Interruption)

@@ -105,11 +105,14 @@ impl Totals {
         self.bytes = self.bytes.max(reports.iter().map(|report| report.bytes).sum());
         self.left = reports.iter().map(|report| report.left).sum();
 
+        // A report has its worker's cache statistics since the start, so they replace the old sum.
         self.memo = MemoStats::default();
         for (worker, report) in reports.into_iter().enumerate() {
             let (asked, computed) = report.memo;
             self.memo = self.memo.plus(MemoStats { asked, computed });
             self.counts.add(&report.counts.into());
+            // `StopReason` is ordered by importance, with the most important first. So keep the
+            // smallest, and of equal ones the first worker's.
             if let Some(stop) = report.stop
                 && self.stop.as_ref().is_none_or(|(_, known)| stop < *known)
             {
@@ -119,7 +122,7 @@ impl Totals {
             for (hit, location) in self.hits.iter_mut().zip(report.hits) {
                 let Some(location) = location else { continue };
                 // Prefer the hit in the earlier level, and then the one with the smaller
-                // fingerprint.
+                // fingerprint. The choice then does not depend on the number of workers.
                 let keeps_old = hit.is_some_and(|old| old.level < level || old.location < location);
                 if !keeps_old {
                     *hit = Some(FirstHit { level, location });
@@ -131,6 +134,7 @@ impl Totals {
     /// The bound that ends the search after this level, if any.
     pub fn bound_after(&self, level: u32, options: &SearchOptions) -> Option<Bound> {
         let stop = self.stop.as_ref().map(|(_, stop)| match stop {
+            // A worker could not unpack a state, or can no longer trust its fingerprints.
             StopReason::Unpack | StopReason::Unrepeatable => Bound::Worker,
             StopReason::Panic(..) => Bound::Panic,
             StopReason::Interruption => Bound::Interruption,

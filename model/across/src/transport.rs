@@ -349,6 +349,7 @@ impl PeerStream {
                 DATA => self.unread_in_frame = len,
                 HEARTBEAT if len == 0 => {}
                 DONE if len == 0 => {
+                    // The peer has sent everything, so the incoming direction is closed.
                     self.connections().close_one();
                     return Ok(0);
                 }
@@ -359,6 +360,8 @@ impl PeerStream {
                     let why = String::from_utf8_lossy(&why).into_owned();
                     let address = self.connections().peer(process).address.clone();
                     self.monitor.fail(Failure::GaveUp { process, address, why });
+                    // The caller reports this as a lost connection, but the monitor keeps only the
+                    // first failure, which has the peer's own reason.
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
                 _ => return Err(io::Error::other("it sent a malformed frame")),
@@ -396,6 +399,7 @@ impl Write for PeerStream {
                 self.report_lost(&error);
             }
         }
+        // Claim success even after a failure, because timely would panic on an error.
         Ok(bytes.len())
     }
 

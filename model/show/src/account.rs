@@ -33,7 +33,7 @@ pub struct Account {
 }
 
 impl Account {
-    /// Describes an incident that was completed in `step`.
+    /// Describes an incident. `step` is the first step after which it was a fact.
     pub fn of(view: &ClusterView, history: &History, (step, incident): (usize, Incident)) -> Self {
         let headline = capitalized(&incident.to_string());
         match incident {
@@ -59,10 +59,14 @@ impl Account {
     }
 
     fn of_loss(view: &ClusterView, history: &History, value: u8, mut headline: String) -> Self {
+        // `loss` names the first current leader that lacked the record, and the step in which it
+        // did. `absence` says why it lacks it, such as "never received it" or "truncated it in step
+        // 7".
         let (loss, record) = history.loss_of(value).expect("it is lost");
         let leader = loss.leader;
         let absence = record.absence(leader);
 
+        // The headline also says if another record has taken the lost one's offset in that log.
         let mut records = view.broker(leader).records();
         if let Some((_, other)) = records.find(|(offset, _)| *offset == usize::from(loss.offset)) {
             headline = format!("{headline}, and v{} has its offset", other.value);
@@ -77,6 +81,8 @@ impl Account {
         Self {
             headline,
             summary,
+            // `origin` says which leader wrote the record and when it was committed. `holders` says
+            // which brokers had it, and until when.
             rows: vec![("Written", record.origin()), ("Held by", record.holders()), (LOST, ending)],
         }
     }
@@ -108,7 +114,10 @@ pub fn promise(record: &RecordHistory) -> (&'static str, String) {
 
 /// Says when a record was lost. A leader lacked it first in the step `visible`.
 fn when(record: &RecordHistory, visible: usize) -> String {
-    // This is `None` if some copy is left, or was deleted on purpose.
+    // The last copy can go before any leader lacks the record, as when the only broker that has it
+    // loses power, and the election comes later. `cut` gives the step in which a truncation, a
+    // power loss or a wrong disk removed a copy. So `gone` is `None` if some copy is left, or was
+    // deleted on purpose.
     let gone: Option<Vec<usize>> = record.copies.iter().map(Replica::cut).collect();
     let last_gone = gone.and_then(|steps| steps.into_iter().max());
 

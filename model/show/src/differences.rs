@@ -17,6 +17,7 @@ pub fn differences(states: [&ClusterView; 2]) -> [Vec<String>; 2] {
 
     let mut phrases = [Vec::new(), Vec::new()];
     for pair in ours.into_iter().zip(theirs) {
+        // A fact is `None` if its broker is down. It is skipped, because another fact says that.
         if let (Some(one), Some(other)) = pair
             && one != other
         {
@@ -34,7 +35,9 @@ fn facts(view: &ClusterView) -> Vec<Option<String>> {
     for id in view.nodes() {
         let broker = view.broker(id);
         let log: Vec<u8> = broker.records().map(|(_, record)| record.value).collect();
+        // These are the acks=all writes that wait for the high watermark.
         let waiting: Vec<u8> = broker.waiting.iter().map(|produce| produce.value).collect();
+        // This is the broker's own belief, which the controller need not share.
         let leads = if view.leads(id).is_some() { "acts" } else { "does not act" };
         let runs = if view.is_up(id) { "runs" } else { "is down" };
 

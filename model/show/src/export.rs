@@ -91,6 +91,8 @@ pub fn export(trace: &Trace, format: Format) -> String {
 /// Writes a test that replays the trace on the real code, for a package that depends on `klog`,
 /// `klog-conform` and `klog-trace`.
 fn rust_test(trace: &Trace) -> String {
+    // A trace of a faulty protocol predicts the step in which the correct code does something else,
+    // and the replay stops there. In the test, `done.parted` is that step.
     let (steps, diverges_at) = match &trace.header.expect {
         Expect::Conform => (trace.steps.len(), "None".to_owned()),
         Expect::Diverge(predicted) => (predicted.step, format!("Some({})", predicted.step)),

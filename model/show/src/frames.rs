@@ -52,6 +52,7 @@ struct Frame {
 /// so that it is legible on both light and dark pages.
 pub fn frames(trace: &Trace) -> String {
     let scenes: Vec<Scene> = Scene::along(trace).collect();
+    // Draw each decisive step. A picture is wider than `FRAME_WIDTH` if its logs need more room.
     let frames: Vec<Frame> = decisive_steps(&scenes)
         .into_iter()
         .map(|(step, label)| {
@@ -123,6 +124,8 @@ pub(crate) fn decisive_steps(scenes: &[Scene]) -> Vec<(usize, &'static str)> {
 
     // The candidates are listed most important first.
     let mut candidates = Vec::new();
+    // If no record is lost, show the first state that violates an invariant, the end, and the first
+    // step in which a follower keeps a record that it would truncate without leader epochs.
     if history.losses().next().is_none() {
         let is_violated = |scene: &Scene| violations(&scene.view).next().is_some();
         if let Some(step) = scenes.iter().position(is_violated) {
@@ -134,6 +137,8 @@ pub(crate) fn decisive_steps(scenes: &[Scene]) -> Vec<(usize, &'static str)> {
             candidates.push((step, "kept"));
         }
     }
+    // The milestones are any divergence, and the key steps of one record: the one whose loss is
+    // worst, or else the last one written.
     candidates.extend(history.milestones());
     candidates.push((0, "start"));
 
@@ -157,6 +162,8 @@ fn keeps_above_hw(before: &Scene, after: &Scene) -> bool {
         let begins_to_follow = matches!(new.role, Role::Follower { leader: Some(_), .. })
             && old.role.epoch() != new.role.epoch();
 
+        // The offset of the high watermark is the first that such a truncation would remove. The
+        // `ghost` state knows which value is committed there, although the follower does not.
         let offset = usize::from(old.hw);
         let committed = before.view.ghost.committed.get(offset).copied().flatten();
         let kept = new.log.get(offset).map(|record| record.value);

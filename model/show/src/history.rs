@@ -85,12 +85,15 @@ impl History {
         // Follow the nodes: which one acts, which are down, and what the controller decides.
         let mut next = self.clone();
         next.last = Some((step.step, node_of(step.action)));
+        // `unapplied` has the controller's metadata records that each broker has yet to apply.
         next.unapplied.advance(step);
         next.down.retain(|node| !after.is_up(*node));
         next.down.extend(after.nodes().filter(|node| before.is_up(*node) && !after.is_up(*node)));
         next.follow_controller(before, step, after);
 
-        // Follow the writes. The producer stops waiting for those that no broker holds any more.
+        // Follow the writes. A broker's `waiting` has its acks=all requests that await the high
+        // watermark. If a request vanishes from there without a response, as in a crash, the
+        // producer gives up on it.
         next.appended.advance(before, step, after);
         let written = next.track_new_record(step, after);
         next.producer.advance(step, written);
@@ -104,6 +107,8 @@ impl History {
 
     /// Begins to track the record that this step appended, if any, and returns its value.
     fn track_new_record(&mut self, step: &Step, after: &ClusterView) -> Option<u8> {
+        // `appended` has seen this step already, so it is one record ahead if the step appended
+        // one.
         let record = self.appended.records().get(self.records.len())?;
         let (Action::Produce { broker, .. } | Action::Send { broker, .. }) = step.action else {
             return None;
@@ -186,6 +191,7 @@ impl History {
             (loss.step.max(record.committed.unwrap_or(0)), incident)
         });
         let mut incidents: Vec<_> = self.diverged.into_iter().chain(lost).collect();
+        // The sort is stable, and only moves the uncommitted records to the end.
         incidents.sort_by_key(|(_, incident)| {
             matches!(incident, Incident::Lost { is_committed: false, .. })
         });
@@ -261,7 +267,8 @@ impl History {
             milestones.push((loss.step, "lost"));
         }
 
-        // The acknowledgement of a committed record is the promise that a producer sees.
+        // Show one step in which the record was promised to survive. That is the acknowledgement,
+        // which the producer sees, unless it came before the commit, as with acks=1.
         let acknowledged = record.acknowledged.filter(before_the_loss);
         match (record.committed.filter(before_the_loss), acknowledged) {
             (Some(commit), Some(step)) if step >= commit => milestones.push((step, "acknowledged")),
@@ -269,7 +276,8 @@ impl History {
             (None, _) => {}
         }
 
-        // Of the copies that were removed, prefer that of the leader which lacks the record.
+        // Of the copies that were removed, prefer that of the leader which lacks the record. A
+        // deletion on purpose does not count as `cut`.
         let mut removed = record.copies.iter().filter(|copy| copy.cut().is_some());
         let belongs_to_leader =
             |copy: &&Replica| loss.is_some_and(|loss| loss.leader == copy.broker);
@@ -281,6 +289,7 @@ impl History {
         }
 
         milestones.push((record.written, "written"));
+        // An acknowledgement that was passed over above still counts, as the least important step.
         if let Some(step) = acknowledged {
             milestones.push((step, "acknowledged"));
         }
@@ -309,10 +318,13 @@ impl RecordHistory {
     }
 
     fn follow_copies(&mut self, step: &Step, after: &ClusterView) {
+        // A step lists only the brokers that it changes.
         for &broker in step.brokers.keys() {
             let view = after.broker(broker);
             let record = view.log.get(usize::from(self.offset));
             let has_record = record.is_some_and(|record| record.value == self.value);
+            // This is the reason for the removal, in case the copy is gone. A *wrong* disk was
+            // altered or went back to an older state.
             let removal = match step.action {
                 Action::PowerLoss { .. } => Removal::PowerLoss,
                 Action::AlterDisk { .. } | Action::RollBack { .. } => Removal::WrongDisk,
@@ -321,7 +333,9 @@ impl RecordHistory {
             };
 
             match self.copies.iter_mut().find(|copy| copy.broker == broker) {
+                // A broker can get a record back, for example by fetching it again.
                 Some(copy) if has_record => copy.gone = None,
+                // A copy that was gone already keeps the step and the reason of its removal.
                 Some(copy) => copy.gone = copy.gone.or(Some((step.step, removal))),
                 None if has_record => self.copies.push(Replica { broker, gone: None }),
                 None => {}
@@ -375,6 +389,8 @@ impl RecordHistory {
     pub fn absence(&self, broker: Node) -> String {
         match self.copy_on(broker).and_then(|copy| copy.gone) {
             None => "never received it".to_owned(),
+            // The broker truncated its copy before the commit. This is false without a commit,
+            // because `None` is less than any step.
             Some((step, Removal::Truncated)) if Some(step) < self.committed => {
                 format!("had truncated it in step {step}")
             }

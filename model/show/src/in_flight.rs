@@ -74,7 +74,10 @@ impl Unapplied {
             }
         }
 
+        // A broker that exits loses its queue.
         self.0.retain(|record| Some(record.broker) != exiting_broker(step.action));
+        // Only these brokers may apply the step's record separately. The others get it together
+        // with the next one, so it needs no entry for them.
         for &broker in &step.published_to {
             self.0.push(UnappliedRecord { broker, published: step.step });
         }
@@ -111,11 +114,13 @@ impl InFlight {
 
     /// Applies a step and returns what it receives.
     pub fn advance(&mut self, step: &Step) -> Delivery {
+        // A step receives either metadata records or one message, or nothing.
         let received = match self.records.advance(step) {
             Some(published) => Delivery::Metadata(published),
             None => self.take_delivered(step.action),
         };
 
+        // The trace does not list what an exit or a reset does to the messages, so work that out.
         if let Some(broker) = exiting_broker(step.action) {
             self.disconnect(broker);
         }
@@ -137,11 +142,12 @@ impl InFlight {
         };
         for envelope in &step.sent {
             let kind = Kind::of(&envelope.message);
-            // A fetch is retried until its receiver is back.
+            // A message to a broker that is down is lost. A fetch is the exception, because it is
+            // retried until its receiver is back.
             let reaches = kind == Kind::Fetch || !self.down.contains(&envelope.to);
             let is_lost = response_lost && !kind.is_request();
-            // The response to the follower in `step.idle` was delivered within this step, so it is
-            // not in flight.
+            // The model delivers a fetch response within the step that sends it, if its only effect
+            // is the next fetch. `step.idle` names the follower that received such a response.
             let is_delivered = step.idle == Some(envelope.to);
             if reaches && !is_lost && !is_delivered {
                 self.messages.push(PendingMessage {
@@ -152,6 +158,7 @@ impl InFlight {
             }
         }
 
+        // The model drops stale messages, which their receivers would ignore.
         for discarded in &step.discarded {
             self.discard(discarded);
         }
@@ -221,7 +228,8 @@ pub fn node_of(action: Action) -> Node {
     node
 }
 
-/// Returns the node at which a step happens, and the channel it receives from, if any.
+/// Returns the node at which a step happens, and the channel it receives from, if any. A channel is
+/// given by its sender, the state of its connection, and its kind of message.
 fn route(action: Action) -> (Node, Option<(Node, Connection, Kind)>) {
     match Known::of(action) {
         Known::DeliverFetch { from, to, connection } => (to, Some((from, connection, Kind::Fetch))),

@@ -61,6 +61,7 @@ fn write_broker(text: &mut String, cluster: &ClusterView, node: Node) {
     // Go on past the end of the log, where a committed record may be missing.
     let offsets = view.log.len().max(cluster.ghost.committed.len());
     for offset in 0..offsets {
+        // `log` is indexed by offset, and still has an entry for each offset below the log start.
         let record = match view.log.get(offset) {
             Some(_) if offset < view.log_start.into() => "deleted".to_owned(),
             Some(Record { epoch, value }) => format!("e{epoch}:{value}"),
@@ -70,6 +71,7 @@ fn write_broker(text: &mut String, cluster: &ClusterView, node: Node) {
             Some(hw) if offset < hw && offset < view.log.len() => ", below HW",
             _ => "",
         };
+        // An offset past the log's end gets a line only if a committed record is missing there.
         if let Some(value) = missing_value(cluster, node, offset) {
             let _ = writeln!(text, "  {offset}: {record}{side} ✗ no {value}, committed here");
         } else if offset < view.log.len() {
@@ -119,6 +121,7 @@ fn no_violation(cluster: &ClusterView, incident: Option<Incident>) -> String {
 pub(crate) fn missing_value(cluster: &ClusterView, node: Node, offset: usize) -> Option<u8> {
     let view = cluster.broker(node);
     let value = cluster.ghost.committed.get(offset).copied().flatten()?;
+    // `ghost.deleted` is the offset below which leaders have deleted records on purpose.
     let deleted = offset < view.log_start.min(cluster.ghost.deleted).into();
     let there = view.log.get(offset).is_some_and(|record| record.value == value);
     (!deleted && !there).then_some(value)
@@ -169,6 +172,7 @@ impl fmt::Display for Member {
 /// A leader's ISR and maximal ISR, each with its label.
 fn isr_sets(view: &BrokerView) -> Vec<(&'static str, Vec<Member>)> {
     let Role::Leader { isr, pending, .. } = &view.role else { return Vec::new() };
+    // Here `committed` means the ISR that the controller has accepted, as far as the leader knows.
     let committed = isr.iter().map(|&node| Member { node, pending: false });
     let proposed = pending.iter().flat_map(|proposal| &proposal.isr).map(|&(node, _)| node);
     let joining = proposed.filter(|node| !isr.contains(node));
@@ -204,6 +208,8 @@ fn notes(cluster: &ClusterView, node: Node) -> Vec<String> {
         }
         if let Some(proposal) = pending {
             let isr: Vec<Node> = proposal.isr.iter().map(|&(member, _)| member).collect();
+            // An open proposal awaits its response. If the outcome is unknown, an earlier attempt
+            // may have been applied, and only new metadata can tell.
             let outcome = match proposal.outcome {
                 Outcome::Open => "open",
                 Outcome::Unknown => "outcome unknown",
@@ -211,6 +217,7 @@ fn notes(cluster: &ClusterView, node: Node) -> Vec<String> {
             notes.push(format!("proposed ISR {}, {outcome}", names(&isr)));
         }
     }
+    // In some protocols, a follower first asks its leader where its last epoch ends.
     if let Role::Follower { truncating: true, .. } = view.role {
         notes.push("requests its truncation offset before it fetches".into());
     }

@@ -137,10 +137,14 @@ pub fn narrate(before: &Scene, step: &Step) -> Sentence {
     let history = before.history.after(&before.view, step, &after);
     let change = Change { scene: before, step, before: &before.view, after: &after, history };
 
+    // The event says what happens, such as "b3's fetch confirms v1" or "b1 is fenced".
     let event = event::of(&change);
     let actor = node_of(step.action);
     let mut clauses = vec![event.text.clone()];
 
+    // A broker's reactions are predicates, such as "commits it", where "it" is the record that the
+    // event names. The first is joined to the event by its link. Without a link, the event's
+    // subject is the broker itself, and each reaction is one more clause.
     if actor != CONTROLLER {
         let mut reactions = broker::reactions(&change, actor, event.record).into_iter();
         if let Some(link) = &event.link
@@ -151,6 +155,8 @@ pub fn narrate(before: &Scene, step: &Step) -> Sentence {
         }
         clauses.extend(reactions);
     }
+
+    // The controller's decisions follow, such as "b2 is elected".
     clauses.extend(controller::decisions(&change, &event));
 
     let last = clauses.pop().expect("there is an event");
@@ -224,6 +230,7 @@ impl Change<'_> {
         let records = values(&lost);
         let verb = if lost.len() == 1 { "is" } else { "are" };
 
+        // The leader that lacks the records is named only if the sentence is not about it already.
         let leader = self.after.current_leaders().next().filter(|leader| *leader != actor);
         match (self.new_divergence(), leader) {
             (None, _) if lost.is_empty() => String::new(),
@@ -232,6 +239,7 @@ impl Change<'_> {
             (None, Some(leader)) => {
                 format!(", but the leader b{leader} lacks {records}, which {verb} lost")
             }
+            // The loss follows directly from the event, as in "b2 leads, so v1 is lost".
             (None, None) if self.is_takeover(actor) => format!(", so {records} {verb} lost"),
             (None, None) => format!(", but {records} {verb} lost"),
         }

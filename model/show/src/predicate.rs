@@ -183,6 +183,7 @@ impl Expr {
             Self::Not(expr) => !expr.holds(world, bound_broker),
             Self::Exists(expr) => brokers.any(|id| expr.holds(world, Some(id))),
             Self::ForAll(expr) => brokers.all(|id| expr.holds(world, Some(id))),
+            // `check` returns the reason for a violation, if there is one.
             Self::Holds(property) => property.check(world).is_none(),
             Self::True(operand) => *operand.value(world, bound_broker) == Value::Bool(true),
             Self::Compare(left, operator, right) => {

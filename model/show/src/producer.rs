@@ -57,6 +57,8 @@ pub struct Exchange {
 impl Producer {
     /// Applies a step. `appended` is the value that a leader has appended in it, if any.
     pub(crate) fn advance(&mut self, step: &Step, appended: Option<u8>) {
+        // This is the broker at which the step happens, which gets the write and sends the
+        // responses.
         let broker = node_of(step.action);
         let sent = match step.action {
             Action::Produce { acks, .. } => {

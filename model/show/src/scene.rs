@@ -58,6 +58,7 @@ impl Scene {
         let mut steps = trace.steps.iter();
         std::iter::successors(Some(start), move |before| {
             let step = steps.next()?;
+            // The network is updated in place, whereas each scene gets its own view and history.
             network.advance(step);
             let view = before.view.after(step);
             let history = before.history.after(&before.view, step, &view);
@@ -65,6 +66,8 @@ impl Scene {
         })
     }
 
+    /// Lists what gets an arrow in the picture: one entry for each broker that has metadata records
+    /// to apply, and then each message in flight.
     pub(crate) fn underway(&self) -> Vec<Underway> {
         let metadata = self.view.nodes().filter_map(|to| {
             let label = match self.history.unapplied.count(to) {
@@ -101,12 +104,15 @@ impl Scene {
         }
 
         let _ = writeln!(text, "producer: {}", self.history.producer.status());
+        // `last` has the write and the responses of the step that led to this scene.
         for Exchange { broker, label, .. } in &self.history.producer.last {
             let _ = writeln!(text, "in this step, between the producer and b{broker}: {label}");
         }
 
         for record in self.history.records() {
             for copy in &record.copies {
+                // Only a copy that a truncation, a power loss or a wrong disk has removed is
+                // listed.
                 let Some(step) = copy.cut() else { continue };
                 let value = record.value;
                 let broker = copy.broker;

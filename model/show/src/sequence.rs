@@ -52,6 +52,8 @@ impl Diagram {
     pub fn of(narration: &Narration) -> Self {
         let brokers = narration.start.view.brokers();
         let mut canvas = Canvas { brokers, rows: vec![String::new(); narration.steps.len()] };
+        // Each step comes with its row and the scene before it. Later elements cover earlier ones,
+        // so one pass draws the lifelines, the next the arrows, and the last the marks and labels.
         let steps = || narration.scenes().zip(&narration.steps).enumerate();
 
         for (row, (before, narrated)) in steps() {
@@ -112,6 +114,8 @@ impl Canvas {
         self.lane(if node == CONTROLLER { self.brokers + 1 } else { node })
     }
 
+    /// Draws each lane's vertical line through a row. It is thick while a broker believes that it
+    /// leads, and dotted while it is down. The step changes it in the middle of the row.
     fn lifelines(&mut self, row: usize, before: &Scene, after: &Scene) {
         let class = |scene: &Scene, broker: Node| match scene.view.leads(broker) {
             _ if !scene.view.is_up(broker) => "off",
@@ -133,8 +137,11 @@ impl Canvas {
         }
     }
 
+    /// If a broker applies metadata in this step, draws an arrow from the controller's step that
+    /// published the newest of those records.
     fn metadata(&mut self, row: usize, before: &Scene, narration: &Narration) {
         let step = &narration.steps[row].step;
+        // Advancing a copy of the brokers' metadata queues yields the number of that step.
         let Some(published) = before.history.unapplied.clone().advance(step) else { return };
 
         let sent_in = narration.steps.iter().position(|other| other.step.step == published);
@@ -177,8 +184,8 @@ impl Canvas {
             }
         }
 
-        // Show only those that a broken connection or a receiver that is down has cost. The model
-        // drops the others merely because their receiver would ignore them.
+        // Show a message as lost only if this step breaks connections, or its receiver is down. The
+        // model drops the others merely because their receiver would ignore them.
         let breaks_connections = matches!(
             step.action,
             Action::Crash { .. }
@@ -353,6 +360,7 @@ fn event_name(before: &Scene, narrated: &NarratedStep) -> String {
         (Action::PowerLoss { .. }, _) => "power".to_owned(),
         (Action::Stop { .. }, _) => "stop".to_owned(),
         (Action::Restart { .. }, _) => "restart".to_owned(),
+        // An election takes precedence over the fencing or unfencing that led to it.
         (_, Some(leader)) if old != new => format!("elect b{leader}"),
         (Action::Fence { broker } | Action::FenceRunning { broker }, _) => {
             format!("fence b{broker}")

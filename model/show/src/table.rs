@@ -31,6 +31,8 @@ enum Layout {
 /// Formats the steps in at most `width` columns, in the first layout that leaves most sentences on
 /// one line. The ISR is the controller's.
 pub fn table(narration: &Narration, width: usize) -> String {
+    // A table is short enough if about a third of its sentences take a second line. The 3 is for
+    // the header and the footer.
     let max_lines = 3 + narration.steps.len() * 4 / 3;
     let layouts = [Layout::Words, Layout::Letters, Layout::Changes];
     let tables = layouts.into_iter().filter_map(|layout| layout.table(narration, width));
@@ -154,8 +156,11 @@ impl Replica {
         let broker = view.broker(id);
         let role = match broker.role {
             _ if !view.is_up(id) => "down",
+            // The broker has applied no metadata since it started.
             Role::None => "starting",
+            // The broker may lead only once the controller has recorded where its epoch starts.
             _ if broker.checks.is_some_and(|checks| checks.awaits_start) => "elected",
+            // The controller has replaced this leader, which does not know it yet.
             Role::Leader { .. } if view.controller.image.leader != Some(id) => "zombie",
             Role::Leader { .. } => "leader",
             Role::Follower { .. } => "follower",

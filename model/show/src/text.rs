@@ -51,6 +51,8 @@ pub fn trace(trace: &Trace) -> String {
         header.steps
     );
     text += &steps(&Narration::of(trace));
+    // The header says what a replay on the real code must show. For a faulty protocol, that is the
+    // first field in which the correct code differs from the trace. Node 0 is the controller.
     match &header.expect {
         klog_terms::Expect::Conform => text += "\nthe real code must agree in every step\n",
         klog_terms::Expect::Diverge(divergence) => {
@@ -79,6 +81,7 @@ pub fn steps(narration: &Narration) -> String {
         let mut lines = vec![format!("action: {}", step.action)];
         lines.extend(changes(&before.view, step));
 
+        // An invariant is listed only in the step that begins to violate it.
         let known: Vec<&str> = violations(&before.view).map(|(id, _)| id).collect();
         let violated = violations(&scene.view).filter(|(id, _)| !known.contains(id));
         lines.extend(violated.map(|(id, reason)| format!("✗ {id}: {reason}")));
@@ -197,6 +200,8 @@ pub fn message(message: &Message) -> String {
             let last = last_epoch.map(|last| format!(", after e{last}")).unwrap_or_default();
             format!("fetch from offset {offset} in e{epoch}{last}")
         }
+        // Error code 0 is success. `diverging` is the leader's end of the last epoch that both logs
+        // may share, and `ranges` abbreviates values as in `v1–v5, v7`.
         Message::FetchAnswer { error, hw, records, diverging, .. } => match (error, diverging) {
             (0, Some(end)) => format!("diverging: e{} ends at {}", end.epoch, end.offset),
             (0, None) if records.is_empty() => format!("no records, HW {hw}"),
@@ -233,6 +238,7 @@ fn broker_changes(id: Node, old: &BrokerView, new: &BrokerView, lines: &mut Vec<
     if shown(old) != shown(new) {
         lines.push(format!("b{id} log {} -> {}", log(&shown(old)), log(&shown(new))));
     }
+    // `diff` lists each field that differs, with both values as JSON. The log has its line above.
     let rows = diff(old, new).into_iter().filter(|row| row.field != "log");
     lines.extend(rows.map(|row| format!("b{id} {} {} -> {}", row.field, row.left, row.right)));
 }

@@ -171,6 +171,8 @@ impl Player<'_> {
     pub fn html(&self, main_button: &Markup) -> Markup {
         let Self { at, steps, .. } = *self;
         html! {
+            // A `go` button has the step that it leads to as its value. The page's script finds a
+            // button by its `data-key`.
             nav.player aria-label="player" {
                 (main_button)
                 button name="go" value=(at.saturating_sub(1)) data-key="back"
@@ -202,6 +204,8 @@ impl Player<'_> {
     /// The key steps that fit on the timeline.
     fn labels(&self) -> Vec<TimelineLabel> {
         let mut labels: Vec<TimelineLabel> = Vec::new();
+        // `milestones` lists steps such as "lost" or "committed", the most important first. So of
+        // two labels that would overlap, the less important one is left out.
         let max_labels = if self.is_endless { 0 } else { 3 };
         for (step, word) in self.history.milestones().into_iter().take(max_labels) {
             let label = TimelineLabel { percent: 100 * step / self.steps.max(1), word };

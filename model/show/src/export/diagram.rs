@@ -100,6 +100,7 @@ fn outline(trace: &Trace) -> Outline {
                 (Some(CONTROLLER), format!("{number}. {sentence} ({})", when(published)))
             }
         };
+        // A step happens at one node, which for a delivery is the receiver.
         Line { from, node: node_of(step.action), text }
     });
 
@@ -150,12 +151,14 @@ pub fn dot(trace: &Trace) -> String {
         let color = if violated && number == trace.steps.len() { ", color=red" } else { "" };
         let _ = writeln!(graph, "    s{number} [label={label}{color}];");
 
+        // A solid edge leads here from the previous step of each node that takes part.
         for node in nodes_of(step) {
             let previous_step = last_step_of.insert(node, number).unwrap_or(0);
             let _ =
                 writeln!(graph, "    s{previous_step} -> s{number} [label=\"{}\"];", name(node));
         }
 
+        // A dashed edge leads here from the step that sent what this one receives.
         let (sent, what) = match in_flight.advance(step) {
             Delivery::Nothing => continue,
             Delivery::Message(sent) => (sent.step, crate::text::message(&sent.envelope.message)),

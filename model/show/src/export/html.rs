@@ -51,6 +51,7 @@ pub struct Link {
 impl<'a> From<&'a Trace> for AnnotatedTrace<'a> {
     fn from(trace: &'a Trace) -> Self {
         let end = Scene::along(trace).last().expect("a trace has a start");
+        // The losses and divergences are listed with the most severe first.
         let incident = end.history.incidents().into_iter().next();
         Self {
             trace,
@@ -152,8 +153,11 @@ fn frame(annotated: &AnnotatedTrace<'_>, narration: &Narration, step: usize) -> 
         None => (&narration.start, workbench::opening(&narration.start.view)),
     };
 
+    // A step that acknowledges, truncates or loses a record gets a coloured caption.
     let turning_point = narrated.and_then(|narrated| narrated.sentence.turn);
     let note = annotated.notes.get(step).and_then(Option::as_deref);
+    // The picture highlights what differs from `before`. The run's bounds decide whether the logs
+    // are drawn whole, or only their ends.
     let drawing = Drawing::of(scene, Options::of_step(before, &annotated.trace.header.bounds));
 
     let steps = narration.steps.len();
@@ -167,6 +171,8 @@ fn frame(annotated: &AnnotatedTrace<'_>, narration: &Narration, step: usize) -> 
                 div.picture style={ "--shape:" (drawing.shape) } { (PreEscaped(drawing.svg)) }
                 a.link href="#legend" { "What do the labels mean?" }
             }
+            // The panel shows the ending in the last frame, and announces a loss or divergence in
+            // the first. Below that is the protocol's rule that matters most in this step.
             div.panel tabindex="0" {
                 @if step == steps { (ending(annotated, scene)) }
                 @else if let Some(account) = annotated.account.as_ref().filter(|_| step == 0) {

@@ -80,6 +80,7 @@ fn action(action: Action) -> Value {
         unreachable!("an action is an object with its kind")
     };
     fields.remove("kind");
+    // The target of a reassignment is a set of brokers, which serde has written as a list.
     if let Action::Reassign { to } = action {
         fields.insert("to".into(), ints(&Vec::from(to)));
     }
@@ -87,6 +88,7 @@ fn action(action: Action) -> Value {
         // A trace omits `connection` if it is `open`.
         fields.entry("connection").or_insert_with(|| "open".into());
     }
+    // `from` is a keyword in many languages. Integers need ITF's own encoding.
     let field = |(name, value): (String, Value)| {
         let name = if name == "from" { "sender".to_owned() } else { name };
         (name, value.as_i64().map_or(value, int))
@@ -101,6 +103,10 @@ fn response(response: ClientResponse) -> Value {
     json!({ "value": int(value), "error": int(error), "offset": optional(offset) })
 }
 
+/// Encodes a broker's state field by field, under the names that a trace uses. `proposed_at` has
+/// the leader and partition epoch of its AlterPartition request in flight. `diverged` is a
+/// diverging epoch to which it has yet to truncate, and `cut_off` has truncated records that are
+/// still on disk.
 fn broker(view: &BrokerView) -> Value {
     let BrokerView {
         life,

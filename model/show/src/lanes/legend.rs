@@ -82,6 +82,8 @@ pub fn explain(Envelope { from, to, message, .. }: &Envelope) -> String {
                  {offset} on.{last}"
             )
         }
+        // A follower learns where to truncate from either kind of response. This arm must precede
+        // those for the other successful responses, and the last arm takes every error.
         Message::FetchAnswer { error: 0, diverging: Some(end), .. }
         | Message::EpochEndAnswer { error: 0, end: Some(end), .. } => format!(
             "In the log of {from}, epoch {} ends at offset {}. {to} truncates what diverges.",

@@ -260,6 +260,9 @@ impl Canvas<'_> {
     /// Draws the controller, the brokers, the producer and the messages between them.
     fn cluster(&mut self) -> Heights {
         let view = &self.scene.view;
+        // `y` is the bottom edge of what is laid out so far. A page sizes the picture by its usual
+        // height, which assumes one line of labels above each broker, however many messages are in
+        // flight.
         let mut y = self.controller();
         let usual_height = y
             + view.brokers.len() * (ROW_HEIGHT + MESSAGE_LINE + 14)
@@ -267,6 +270,9 @@ impl Canvas<'_> {
             + PRODUCER_HEIGHT;
 
         // Place the longest arrows first, on the right, so that they do not cross the labels above.
+        // `underway` has the messages in flight and the metadata that brokers have yet to apply. A
+        // node's id is also the index of its row, so an arrow's length is the difference between
+        // two ids.
         let mut underway = self.scene.underway();
         underway.sort_by_key(|message| Reverse(message.from.abs_diff(message.to)));
         let mut messages = Vec::new();
@@ -412,6 +418,8 @@ impl Canvas<'_> {
             let width = (text_width(&message.label, 10) + 24).min(edge - 4);
             let needs_new_line = right < width + 4;
             if needs_new_line {
+                // Each further line ends a little further left, so that the arrows through the
+                // labels' right ends do not coincide.
                 right = (edge - 7 * lines).max(width + 4);
                 y += MESSAGE_LINE;
                 lines += 1;
@@ -529,7 +537,9 @@ impl Canvas<'_> {
             (76, 17),
         );
 
-        // The first line has the name and the role. The current leader's role is on a dark label.
+        // The first line has the name and the role. The current leader's role is on a dark label. A
+        // replaced leader that does not know it yet gets no such label. A broker that is down shows
+        // how it went down instead.
         self.text("name", 11, y + 19, &format!("b{node}"));
         if cluster.leads_now(node) {
             self.open("leader", &format!("leads{node}"));
@@ -560,6 +570,7 @@ impl Canvas<'_> {
     fn log(&mut self, node: Node, y: usize) {
         let view = self.scene.view.broker(node);
         let leo = view.log.len();
+        // This is `None` while the broker is down.
         let hw = hw(view);
 
         // Highlights come first, because they lie behind what the step has changed.
@@ -715,7 +726,8 @@ fn marks(Scene { view, history, .. }: &Scene, node: Node) -> Vec<Mark> {
             marks.push(new);
         }
     };
-    // The step in which this broker's copy of a record was cut from its log.
+    // The step in which a truncation, a power loss or a wrong disk removed this broker's copy of a
+    // record. It is `None` if the broker has the record, never had it, or deleted it on purpose.
     let cut_in = |value: u8| {
         let record = history.records().iter().find(|record| record.value == value)?;
         record.copy_on(node)?.cut()
@@ -734,6 +746,7 @@ fn marks(Scene { view, history, .. }: &Scene, node: Node) -> Vec<Mark> {
         }
     }
 
+    // A committed record that this broker lacks is "gone" if it once had it.
     for offset in 0..view.ghost.committed.len() {
         let Some(value) = missing_value(view, node, offset) else { continue };
         let word = if cut_in(value).is_some() { "gone" } else { "no" };

@@ -44,6 +44,8 @@ pub fn reactions(change: &Change<'_>, broker: Node, already_named: Option<u8>) -
 
 /// The records that a broker truncates in this step, as opposed to deleting or losing them.
 pub fn truncated(change: &Change<'_>, broker: Node) -> Vec<u8> {
+    // A broker truncates on new metadata, on a fetch response, or in a step of its own for that.
+    // Records that vanish in any other step were deleted, or lost with the power or the disk.
     let is_by_choice = matches!(
         change.step.action,
         Action::ApplyMetadata { .. } | Action::DeliverFetchAnswer { .. } | Action::Truncate { .. }
@@ -64,6 +66,8 @@ pub struct Confirmed {
     pub is_true: bool,
 }
 
+/// Finds what a follower's fetch confirms to its leader. Records below the leader's old high
+/// watermark are left out, because they were committed already.
 pub fn confirmed(change: &Change<'_>, leader: Node, follower: Node) -> Confirmed {
     let [old, new] = [change.before, change.after].map(|view| view.broker(leader));
     let from = believed_end(old, follower).max(old.hw.into());
@@ -124,10 +128,12 @@ impl Reaction<'_> {
 
     /// A broker begins to refuse what its leader or the controller asks, to protect its records.
     fn objection(&self) -> Option<String> {
+        // `objection` is set while the broker refuses, so speak only in the step that sets it.
         let grounds = self.new.objection.filter(|_| self.old.objection.is_none())?;
         let text = match grounds {
             Grounds::Committed(_) => "objects, because its leader lacks a committed record",
             Grounds::LogStart(_) => "objects, because nobody allowed its leader's deletion",
+            // The broker is elected with an empty log, although the partition has had records.
             _ => "refuses to lead with an empty log",
         };
         Some(text.to_owned())
@@ -140,6 +146,8 @@ impl Reaction<'_> {
             return self.no_truncation();
         }
 
+        // Before KIP-101, a follower truncates to its high watermark when it learns of a new
+        // leader. A broker that a reassignment has dropped loses its records for another reason.
         let is_by_metadata = matches!(self.change.step.action, Action::ApplyMetadata { .. });
         let is_replica = self.change.after.controller.image.is_replica(self.broker);
         let ends_at_old_hw = self.new.log.len() == usize::from(self.old.hw);
@@ -195,6 +203,7 @@ impl Reaction<'_> {
                 Some(format!("appends it although v{} is missing", first - 1))
             }
             Action::Produce { .. } | Action::Send { .. } => {
+                // An append is worth a word only if the producer is told that the write failed.
                 let is_rejected = self.change.step.answers.iter().any(|reply| reply.error != 0);
                 is_rejected.then(|| "appends it".to_owned())
             }
@@ -214,10 +223,13 @@ impl Reaction<'_> {
             return None;
         }
 
+        // A high watermark that falls together with a truncation is no news.
         if hw < self.old.hw && self.new.log.len() >= self.old.log.len() {
             return Some(format!("lowers its high watermark to {hw}"));
         }
         let passed = self.passed_by_hw();
+        // `is_committed` is the model's knowledge, not the follower's. A faulty follower can move
+        // its high watermark past a record that no leader has committed.
         let are_committed = passed.iter().all(|value| self.change.is_committed(*value));
         let verb = if passed.len() == 1 { "is" } else { "are" };
         match (passed.is_empty(), are_committed) {
@@ -234,8 +246,11 @@ impl Reaction<'_> {
         records.map(|(_, record)| record.value).collect()
     }
 
-    /// A leader comes to believe, or believes in a new epoch, that a follower has what it lacks.
+    /// Says so if the LEO that a leader has recorded for a follower covers records that the
+    /// follower lacks. That is said when the recorded LEO rises, or is carried into a new leader
+    /// epoch.
     fn false_progress(&self) -> Option<String> {
+        // If the leader commits on that belief, `commit_caveat` says so instead.
         if self.new.hw > self.old.hw {
             return None;
         }
@@ -266,6 +281,8 @@ impl Reaction<'_> {
             return Some(format!("leaves the write of {} waiting", values(&waiting)));
         }
 
+        // A new epoch should start without any follower's LEO, which is `None` and so not above 0.
+        // If an old LEO is also wrong, `false_progress` has said that already.
         let has_offset = |follower: &FollowerState| follower.leo > Some(0);
         let keeps_offsets = followers(self.new).iter().any(has_offset);
         (keeps_offsets && self.false_progress().is_none())
@@ -317,6 +334,8 @@ impl Reaction<'_> {
         }
 
         let passed = self.passed_by_hw();
+        // The history has the step in which each record was first committed. A new leader may only
+        // catch up with what its predecessor committed, and then merely raises its high watermark.
         let is_new = |record: &&RecordHistory| {
             record.committed == Some(self.change.step.step) && passed.contains(&record.value)
         };
@@ -339,13 +358,15 @@ impl Reaction<'_> {
         let image = &after.controller.image;
         let has = |broker: &Node| record.copy_on(*broker).is_some_and(|copy| copy.gone.is_none());
 
-        // Every broker that could be elected should have a committed record.
+        // The candidates are the members of the controller's ISR and ELR. Each of them could be
+        // elected, and so should have every committed record.
         let lacking = after.nodes().filter(|broker| image.is_candidate(*broker) && !has(broker));
         let lacking: Vec<Node> = lacking.collect();
         let is_believed = |broker: &&Node| believed_end(self.new, **broker) > record.offset.into();
         if let Some(broker) = lacking.iter().find(is_believed) {
             return format!(" in the false belief that b{broker} has it");
         }
+        // This uses the min ISR in the leader's own metadata, capped at the number of replicas.
         if let Role::Leader { isr, .. } = &self.new.role
             && let Some(min_isr) = self.new.known_min_isr(after.brokers())
             && isr.len() < min_isr.into()
@@ -387,6 +408,7 @@ impl Reaction<'_> {
     fn acknowledgement_caveat(&self, records: &[u8]) -> &'static str {
         let offset_of = |value: &u8| self.new.log.iter().rposition(|record| record.value == *value);
         match records.last().map(offset_of) {
+            // The log lacks the last acknowledged record, and no deletion can explain that.
             Some(None) if self.new.log_start == 0 => " although its own log lacks it",
             Some(Some(offset)) if offset >= self.new.hw.into() => " before it is replicated",
             _ => "",

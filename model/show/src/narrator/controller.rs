@@ -28,8 +28,9 @@ pub fn decisions(change: &Change<'_>, event: &Event) -> Vec<String> {
         clauses.push(format!("{} {verb} dropped", brokers(&dropped)));
     }
 
-    // Collect the changes of standing that are still news. If there is a new leader, all are left
-    // out, because they matter little beside the election.
+    // Collect the changes of standing that the sentence has not named yet. It has named the dropped
+    // replicas, and perhaps who joins or leaves the ISR, as in "the controller adds b2 to the ISR".
+    // If there is a new leader, all are left out, because they matter little beside the election.
     let has_new_leader = new.leader.is_some() && new.leader != old.leader;
     let is_mentioned = |broker: &Node| {
         let has_moved = old.isr.contains(broker) != new.isr.contains(broker);
@@ -55,7 +56,8 @@ pub fn decisions(change: &Change<'_>, event: &Event) -> Vec<String> {
         clauses.extend(standings.iter().map(|(broker, how)| format!("b{broker} {how}")));
     }
 
-    // The event's subject need not be named again.
+    // If the election directly follows an event about the same broker, its name is left out, as in
+    // "b1 is unfenced, and is elected".
     if let Some(election) = election {
         let without_subject = match event.subject {
             Some(broker) if clauses.is_empty() => election.strip_prefix(&format!("b{broker} ")),
@@ -86,6 +88,9 @@ fn standing(change: &Change<'_>, broker: Node) -> Option<String> {
         (None, Some(list)) => format!("joins the {list}"),
         (Some(old), Some(new)) if old != new => format!("moves to the {new}"),
 
+        // The broker's place is unchanged. That is a surprise if it returns without some committed
+        // records, which `lacks` lists, or if it stays in the ISR when it is fenced or begins to
+        // shut down.
         (_, Some(list)) if restarts && !change.lacks(broker).is_empty() => {
             format!("stays in the {list} without {}", values(&change.lacks(broker)))
         }
@@ -110,6 +115,7 @@ fn election(change: &Change<'_>) -> Option<String> {
         return Some(format!("b{leader} stays the leader in epoch {}", new.leader_epoch));
     }
 
+    // `lacked` has the committed records that the new leader lacks.
     let lacked = change.lacks(leader);
     let is_by_logs =
         matches!(change.step.action, Action::ElectByLogs | Action::ForceElection { .. });
@@ -117,10 +123,13 @@ fn election(change: &Change<'_>) -> Option<String> {
         (true, _) if lacked.is_empty() => "",
         (true, _) => " from the ISR",
         (_, true) => " from the ELR",
+        // The event has said that logs were compared, or that an operator forced the election.
         _ if is_by_logs => "",
         _ if old.last_leader == Some(leader) => " as the last known leader",
         _ => " from outside the ISR",
     };
+
+    // Name only the worst thing that is wrong with the election, if anything is.
     let flaw = if !lacked.is_empty() {
         format!(" without {}", values(&lacked))
     } else if old.leader_epoch == new.leader_epoch {
@@ -138,6 +147,7 @@ pub fn isr_change(change: &Change<'_>) -> Option<String> {
     let mut parts = Vec::new();
 
     let mut removed = without(&old.isr, &new.isr);
+    // A broker that a reassignment drops gets a clause of its own in `decisions`.
     removed.retain(|broker| new.is_replica(*broker));
     match removed.first() {
         Some(first) if new.elr.contains(first) => {

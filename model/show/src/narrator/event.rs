@@ -48,21 +48,26 @@ impl Event {
     }
 }
 
+/// Describes the step's action. The narrator appends the broker's reactions and the controller's
+/// decisions, so an event leaves out its consequences, such as who is elected.
 pub fn of(change: &Change<'_>) -> Event {
     match Known::of(change.step.action) {
         // Producers and replication.
         Known::Produce { broker, acks } => write(change, broker, acks),
         Known::Send { broker, value } => send(change, broker, value),
-        // The leader responds to a waiting write. Its reaction says how, so the event only names
-        // it.
+        // The leader responds to its waiting acks=all writes. Its reaction says how, so the event
+        // is only its name. `named` gives "b1", or "the deposed leader b1" if it was replaced and
+        // does not know it.
         Known::Verdict { broker } => Event::new(change.named(broker)).linked(" "),
         Known::TimeOut { broker } => Event::of(broker, "stops waiting for its followers"),
         Known::DeliverFetch { from, to, connection } => fetch(change, from, to, connection),
         Known::DeliverFetchAnswer { from, to } => fetch_response(change, from, to),
+        // In some protocols, a follower truncates in a later step than it learns where to.
         Known::Truncate { broker } => Event::of(broker, "acts on the divergence"),
         Known::DeleteRecords { broker, .. } => deletion(change, broker),
 
-        // The ISR.
+        // The ISR. `LagCheck` and `Tick` both run the leader's task that shrinks the ISR. In
+        // `LagCheck`, the lag time passes first.
         Known::LagCheck { broker } => Event::of(broker, "sees lag"),
         Known::Tick { broker } => Event::of(broker, "checks for lag"),
         Known::Resend { broker } => Event::of(broker, "sends its ISR proposal again"),
@@ -92,11 +97,14 @@ pub fn of(change: &Change<'_>) -> Event {
         Known::Move { .. } => Event::new("the leadership moves"),
         Known::ElectByLogs => Event::new("the controller compares the logs"),
         Known::ForceElection { .. } => Event::new("an operator forces an election"),
+        // These three are reports to the controller that guard against a disk which was altered or
+        // has gone back. A broker objects if its leader lacks a committed record, for example.
         Known::Object { broker } => Event::of(broker, "objects to the controller"),
         Known::ReportRecords { broker } => Event::of(broker, "reports that records are committed"),
         Known::BeginEpoch { broker } => Event::of(broker, "reports where its epoch starts"),
         Known::ChangeMinIsr { to } => Event::new(format!("an operator sets the min ISR to {to}")),
         Known::Reassign { to } => reassignment(&to.nodes().collect::<Vec<_>>()),
+        // The controller drops the old replicas only once the others have flushed.
         Known::CompleteReassignment => Event::new("the remaining replicas have flushed"),
         Known::ControllerFailover => Event::new("a new controller takes over, unknown to the old"),
         Known::StepDown => Event::new("the old controller steps down"),
@@ -150,6 +158,7 @@ fn fetch(change: &Change<'_>, follower: Node, leader: Node, connection: Connecti
         _ => None,
     };
 
+    // The fetch is old if its connection has broken since, or its sender has left that epoch.
     let is_old =
         connection == Connection::Broken || epoch != change.before.broker(follower).role.epoch();
     if is_old {
@@ -157,6 +166,8 @@ fn fetch(change: &Change<'_>, follower: Node, leader: Node, connection: Connecti
         return Event::new(text).linked(", which ");
     }
 
+    // These are the records above its high watermark that the leader now believes the follower to
+    // have. If it is mistaken, its reaction says so, and the event is a plain fetch.
     let confirmed = broker::confirmed(change, leader, follower);
     if !confirmed.values.is_empty() && confirmed.is_true {
         let text = format!("b{follower}'s fetch confirms {}", values(&confirmed.values));
@@ -164,6 +175,8 @@ fn fetch(change: &Change<'_>, follower: Node, leader: Node, connection: Connecti
         return Event::new(text).linked(link).about(&confirmed.values);
     }
 
+    // A broker without a role has the epoch `None`, which is less than any other. `leads_now` says
+    // whether the receiver leads in the controller's newest epoch.
     let is_behind = epoch < change.before.broker(leader).role.epoch();
     let predicate = match (is_behind, change.after.leads_now(leader)) {
         (true, _) => format!("fetches from b{leader} in an old epoch"),
@@ -185,6 +198,8 @@ fn fetch_response(change: &Change<'_>, leader: Node, follower: Node) -> Event {
 
     let old = change.before.broker(follower);
     let new = change.after.broker(follower);
+    // A response is old if its request is from an epoch that the follower has left. Only a faulty
+    // follower acts on such a response.
     if epoch != old.role.epoch() {
         let verb = if old == new { "ignores" } else { "accepts" };
         return Event::of(follower, format!("{verb} an old response of b{leader}"));
@@ -228,6 +243,7 @@ fn controller_error(change: &Change<'_>) -> Option<i16> {
 }
 
 fn proposal(change: &Change<'_>, leader: Node, connection: Connection) -> Event {
+    // The request is old if its connection has broken, or its sender no longer awaits a response.
     let is_pending =
         matches!(change.before.broker(leader).role, Role::Leader { pending: Some(_), .. });
     let is_old = connection == Connection::Broken || !is_pending;
@@ -289,6 +305,7 @@ fn metadata(change: &Change<'_>, broker: Node) -> String {
     let new = change.after.broker(broker);
     let image = &change.after.controller.image;
 
+    // The first arm that matches decides. The first four are for a broker that leads afterwards.
     match (&old.role, &new.role) {
         (Role::Leader { epoch: was, .. }, Role::Leader { epoch, .. }) if was == epoch => {
             news_for_leader(change, broker)
@@ -296,11 +313,14 @@ fn metadata(change: &Change<'_>, broker: Node) -> String {
         (Role::Leader { .. }, Role::Leader { epoch, .. }) => {
             format!("leads again in epoch {epoch}")
         }
+        // The broker applies its metadata late, and the controller is in a newer epoch by now.
         (_, Role::Leader { .. }) if !change.after.leads_now(broker) => {
             "acts on an outdated election".to_owned()
         }
         (_, Role::Leader { .. }) => "leads".to_owned(),
 
+        // Nothing visible changes. `checks` has what the controller tells a broker to guard against
+        // wrong disks, and can show an election that has not changed the role yet.
         (was, now) if was == now && new.checks == old.checks => "gets new metadata".to_owned(),
         (Role::Leader { .. }, Role::Follower { leader: Some(leader), .. }) => {
             format!("steps down to follow b{leader}")
@@ -313,6 +333,9 @@ fn metadata(change: &Change<'_>, broker: Node) -> String {
         }
         (_, Role::Follower { leader: Some(leader), .. }) => format!("follows b{leader}"),
 
+        // From here on, the broker neither leads nor follows anybody. It may be elected even so,
+        // and either refuse to lead with an empty log (its `objection`), or wait until the
+        // controller has recorded where its epoch starts.
         _ if new.objection.is_some() || new.checks.is_some_and(|checks| checks.awaits_start) => {
             "learns that it is elected".to_owned()
         }
@@ -341,6 +364,8 @@ fn news_for_leader(change: &Change<'_>, leader: Node) -> String {
         (None, None) => {}
     }
     let [old, new] = [change.before, change.after].map(|view| view.broker(leader));
+    // A reassignment shows in the number of followers, or in the order to flush every append, which
+    // the remaining replicas get before another is dropped.
     if followers.len() != old_followers.len() || new.flushes_appends != old.flushes_appends {
         return "learns of the reassignment".to_owned();
     }
@@ -355,6 +380,7 @@ fn news_for_leader(change: &Change<'_>, leader: Node) -> String {
     };
     let broker: Node = broker;
     let news = match new.state {
+        // This is the broker epoch, which changes with each registration.
         _ if new.epoch != old.epoch => "has restarted",
         Session::Active => "is unfenced",
         Session::Fenced => "is fenced",

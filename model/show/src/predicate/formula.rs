@@ -68,6 +68,7 @@ const FALSE: Term = Term::Value(Value::Bool(false));
 impl Formula {
     pub fn parse(text: &str, scope: &Scope<'_>) -> Result<Self, ParseError> {
         let lower = text.to_ascii_lowercase();
+        // The tokenizer needs the known names, to tell a name with a dash from a subtraction.
         let tokens = Parser::with_names(text, &lower, &|word| scope.resolve(word).is_some())?;
         let mut reader = Reader { tokens, scope, depth: 0 };
         let whole = reader.or()?;
@@ -135,6 +136,7 @@ impl Scope<'_> {
     }
 
     fn resolve(&self, word: &str) -> Option<(Term, Type)> {
+        // `spelled` finds the name regardless of case, dashes and underscores.
         let name = spelled(word, self.names())?;
         if let Some(index) = self.facts.iter().position(|(fact, _)| *fact == name) {
             let (_, ty) = &self.facts[index];
@@ -233,6 +235,7 @@ impl Reader<'_> {
         let Some(operator) = token.operator() else { return Ok(left) };
         self.tokens.take(token);
         let right = self.sum()?;
+        // `=` and `!=` need comparable types, `in` needs a list, and the others need numbers.
         check_types(operator, (left.at, &left.ty), (right.at, &right.ty))
             .map_err(|(at, message)| self.tokens.error(at, message))?;
         let term = Term::Compare(operator, [left.term, right.term].into());
@@ -307,6 +310,7 @@ impl Reader<'_> {
                 self.tokens.expect(Token::Symbol(","), "expected `,` or `}`")?;
             }
             let element = self.or()?;
+            // The first element other than `none` decides the type of all.
             if ty == Type::None {
                 ty = element.ty.clone();
             }
@@ -322,6 +326,7 @@ impl Reader<'_> {
         let yes = self.or()?;
         self.tokens.expect(Token::Word("else"), "expected `else`")?;
         let no = self.or()?;
+        // `none` fits any type, so the other branch decides.
         let ty = if yes.ty == Type::None { &no.ty } else { &yes.ty }.clone();
         let [yes, no] = self.both_of_type(yes, no, &ty)?;
         Ok((Term::If([condition, yes, no].into()), ty))

@@ -228,6 +228,8 @@ impl SerializeSeq for Elements<'_> {
     type Error = Error;
 
     fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        // If the path ends at this list, build every element. Otherwise follow it into the one
+        // element that it names, and skip the others.
         match self.lookup.steps.split_first() {
             None => self.all.push(value.serialize(self.lookup)?),
             Some((Step::Index(index), steps)) if *index == self.count => {

@@ -85,6 +85,7 @@ fn tokenize<'t>(
             at += digits.len();
         } else if first.is_ascii_alphabetic() {
             let hyphenated = prefix_of(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+            // `committed-survives` is one word, but in a formula `leo-1` is a subtraction.
             let word = match hyphenated.split_once('-') {
                 Some((before_dash, _)) if !is_name(hyphenated) => before_dash,
                 _ => hyphenated,
@@ -126,6 +127,7 @@ enum RawOperand<'t> {
 impl<'t> Parser<'t> {
     /// Creates a parser for a predicate. `lower` is `text` in lower case.
     pub fn new(text: &'t str, lower: &'t str, brokers: Node) -> Result<Self, ParseError> {
+        // A predicate has no subtraction, so every dash within a word belongs to it.
         let parser = Self::with_names(text, lower, &|_| true)?;
         for &(at, token) in &parser.tokens {
             if let Token::Word(word) = token
@@ -374,6 +376,7 @@ impl<'t> Parser<'t> {
                 ("none", _) => return value(Value::None, Type::None),
                 ("true" | "false", _) => return value(Value::Bool(word == "true"), Type::Bool),
                 (_, Some(id)) => return value(Value::Number(id.into()), Type::Number),
+                // A path can begin with this word, so it is resolved below.
                 _ if root_names(self.quantified).iter().any(|name| name == word) => {}
                 _ if !words.is_empty() => {
                     let message = format!("expected {}", any_of(words));
@@ -499,11 +502,13 @@ pub fn any_of(names: &[String]) -> String {
 
 /// Returns the names that `word` is most likely a typo of, if any is close enough.
 pub fn suggestions(word: &str, names: &[String]) -> Vec<String> {
+    // Such a long word resembles no name, so its edit distances need not be computed.
     if names.iter().all(|name| word.len() > 2 * name.len()) {
         return Vec::new();
     }
     let word = word.to_lowercase();
     let distance = |name: &String| strsim::damerau_levenshtein(&word, name);
+    // About one letter in three may be wrong. Only the nearest of those names are offered.
     let resembles = |name: &&String| distance(name) <= word.len().max(name.len()).div_ceil(3);
     let nearest = names.iter().filter(resembles).map(distance).min();
     names.iter().filter(|name| Some(distance(name)) == nearest).cloned().collect()

@@ -113,6 +113,8 @@ impl Path {
         if word == "controller" {
             return Self::below(Root::Controller, rest);
         }
+        // A bare field has no segment for its root, so all segments are passed on. A field of the
+        // bound broker takes precedence over one of the ghost state.
         if quantified && field_names(Root::Broker(None)).iter().any(|name| name == word) {
             return Self::below(Root::Broker(None), segments);
         }
@@ -120,6 +122,7 @@ impl Path {
             return Self::below(Root::Ghost, segments);
         }
 
+        // The path is invalid. If `hw` was written for `b1.hw`, say, suggest that.
         let qualified = qualified(word);
         if !qualified.is_empty() {
             return Err(first.error(format!("`{word}` must be qualified"), qualified));
@@ -326,6 +329,7 @@ impl Resolver {
         let mut names = schema.fields();
         if matches!(schema.ty(), Type::List(_)) {
             if word == "len" {
+                // A list that serde leaves out because it is empty has the length 0.
                 let empty = self.unset == Value::List(Vec::new());
                 self.unset = if empty { Value::Number(0) } else { Value::None };
                 self.steps.push(Step::Len);

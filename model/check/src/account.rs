@@ -36,8 +36,8 @@ pub const CAUSE: &str = "Cause";
 pub const FIX: &str = "Fix";
 const ALSO: &str = "Also";
 
-/// Describes the first of `incidents`, and mentions the others. `blame` finds the cause of each,
-/// and `on_return` is [`copies::on_return`] for the same path.
+/// Describes the first of `incidents`, and mentions the others. `blame` finds the cause of each.
+/// `on_return` says what the brokers that are down would do with a lost record when they return.
 pub fn of_incidents(
     (view, history): (&ClusterView, &History),
     incidents: &[(usize, Incident)],
@@ -56,6 +56,8 @@ pub fn of_incidents(
             text.push_str(&sentence);
         }
     }
+    // `Beyond` means that correct rules lose the record too, for example because every copy lost
+    // power. The summary then names those failures, so that it does not read as a bug.
     if let (Incident::Lost { value, .. }, Blame::Beyond(cause)) = (worst, &blamed)
         && cause.is_outside_guarantee()
     {
@@ -102,8 +104,9 @@ pub fn of_trace(system: &System, trace: &Trace) -> Option<(Account, Blame)> {
     let (view, history) = ending(system, actions);
     let mut incidents = history.incidents();
 
-    // Check the property that the header names, if that is not one of the usual invariants. Check
-    // those only if there is no incident, because an incident says more.
+    // Choose the properties to check in the last state. The one that the header names comes first,
+    // if it is not among the invariants that every search checks. Those invariants are checked only
+    // if there is no incident, because a lost record says more than the invariant that it breaks.
     let named = violated.and_then(Property::by_id).filter(|property| !property.is_invariant());
     let has_no_incident = incidents.is_empty();
     let invariants = Property::invariants().filter(|_| has_no_incident);
@@ -114,7 +117,9 @@ pub fn of_trace(system: &System, trace: &Trace) -> Option<(Account, Blame)> {
         return Some((of_violation(system, actions, property, &blamed)?, blamed));
     }
 
-    // Without any other incident, an uncommitted record counts as stalled if a gap is to blame.
+    // Many traces simply end before their last record is committed. So an uncommitted record counts
+    // as stalled only if there is no other incident, and a gap is what keeps it from being
+    // committed.
     let blame = |incident| Blame::of(system, actions, incident);
     if incidents.is_empty() {
         let waiting = history.records().iter().filter(|record| record.committed.is_none());
@@ -144,6 +149,8 @@ pub fn of_violation(
     let on_return = |incident| copies::on_return(system, actions, incident);
     of_incidents((&view, &history), &incidents, &|_| blame.clone(), &on_return).or_else(|| {
         let reason = violation_after(system, actions, property)?;
+        // The violation is no loss or divergence. `stake` is a headline such as "A committed record
+        // is AT RISK", and `what` is the evidence.
         let (stake, what) = violation::meaning(reason, &view);
 
         let first_row = ("What", capitalized(&what) + ".");

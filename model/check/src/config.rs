@@ -166,6 +166,7 @@ impl Analysis {
         most: usize,
         finding: fn(&Row) -> &Finding,
     ) -> impl Iterator<Item = Failures> {
+        // `all` lists the mildest kinds of failure first. A set without a row counts as unproven.
         let sets = (1..=most).flat_map(|size| Failures::all(size, self.settings).into_iter().rev());
         sets.filter(move |set| {
             !self.rows.iter().any(|row| row.failures == *set && finding(row).is_safe())
@@ -215,14 +216,17 @@ pub fn analyse(question: &Question, watch: &Watch<'_>) -> Analysis {
         protocol: release::spelling(&question.protocol),
         rules: question.protocol.clone(),
         failures,
+        // The first start is the idle cluster before any failure or produce.
         accepts_records: Stage::starts(&unlimited)[0].accepts_record(),
         rows: few_rows.unwrap_or_else(|| question.all_rows(&mut orderly, watch)),
         alternatives: Vec::new(),
         advice: None,
     };
+    // A search that was cut short would leave `--fail-on` undecided, so it is repeated in full.
     question.search_for_gate(&mut analysis, &mut orderly, watch);
     analysis.rows.sort_by_key(|row| (row.failures.size(), row.failures.clone()));
 
+    // Whether the topic needs a change of settings. A short answer has advice only if it does.
     let need = analysis.need();
     if depth == Depth::Table {
         let others = question.stricter_settings();
@@ -245,6 +249,7 @@ pub fn analyse(question: &Question, watch: &Watch<'_>) -> Analysis {
 
 /// Returns a path that loses the record in an orderly run of the trial, if there is one.
 fn orderly_loss(trial: &Trial) -> Option<Path> {
+    // `covers` says that a theorem of `check prove` already rules out a loss.
     if proof::covers(trial) {
         return None;
     }
@@ -275,6 +280,8 @@ impl Question {
                 let is_wanted = set.size() <= self.failures
                     || set.only_destroys(self.settings)
                     || orderly.explore(set).loss.is_some();
+                // A subset that already loses a record in every way, even under klog, leaves this
+                // set nothing to add.
                 let is_implied = |row: &Row| row.is_worst() && row.failures.is_proper_subset(set);
                 if is_wanted && !rows.iter().any(is_implied) {
                     sets.push(set.clone());
@@ -295,6 +302,7 @@ impl Question {
         orderly: &mut Orderly<'_>,
         watch: &Watch<'_>,
     ) -> Option<Vec<Row>> {
+        // A topic should survive `ENOUGH` failures. Find the smallest size at which it does not.
         let losses = (1..=ENOUGH).find_map(|size| {
             let losses = self.orderly_losses(size, orderly);
             let ordinary: Vec<&Row> = losses.iter().filter(|row| row.is_ordinary_loss()).collect();
@@ -302,6 +310,8 @@ impl Question {
         });
         let losses = match losses {
             Some(losses) => losses,
+            // Only a full analysis can judge prudent settings. Others, such as acks=1 or unclean
+            // elections, need a change even if no loss was found.
             None if is_prudent(self.settings) => return None,
             None => Vec::new(),
         };
@@ -341,6 +351,8 @@ impl Question {
         orderly: &mut Orderly<'_>,
         watch: &Watch<'_>,
     ) {
+        // `harsher` replaces crashes and lost disks with power losses, which can do all that they
+        // can.
         let (harshest, milder): (Vec<_>, Vec<_>) =
             sets.into_iter().partition(|set| *set == set.harsher(self.settings));
         for sets in [harshest, milder] {
@@ -358,6 +370,8 @@ impl Question {
     /// failure multiplies the states by tens or hundreds, so a search that is unlikely to finish
     /// gets a low limit, or 0.
     fn states_for(&self, set: &Failures, in_order: &Seen, subsets: &[&Row]) -> u64 {
+        // If a subset has lost a record, or its search did not finish, then this set cannot be
+        // shown to be safe either.
         if subsets.iter().any(|row| !row.lost.is_safe()) {
             return 0;
         }
@@ -378,8 +392,9 @@ impl Question {
             return if is_large_pair { max / 20 } else { max / 4 };
         }
 
-        // With this reduction the subsets had few states only because it skipped their last
-        // failure. Expect this search to be much larger.
+        // With a min ISR of all replicas, a search skips the states that are known to survive the
+        // one failure that is left. That is why the subsets had few states, so expect this search
+        // to be much larger.
         if skips_last_failure(self.settings, set) {
             return max / 400;
         }
@@ -395,6 +410,8 @@ impl Question {
     fn deep_loss(&self, trial: &Trial) -> Option<Path> {
         let Trial { settings, failures, .. } = trial;
         let is_deep = (settings.replicas > 4 || failures.has_zone()) && failures.size() == 2;
+        // The race is that of followers that leave the ISR and join it again. It needs an ISR that
+        // can shrink and still commit, and a fault in the protocol.
         let can_race = settings.out_of_sync == 0 && settings.min_isr < settings.replicas;
         if !is_deep || !can_race || trial.system.protocol.is_correct() {
             return None;
@@ -402,6 +419,7 @@ impl Question {
 
         let divisor = if settings.replicas == 4 { 4 } else { 20 };
         let states = Some(self.max_states().div_ceil(divisor));
+        // This lets the cluster become idle after the first failure, and interleaves only the rest.
         rejoining::loss(trial, &Limits { states, threads: 1, ..self.limits.clone() })
     }
 
@@ -414,6 +432,8 @@ impl Question {
         watch: &Watch<'_>,
     ) {
         let Some(fail_on) = self.fail_on else { return };
+        // `is_found` says that the gate already fails, and `open_set` returns a set that was not
+        // shown to be safe. If the same set comes back, the whole limit was too low for it.
         let mut last = None;
         while !fail_on.is_found(analysis)
             && let Some(set) = fail_on.open_set(analysis)
@@ -448,6 +468,8 @@ impl Question {
         let subsets: Vec<&Row> =
             earlier.iter().filter(|row| row.failures.is_proper_subset(set)).collect();
         let losing_subsets = || subsets.iter().filter(|row| row.lost.path.is_some());
+        // If a subset already loses a record, a search would only find that loss again. An orderly
+        // loss may add something, and a search for the gate always runs.
         if effort != Effort::Whole && in_order.loss.is_none() && losing_subsets().next().is_some() {
             return None;
         }
@@ -478,7 +500,8 @@ impl Question {
         let limits = Limits { watch, ..self.limits.clone() };
         let search = |trial: &Trial, goal| search(trial, goal, states, &limits);
 
-        // Look for a loss, with the cheapest method that applies.
+        // Look for a loss, with the cheapest method that applies. For example, a topic that
+        // survives a power loss needs no search for a crash.
         let mut lost = if let Some(harsher) = self.safe_harsher_row(set, earlier) {
             harsher.lost.clone()
         } else if orderly_path.is_none()
@@ -527,6 +550,8 @@ impl Question {
 
         // Prefer another path if no producer saw this record succeed, or if the loss needs a race.
         if !path.is_relied_on() || (needs_fault && needs_race(&path, &trial)) {
+            // It takes the steps of klog's loss or of the orderly run, if the producer saw a
+            // success there. If no path has such a success, `row.lost` is left without one.
             row.prefer_plain_loss(&trial, orderly_path);
         }
         if needs_fault {
@@ -544,6 +569,8 @@ impl Question {
             } else {
                 search(&without_gaps, Property::DataLoss)
             };
+            // If that search found steps that also lose the record with the gaps open, they replace
+            // the row's path. Otherwise the row keeps the result beside its own.
             row.add_search_without_gaps(&trial, found);
         }
         Some(row)
@@ -615,6 +642,8 @@ impl Question {
         for (row, path) in losing {
             let set = row.failures.clone();
             let trial = Trial::new(&self.protocol, other, &set);
+            // The known steps still lose the record, or an orderly run does. `covers` says that a
+            // theorem rules out a loss, so that no run is needed.
             if Path::of(&trial, path.script()).is_some()
                 || (!proof::covers(&trial) && orderly.explore(&set).loss.is_some())
             {
@@ -622,6 +651,7 @@ impl Question {
                 continue;
             }
 
+            // A limit of 0 skips the search, so a larger set survives only if a theorem covers it.
             let states = if set.size() < 3 { states_left } else { 0 };
             let found = search(&trial, Property::DataLoss, states, &self.limits);
             states_left = states_left.saturating_sub(found.states);

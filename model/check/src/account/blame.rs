@@ -64,6 +64,8 @@ impl Blame {
     /// that completed it. A divergence is analysed at the end, because a correct follower would
     /// have repaired it by then.
     pub fn of(system: &System, actions: &[Action], incident: Incident) -> Self {
+        // Keep only the steps that this system can take, so that step numbers are indices of the
+        // path.
         let (mut actions, _) = split_enabled(system, actions);
         let (_, whole_history) = ending(system, &actions);
         let completed = whole_history.incidents().into_iter().find(|(_, other)| *other == incident);
@@ -72,12 +74,16 @@ impl Blame {
         }
 
         let (view, history) = ending(system, &actions);
+        // The failure or setting that explains the incident without any wrong rule, if there is
+        // one.
         let beyond = cause_of(incident, &view, &history);
         // A producer that does not wait for the commit can lose its record under any rules.
         if let Some(cause @ (Cause::Acks0 | Cause::Acks1)) = beyond {
             return Self::Beyond(cause);
         }
 
+        // Whether the loss breaks the guarantee: the record was committed, and the run has had no
+        // more failures than the guarantee covers.
         let is_violation = matches!(incident, Incident::Lost { is_committed: true, .. })
             && !view.ghost.outside_claim();
         // A replay must lose the same record. If the original loss violates the durability
@@ -102,12 +108,15 @@ impl Blame {
             return Self::Code;
         }
 
-        // Without some fault, the logs may still differ although no incident shows it.
+        // A fault may only expose a divergence that another one caused, by letting a high watermark
+        // pass it. Without that fault the logs still differ, so it is not the cause.
         let is_hidden = |fewer: &System| {
             let (view, _) = ending(fewer, &actions);
             incident.logs_differ(&view)
         };
         let culprits = Culprits::of(system, &actions, &reproduces, &is_hidden);
+        // A loss that breaks the guarantee is due to the rules alone, so no failure is named with
+        // it.
         let beyond = beyond.filter(|_| !is_violation);
         Self::Rules(Culprits { beyond, under_klog, ..culprits })
     }
@@ -239,6 +248,7 @@ type Test<'a> = dyn Fn(&System) -> bool + 'a;
 /// outcome. Returns the `klog` protocol with that set added.
 fn needed(system: &System, reproduces: &Test<'_>) -> Protocol {
     let reproduces = |protocol: &Protocol| reproduces(&system.under(protocol.clone()));
+    // Write the protocol as the correct rules plus changes, so that each change can be removed.
     let mut needed = system.protocol.based_on_klog();
 
     let mut faults = needed.faults.clone();
@@ -253,6 +263,7 @@ fn needed(system: &System, reproduces: &Test<'_>) -> Protocol {
         }
     }
 
+    // `own` has the custom rules. Going backwards keeps the remaining indices valid.
     for index in (0..needed.own.len()).rev() {
         let mut fewer = needed.clone();
         fewer.own.remove(index);
@@ -278,6 +289,9 @@ impl Culprits {
             skipped.len()
         };
         let skipped_anyway = skipped(&system.under(protocol.clone()));
+        // A fault is an enabler if more steps become impossible without it, or if the logs still
+        // differ without it. A fault in the rules for replicas that may have lost records
+        // (`is_of_recovery`) always counts as a cause.
         let is_enabler = |fault: &Fault| {
             let fewer = system.under(protocol.keeping(|other| other != fault));
             !fault.is_of_recovery() && (skipped(&fewer) > skipped_anyway || is_hidden(&fewer))
@@ -373,6 +387,8 @@ impl Culprits {
             return Some(Form::of(rule)?.name);
         }
 
+        // `false` sorts first, so an added fault is preferred, and then one that is not about
+        // recovery. A fault's `lines` are the rules that it replaces.
         let rank = |fault: &&Fault| (!self.is_added(fault.info().name), fault.is_of_recovery());
         let (rule, _) = self.faults.iter().min_by_key(rank)?.info().lines.first()?;
         Some(rule)
@@ -433,6 +449,7 @@ fn take_if_enabled<'a>(
 
     let outcome = system.step(state, action);
     let step = step_of(system, number, state, action, &outcome);
+    // `row` is the state after the step.
     *state = outcome.row;
     Some((step.brokers, state.controller().image.clone(), step.sent, step.answers))
 }

@@ -49,12 +49,18 @@ impl Cause {
         let was_moved = |copy: &Replica| !view.controller.image.is_settled_replica(copy.broker);
 
         let is_destroyed = record.copies.iter().all(|copy| lost_power(copy) || lost_disk(copy));
+        // A disk can be to blame if a log was altered unnoticed, or if no copy survived.
         let is_by_disk = view.ghost.disks.is_altered || is_destroyed;
+        // Even with unclean elections off, Kafka elects the last known leader once the ISR and the
+        // ELR are empty.
         let is_unclean_despite_setting =
             view.ghost.unclean && view.policy.unclean == Unclean::Forbidden;
+        // `lost_too_much` says that at least min ISR brokers have lost the same committed record.
         let is_by_power = view.ghost.lost_too_much() || is_unclean_despite_setting;
 
-        // Several causes can apply. The first of them is reported.
+        // Several causes can apply, and the first arm that matches is reported. A record is
+        // `readable` if it was ever below a high watermark. One that was not is lost only because
+        // its producer did not wait for the commit.
         Some(match loss.acks {
             Acks::None if !loss.readable => Self::Acks0,
             Acks::Leader if !loss.readable => Self::Acks1,
@@ -62,6 +68,7 @@ impl Cause {
             _ if is_by_power && is_destroyed && record.had_too_few_replicas => Self::TooFewReplicas,
             _ if is_by_power && record.copies.iter().all(lost_power) => Self::EveryCopyLostPower,
             _ if view.ghost.lost_too_much() => Self::MinIsrCopiesLostPower,
+            // `choice` is the log that an operator has elected by force.
             _ if view.ghost.choice.is_some() => Self::ForcedElection,
             _ if view.ghost.unclean && view.policy.unclean == Unclean::Allowed => {
                 Self::UncleanElection
@@ -209,6 +216,7 @@ pub fn ending(system: &System, script: &[Action]) -> (ClusterView, History) {
         let step = step_of(system, number, &state, action, &outcome);
         let after = view.after(&step);
         history = history.after(&view, &step, &after);
+        // `row` is the state after the step.
         state = outcome.row;
         view = after;
     }

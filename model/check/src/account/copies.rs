@@ -65,6 +65,8 @@ fn describe_return(system: &System, actions: &[Action], value: u8) -> Option<Str
 /// Takes steps of recovery until none leads to a new state. Returns `None` if that takes too long,
 /// or leaves the bounds.
 fn recovered<'a>(system: &'a System, mut state: State<'a>) -> Option<State<'a>> {
+    // An idle cluster can go on fetching forever, so recovery is over once every step leads to a
+    // state that was seen before. `admits` says that a state is within the model's bounds.
     let mut seen = BTreeSet::from([state.row()]);
     while seen.len() < MAX_STEPS && system.admits(&state.row()) {
         let Some(next) = recovering(system, &state).find(|next| seen.insert(next.row())) else {
@@ -79,6 +81,7 @@ fn recovered<'a>(system: &'a System, mut state: State<'a>) -> Option<State<'a>> 
 fn recovering<'a>(system: &'a System, state: &State<'a>) -> impl Iterator<Item = State<'a>> {
     let mut actions = Vec::new();
     system.enabled(state, &mut actions);
+    // Keep the kinds of step by which a partition gets back in sync, which excludes all failures.
     actions.retain(|action| Progress::CanSettle.action_kinds().contains(&action.kind()));
     actions.into_iter().map(move |action| system.step(state, action).row)
 }

@@ -51,6 +51,8 @@ impl Analysis {
 
     /// Returns a set that the topic should survive, and whose search did not show that it does.
     pub(super) fn open_to_advice(&self) -> Option<Failures> {
+        // The advice ignores losses that need a gap, so a row counts with its result if the gaps
+        // were closed.
         self.unproven(self.failures.min(ENOUGH), Row::without_gaps)
             .find(|set| !set.is_blackout(self.settings))
     }
@@ -101,6 +103,8 @@ impl Adviser<'_> {
     pub fn advise(&self, need: Need, failures: usize) -> Option<Advice> {
         let fewest = self.losses.first().map_or(usize::MAX, |row| row.failures.size());
         let is_needed = need == Need::Change;
+        // A topic that needs a change must reach the usual standard. For any other, the advice is
+        // optional, and says how to survive its smallest loss too.
         let goal = if is_needed {
             Goal { failures: ENOUGH, excuses_blackout: true }
         } else if fewest <= failures.max(ENOUGH) {
@@ -115,6 +119,7 @@ impl Adviser<'_> {
         let Candidate { settings, upgrades } =
             candidates.into_iter().find(|candidate| self.meets(*candidate, goal))?;
 
+        // The sets are listed mildest first, so the last blackout is the harshest one to name.
         let mut sets = Failures::all(goal.failures, settings).into_iter();
         let except = sets.rfind(|set| goal.excuses_blackout && set.is_blackout(settings));
         let changes = settings.changes_from(self.now);
@@ -145,6 +150,7 @@ impl Adviser<'_> {
             variants.iter().map(|&settings| Candidate { settings, upgrades: false }).collect();
 
         let upgrades = !has_elr(self.protocol);
+        // A protocol without the ELR gets it only by an upgrade, which only Kafka's releases have.
         let can_get_elr = !start.elr && (!upgrades || self.protocol.name.starts_with("kafka"));
         if can_get_elr {
             for other in variants {
@@ -173,7 +179,8 @@ impl Adviser<'_> {
 
     /// Whether a changed topic loses no record with the goal's failures. Cheap tests come first.
     fn meets(&self, Candidate { settings, upgrades }: Candidate, goal: Goal) -> bool {
-        // The ELR needs current versions, with which a release has no added faults.
+        // An old version setting adds faults to a release. The ELR cannot be on with such a
+        // setting, so a candidate that turns it on is tried under the release without those faults.
         let turns_elr_on = settings.elr && !self.now.elr;
         let name = if upgrades { KAFKA } else { &self.protocol.name };
         let current = if turns_elr_on { Protocol::by_name(name) } else { None };
@@ -184,6 +191,8 @@ impl Adviser<'_> {
             let is_excused = goal.excuses_blackout && set.is_blackout(settings);
             set.size() <= goal.failures && !is_excused && set.count(Failure::MinIsrChange) == 0
         };
+        // `Path::of` replays the steps with the new settings, and returns a path if they still lose
+        // the record.
         let loses_ordinarily = |set: &Failures, script: &[_]| {
             let trial = Trial::new(protocol, settings, set);
             Path::of(&trial, script).is_some_and(|path| !needs_race(&path, &trial))
@@ -197,7 +206,7 @@ impl Adviser<'_> {
             }
         }
 
-        // Try the orderly runs of every set.
+        // Try the orderly runs of every set. One model with budgets to spare serves them all.
         let unlimited = Trial::new(protocol, settings, &Failures::plenty());
         let mut orderly = Orderly::new(&unlimited);
         let sets =

@@ -88,6 +88,7 @@ impl Allowance {
         }
 
         match action {
+            // These failures are charged below. The model's own budgets limit all others.
             Action::FenceRunning { .. } | Action::Crash { .. } | Action::PowerLoss { .. } => {}
             // A replica stays out of sync because its fetches never arrive.
             Action::DeliverFetch { from, .. } if settings.out_of_sync & (1 << from) != 0 => return,
@@ -101,6 +102,7 @@ impl Allowance {
             let Some(broker) = victim(kind, action, settings) else { continue };
 
             let mut due = 0;
+            // The first broker of a zone to fail makes the others of that zone due.
             if kind.is_of_zone() {
                 let others = settings.zone_of(broker).filter(|other| *other != broker);
                 due = bit_mask(others.filter(|other| can_fail(kind, processes(*other), settings)));
@@ -137,6 +139,7 @@ impl Allowance {
 
     /// Returns the most that the remaining failures can spend of one of the model's budgets.
     pub fn most(self, budget: Budget, settings: Settings) -> u8 {
+        // An allowance does not limit the other budgets.
         if !matches!(budget, Budget::Fences | Budget::Crashes | Budget::PowerLosses) {
             return u8::MAX;
         }
@@ -186,6 +189,7 @@ fn budget_of(kind: Failure, settings: Settings) -> Budget {
 /// Returns the broker that fails, if the action is a failure of this kind.
 fn victim(kind: Failure, action: Action, settings: Settings) -> Option<Node> {
     let broker = match action {
+        // `keep` is the number of records that stay in the log, and a lost disk keeps none.
         Action::PowerLoss { keep: 1.., .. } if kind == Failure::LostDisk => return None,
         Action::FenceRunning { broker }
         | Action::Crash { broker }

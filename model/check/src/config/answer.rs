@@ -69,6 +69,8 @@ impl Verdict {
     }
 
     fn of(judged: &Judged) -> Self {
+        // `need` is `None` if the group was not searched. A group that is not `Online` was
+        // searched, if at all, as it would be once repaired, so it cannot be called safe.
         match (judged.need(), judged.group.condition) {
             (Some(Need::Change), _) => Self::Unsafe,
             (Some(Need::Nothing), Condition::Online) => Self::Safe,
@@ -81,6 +83,7 @@ impl Answer {
     /// Answers for all groups of partitions, which are sorted worst first. `gate_passes` says
     /// whether `--fail-on` has passed, in which case its assumptions matter too.
     pub fn of(groups: &[Judged], gate_passes: bool) -> Self {
+        // The first group that needs a change, or else the first of all, decides the verdict.
         let worst = overview::least_safe(groups);
         let verdict = Verdict::of(worst);
         let outages: Vec<_> = groups.iter().flat_map(|judged| &judged.group.outages).collect();
@@ -90,6 +93,7 @@ impl Answer {
             changes.push(Change::new("add brokers", "each replica needs a broker of its own"));
         }
         let advised = worst.summary.iter().flat_map(|summary| summary.changes.clone());
+        // The advice is for the worst group only. Among several topics, say which one is meant.
         match worst.group.topics.keys().next() {
             Some(topic) if overview::topics(groups) > 1 => {
                 changes.extend(advised.map(|change| change.for_topic(&shown(topic))));
@@ -105,6 +109,7 @@ impl Answer {
             Verdict::Safe if changes.is_empty() => Some("No change is needed.".to_owned()),
             Verdict::Safe | Verdict::Undecided => None,
         };
+        // The limits qualify good news. They are left out while there is something more urgent.
         let limits = match &worst.analysis {
             Some(analysis) if verdict != Verdict::Unsafe && outages.is_empty() => limits(analysis),
             _ => Vec::new(),

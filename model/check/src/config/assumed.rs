@@ -68,13 +68,16 @@ fn behind_advice(judged @ Judged { group, analysis, .. }: &Judged) -> Vec<String
     };
     if advice.upgrades {
         // The advice is to upgrade. If the release was only inferred from an old version setting,
-        // that setting may be a leftover which Kafka 4 ignores. ZooKeeper cannot be one.
+        // that setting may be a leftover which Kafka 4 ignores. The upgrade may then be needless,
+        // unless the advice has more than the ELR, or a file shows that the ELR is off, as
+        // ZooKeeper does.
         let may_be_4 = group.assumed.contains(&Key::Elr) && advice.changes.len() == 1;
         return if may_be_4 { Vec::from_iter(assumed_release(judged)) } else { Vec::new() };
     }
 
     let is_changed = |key: &&Key| advice.settings.value(**key) != group.settings.value(**key);
     let keys: Vec<&Key> = group.assumed.iter().filter(is_changed).collect();
+    // If the advice also changes a value that the user has given, it stands whatever was assumed.
     if keys.len() < advice.changes.len() {
         return Vec::new();
     }

@@ -85,6 +85,7 @@ pub fn advised(advice: &Advice, now: Settings, context: &Context<'_>) -> Vec<Cha
             continue;
         }
         for name in (context.names)(key) {
+            // Any other name is a broker's setting, and the ELR is a feature of the whole cluster.
             let is_of_topic = name == key.name() && key != Key::Elr;
             let change = Change::new(format!("set {name}={}", new.value(key)), &reason);
             changes.push(Change { is_of_topic, ..change });
@@ -175,8 +176,10 @@ fn blocking(outages: u8) -> String {
 
 /// Says what a change costs, in availability if it costs any.
 fn own_cost(old: Settings, new: Settings, is_alone: bool) -> String {
+    // These count the brokers that must be down before writes are blocked.
     let before = old.outages_to_block();
     let after = new.outages_to_block();
+    // A zone of one broker is left to the sentence about single failures.
     let blocks_zone =
         |settings: Settings| settings.largest_zone() >= settings.outages_to_block().max(2);
 

@@ -231,6 +231,7 @@ impl Failures {
     /// Returns bounds with one record, and with budgets for these failures and for removing the
     /// out-of-sync replicas from the ISR.
     pub fn bounds(&self, settings: Settings) -> Bounds {
+        // A shutdown then replaces the pod, so it is a lost disk.
         if settings.ephemeral && self.count(Failure::Shutdown) > 0 {
             return self.as_modelled(settings).bounds(settings);
         }
@@ -250,6 +251,7 @@ impl Failures {
             elr: if settings.elr { Elr::On } else { Elr::Off },
             unclean: if settings.unclean { Unclean::Allowed } else { Unclean::Forbidden },
             lag_checks: self.count(Failure::Lag),
+            // A run begins by fencing each out-of-sync replica, which takes it out of the ISR.
             fences: cut_off + settings.replicas - settings.in_sync(),
             moves: self.count(Failure::LeaderChange),
             min_isr_changes: self.count(Failure::MinIsrChange),

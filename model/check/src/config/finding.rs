@@ -101,6 +101,7 @@ impl Path {
     /// Replays `script` from each start. Returns the path with the worst loss, without sentences.
     fn replayed(trial: &Trial, script: &[Action]) -> Option<Self> {
         let paths = trial.starts.iter().filter_map(|start| {
+            // `losing` returns the steps that the trial allows, if they lose the record.
             let actions = trial.losing(start, script)?;
             let loss = loss_in(&trial.system, &actions)?;
             Some(Self { actions, start: start.len(), loss, sentences: Vec::new() })

@@ -50,6 +50,8 @@ pub struct Gate {
 
 impl Gate {
     pub fn new(fail_on: Option<FailOn>, is_strict: bool, failures: usize) -> Self {
+        // The advice is about surviving `ENOUGH` failures, so that many are tried even if
+        // `--failures` is lower.
         let fewest = if fail_on == Some(FailOn::Advice) { ENOUGH } else { 1 };
         Self { fail_on, is_strict, failures: failures.max(fewest) }
     }
@@ -63,6 +65,7 @@ impl Gate {
         });
         let Some(fail_on) = self.fail_on else { return strict_verdict };
 
+        // What was found in any group comes before a doubt, and a doubt before `--strict`.
         if let Some(why) = groups.iter().find_map(|judged| fail_on.objection(judged)) {
             return Some(fail_on.verdict(Outcome::Fails, &(why + &fail_on.further_topics(groups))));
         }
@@ -170,6 +173,7 @@ impl FailOn {
             return Some(format!("{topic} acknowledges no record as it is"));
         }
 
+        // Without such a set, every search has finished, and there is no doubt.
         let set = self.open_set(analysis)?.in_words();
         Some(format!("for {topic}, the search with {set} was cut short; raise --max-states"))
     }

@@ -196,6 +196,7 @@ pub fn plan(sources: &Sources, flags: &Flags<'_>) -> Result<Plan, String> {
     let topics = chosen_topics(sources, flags.topic)?;
     let release = Release::of(sources, flags)?;
 
+    // The release and the ELR decide whether a broker's default counts, or a controller's.
     let features = release.features(sources, flags);
     let mut of_cluster = BTreeMap::new();
     for key in Key::all() {
@@ -223,6 +224,8 @@ pub fn plan(sources: &Sources, flags: &Flags<'_>) -> Result<Plan, String> {
 
     let mut groups = Groups::new();
     for topic in topics {
+        // Only `kafka-topics --describe` lists partitions. Without that, one group stands for the
+        // whole topic.
         let described = topic.and_then(|name| sources.topics.get(name));
         let partitions = described.map_or(&[][..], |described| &described.partitions);
         if partitions.is_empty() {
@@ -279,6 +282,7 @@ fn join(groups: &mut Groups, mut group: Group, topic: Option<&str>, partition: O
 /// Says why a partition does not serve its clients, if it does not. Its ISR has `in_sync` members.
 fn outage(group: &Group, partition: Option<&Partition>, in_sync: Option<usize>) -> Option<Kind> {
     let Settings { min_isr, replicas, .. } = group.settings;
+    // A partition has a `successor`, the brokers that it waits for, only if it has no leader.
     if let Some(successor) = partition.and_then(|listed| listed.successor.clone()) {
         return Some(Kind::NoLeader(successor));
     }
@@ -360,6 +364,8 @@ impl Resolver<'_> {
                     || (internal_settings.unclean && !other.unclean)
             };
             let has_fewer_faults = |other: &Group| other.faults.len() < group.faults.len();
+            // An internal topic gets a row only if it adds bad news, as an offsets topic with one
+            // replica does beside topics with three.
             if others.iter().any(is_safer) || groups.values().any(has_fewer_faults) {
                 join(groups, group, Some(topic), None);
                 continue;
@@ -466,6 +472,8 @@ impl Resolver<'_> {
             );
         }
 
+        // So far the settings are what the files say. Now make them what the cluster does with
+        // them.
         self.set_storage(&mut group)?;
         self.fit_to_release(&mut group)?;
         self.apply_versions(&mut group, topic);
@@ -520,7 +528,9 @@ impl Resolver<'_> {
             group.settings.out_of_sync = bit_mask(out_of_sync.map(|(replica, _)| replica));
             group.places.insert(OUT_OF_SYNC, partition.place.clone());
 
-            // `candidates` counts the ISR and the ELR together.
+            // `candidates` counts the ISR and the ELR together. An ELR that is in use takes in the
+            // replicas that leave an ISR below the min ISR. So if both together are smaller, this
+            // partition cannot rely on it.
             let lacks_elr =
                 partition.candidates.is_some_and(|count| count < group.settings.min_isr.into());
             if lacks_elr && group.settings.elr && !self.flags.values.contains_key(&Key::Elr) {
@@ -543,6 +553,7 @@ impl Resolver<'_> {
         topic: Option<&str>,
         partition: Option<&Partition>,
     ) -> Option<Stated> {
+        // This comes first so that its warnings are given even if a flag wins.
         let imposed = self.imposed(key, topic);
         if let Some(value) = self.flags.values.get(&key) {
             let flag = Stated::new(value, self.flags.place);
@@ -589,6 +600,7 @@ impl Resolver<'_> {
         let Some(own) = topic.and_then(|topic| self.sources.of_topic(topic, key)) else { return };
 
         let own_safety = safety(key, Some(own));
+        // `safety` ranks a value, higher being safer. It is `None` if the value cannot be read.
         if own_safety.is_some() && own_safety < safety(key, Some(flag)) {
             self.warnings.insert(format!(
                 "--{} hides the less safe values of some topics; limit it with --topic",
@@ -641,6 +653,7 @@ impl Resolver<'_> {
     /// Adds the faults that the group has because of a pinned version, or because of ZooKeeper.
     fn apply_versions(&mut self, group: &mut Group, topic: Option<&str>) {
         let Release { protocol, mode, version, .. } = &self.release;
+        // klog has none of Kafka's version settings.
         if protocol.is_correct() {
             return;
         }
@@ -689,6 +702,8 @@ impl Resolver<'_> {
     fn fit_to_release(&mut self, group: &mut Group) -> Result<(), String> {
         let Group { settings, places, .. } = &mut *group;
         let Release { protocol, name, .. } = &self.release;
+        // A setting has a place only if a file or a flag gives it. An ELR that the release lacks is
+        // an error, unless a partition lists one. Then the release is more likely to be wrong.
         match places.get(Key::Elr.name()) {
             Some(place) if settings.elr && !has_elr(protocol) => {
                 let conflict = format!("{place}: the release {name} has no ELR");
@@ -712,6 +727,8 @@ impl Resolver<'_> {
             return Ok(());
         }
 
+        // The min ISR exceeds the replicas. Kafka caps it since 3.7, and older releases reject
+        // every acks=all produce. Those are the releases whose HW advances below the min ISR.
         let place = places.entry(Key::MinIsr.name()).or_default();
         let is_before_3_7 = protocol.faults.contains(&Fault::HwUnderMinIsr);
         if !is_before_3_7 || settings.acks != Acks::All {
@@ -787,6 +804,7 @@ impl Resolver<'_> {
         let Some(zones) = &self.zones else {
             return Err("not every broker has a broker.rack".to_owned());
         };
+        // No partition is listed. The placement is still certain if every broker has a replica.
         if racks.len() == replicas {
             Ok(zones.concat())
         } else if zones.len() >= replicas {

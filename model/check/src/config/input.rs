@@ -100,6 +100,8 @@ pub fn read(files: &[File]) -> Result<Sources, String> {
         }
     }
 
+    // These need all files: a listing may be cut off, a Terraform file may use the variables of
+    // another, and the Kubernetes resources must belong to one cluster.
     describe::check_counts(&mut sources);
     terraform::read(&mut sources, &terraform_files)?;
     resources.finish(&mut sources)?;

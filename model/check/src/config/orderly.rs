@@ -92,6 +92,8 @@ impl<'a> Orderly<'a> {
             return seen;
         }
 
+        // No loss was found, and the set has a lag. Spend that lag on the other kind of start, in
+        // which the followers leave the ISR only after they have fetched the record.
         let loss = self.after_late_lag.explore(&set.without(Failure::Lag)).loss;
         Seen { loss, ..seen }
     }
@@ -104,6 +106,7 @@ impl<'a> Graph<'a> {
 
     /// Searches the orderly runs with these failures, in breadth-first order.
     fn explore(&mut self, set: &Failures) -> Seen {
+        // With ephemeral storage, this turns each shutdown into a lost disk.
         let set = &set.as_modelled(self.settings);
         let remaining = FAILURES.map(|(kind, ..)| set.count(kind));
         let mut queue = VecDeque::new();
@@ -116,8 +119,9 @@ impl<'a> Graph<'a> {
         let mut producers = Producers::GoOn;
         while let Some(Visit { number, remaining, events }) = queue.pop_front() {
             let known @ Known { stage, .. } = &self.stages[number];
-            // Judge availability with at most one lagging follower per lag failure. If all
-            // followers lag, nearly any setting blocks producers.
+            // Keep the worst outcome for producers, which is the greatest. Judge it with at most
+            // one lagging follower per lag failure. If all followers lag, nearly any setting blocks
+            // producers.
             if stage.lagging() <= set.count(Failure::Lag) {
                 producers = producers.max(known.producers);
             }

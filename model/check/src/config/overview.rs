@@ -61,6 +61,7 @@ pub fn judge(
         let protocol = release.clone().with_faults(&group.faults);
         let analysis = group.is_searched().then(|| analyse(group.settings, protocol.clone()));
         let summary = analysis.as_ref().map(|analysis| {
+            // The settings that the user must edit in order to change a key for this group.
             let names = |key| group.names(key, analysis.need() == Need::Change);
             let inheriting = if group.inheriting_topic.is_some() { &inheriting[..] } else { &[] };
             let Group { pins, outages, lagging, .. } = &group;
@@ -70,6 +71,8 @@ pub fn judge(
         results.push(Judged { group, protocol, analysis, summary });
     }
 
+    // Each part of the key has its worst value first. A group that was not searched has no `need`,
+    // which sorts before any.
     results.sort_by_cached_key(|judged| {
         let likeliest_loss = match judged.ordinary_losses().first() {
             Some(row) => (row.failures.size(), row.failures.rarity()),

@@ -28,6 +28,7 @@ fn are_failures_tolerated(Trial { system, settings, .. }: &Trial) -> bool {
     // An operator who changes the min ISR may lower it to 1.
     let least_min_isr =
         if bounds.min_isr_changes == 0 { settings.min_isr.min(settings.replicas) } else { 1 };
+    // The model counts a lost disk as a power loss, so these are all failures that destroy data.
     !settings.unclean && bounds.power_losses < least_min_isr
 }
 
@@ -36,5 +37,6 @@ fn is_one_unharmed(Trial { system, settings, .. }: &Trial) -> bool {
     let bounds = &system.bounds;
     // `bounds.fences` also counts each replica that starts out of sync.
     let hit = bounds.fences + bounds.shutdowns + bounds.crashes + bounds.power_losses;
+    // One lag can take any number of followers out of the ISR, so it may hit all the others.
     bounds.lag_checks == 0 && hit < settings.replicas
 }

@@ -21,10 +21,13 @@ const STARTS: usize = 2;
 
 /// Searches for a loss while followers rejoin. The trial must have no out-of-sync replicas.
 pub(super) fn loss(trial: &Trial, limits: &Limits) -> Option<Path> {
+    // Only these failures take several replicas out of the ISR at once.
     let kinds = [Failure::Lag, Failure::ZoneCutOff, Failure::ZonePowerLoss];
     let first_failure = kinds.into_iter().find(|kind| trial.failures.count(*kind) > 0)?;
     let starts = Stage::starts(trial);
 
+    // With all replicas in sync there is one start. `before_rejoining` returns the states after the
+    // first failure in which those replicas are running again, and have a fetch in flight.
     starts[0].before_rejoining(first_failure).into_iter().take(STARTS).find_map(|stage| {
         let after_first = Trial {
             system: trial.system.for_thread(),
@@ -32,6 +35,7 @@ pub(super) fn loss(trial: &Trial, limits: &Limits) -> Option<Path> {
             failures: trial.failures.without(first_failure),
             starts: vec![stage.run.path],
         };
+        // Search every order of the remaining steps and failures.
         let path = interleavings(&after_first, Property::DataLoss, limits).path?;
         // The path includes the first failure, so it is a path of the whole trial.
         Path::shortened(trial, &path.actions)

@@ -30,6 +30,7 @@ impl Release {
     /// Returns the release that `--protocol` names, or else the oldest in the files.
     pub fn of(sources: &Sources, flags: &Flags<'_>) -> Result<Self, String> {
         let release_with = |protocol: Protocol, name: &str, version, place| {
+            // The ELR exists only with KRaft. For an older release, the files may show ZooKeeper.
             let mode = if has_elr(&protocol) { Mode::Kraft } else { sources.mode() };
             Self { protocol, name: shown(name), added: Vec::new(), version, place, mode }
         };
@@ -43,6 +44,7 @@ impl Release {
         // An unreadable release sorts first, so its error is reported.
         let version_of = |release: &&Stated| release.value.as_deref().ok().and_then(version);
         let Some(Stated { value, place }) = sources.releases.iter().min_by_key(version_of) else {
+            // No file names a release. Assume the newest that the files could be for.
             let place = sign_of_kafka_3(sources, flags)
                 .map(|sign| format!("{ASSUMED} to be 3.9, the last release with {sign}"));
             let name = if place.is_some() { "3.9" } else { "4.4" };
@@ -90,6 +92,7 @@ fn with_added_faults(typed: &str) -> Result<(Protocol, Vec<Fault>), String> {
 
     // The reductions that these searches need are known to be sound only without epoch starts.
     let plain = Protocol::by_name(&name).ok_or(refusal)?.with_safeguards(Safeguards::Off);
+    // What remains was added by the user. `own` has the custom rules.
     faults.retain(|fault| !plain.faults.contains(fault));
 
     let is_of_setting = |fault: &Fault| !plain.is_correct() && versions::can_add(*fault);

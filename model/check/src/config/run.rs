@@ -96,6 +96,7 @@ impl<'a> Run<'a> {
             }
         }
 
+        // `row` is the state after the step.
         let next_state = outcome.row;
         let changes_state = self.state != next_state;
         self.state = next_state;
@@ -128,6 +129,7 @@ impl<'a> Run<'a> {
 
     /// Returns the priority of an automatic step, or `None` for any other step.
     fn priority(&self, action: Action) -> Option<Priority> {
+        // The fetches of a follower that is fenced or shutting down do not arrive either.
         let is_held = |follower: Node| {
             self.held & (1 << follower) != 0 || !self.state.controller().image.is_active(follower)
         };

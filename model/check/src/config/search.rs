@@ -40,6 +40,8 @@ pub(super) fn interleavings(trial: &Trial, goal: Property, limits: &Limits) -> F
     } else {
         System::with_seed(protocol.clone(), bounds.clone(), hash_seed)
     };
+    // The engine asks the `Confinement` below which steps the trial allows. `script` has the steps
+    // to the goal, if it was reached.
     let (outcome, script) = search_confined(&system, trial, goal, limits);
 
     // Under an old protocol an epoch can overflow. The search then counts as bounded, not failed.
@@ -48,6 +50,7 @@ pub(super) fn interleavings(trial: &Trial, goal: Property, limits: &Limits) -> F
     assert!(failure.is_none(), "{failure:?}");
 
     let path = script.map(|steps| Path::of(trial, &steps).expect("the search and the path agree"));
+    // The search is breadth first, so a path that it finds is a shortest one.
     let complete = path.is_some() || outcome.verdict == Verdict::Exhausted;
     Finding { path, complete, states: outcome.unique, proved: false }
 }

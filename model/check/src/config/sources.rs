@@ -181,6 +181,8 @@ impl Sources {
         let is_shared =
             matches!((scope, key), (Scope::Broker(_) | Scope::Controller(_), Key::Acks | Key::Elr));
         let scope = if is_shared { Scope::All } else { scope.clone() };
+        // If the topic's replicas are listed, the new value has no effect, so the warning below
+        // names the earlier one as the winner.
         let is_ignored = key == Key::Replicas && self.is_described_elsewhere(&scope, &stated.place);
 
         let entries = self.entries.entry(scope).or_default();
@@ -254,6 +256,7 @@ impl Sources {
                 self.warnings.insert(format!("{place} is ignored; Kafka has no such setting here"));
                 return;
             }
+            // The value turns the ELR on, which no such file can do. Keep its place for a warning.
             (Key::Elr, _) if safety(key, Some(&stated)) == Some(1) => {
                 self.static_elr = Some(stated.place);
                 return;
@@ -438,19 +441,23 @@ impl Sources {
             deciding.extend(&overruled);
         }
 
-        // Among equally safe scopes, one that states a value counts as the weakest.
+        // Among equally safe scopes, one that states a value counts as the weakest, so that the
+        // value has a place to show.
         let by_safety = |scope: &&Scope| {
             let value = self.value_in(scope, key);
             (safety(key, value), value.is_none())
         };
         let weakest = deciding.iter().copied().min_by_key(by_safety);
         let strongest = deciding.iter().copied().max_by_key(by_safety);
+        // If no single broker, controller or producer decides, the cluster-wide value applies.
         let Some((weakest, strongest)) = weakest.zip(strongest) else {
             return (self.entry(&Scope::All, key).map(|entry| &entry.stated), warnings);
         };
 
         let value = self.value_in(weakest, key);
         let least_safety = safety(key, value);
+        // Look for a value that the user has set where it has no effect. For example, a mere broker
+        // sets min.insync.replicas=2, but with the ELR its controller's default of 1 counts.
         let ignored = overruled.iter().filter_map(|scope| self.entry(scope, key)).find(|entry| {
             entry.rank > Rank::Implied && safety(key, Some(&entry.stated)) != least_safety
         });

@@ -214,6 +214,8 @@ impl<'a> Stage<'a> {
 
     /// Returns the idle state after an action, or `None` if the allowance forbids the action.
     fn after_step(&self, action: Action, allowance: Allowance) -> Option<Self> {
+        // The callback gets what remains of the allowance, and is not called for a forbidden
+        // action.
         let mut left = None;
         let process = |replica| self.run.process(replica);
         allowance.after(action, self.settings, &process, |rest| left = Some(rest));
@@ -255,6 +257,7 @@ impl<'a> Stage<'a> {
                 // the leader's log is empty.
                 stage.run = stage.run.restarted();
             }
+            // Bring every broker back, but hold their fetches so that none rejoins the ISR yet.
             stage.run.held = stage.outside_isr();
             while let Some(next) = stage.after(Event::Return).pop() {
                 *stage = next;

@@ -82,6 +82,7 @@ fn number_word(count: usize) -> &'static str {
 /// Returns how many failures of any kinds were shown to keep the record, according to the `finding`
 /// of each row.
 fn failures_survived(analysis: &Analysis, finding: fn(&Row) -> &Finding) -> usize {
+    // The sets come smallest first, so every set below the first unproven one keeps the record.
     match analysis.unproven(analysis.failures, finding).next() {
         Some(smallest_open) => smallest_open.size() - 1,
         None => analysis.failures,
@@ -120,6 +121,7 @@ fn survives(analysis: &Analysis) -> String {
 
     let mut rows =
         analysis.rows.iter().filter(|row| (1..=with_races).contains(&row.failures.size()));
+    // A claim with the clause "apart from Kafka's known races" always rests on a search.
     let is_proved = without_races <= with_races && rows.all(|row| row.lost.proved);
     let how = if is_proved { "proved" } else { "exhausted" };
     format!("Survives {survived} ({how}).")

@@ -82,6 +82,8 @@ pub fn shown(analysis: &Analysis, shows_all: bool) -> (Vec<&Row>, Option<String>
     let stalls_first = |row: &Row| {
         let subsets =
             analysis.rows.iter().filter(|other| other.failures.is_proper_subset(&row.failures));
+        // A worse outcome is greater. A single failure has no subset, and `None` is less than any
+        // outcome, so its row is always shown.
         subsets.map(|subset| subset.producers).max() < Some(row.producers)
     };
     let is_shown = |row: &&Row| {
@@ -136,6 +138,8 @@ pub fn cells(row: &Row) -> [String; 6] {
         Producers::StandStill => "blocked",
         Producers::Stuck => "STUCK",
     };
+    // `complete` says that the path is a shortest one, or that there is none. No states are counted
+    // if only orderly runs were tried.
     let search = match &row.lost {
         Finding { proved: true, .. } => "proved".to_owned(),
         Finding { complete: true, path: Some(_), .. } => "shortest path".to_owned(),

@@ -32,7 +32,8 @@ impl Trial {
         let mut starts = vec![degrading_steps(&system, settings, none_late, false)];
 
         // An ISR below the min ISR rejects acks=all produces. So also start from states in which
-        // the record was produced before the ISR became that small.
+        // the record was produced before the ISR became that small. The ISR is short of `missing`
+        // replicas, so that many leave *late*, after the produce, with the record or without it.
         let missing = u32::from(settings.min_isr.saturating_sub(settings.in_sync()));
         for late in subsets(settings.out_of_sync).filter(|late| late.count_ones() == missing) {
             for late_ones_fetch in [true, false] {

@@ -158,6 +158,7 @@ impl Versions {
         warnings: &mut BTreeSet<String>,
     ) -> Vec<&Pin> {
         let of_brokers = |name| self.of_brokers.get(name);
+        // KRaft reads only the metadata version.
         if mode == Mode::Kraft {
             return Vec::from_iter(of_brokers(METADATA));
         }
@@ -166,6 +167,8 @@ impl Versions {
         let own = topic.and_then(|topic| self.formats_of_topics.get(topic));
         let format = own.or(of_brokers(TOPIC_FORMAT)).or(of_brokers(BROKER_FORMAT));
 
+        // The inter-broker protocol defaults to that of the release. If neither is known, the
+        // message format is taken to apply.
         let protocol_version = inter_broker.map(|pin| pin.version).or(release);
         if protocol_version.is_none_or(|version| version < WITH_ONE_FORMAT) {
             return format.into_iter().chain(inter_broker).collect();

@@ -145,6 +145,7 @@ fn commands<'a>(fields: &[&'a Node]) -> Vec<Vec<Word<'a>>> {
         }
     }
 
+    // The flag may be combined with others, as in `bash -ec`.
     let is_script_flag =
         |text: &str| text.starts_with('-') && !text.starts_with("--") && text.contains('c');
     let Some(flag) = words.iter().position(|word| is_script_flag(&word.text)) else {

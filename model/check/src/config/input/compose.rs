@@ -25,12 +25,14 @@ pub fn read(sources: &mut Sources, document: &Node) -> Result<(), String> {
 
     for (name, node) in services {
         match service(sources, name, node)? {
+            // A node that is only a controller holds no replicas, so it is not counted.
             Some(settings) if is_controller(settings.get("process.roles")) => {}
             Some(settings) => {
                 let has_every_host = quorum_size(&settings) <= services.len();
                 let count = if has_every_host { scale(node) } else { None };
                 sources.add_brokers(name, count.as_deref(), &node.place);
             }
+            // This may be a broker whose settings are in another file, so the total is not known.
             None if is_named_as_broker(name) || node.at(&["extends"]).is_some() => {
                 sources.add_brokers(name, None, &node.place);
             }

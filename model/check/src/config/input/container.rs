@@ -73,6 +73,8 @@ impl Container<'_> {
         let mut settings = self.settings(sources, image.as_ref());
 
         let mentions = |part| self.commands.iter().any(|command| command.mentions(part));
+        // A broker's image is also used to run tools, such as `kafka-topics`. It runs a broker only
+        // if it has no other command, or one that merely overrides settings.
         let runs_image_program = self.commands.is_empty() || mentions("--override");
         let is_broker = (image.is_some() && runs_image_program)
             || mentions(START)
@@ -90,6 +92,7 @@ impl Container<'_> {
         settings.extend(command::overrides(sources, &self.commands, self.resolve));
         if let Some(reference) = &self.image {
             add_release(sources, reference);
+            // A mounted file would replace the image's own settings.
             if image.is_some_and(|image| image.is_for_one_broker) && self.mounted.is_empty() {
                 let default =
                     Stated::new("1", &format!("{}, the image's default", reference.place));
@@ -114,6 +117,8 @@ impl Container<'_> {
             let missing_prefix =
                 image.map(|image| image.prefix).filter(|expected| Some(*expected) != prefix);
 
+            // `key` is set for the few settings that the analysis varies. `acks` is a producer's,
+            // so it counts in any container.
             if key == Some(Key::Acks) {
                 sources.add_named(&Scope::Producer(self.name.to_owned()), &variable, stated);
             } else if variable == "KAFKA_CREATE_TOPICS" {

@@ -93,6 +93,8 @@ pub fn topic(sources: &mut Sources, line: &str, place: &str) -> Result<Scope, St
     if line.contains("Replicas:") || line.contains("Partition:") {
         topic.partitions.push(partition(line, place).map_err(wrong)?);
 
+        // The tool prints `N/A` if the brokers report no ELR. An empty list shows nothing, since
+        // the ELR of a healthy partition is empty too.
         if field(line, "Elr:").is_some_and(|words| words == ["N/A"]) {
             sources.imply_no_elr(place);
         } else if ELR_LABELS.iter().any(|label| !brokers(line, label).is_empty()) {

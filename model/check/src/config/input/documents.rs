@@ -22,6 +22,7 @@ pub fn read(
         let mut keys = document.map().into_iter().flatten();
         keys.any(|(key, _)| key.split('.').next() == Some("spring"))
     };
+    // One Spring document makes the whole file Spring's, in which `services` does not mean Compose.
     let has_spring = documents.iter().any(is_spring);
 
     let mut of_kubernetes = Vec::new();

@@ -67,6 +67,8 @@ pub fn relevance(file: &File) -> Relevance {
     if !WORDS.iter().any(|word| text.contains(word)) {
         return Relevance::Unrelated;
     }
+    // Try to read the file. A failure is worth a warning only if the text names a setting that
+    // could change the answer, or looks like a list of topics.
     let has_settings = unread::mentioned(&file.text).is_some()
         || ["replicationfactor", "partition", "kafka_"].iter().any(|word| text.contains(word));
     match read(std::slice::from_ref(file)) {

@@ -132,12 +132,14 @@ impl Resources {
                     node.place
                 ));
             }
+            // Strimzi's other kinds, such as `KafkaConnect`, matter only for their producers.
             (STRIMZI, kind) if kind.starts_with("Kafka") && !resembles_ours(kind) => {
                 if let Some(spec) = node.at(&["spec"]) {
                     add_acks(sources, spec);
                 }
             }
             (_, "StatefulSet") => return self.stateful_set(sources, node),
+            // Its settings are read with the StatefulSet that uses it.
             (_, "ConfigMap") if self.used.contains(name(node)) => sources.understood += 1,
             (_, "ConfigMap") if self.used_keys.contains_key(name(node)) => {
                 self.warn_of_unused_keys(sources, node);
@@ -147,6 +149,7 @@ impl Resources {
             {
                 return Ok(false);
             }
+            // Skipping a misspelled `KafkaTopic` would leave a topic unchecked, so it is refused.
             _ => return Err(refused(node)),
         }
         Ok(true)

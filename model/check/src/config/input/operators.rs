@@ -89,6 +89,7 @@ impl Cluster {
             return Err(format!("{place}: Strimzi ignores this; move it to spec.kafka.config"));
         }
 
+        // A broker's replication factor is 1 unless the settings below have another.
         sources.add_broker_default(&place.file);
         let release = kafka.at(&["version"]).or(node.at(&["status", "kafkaVersion"]));
         sources.releases.extend(release.map(Node::stated));

@@ -163,6 +163,7 @@ impl Section {
 
         let mut id = self.id.as_deref();
         for stated in values_of(&["nodeid", "brokerid"]) {
+            // -1 is Kafka's default, and means that no id is set.
             let Some(stated_id) = stated.value.as_deref().ok().filter(|id| *id != "-1") else {
                 continue;
             };
@@ -181,6 +182,7 @@ impl Section {
 
         let is_node = self.container.is_some()
             || values_of(&["nodeid", "brokerid", "logdirs", "processroles"]).next().is_some();
+        // A broker's replication factor is 1 unless it sets another.
         if is_node {
             sources.add_broker_default(file);
         }
@@ -190,6 +192,7 @@ impl Section {
         } else if let Some(rack) = rack {
             sources.add_rack(id, rack.clone())?;
         }
+        // Note a broker that is no controller, because a controller overrides some of its defaults.
         if has_only("broker", roles)
             && let Some(roles) = roles
         {
@@ -243,7 +246,10 @@ impl Section {
             Some(Key::Acks) => {
                 sources.add_named(&Scope::Producer(format!("{name} in {file}")), name, stated);
             }
+            // A node's own file cannot turn the ELR on, and `add_exact` notes the attempt for a
+            // warning.
             Some(Key::Elr) if is_node => sources.add_exact(scope, name, stated),
+            // Under a heading of `kafka-configs`, a value outranks those of the files.
             Some(key) if self.is_default => sources.add(scope, key, Rank::ClusterDefault, stated),
             Some(key) if self.id.is_some() => sources.add(scope, key, Rank::Dynamic, stated),
             Some(_) if is_node && !is_environment_variable => {
@@ -254,6 +260,8 @@ impl Section {
                 sources.add_named(scope, name, stated);
             }
             None => {
+                // An unknown name may still mention a setting, which `unread` warns of. One with a
+                // typo gets its own warning from `add_named`.
                 if Key::nearly(name).is_none() {
                     unread::pair(sources, name, &stated);
                 }

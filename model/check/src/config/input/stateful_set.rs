@@ -101,6 +101,7 @@ pub fn read(sources: &mut Sources, node: &Node, config_maps: &ConfigMaps) -> Res
             variables: variables.iter().filter(|variable| is_setting(variable)).cloned().collect(),
             mounted,
         };
+        // `None` means that this container runs neither a broker nor a controller.
         let Some(settings) = described.read(sources)? else { continue };
 
         if !properties::is_controller(settings.get("process.roles")) {

@@ -128,6 +128,7 @@ fn report_unread(sources: &mut Sources, mut seen: Seen<'_>, file: &str) -> Resul
 
     let has_cluster = !seen.clusters.is_empty();
     let has_topic = !seen.names.is_empty();
+    // This says why an MSK cluster that the module declares was not read, if there is one.
     let unread_cluster = seen.switched_off.remove(msk::CLUSTER).or(seen.serverless);
 
     // The module has something to check, so what is missing from it only gets a warning.
@@ -258,6 +259,7 @@ fn read_resource<'a>(
                 check_manifest(sources, &instance, block)?;
             }
         }
+        // Any other resource is skipped, with a warning if it mentions a setting that matters.
         _ => unread::text(sources, &place.to_string(), &block.body.to_string()),
     }
     Ok(())

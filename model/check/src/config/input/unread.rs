@@ -67,6 +67,8 @@ pub fn mentioned(text: &str) -> Option<&'static str> {
         return Some("acks");
     }
 
+    // Kafka Connect creates its own topics, with settings such as
+    // `offset.storage.replication.factor`.
     let is_of_connect =
         words.windows(4).any(|four| four == ["storage", "replication", "factor", "1"]);
     if is_of_connect || text.contains("--replication-factor") {

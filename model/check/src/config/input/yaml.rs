@@ -33,7 +33,8 @@ pub fn parse(file: &File) -> Result<Vec<Node>, String> {
     let mut nodes: Vec<Node> = Vec::new();
     // The size of all that has been read, with aliases expanded.
     let mut weight = 0;
-    // An error that applies only if the current document turns out to be for kubectl.
+    // The error for a `<<` that follows a key which it also sets. kubectl and YAML disagree on
+    // which value wins, so it applies only if the current document turns out to be for kubectl.
     let mut late_merge = None;
 
     for event in Parser::new_from_str(&file.text) {

@@ -53,6 +53,8 @@ pub fn read(
     sources.add_brokers("MSK", brokers.as_deref(), &place);
 
     let instance_type = of_brokers(block, "instance_type").map(|kind| context.eval(kind));
+    // MSK has two kinds of broker. AWS fixes the settings of Express brokers, whereas Standard
+    // brokers only have defaults.
     let express = instance_type.as_ref().filter(|kind| kind.mentions("express."));
     if let Some(Node { place, .. }) = express {
         add_express_values(sources, &place.to_string());
@@ -122,7 +124,8 @@ fn add_zone_defaults(sources: &mut Sources, (context, block): &Instance<'_>, bro
     let place = context.file.place(*block);
     let subnets = of_brokers(block, "client_subnets");
 
-    // The number of brokers is a multiple of the number of zones, which is 2 or 3.
+    // The number of brokers is a multiple of the number of zones, which is 2 or 3. So 9 brokers
+    // mean three zones and 4 mean two, whereas 6 could be either.
     let by_brokers = brokers.and_then(|count| match (count % 2, count % 3) {
         (1, 0) => Some(3),
         (0, 1..) => Some(2),

@@ -77,6 +77,8 @@ pub fn answer_among(
     runs: &[Report],
     detail: Detail,
 ) -> Vec<String> {
+    // A violation comes first. Among losses that violate nothing, prefer a `new_loss`, which occurs
+    // only with the user's change.
     let mut lines = match (worst_violation(run), new_loss(run).or(run.loss())) {
         (Some(row), _) => violation(run, row, detail),
         (None, Some(_)) if adds_no_loss(criterion, run) => no_new_loss(runs),
@@ -85,6 +87,8 @@ pub fn answer_among(
     };
 
     if let Some(figures) = &run.walks {
+        // Walks that found nothing must always say what they did not check. With a trace, that is a
+        // detail.
         let has_trace = run.properties.iter().any(|row| row.path.is_some());
         if detail == Detail::Full || !has_trace {
             if has_trace {
@@ -127,6 +131,7 @@ fn no_new_loss(runs: &[Report]) -> Vec<String> {
 
 /// Whether the user has named a property. A search for one still reports the losses that it meets.
 pub fn asks_for_one_property(run: &Report) -> bool {
+    // The rows of losses are the witnesses that also have an entry among the properties.
     let is_loss =
         |row: &&Row| row.kind == Kind::Witness.name() && Property::by_id(row.id).is_some();
     run.properties.iter().filter(|row| !is_loss(row)).count() <= 1
@@ -271,6 +276,7 @@ fn violation(run: &Report, row: &Row, detail: Detail) -> Vec<String> {
     }
     lines.extend(account.iter().flat_map(account::verdict));
 
+    // The only violation is the stale truncation. Its fix is known, and replaces the account's.
     if run.protocol == PLAIN && !has_unknown_violation(run) {
         lines.retain(|line| !line.starts_with(account::FIX));
         lines.push(format!("{}: {WITHOUT_EPOCH_STARTS}", account::FIX));
@@ -408,6 +414,7 @@ pub fn shortfall(run: &Report) -> String {
         }
         _ if !run.complete() => format!("No violation found so far: {}.", text::verdict(run)),
         Verdict::Error => "The audit FAILED, so this result cannot be trusted.".into(),
+        // The search is complete, but a property depends on states beyond the bounds.
         _ => "No violation found, but some steps exceed the bounds.".into(),
     }
 }
@@ -452,6 +459,7 @@ fn what_holds(runs: &[Report]) -> Option<String> {
         ));
     }
 
+    // Only a search that looked for every loss, even outside the guarantee, can say there is none.
     let sought_loss = run.properties.iter().any(|row| row.id == Property::DataLoss.id());
     let sentence = if has_loss {
         format!("For records that the guarantee covers, {holds} within these bounds{failures}.")
@@ -483,6 +491,7 @@ fn cause_of(run: &Report, row: &Row) -> Option<Cause> {
 /// Rebuilds the run's model. Returns `None` for a TLA+ module and for rules written in Rust.
 fn system(run: &Report) -> Option<System> {
     let searched = run.scope()?;
+    // Drop the limit on all failures together, which a replay does not need.
     let scope = searched.rebounded(searched.bounds.clone());
     Some(System::new(names::protocol(&text::protocol(run)).ok()?, scope))
 }

@@ -64,6 +64,8 @@ fn benches() -> Vec<Bench> {
         add(bench.name.into(), Side::Case(bench.ours), reference_name, reference);
     }
 
+    // The packed log is a small model that the peers can check too. Here our engine searches it on
+    // one thread, as a baseline for the speed of the full model.
     let packed = Side::Case(Case::PackedLog(Searcher::Ours(1)));
     for name in ["three-power", "three-brokers"] {
         let one_thread = Side::Scenario(name, 1);

@@ -58,6 +58,8 @@ pub fn compare(command: &Compare) -> CommandResult {
 
     let bases = [&command.one, &command.other].map(|typed| parts(typed)[0]);
     let has_klog = bases.contains(&KLOG) || bases.contains(&FULL_KLOG);
+    // Both sides have taken the trace's safeguards, so `klog` and `plain-isr` have become the same
+    // protocol. To report that they never differ would mislead.
     if one.name == other.name && has_klog && bases.contains(&PLAIN) {
         return Err(format!(
             "{KLOG} and {PLAIN} elect in different steps, so no trace fits both; compare {KLOG} \
@@ -109,6 +111,8 @@ fn difference(difference: &Difference, trace: &Trace, names: [&str; 2], verbose:
                 format!("{text}Other fields differ from step {step} on; --verbose lists them.\n")
             }
         }
+        // The first entry is the first step that affects a record. A second one, if there is one,
+        // is the later step in which the logs themselves begin to differ.
         Difference::Records(partings) => {
             let openings = [format!("{one} and {other} first differ"), "Their logs differ".into()];
             let mut text = String::new();
@@ -128,6 +132,8 @@ fn outcome(comparison: &Comparison, side: usize) -> Vec<String> {
     let ending = &comparison.sides[side];
     let incidents =
         ending.incidents.iter().map(|(incident, blame)| format!("{incident} ({})", blame.name()));
+    // `spared` names the records that this side still has. `alarm` names a violation that has not
+    // led to a loss yet.
     comparison.spared(side).into_iter().chain(incidents).chain(ending.alarm()).collect()
 }
 

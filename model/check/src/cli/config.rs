@@ -211,6 +211,7 @@ fn analyse_groups(args: &Args, groups: Vec<Group>, release: &Protocol, gate: &Ga
         ..Limits::default()
     };
     let shows_rows = args.verbose || args.all || args.paths || args.record.is_some();
+    // Without a table to print, the analysis may stop as soon as its answer is certain.
     let depth =
         if shows_rows || args.format != Format::Human { Depth::Table } else { Depth::Answer };
 
@@ -248,6 +249,8 @@ fn read_plan(args: &Args) -> Result<Plan, UsageError> {
         topic: args.topic.as_deref(),
     };
 
+    // An argument of the form `name=value` becomes a flag or, if no flag has that name, a line of a
+    // broker's file. The other arguments are paths.
     let remaining = assignments::take(&args.files, &mut flags)?;
     let mut found = files::read(&remaining.paths)?;
     found.files.extend(remaining.of_brokers);

@@ -48,6 +48,7 @@ pub fn in_model_terms(run: &Report, row: &Row) -> Option<String> {
     let Replay { navigator, path } = Replay::of(run, row)?;
     let mut text = klog_show::text::steps(&navigator.narration(&path, usize::MAX));
 
+    // `round_from` is set if the path ends in a cycle, which is a livelock.
     if row.result == Outcome::Violated && row.round_from.is_none() {
         text += "\n";
         text += &wrap("", &describe_recoverability(&navigator, &path, MAX_STATES));
@@ -84,6 +85,7 @@ struct Repetition {
 
 impl Repetition {
     fn of(run: &Report, row: &Row, scope: &Scope, path: &[Action]) -> Self {
+        // For a search of any N failures, these bounds allow just the failures that the path has.
         let bounds = &scope.bounds_for(path);
         let rules = text::protocol(run);
         let scenario = scenario_of(run);
@@ -117,7 +119,8 @@ pub fn next(run: &Report, row: &Row) -> String {
     let (Some(scope), Some(path)) = (run.scope(), &row.path) else { return String::new() };
     let Repetition { flags, record, file } = Repetition::of(run, row, &scope, path);
 
-    // The Explorer has no wrong disks, and by itself finds only what a search finds.
+    // The Explorer has no wrong disks, and by itself finds only what a search finds. So open a file
+    // that is already recorded, or let the Explorer search again, or else record the path first.
     let is_searched = run.walks.is_none() && Property::by_id(row.id).is_some();
     let arguments = match (record, run.wrong_disks) {
         (None, None) => format!("explore {file}"),

@@ -153,6 +153,7 @@ pub fn drill(args: &Args) -> CommandResult {
             searched[index].drills.extend(names);
         }
     }
+    // Replay each drill under every single fault, to list all with which it loses a record.
     drills.iter_mut().for_each(catalogue::complete_causes);
 
     if let Some(file) = &args.write {
@@ -221,6 +222,8 @@ fn answer(verdict: &str, drills: &[Drill]) -> String {
 
 /// Lists the steps, each with the change that follows it.
 fn steps(drill: &Drill) -> String {
+    // At the start, b1 leads and every broker is in the ISR. A step's `then` has each situation
+    // that can follow it.
     let mut before = Situation::new(Some(1), (1..=drill::BROKERS).collect(), vec![1]);
     let mut changes = Vec::new();
     for step in &drill.steps {

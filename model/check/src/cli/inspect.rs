@@ -149,12 +149,14 @@ pub fn find(command: &Find) -> CommandResult {
     let (scenario, protocol, bounds) = command.model.resolve()?;
     let predicate =
         Predicate::parse_among(text, bounds.brokers).map_err(|error| invalid_predicate(&error))?;
+    // `facing` turns on klog's safeguards against wrong disks, if the scenario has such disks.
     let rules = protocol_spec(&protocol.facing(scenario.scope().wrong_disks));
     let scopes = command.model.scopes(bounds);
 
     let mut found = Vec::new();
     let mut states = 0;
     let mut is_bounded = false;
+    // Each scope may have a path, and only the shortest of all is shown.
     for scope in &scopes {
         let scope = scope.clone().with_wrong_disks(scenario.scope().wrong_disks);
         let side = ModelSide::new(&rules, scenario.name, scope)?;
@@ -181,6 +183,7 @@ pub fn find(command: &Find) -> CommandResult {
         let said = format!("{text}: false in the first {states} states; raise --max-states\n");
         return Ok((exit::INCOMPLETE, said));
     }
+    // This names the combinations of failures that none of the scopes covers.
     let excluded = excluded(&scopes).map(|sentence| wrap("", &sentence)).unwrap_or_default();
     Ok((exit::NO_WITNESS, format!("{text}: false in all {states} reachable states\n{excluded}")))
 }
@@ -221,6 +224,7 @@ pub fn explore(command: &Explore) -> CommandResult {
     }
 
     let models = Models::new(scenario.name, scope);
+    // Choose the address to print: a story, an imported trace, the home page or the scenario.
     let page = match &command.trace {
         Some(file) => match super::traces::story(file) {
             Some(story) => format!("?of={story}"),

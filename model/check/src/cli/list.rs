@@ -41,6 +41,8 @@ const NAMED: [Topic; 6] = [
 ];
 
 pub fn list(command: &List) -> CommandResult {
+    // The first word is a topic, as in `list faults`, or else the name of an entry in any topic, as
+    // in `list KIP-101`.
     let entries = match (Topic::from_str(&command.topic, true), &command.name) {
         (Ok(Topic::Cases), None) => return Ok((exit::OK, bug_reports(command.format))),
         (Ok(Topic::Rules), None) if matches!(command.format, ListFormat::Human) => {
@@ -98,6 +100,7 @@ fn has_id(info: &RuleInfo, id: &str) -> bool {
 }
 
 fn entry(topic: Topic, typed: &str) -> Result<Entry, String> {
+    // `rung` maps a version such as 3.6.2 to the release that models it.
     let release = names::rung(typed).and_then(releases::by_name);
     if let (Topic::Protocols, Some(release)) = (topic, release) {
         return Ok(release_in_full(release));

@@ -361,6 +361,8 @@ impl ModelArgs {
     pub fn require_epoch_starts(&self) -> Result<(), UsageError> {
         let base = names::parts(&self.protocol)[0];
         let lacks_them = |base: Protocol| {
+            // `facing` turns the safeguards on, so this asks whether the protocol could have them
+            // at all.
             base.name == PLAIN || !base.rule_set().facing(Some(0)).has_epoch_starts()
         };
         if names::protocol(base).is_ok_and(lacks_them) {
@@ -407,6 +409,8 @@ impl ModelArgs {
 
     /// Returns the kinds of failure that must happen in a search within this resolved scope.
     pub fn requested(&self, scope: &Scope) -> Vec<Failure> {
+        // A named scenario must reach every failure that it allows. Otherwise only those count that
+        // a flag names.
         if self.scenario.is_some() && self.failures.is_none() {
             return Failure::allowed_in(scope);
         }
@@ -494,6 +498,8 @@ pub fn protocol_flags(rules: &str) -> String {
         Some(line) => format!(" --rule '{line}'"),
         None => format!(" --fault {part}"),
     };
+    // `plain-isr` with a change needs no flag, because a change to the default takes its safeguards
+    // away.
     let is_implied = parts[0] == DEFAULT_PROTOCOL || parts[0] == PLAIN && parts.len() > 1;
     let version = (!is_implied).then(|| format!(" --protocol {}", parts[0]));
     version.into_iter().chain(parts[1..].iter().map(flag)).collect()

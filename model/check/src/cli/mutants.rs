@@ -84,6 +84,7 @@ fn document(verdicts: &[Verdict], code: u8) -> String {
             Outcome::Survives { differs: (scenario, _), .. } => ("survives", Some(scenario), None),
             other => unreachable!("the schema has no result for {other:?}"),
         };
+        // A mutant that is known to survive has a stored entry, which says why.
         let reason = reason(&verdict.name);
         json!({
             "mutant": verdict.name,

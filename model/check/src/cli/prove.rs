@@ -191,6 +191,8 @@ fn uncovered_names(changes: &[Change]) -> Option<String> {
 fn verdict(spec: &Spec, protocol: &Protocol, changes: &[Change], prover: &Prover) -> CommandResult {
     let obstacles = obstacles(spec, changes, prover)?;
     let is_proved = obstacles.is_empty();
+    // A proof that fails does not show that a record can be lost, whereas a search can. After a
+    // proof, the search still shows whether any write succeeds.
     let runs = if changes.is_empty() { Vec::new() } else { search(protocol, prover.threads)? };
 
     let losses = runs.iter().filter_map(|run| Some((run, loss(run)?)));
@@ -259,6 +261,7 @@ fn obstacles(spec: &Spec, changes: &[Change], prover: &Prover) -> Result<String,
 
     let mut text = String::new();
     if let Some((obligation, answer)) = failure {
+        // With several changes, try each alone, to tell the user which one to look at.
         if changes.len() > 1 && answer == Answer::Fails {
             text = culprits(changes, prover)?;
         }

@@ -59,9 +59,11 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         command.model.require_epoch_starts()?;
     }
     command.model.allow_wrong_disks(command.disks())?;
-    // A budget of wrong disks turns klog's safeguards on.
+    // Any budget of wrong disks turns klog's safeguards on. The flags for forced elections and kept
+    // epoch starts need them too, and so imply a budget of 0.
     let protocol = protocol.facing(command.disks());
 
+    // `only` is the id of the one property or witness to check, or `None` for all.
     let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
     let asked = if command.progress { Checks::Progress } else { Checks::Safety };
     walks::validate(command, only)?;
@@ -101,6 +103,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         saving::prepare(folder)?;
     }
     let mut limits = limits(&command.options, interrupted);
+    // An obstacle is something that only a search of single states can do, such as a checkpoint.
     if let Some(obstacle) = job.obstacle_to_sets(&limits, &files)
         && method == Method::Symbolic
     {
@@ -131,6 +134,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
             }
         })
     };
+    // If the user has changed a rule and named no failure, the scenarios are tried in turn.
     if let Some(sweep) = sweep_of(command, job) {
         return run_changed(command, &sweep, job, &limits, &search, &to_the_end);
     }
@@ -138,6 +142,8 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     // The review notes whether the search was vacuous, as it is if no write succeeded.
     let search_and_review = |job: &Job, limits: &Limits| {
         let mut report = subject::review(job, search(job, limits)?, limits);
+        // A scenario may lose a record on purpose. Search it without the user's change too, and
+        // mark a loss as unexpected if only the change has it.
         if is_named_scenario(&report) && !report.added.is_empty() && report.walks.is_none() {
             expect_no_new_loss(job, &mut report, limits);
         }
@@ -174,6 +180,7 @@ fn run_changed(
     search: &large::Search<'_>,
     to_the_end: &large::Search<'_>,
 ) -> CommandResult {
+    // Each stage gets the user's sizes and settings, such as `--brokers 3`.
     let resize = |bounds| command.model.apply(bounds);
     let mut stages = sweep.stages(&resize, command.disks());
     for stage in &mut stages {
@@ -189,6 +196,8 @@ fn run_changed(
     }
 
     let mode = command.options.show_progress;
+    // Today's Kafka has violations of its own. So each stage is searched with and without a change
+    // to it, to find the difference.
     let (change, runs) = if Change::is_subject_of(sweep, &stages) {
         let (change, runs) = run_comparison(sweep, &stages, mode, limits, to_the_end)?;
         (Some(change), runs)
@@ -272,6 +281,7 @@ pub fn run_sweep(
     });
     let mut runs = runs.map_err(|error| error.to_string())?;
 
+    // `take` turns an abort that a user's rule has caused into a bounded result and a message.
     let refusals: Vec<_> = runs.iter_mut().map(refusal::take).collect();
     let mut refused = runs.iter().zip(refusals).filter_map(|(run, refusal)| Some((run, refusal?)));
     if decisive(&runs).is_none()
@@ -336,7 +346,8 @@ fn conclude(
     };
 
     let index = deciding_run(&runs, criterion, change);
-    // A comparison may have closed gaps in that run.
+    // A comparison may have fixed some of Kafka's gaps in that run, by further rules. Its traces
+    // must be recorded under those rules too.
     let closed = change.and_then(|_| names::protocol(&text::protocol(&runs[index])).ok());
     let protocol = closed.as_ref().unwrap_or(protocol);
 
@@ -435,6 +446,9 @@ fn uses_symmetry(command: &args::Run, job: &Job) -> Result<bool, UsageError> {
     let checkpoints = command.files.checkpoint.is_some() || command.files.resume.is_some();
     let is_local = command.options.engine.allows_levelwise() && command.hosts.hosts.is_none();
     let goal = job.only.and_then(Goal::of);
+    // Where the followers can be renamed, that reduction is sound under any rules. Otherwise
+    // `asymmetric_rule` names a replaced rule under which equivalent states might behave
+    // differently.
     let obstacle = if command.progress || Goal::needs_graph(goal, Checks::Safety) {
         Some("progress properties need every state".to_owned())
     } else if is_local && !checkpoints && job.can_rename_brokers() {

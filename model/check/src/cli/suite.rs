@@ -61,6 +61,7 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
     let jobs: Vec<_> = suite::standard().into_iter().map(|job| as_asked(job, &options)).collect();
     let sizes: Vec<u64> = jobs.iter().map(size).collect();
     let mut reports = run_all(&|index| jobs[index].clone(), &sizes, &options, &limits);
+    // A scenario does not pass if one of the failures that it allows never happened.
     reports.iter_mut().for_each(subject::require_all);
 
     if !options.format.is_human() {
@@ -224,6 +225,7 @@ fn question(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Quest
     }
 
     let (scenario, protocol, bounds) = resolve(&flags.model)?;
+    // The id and the kind of the row's property or witness, if it names one.
     let goal = row.property.as_deref().map(goal).transpose()?;
     row.validate(goal.map(|(_, kind)| kind))?;
 

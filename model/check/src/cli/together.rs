@@ -67,6 +67,8 @@ pub fn run_each(
 
 /// Whether the searches after this one are not needed, or cannot run.
 fn is_last(report: &Report) -> bool {
+    // `bounded_by` is `None` for an exhausted search. A limit on states, depth or memory is for
+    // each search, whereas the time, for example, is up for all of them.
     let may_go_on = matches!(report.bounded_by, None | Some("states" | "depth" | "memory"));
     !may_go_on || has_unknown_violation(report)
 }

@@ -48,6 +48,7 @@ pub fn load(path: &Path) -> Result<Trace, UsageError> {
     if let Some((_, bytes)) = embedded_fallback(path).find(|(file, _)| *file == relative(path)) {
         return parse(bytes).map_err(at_path);
     }
+    // Refuse a folder, whether it is on disk or among the embedded traces.
     if path.is_dir() || embedded_or_itself(path) != [path] {
         return Err(at_path(instead_of_folder(path)));
     }

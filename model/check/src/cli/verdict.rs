@@ -107,6 +107,7 @@ impl Criterion {
     }
 
     pub fn verdict_of(self, run: &Report) -> Verdict {
+        // The least verdict is the worst.
         let rows = run.properties.iter().filter_map(|row| self.failure(run, row));
         rows.fold(self.verdict_of_search(run), Verdict::min)
     }
@@ -134,6 +135,8 @@ impl Criterion {
     fn failure(self, run: &Report, row: &Row) -> Option<Verdict> {
         let is_unreached = row.result == Outcome::NotFound && run.unreached.contains(&row.id);
         if self == Self::Expectations {
+            // A bounded search may yet find what is expected, so only a violation or a complete
+            // search can differ.
             let is_decided = row.result == Outcome::Violated || run.complete();
             let differs = is_unreached || is_decided && !row.as_expected();
             return differs.then_some(Verdict::Unexpected);
@@ -142,6 +145,8 @@ impl Criterion {
             Outcome::Violated if row.kind == Kind::Progress.name() => Some(Verdict::Stalled),
             Outcome::Violated => Some(Verdict::Violated),
             Outcome::Witnessed => {
+                // A loss fails the command if the user chose the bounds. So does one that only the
+                // changed rules have, because its row is expected not to be found.
                 let is_in_own_bounds = self == Self::Properties && is_loss_in_own_bounds(run, row);
                 (is_in_own_bounds || !row.as_expected()).then_some(Verdict::Lost)
             }

@@ -84,6 +84,7 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
         return Err(format!("these flags leave the walks nothing to check; add {flag}"));
     }
 
+    // Walks through several clusters are reported under a name of their own.
     let scenario = if scopes.len() > 1 { walks::SCENARIO } else { &job.scenario };
     let walks = Walks {
         protocol: job.protocol.clone(),

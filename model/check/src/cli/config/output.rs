@@ -50,6 +50,8 @@ impl Output<'_> {
         let assumed = answer.assumptions.iter().map(|line| wrap("", line));
         parts.push(verdict.chain(warnings).chain(assumed).collect());
 
+        // The answer and the warnings come first. A table gets the lines that they leave on the
+        // screen.
         let room = LINES.saturating_sub(MARGIN + height(&parts));
         let is_one_topic = overview::topics(self.groups) < 2;
         parts.extend(if is_one_topic { self.one_topic(room) } else { self.many_topics(room) });
@@ -123,6 +125,7 @@ impl Output<'_> {
 
         let table = text::table(analysis, self.all);
         let rows = table.split_inclusive('\n').map(str::to_owned).collect::<Vec<_>>();
+        // The table is printed first, but built last, because it gets the room that is left.
         parts.insert(0, self.cut(&rows, room.saturating_sub(height(&parts))));
         if self.all {
             parts.insert(1, text::alternatives(analysis));

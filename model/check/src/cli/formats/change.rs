@@ -30,6 +30,8 @@ pub fn text(change: &Change, results: &Results<'_>) -> String {
         let run = &runs[worst.run];
         let row = run.properties.iter().find(|row| row.id == worst.property).expect("it has a row");
         let mut title = super::title(run) + "\n" + &wrap("within ", &text::bounds_text(run));
+        // This search ran with some of Kafka's gaps fixed by further rules, which the title lists
+        // after the user's.
         if run.added != runs[0].added {
             title += "The rules after yours close the gaps that would hide these steps.\n";
         }
@@ -68,6 +70,7 @@ pub fn summary(change: &Change, results: &Results<'_>) -> Vec<String> {
             causes_of(finding).into_iter().partition(|cause| kept.contains(cause));
         if gone.is_empty() { stay } else { gone }
     };
+    // `removes` has the violations that only the unchanged rules have, and `keeps` those of both.
     let removed: BTreeSet<&str> = change.removes.iter().flat_map(removed_causes).collect();
     let describe_removal = |cause: &&str| {
         let first = change.removes.iter().find(|finding| removed_causes(finding).contains(cause));

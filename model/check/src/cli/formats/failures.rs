@@ -50,6 +50,8 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
     if !verbose {
         notes.extend(runs.iter().map(text::notes));
     }
+    // Say what was not checked, unless a violation or the one requested goal has settled the
+    // question.
     if has_counters && failed.is_none() && run.bounded_by != Some("goal") {
         notes += &paragraphs(left_out(runs, &scopes));
     }
@@ -66,6 +68,7 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
         let beginning = "The command ends with this search. Runs that it did not reach";
         sentences.push(format!("{beginning} may violate other properties."));
     }
+    // End with a command that opens the trace, or else with another search that may find one.
     let next = shown.map(|row| counterexample::next(run, row)).or_else(|| untried(run));
     parts.push(paragraphs(sentences) + &next.unwrap_or_default());
 

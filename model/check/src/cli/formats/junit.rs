@@ -83,6 +83,8 @@ fn suite<'a>(results: &Results<'_>, run: &'a Report) -> Suite<'a> {
             CaseResult::Error(message.to_owned(), text::report(run))
         }
         Verdict::Passed => CaseResult::Passed,
+        // The search was bounded or vacuous. That is a failure only if it decides the exit code, so
+        // not if a violation was found as well.
         _ if results.falls_short(run) => CaseResult::Inconclusive(shortfall(run)),
         _ => CaseResult::Skipped(text::verdict(run)),
     };

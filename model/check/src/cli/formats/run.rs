@@ -37,9 +37,11 @@ use crate::sweep::{decisive, hits, new_loss};
 pub fn text(results: &Results<'_>) -> String {
     let runs = results.runs;
     let [.., last] = runs else { return String::new() };
+    // Whether the search for one requested goal, other than a loss, has reached it.
     let found_goal = last.bounded_by == Some("goal") && last.loss().is_none();
     let broken = runs.iter().find(|run| Verdict::of_search(run) == Verdict::Error);
 
+    // `decisive` returns the run with the worst finding, if any run has one.
     match decisive(runs).or(broken) {
         None if runs.len() == 1 || found_goal => of_run(last, results),
         Some(run) => of_run(run, results),
@@ -50,6 +52,8 @@ pub fn text(results: &Results<'_>) -> String {
 /// Formats `run` in detail, and summarizes the other runs.
 fn of_run(run: &Report, results: &Results<'_>) -> String {
     let &Results { runs, criterion, verbose, .. } = results;
+    // Some scenarios lose a record on purpose. If the user's change adds nothing to that, the trace
+    // would seem to blame the change, so it is shown only with `--verbose`.
     let shown = shown_row(run).filter(|_| verbose || !adds_no_loss(criterion, run));
     // A counterexample speaks for itself, but any other verdict holds only as far as was searched.
     let has_counters = verbose || shown.is_none();
@@ -87,6 +91,7 @@ fn of_run(run: &Report, results: &Results<'_>) -> String {
     if has_counters {
         sentences.extend(elsewhere(run, runs));
     }
+    // Say in how many states a property left out a record that was outside the guarantee.
     if verbose && run.violated().next().is_none() {
         sentences.extend(exempt(std::slice::from_ref(run)));
     }
@@ -159,6 +164,7 @@ pub fn recorded(runs: &[Report]) -> String {
 pub fn untried(run: &Report) -> Option<String> {
     let is_model = matches!(run.bounds, RunBounds::Scenario(_));
     let loss_blame = run.loss().and_then(|row| blame(run, row));
+    // A fault is exposed by a violation, or by a loss whose steps need some fault.
     let is_caught = run.violated().next().is_some()
         || loss_blame.is_some_and(|blame| !blame.needed().is_empty());
     let is_vacuous = !run.unreached.is_empty();
@@ -320,6 +326,7 @@ fn known(name: &str, runs: &[Report]) -> Option<String> {
 fn all_hold(runs: &[Report]) -> String {
     let rows = &runs[0].properties;
     let checked: Vec<_> = rows.iter().filter(|row| row.kind != Kind::Witness.name()).collect();
+    // A row is open if its answer depends on states beyond the bounds.
     let open = runs.iter().filter(|run| run.properties.iter().any(Row::is_open)).count();
     let what = match checked[..] {
         _ if open > 0 => return format!("No violation found; {open} runs exceed their bounds."),

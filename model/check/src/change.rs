@@ -137,6 +137,9 @@ impl Comparison<'_> {
     /// Searches one stage on both sides. Repeats that with more gaps closed, for as long as a
     /// violation that both sides have could hide a new one.
     fn search(&mut self, stage: &Stage, search: &mut Search<'_>) -> Result<(), ResumeError> {
+        // For example, both sides lose a record through gap X1, and each search reports only that
+        // shortest loss. With X1 closed, a loss that only the new side still has is due to the
+        // change.
         let mut job = self.sweep.job(stage, &[]);
         let mut closed = Vec::new();
         let mut is_bounded = false;
@@ -153,6 +156,8 @@ impl Comparison<'_> {
             self.note_loss(&old, &mut new);
             let kept = self.note_violations(&old, &new, &closed);
             let to_close = self.next_to_close(&kept, &old, &new, &closed);
+            // A violation that remains although no further fault can be closed may still hide a new
+            // one.
             if to_close.is_empty() && !kept.is_empty() {
                 is_masked = true;
             }
@@ -259,6 +264,7 @@ impl Comparison<'_> {
 
     /// Compares the losses outside the guarantee, once no violation is left to explain them.
     fn note_loss(&mut self, old: &Side, new: &mut Side) {
+        // A side that breaks the guarantee also loses a record, so its loss would add nothing.
         let has_violation = |side: &Side| hits(&side.run, CommittedSurvives.id());
         if self.sweep.only.is_some() || has_violation(old) || has_violation(new) {
             return;
@@ -309,6 +315,8 @@ impl Comparison<'_> {
 
         // A fault whose rule the change replaces can be closed on one side only.
         let shared = || open().filter(|fault| !self.overrides_any(&[*fault]));
+        // A stall cannot be replayed to find its gap. So take every fault that is known to violate
+        // a progress property, which is what `Goal::Lose` stands for.
         let stalls = |fault: &Fault| matches!(fault.info().caught.hit(), Some((Goal::Lose(_), _)));
         let has_stall = kept.iter().any(|row| is_stall(row));
 
@@ -372,6 +380,7 @@ fn changed_rules(protocol: &Protocol) -> Vec<&'static str> {
 fn with_closed(protocol: &Protocol, closed: &[Fault]) -> Protocol {
     let changed = changed_rules(protocol);
     let mut protocol = protocol.clone();
+    // The rule `IMPLIED` needs no line, because the line of `reached_log_start` sets it too.
     for rule in rules_of(closed).filter(|rule| !changed.contains(rule) && *rule != IMPLIED) {
         let correct = Form::of(rule).expect("each fault of Kafka has a line").correct;
         let line = Line::parse(&format!("{rule}: {correct}")).expect("a test parses each");

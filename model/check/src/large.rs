@@ -122,6 +122,7 @@ pub fn search(
 ) -> Result<Report, ResumeError> {
     let magnitude = magnitude(&job.scope());
     let only = job.only.and_then(Goal::of);
+    // `Goal::Lose` is the violation of a progress property, which walks cannot check.
     let is_about_progress = matches!(only, Some(Goal::Lose(_)));
     // Walks come first only if the user has asked nothing special of the search.
     let has_default_options = limits.states.is_none()
@@ -153,8 +154,9 @@ pub fn search(
         return search(&job.clone().method(method), limits);
     }
 
-    // The walks have found something. The plain search still runs if it is likely to finish. If it
-    // would not end at a violation, the user has asked for every result, so it may take longer.
+    // The walks have found something. The plain search still runs if it is likely to finish. It
+    // ends early if it has one goal, or has `limits_after`, which cap its states once it has a
+    // violation. Otherwise the user has asked for every result, so it may take longer.
     let ends_early = only.is_some() || !job.limits_after.is_empty();
     let threshold = if ends_early { SLOW } else { TOO_LARGE };
     if magnitude < threshold {

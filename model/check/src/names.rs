@@ -379,6 +379,7 @@ pub fn rung(typed: &str) -> Option<&'static str> {
         return Some(KAFKA);
     }
 
+    // `covering` finds the modelled release whose range has this version.
     let release = match release_numbers(typed)?.as_slice() {
         [4] => return Some(KAFKA),
         &[major, ..] if major > 4 => None,

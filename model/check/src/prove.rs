@@ -114,6 +114,7 @@ pub fn changes(protocol: &Protocol) -> Vec<Change> {
     for name in protocol.fault_names().into_iter().rev() {
         let (name, lines) = match (Fault::by_name(&name), names::line_of(&name)) {
             (Some(fault), _) => (label(fault), lines_of(fault)),
+            // One rule also sets a second one, whose line `with_implied` adds.
             (None, Some(line)) => (format!("`{line}`"), with_implied(line)),
             // A rule in Rust has no line, so it fails to parse below.
             (None, None) => (name, vec![String::new()]),
@@ -130,6 +131,8 @@ pub fn changes(protocol: &Protocol) -> Vec<Change> {
                 continue;
             }
             replaced_later.push(line.rule());
+            // A line that restores the correct rule overrides earlier changes, and adds nothing
+            // itself.
             if crate::rule::is_correct_line(&text) {
                 continue;
             }

@@ -143,6 +143,8 @@ fn climb(protocol: &Protocol, scope: &Scope, applies_until: u8) {
         }
 
         for action in actions {
+            // The field `row` is the next state. `admits` says that it is within the model's
+            // bounds.
             let next = system.step(&state, action).row;
             let epoch = next.controller().image.partition_epoch;
             let row = next.row();

@@ -69,6 +69,7 @@ pub fn annotate<'a>(
     origin: Vec<(&'static str, String)>,
     focus: Option<&'static Form>,
 ) -> AnnotatedTrace<'a> {
+    // A trace whose rules exist only in Rust cannot be replayed, so it gets only its source.
     let (Ok(navigator), Ok(Finding { title, account, gap })) =
         (navigator_for(trace), Finding::of(trace))
     else {
@@ -79,6 +80,7 @@ pub fn annotate<'a>(
 
     let focus = focus.or_else(|| story.as_ref()?.focus());
     let focus = focus.unwrap_or_else(|| edit::focus(&navigator, &path));
+    // The focus with the values that it reads in the step with this number.
     let rule_at = |step_count| {
         reading::shown(navigator.protocol(), focus, &navigator.readings(&path[..step_count]))
     };

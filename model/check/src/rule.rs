@@ -183,6 +183,8 @@ impl Line {
             ));
         }
 
+        // From now on, a failed assertion of the model is blamed on the user's rule, and is not
+        // reported as an internal bug.
         if !self.facts.is_empty() {
             WAS_USED.store(true, Relaxed);
         }

@@ -78,6 +78,7 @@ pub fn review(job: &Job, mut run: Report, limits: &Limits) -> Report {
     let is_idle = !searches().any(|search| has_written(search, &job.bounds));
     run.tried = tried.into_iter().map(Failure::action).collect();
 
+    // A probe that ended too early leaves open whether a write succeeds, so the run is bounded.
     if let Some(cut) = probed.filter(|probed| !is_conclusive(job, probed)) {
         cut_short_by(&mut run, cut);
     } else if may_pass && is_idle && !asks_for_a_write(job) && !is_about_metadata(&run) {
@@ -280,6 +281,8 @@ fn has_written(run: &Report, bounds: &Bounds) -> bool {
     let shows = |witness: Witness| {
         run.properties.iter().any(|row| row.id == witness.id() && row.result == Outcome::Witnessed)
     };
+    // `Acknowledged` is about a write that waited for its commit. One that needs no wait is
+    // answered at the append or, with weaker acks, shows only in what is committed.
     let is_never_delayed = !needs_acks_all(bounds) || bounds.replicas() == 1;
     shows(Acknowledged)
         || (bounds.acks == [Acks::All] && shows(AnsweredByAppend))

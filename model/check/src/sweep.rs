@@ -140,6 +140,8 @@ fn resized(bounds: &Bounds, resize: &Resize<'_>) -> Bounds {
 /// Returns the searches for any one failure, and for any two in a cluster that is small enough.
 fn any_failures(resize: &Resize<'_>) -> Vec<Stage> {
     let mut stages = Vec::new();
+    // These are the clusters of the standard suite, such as two brokers with two records and any
+    // two failures.
     for (brokers, records, failures) in suite::ANY_FAILURES {
         let highest_min_isr = if failures == 1 { brokers } else { 2 };
         for min_isr in 1..=highest_min_isr {
@@ -172,6 +174,8 @@ impl Sweep {
             any_failures(resize).into_iter().partition(Stage::is_large);
         let mut stages: Vec<Stage> = Vec::new();
         for stage in small.into_iter().chain(self.resized_scenarios(resize)).chain(large) {
+            // Leave out a stage that has nothing to check. The user's sizes can also make two
+            // stages equal.
             if self.has_subject(&stage) && stages.iter().all(|known| known.scope != stage.scope) {
                 stages.push(stage);
             }
@@ -215,6 +219,7 @@ impl Sweep {
             Some(_) => Turn::First,
             None if stage.name == DEFAULT_SCENARIO => Turn::First,
             None if catching.iter().any(|run| run.scenario == stage.name) => Turn::Relevant,
+            // This takes a few walks, and looks for a step that the changed rules take differently.
             None if meets_the_change(&self.protocol, &stage.scope) => Turn::Relevant,
             None => Turn::Other,
         });
@@ -354,6 +359,7 @@ impl Sweep {
             let capped = Some(limits.states.map_or(cap, |limit| limit.min(cap)));
             let report =
                 self.search(&stage, &runs, &Limits { states: capped, ..limits.clone() }, search)?;
+            // Only the cap, and not the user's own limit, earns a second attempt.
             if report.bounded_by == Some("states") && capped != limits.states {
                 postponed.push((runs.len(), stage));
             }
@@ -435,6 +441,8 @@ impl Sweep {
         // Some scenarios lose a record even under the correct rules. Such a loss does not end the
         // sweep.
         let is_usual = run.loss().is_some_and(|row| row.id == goal) && new_loss(run).is_none();
+        // The rules of recovery exist to save a record whose other copies are lost. For a change to
+        // them, giving up that last copy is the loss to look for.
         let replaced = self.protocol.replaced_rules().into_iter();
         let changes_recovery = replaced.filter_map(Rules::info).any(RuleInfo::is_of_recovery);
         let gives_up_last_copy = changes_recovery && hits(run, Property::OneCopySuffices.id());
@@ -467,11 +475,13 @@ fn ended_by(
 
 /// Marks each loss as unexpected that is unreachable without the added faults and rules.
 pub fn expect_no_new_loss(job: &Job, run: &mut Report, limits: &Limits) {
+    // A loss that breaks the guarantee fails the run anyway.
     if hits(run, CommittedSurvives.id()) {
         return;
     }
 
     let mut unfinished = None;
+    // The rows of losses are the witnesses that also have an entry among the properties.
     let is_loss = |row: &Row| row.result == Outcome::Witnessed && Property::by_id(row.id).is_some();
     for row in run.properties.iter_mut().filter(|row| is_loss(row)) {
         let unchanged = search_unchanged(job, row.id, limits);

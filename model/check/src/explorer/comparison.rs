@@ -78,6 +78,7 @@ impl Comparison {
             phrases.push("the logs agree".to_owned());
         }
 
+        // `cut` is the step in which a truncation, a power loss or a wrong disk removed a copy.
         let has_dropped_copy = |record: &&RecordHistory| {
             record.committed.is_some() && record.copies.iter().any(|copy| copy.cut().is_some())
         };
@@ -148,6 +149,7 @@ impl Parting {
     /// Narrates the last step of the path on both sides. If that sounds the same, adds the
     /// `phrases` in which the two states differ.
     fn of(sides: [&dyn Navigator; 2], path: &[StepCode], phrases: [Vec<String>; 2]) -> Self {
+        // `follow` replays a path, and keeps the given number of its last steps.
         let mut sentences = sides.map(|side| match side.follow(path, 1).recent.pop() {
             Some(ReplayedStep::Taken(step)) => {
                 narrate(&side.follow(&path[..path.len() - 1], 0).scene, &step).to_string()

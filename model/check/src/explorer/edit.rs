@@ -52,6 +52,8 @@ pub fn with_line(spelling: &str, typed: &str) -> Result<String, Mistake> {
     let line = Line::parse_with_place(typed)?;
     let rule = line.rule();
 
+    // Drop what replaces this rule so far. A fault that breaks several rules is written out as
+    // lines for the others, so that only this one changes.
     let mut parts = Vec::new();
     for part in names::parts(spelling) {
         let of_fault = Fault::by_name(part).map_or(&[][..], |fault| fault.info().lines);

@@ -113,6 +113,8 @@ pub fn is_spent(Position { scene, left, .. }: &Position) -> bool {
 
 /// Returns the step that the cluster takes by itself, or `None` if it is idle.
 pub fn automatic(scene: &Scene, next: &[Successor], obstacles: &Obstacles) -> Option<Action> {
+    // `same_as` is set if a step leads back to a recent state, as an idle fetch does. Among the
+    // other steps, the least `Urgency` is the most urgent.
     let changing = next.iter().filter(|next| next.same_as.is_none()).map(|next| &next.step);
     let running = changing.filter(|step| !obstacles.prevent(step.action));
     running
@@ -179,6 +181,7 @@ fn urgency(
         follower: Reverse(follower),
     };
     match step.action {
+        // `Verdict` is a leader's response to the produces that wait for a commit.
         Action::ApplyMetadata { .. } | Action::Verdict { .. } => Some(Urgency::Local),
         Action::DeliverFetch { from, .. } => {
             (!paused.contains(&from) && !is_long_poll(step)).then(|| replicate(from, false))
@@ -199,6 +202,8 @@ fn urgency(
         Action::LagCheck { broker } => {
             drops_only_cut_followers(view, step, broker, obstacles).then_some(Urgency::DropLagging)
         }
+        // Restarts and the other failures are up to the user. What is left, such as an ISR
+        // proposal, happens by itself.
         Action::Restart { .. } => None,
         action => Budget::spent_by(action).is_none().then_some(Urgency::Control),
     }

@@ -87,6 +87,7 @@ fn refused(panic: &ModelPanic) -> String {
 fn path(report: &Report) -> Option<&Vec<Action>> {
     let within_guarantee = report.violated().find(|row| row.id == CommittedSurvives.id());
     let shortest_violation = || report.violated().min_by_key(|row| row.steps);
+    // `loss` is the row of a loss that violates nothing, because it is outside the guarantee.
     within_guarantee.or(report.loss()).or_else(shortest_violation)?.path.as_ref()
 }
 

@@ -80,6 +80,7 @@ impl Side for ModelSide {
     ) -> Result<(Vec<u32>, Step), String> {
         let before = self.system.state(row);
         let outcome = self.system.step(&before, action);
+        // The field `row` is the next state, and its method `row` encodes that as ids.
         Ok((outcome.row.row(), step_of(&self.system, step, &before, action, &outcome)))
     }
 
@@ -288,6 +289,8 @@ impl Library for Models {
 
     fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String> {
         let scope = self.scope(scenario)?;
+        // Choose the scenario's name for a recorded trace. A name that only encodes settings or
+        // bounds means nothing outside the Explorer.
         let name = match self.imported(scenario, |import| import.scenario.clone()) {
             Some(name) => name,
             None if scenario.starts_with(config::PREFIX) => finding::SCENARIO.to_owned(),

@@ -409,6 +409,7 @@ impl<S: Side> Navigator for CachingNavigator<S> {
             let (_, depth) = recent_states.iter().find(|(known, _)| *known == fingerprint)?;
             Some(*depth)
         };
+        // `keep` is the number of records that survive the power loss.
         let is_listed = |action: &Action| match *action {
             Action::PowerLoss { broker, keep } => {
                 keep == 0 || usize::from(keep) + LISTED_TAILS >= node.view.log(broker).len()

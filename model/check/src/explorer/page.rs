@@ -92,6 +92,7 @@ pub fn fragment(page: &PageState) -> Markup {
     let next = page.navigator.next(page.here());
     let end = page.navigator.follow(&page.path, 0).scene.history;
 
+    // The list of steps is a window on the path, which ends here.
     let listed = (page.at + STEPS_AHEAD).max(LISTED_STEPS).min(page.path.len());
     let narration = page.navigator.narration(&page.path[..listed], LISTED_STEPS);
 

@@ -282,7 +282,8 @@ impl PageState {
         if !page.is_stale_link {
             return Ok(page);
         }
-        // In a link of version 0.3, `klog` stands for `plain-isr`.
+        // The link does not lead to the state that it was made for. It may be from version 0.3, in
+        // which `klog` stands for `plain-isr`, so try that reading.
         let rules = Some(made_plain(&page.rules).to_owned());
         let former = Self::open(library, &Query { rules, ..query.clone() })?;
         Ok(if former.is_stale_link { page } else { former })
@@ -299,6 +300,7 @@ impl PageState {
         }
 
         let progress = Arc::new(Progress { is_cancelled: cancellation(), ..Progress::default() });
+        // `judge` searches one scenario after another, as `check run` does for a changed rule.
         let found = match judge(start.navigator.protocol(), None, &progress) {
             Verdict::Fails(found) => found,
             Verdict::Cancelled => return Ok(start),
@@ -356,7 +358,9 @@ impl PageState {
         let rules = if is_klog { rules } else { made_plain(rules) };
 
         let unedited = library.open(of, rules)?;
+        // The protocol before an earlier edit, which the link carries along.
         let earlier = non_empty(query.was.as_ref()).map(|was| library.open(of, was)).transpose()?;
+        // The rule that this request replaces, if it replaces one.
         let edit = Edit::of(query);
         let edited = edit.as_ref().map(|edit| edit.open(library, of, rules, &path));
         // An edit that changes the protocol makes the unedited one the page's `was`.
@@ -463,6 +467,7 @@ impl PageState {
         }
         let here = self.navigator.follow(self.here(), 0);
         self.obstacles = obstacles(query, &here.scene);
+        // The later steps were chosen under the old pauses and cuts, so they are dropped.
         if query.pause.is_some() || query.link.is_some() {
             self.path.truncate(self.at);
         }
@@ -470,6 +475,7 @@ impl PageState {
             return;
         }
 
+        // The model counts in single bytes, so the game starts over before a count overflows.
         if self.at == self.path.len() && free::is_spent(&here) {
             self.path = Vec::new();
             self.at = 0;

@@ -76,6 +76,7 @@ fn explore<S: Side>(
                 return Break(());
             }
             for action in side.enabled(&state) {
+                // The step's number, 1, does not matter here.
                 let Ok((next, step)) = side.take(&state, action, 1) else { continue };
                 let code = StepCode::of(action);
                 let fingerprint = side.fingerprint(&next);
@@ -224,6 +225,8 @@ pub(crate) fn recoverability<'a, S: Side + 'a>(
 ) -> Recoverability {
     let is_dead_end = |state: &S::State, view: &ClusterView| is_lost(view, &side.in_flight(state));
     let mut search = Search::new(side, max_states, &is_recovered).pruning(&is_dead_end);
+    // `ancestors` begins at the path's end. One search serves them all, because a state that did
+    // not lead to recovery from a later step need not be visited again.
     let mut explored = 0;
     for (at, state, view) in ancestors {
         match search.from(state, view) {

@@ -235,6 +235,7 @@ async fn verdict(
         let address = page::verdict::address(&rules, &within::encode(&scope));
 
         let protocol = names::protocol(&rules)?;
+        // The bounds of free play are far too large to search.
         let is_searchable = scope.bounds.records < free::RECORDS;
         let own_stage = is_searchable.then(|| Stage::named(names::CUSTOM, scope));
 

@@ -73,7 +73,10 @@ pub fn judge(protocol: &Protocol, first_stage: Option<Stage>, progress: &Arc<Pro
     let for_loss = Sweep { only: Some(CommittedSurvives.id()), ..sweep.clone() };
 
     let first_stage = first_stage.or_else(|| Some(by_name(question::SCENARIO)?.into()));
+    // `likely_stages` are the scenarios that expose known bugs in the changed rules, and the walks.
     let likely: Vec<Stage> = first_stage.into_iter().chain(for_loss.likely_stages()).collect();
+    // The stages keep their usual sizes. The large ones, of any two failures, are left to `check
+    // run`.
     let mut stages = sweep.stages(&|bounds| bounds, None);
     stages.retain(|stage| !stage.is_large());
     progress.expected_states.store(stages.iter().map(|stage| stage.size).sum(), Relaxed);
@@ -85,6 +88,7 @@ pub fn judge(protocol: &Protocol, first_stage: Option<Stage>, progress: &Arc<Pro
         runs = search(&sweep, stages, MAX_STATES, progress);
     }
 
+    // `decisive` returns the run with the worst finding.
     let found = sweep::decisive(&runs).and_then(|report| counterexample(protocol, report));
     match found {
         Some(found) => Verdict::Fails(Box::new(found)),

@@ -70,6 +70,7 @@ impl<'a> Line<'a> {
         if let Some(name) = spelled(word, subcommands) {
             return self.enter(name);
         }
+        // The subcommand may be left out, as in `check --fault KIP-101`.
         if self.respelled.len() == 1
             && let Some(name) = guesses::subcommand(self.command, word)
         {
@@ -100,12 +101,14 @@ impl<'a> Line<'a> {
         if let Some(arg) = self.flag_for(name, given) {
             self.push_flag(arg, attached);
         } else if let Some(arg) = guesses::format_flag(self.command, name) {
+            // The name is that of a format, as in `--json`.
             self.push_flag(arg, Some(name));
         } else if self.only_introduces(name, given) {
             if let Some(value) = attached {
                 self.unread.push_front(value.into());
             }
         } else if self.next_positional().is_some_and(|arg| choice(arg, name).is_some()) {
+            // The name is a choice of the next argument, as in `list --faults`.
             self.read_positional(name);
         } else {
             return false;
@@ -138,8 +141,10 @@ impl<'a> Line<'a> {
             self.positionals += 1;
             self.push(&value(arg, word));
         } else if self.is_setting(word) {
+            // The word is a flag without its dashes, as in `brokers=3`.
             self.read_flag(word);
         } else if let Some(arg) = guesses::flag_of_value(self.command, word) {
+            // The word is a value whose flag is certain, as in `run KIP-101`.
             self.push_flag(arg, Some(word));
         } else if word == "help" && !self.command.has_subcommands() {
             self.push("--help");

@@ -103,6 +103,7 @@ impl Gap {
     }
 
     fn counterexample(&self) -> Counterexample {
+        // Each fault records the scenario and the goal by which the standard suite detects it.
         let caught = self.faults[0].info().caught;
         let (goal, _) = caught.hit().expect("every gap has a counterexample");
         Counterexample { scenario: caught.scenario(), goal, partner: caught.partner() }

@@ -52,6 +52,7 @@ fn buttons(page: &PageState, scene: &Scene, next: &[Successor], broker: Node) ->
         Action::PowerLoss { broker: victim, .. } => *victim == broker,
         _ => false,
     };
+    // The least of these actions keeps the fewest records.
     let power_loss = Vec::from_iter(enabled.iter().copied().filter(is_power_loss).min());
 
     let is_paused = page.obstacles.paused.contains(&broker);
@@ -141,9 +142,12 @@ fn consumer(history: &History) -> Markup {
 
 pub fn hint(page: &PageState, here: &Position, next: &[Successor]) -> Markup {
     let scene = &here.scene;
+    // The game is live unless the user has stepped back. `automatic` returns the step that the
+    // cluster would take next, and `is_spent` says that a new round is about to begin.
     let is_live = page.at == page.path.len();
     let is_idle = is_live && automatic(scene, next, &page.obstacles).is_none() && !is_spent(here);
     let can_be_lost = is_live && !scene.history.has_grave_incident();
+    // This follower has just truncated an acknowledged record, and could be elected without it.
     let exposed = exposed_follower(scene, &page.obstacles).filter(|_| can_be_lost);
 
     html! {

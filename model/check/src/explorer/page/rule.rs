@@ -33,6 +33,7 @@ pub fn editor(page: &PageState) -> Markup {
     let form = page.focus;
     let readings = page.navigator.readings(page.here());
     let rule = reading::shown(page.navigator.protocol(), form, &readings);
+    // A line that was refused stays in the editor, so that the user can correct it.
     let text = page.refused.as_ref().map_or(&rule.line, |refused| &refused.text);
 
     html! {

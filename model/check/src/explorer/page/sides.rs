@@ -96,6 +96,8 @@ pub fn sides(page: &PageState, other: &dyn Navigator, picture: &Markup) -> Sides
 fn outcome(comparison: &Comparison, side: usize, name: &str, stall: Option<u8>) -> Markup {
     let ending = &comparison.sides[side];
     let is_committed = |value: &u8| ending.scene.view.ghost.committed.contains(&Some(*value));
+    // `spared` is the good news: the records that this side still has, or the commit that stalls on
+    // the other. `alarm` describes a violation that has not led to a loss yet.
     let spared = match stall {
         // The remaining copies are no good news while an invariant is violated.
         None if ending.alarm().is_some() => Vec::new(),

@@ -23,6 +23,8 @@ pub fn address(rules: &str, bounds: &str) -> String {
 pub fn placeholder(page: &PageState) -> Markup {
     // A page that was opened on a loss needs no search to show that its rules fail.
     let shows_loss = || page.navigator.follow(&page.path, 0).scene.history.has_grave_incident();
+    // `was` is the protocol before the user's last edit. A parenthesis in the protocol's name shows
+    // that it has a one-line rule.
     let is_edited = page.was.is_some() || page.rules.contains('(') && !shows_loss();
     let bounds = within::encode(&page.navigator.scope());
 

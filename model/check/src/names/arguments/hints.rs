@@ -71,6 +71,7 @@ pub fn refusal(program: &Command, words: &[OsString], error: &Error) -> String {
 
 /// Says what is wrong with a command line, and adds a hint if there is one.
 pub fn problem(program: &Command, words: &[OsString], error: &Error) -> String {
+    // Take clap's own message as one line, without its closing reference to the help.
     let line = one_line("", None, &error.to_string()).replace(char::is_control, " ");
     let line = line.trim_start_matches(": ");
     let by_clap = line.rsplit_once("; see `").map_or(line, |(problem, _)| problem);
@@ -132,6 +133,7 @@ impl<'a> Context<'a> {
             return Some(format!("`{} --version` prints the version", self.program.get_name()));
         }
 
+        // For a typo, clap's own suggestion is the best hint.
         let is_typo = !similar.is_empty() && strsim::damerau_levenshtein(flag, similar) <= 2;
         if is_typo {
             return None;

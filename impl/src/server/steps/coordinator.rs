@@ -103,6 +103,8 @@ impl Loader {
         let mut upto = self.next;
         let mut bytes_left = LOAD_BYTES;
         while upto < end && bytes_left > 0 {
+            // An extent is a run of whole batches in one segment. It has at least one, so that a
+            // batch above the limit cannot stall the loading.
             let at_least_one_batch = true;
             let extent = hosted.log().extent(upto, end, bytes_left, at_least_one_batch);
             let Extent { bytes, next, .. } = hosted.or_note_damage(extent)?;
@@ -126,6 +128,8 @@ impl Loader {
             return None;
         }
 
+        // The whole log is read. A record that cannot be decoded as a group or an offset is
+        // skipped.
         let entries = self.live.iter().filter_map(|(key, value)| Entry::decode(key, value));
         // The nonce keeps this coordinator's member ids apart from those of its predecessors.
         let nonce = format!("{epoch}.{now_ms:x}");
@@ -201,6 +205,8 @@ impl Coordinator {
             step.produces.retain(|produce| produce != request);
         }
 
+        // Replies go out in the order of the steps. Even a step that wrote nothing waits for the
+        // earlier ones, because its reply may show what they changed.
         let acknowledged = self.steps.iter().take_while(|step| step.produces.is_empty()).count();
         let replies = self.steps.drain(..acknowledged).flat_map(|step| step.replies);
         for (RequestId(number), reply) in replies {

@@ -255,6 +255,7 @@ impl Records {
         self.fit();
 
         let consumed_bytes = if self.wait.is_followers { 0 } else { self.bytes as u64 };
+        // Small records are copied into the frame, unless some are still in a file.
         let is_small = self.bytes <= SMALL_BYTES
             && self.parts.iter().all(|part| part.records.bytes().is_some());
         let frame = self.encode(asked, shape, is_small);
@@ -263,6 +264,8 @@ impl Records {
         }
 
         let lengths: Vec<_> = self.parts.iter().map(|part| part.records.len()).collect();
+        // This cuts the frame where each non-empty record set belongs, and corrects its length
+        // fields.
         let frame_pieces = wire::frame_around_records(&frame, asked.version, &lengths);
         let mut record_sets =
             self.parts.into_iter().map(|part| part.records).filter(|records| records.len() > 0);

@@ -65,6 +65,7 @@ pub fn request(
         min_bytes: 1,
         max_bytes: MAX_RESPONSE_BYTES,
         isolation_level: wire::IsolationLevel::ReadUncommitted,
+        // These two values ask for a full fetch without a session (KIP-227).
         session_id: 0,
         session_epoch: -1,
         topics: topics.collect(),
@@ -85,6 +86,7 @@ pub fn answers(
     response: &wire::FetchResponse<'_>,
     frame: &[u8],
 ) -> Option<Vec<Answer>> {
+    // An error of the whole response counts for every partition.
     if response.error != ErrorCode::None {
         let refusals = fetches.iter().map(|wanted| Answer::refused(*wanted, response.error, None));
         return Some(refusals.collect());
@@ -124,6 +126,9 @@ impl Answer {
         let bytes = part.records.unwrap_or(&frame[..0]);
         let start_in_frame = bytes.as_ptr().addr() - frame.as_ptr().addr();
 
+        // Start from an answer without records. If a batch is corrupt, it stays that way, and the
+        // follower sees CORRUPT_MESSAGE. The epoch is needed only for old batches that have none of
+        // their own.
         let mut answer = Self::lost((id, request));
         let mut error = part.error;
         match validate_fetched(bytes, request.last_fetched_epoch.unwrap_or_default()) {

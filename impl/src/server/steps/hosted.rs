@@ -229,6 +229,8 @@ impl<D: Disk> Hosted<D> {
     /// Steps the replica state machine. Returns whether the step issued a fetch, which resets the
     /// backoff.
     fn step_with(&mut self, input: ReplicaInput, payload: Payload<'_>, round: &Round<'_>) -> bool {
+        // If there are batches, first roll the segment if it is too old, and save the log's summary
+        // if that is due.
         self.prepare_append(payload.bytes());
         let watch = round.witness.map(|witness| witness.of(self.id));
         let held_before = self.held.len();
@@ -246,7 +248,9 @@ impl<D: Disk> Hosted<D> {
         };
         self.partition.step(input, payload, watch, &mut before_truncation, &mut self.held);
 
-        // Note what the step has left to do: a checkpoint, deletions and the time index.
+        // Note what the step has left to do. A truncation, or a new log start that the log has
+        // stored in a file of its own, needs a checkpoint. A standalone log deletes its old
+        // segments at the end of the round, while a broker's log leaves that to a background task.
         let log = &self.partition.log;
         let has_stored_new_start = log.start() != start_before && !log.has_unstored_start();
         if has_stored_new_start || log.leo() < leo_before {
@@ -255,6 +259,7 @@ impl<D: Disk> Hosted<D> {
         if log.start() > start_before && !log.defers_flushes() {
             self.has_deleted = true;
         }
+        // Update the time index and the state of compaction.
         if self.partition.failure.is_none() {
             self.retention.follow(log, start_before, leo_before, payload, round.wall_ms);
         }
@@ -368,6 +373,7 @@ impl<D: Disk> Hosted<D> {
 
     /// Returns the leader epoch, or the error that a produce with acks=all would get now.
     pub fn writable_epoch(&self) -> Result<Epoch, ErrorCode> {
+        // -1 is acks=all.
         if let Some(error) = self.replica().refusal(-1) {
             return Err(error);
         }
@@ -395,12 +401,17 @@ impl<D: Disk> Hosted<D> {
         };
         self.produces.insert(request, PendingProduce { producer, append_time_ms });
 
+        // On a full disk the leader refuses the batch, and tells the broker, which may hand the
+        // partition over. A replica that does not lead skips this, so that the client gets the
+        // core's NOT_LEADER_OR_FOLLOWER.
         if self.replica().leader().is_some() && !self.has_room() {
             self.note_lack_of_room(round);
             self.acknowledge(request, ErrorCode::KafkaStorageError.into(), round);
             return request;
         }
 
+        // This checks an idempotent producer's sequence. A retry becomes an input that appends
+        // nothing, and only waits for its original to be committed.
         match self.partition.input_for(&header, request, acks, timeout_ms, round.now_ms) {
             Ok(input) => {
                 self.step_with(input, Payload::Produced { bytes, records }, round);
@@ -484,7 +495,10 @@ impl<D: Disk> Hosted<D> {
             }));
         }
 
-        // An empty response only means that the leader has nothing new, so it causes no backoff.
+        // A fetch that has not moved the LEO doubles the backoff. An empty response is the
+        // exception, because it only means that the leader has nothing new. That does not hold if a
+        // full disk has emptied it, or if the replica objects to this leader and so ignores its
+        // responses.
         let is_caught_up = is_empty && !lacks_room && self.replica().objection().is_none();
         if issued_fetch && !is_caught_up && leo == request.offset {
             self.backoff_ms = max_backoff_ms.min(2 * backoff_before_ms + 1);
@@ -494,6 +508,8 @@ impl<D: Disk> Hosted<D> {
     /// Whether a response may make the replica wait for flushes, to truncate or to store an epoch.
     pub fn may_flush_for(&self, answer: &Answer) -> bool {
         let Some(response) = &answer.response else { return false };
+        // A response without batches gives `None`, which is never the greater. A log without an
+        // epoch gives `None` too, so any batch is new to it.
         let is_new_epoch =
             response.batches.last().map(|batch| batch.epoch) > self.replica().log().epochs.latest();
         is_new_epoch
@@ -510,6 +526,8 @@ impl<D: Disk> Hosted<D> {
 
     /// Runs the timers that are due, and returns whether there were any.
     pub fn tick(&mut self, checks_lag: bool, round: &mut Round<'_>) -> bool {
+        // Metadata is postponed while the disk has no room for a copy of the records that it would
+        // truncate.
         let has_retried = self.retry_metadata(round);
         let replica = self.replica();
         let now_ms = round.now_ms;
@@ -518,6 +536,8 @@ impl<D: Disk> Hosted<D> {
         let mut resends_proposal = false;
         let mut expires_produces = false;
         if let Some(leader) = replica.leader() {
+            // The controller has not decided on an ISR change. If no request is in flight either,
+            // it was lost (rule R4).
             let has_open_proposal = matches!(
                 leader.isr.membership,
                 Membership::Pending { outcome: Proposed::Open, .. }
@@ -556,6 +576,8 @@ impl<D: Disk> Hosted<D> {
 
     /// Sends the messages that were held back during the round.
     pub fn release(&mut self, round: &mut Round<'_>) {
+        // First report or delete the copies of truncated records, and answer the DeleteRecords that
+        // are done.
         self.review_copies(round);
         self.complete_deletions(round);
         self.release_held(round);

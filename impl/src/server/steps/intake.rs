@@ -36,6 +36,8 @@ impl Inspector<'_> {
     ) -> Result<Batch, Rejection> {
         self.check_size(bytes)?;
         let unreadable = |error| unreadable(bytes, error);
+        // There must be exactly one batch, with a correct checksum. Unpacking it gives `None` if
+        // its records need more than `memory`.
         let header = batch::verify_single(bytes).map_err(unreadable)?;
         let unpacked = batch::unpack_within(bytes, header, *memory).map_err(unreadable)?;
         let unpacked = unpacked.ok_or((MessageTooLarge, NO_MEMORY))?;
@@ -54,6 +56,7 @@ impl Inspector<'_> {
         if let Some(codec) = codec
             && codec != header.compression()
         {
+            // Only gzip and zstd use a level.
             let level = if CODECS[usize::from(codec)] == "gzip" { gzip_level } else { zstd_level };
             let packed =
                 unpacked.packed(bytes, codec, level).ok_or((MessageTooLarge, NO_MEMORY))?;
@@ -62,6 +65,7 @@ impl Inspector<'_> {
             recompressed = Some(packed);
         }
 
+        // `bytes` is a slice of the frame, so its address gives its position there.
         let start_in_frame = bytes.as_ptr().addr() - frame.as_ptr().addr();
         let batch = if has_append_time {
             // The append time is set later, when the batch is appended.

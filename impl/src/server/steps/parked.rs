@@ -75,6 +75,8 @@ impl Fetch {
         if part.records.len() > 0 && self.first_with_records.is_none_or(|first| position < first) {
             self.first_with_records = Some(position);
         }
+        // Waiting cannot improve an error, a divergence, or a result that already leaves records
+        // unread.
         if part.error != ErrorCode::None || part.diverging.is_some() || part.is_full {
             self.is_urgent = true;
         }
@@ -114,6 +116,7 @@ impl Fetches {
         round: &Round<'_>,
     ) {
         let fetch = self.by_connection.get_mut(&ticket.connection).expect("it has begun");
+        // This broker has no replica of the partition.
         let Some(hosted) = hosted else {
             fetch.put(position, ErrorCode::NotLeaderOrFollower.into(), 0);
             return;
@@ -146,6 +149,7 @@ impl Fetches {
             }
             parked.read_state = read_state;
 
+            // The fetch may have completed through another partition, or by its timeout.
             let Some(fetch) = pending(&mut self.by_connection, parked.ticket) else { return false };
             // Do not reread a fetch that must complete at once. Other partitions may have been cut
             // short to make room for this partition's records, and a second read could replace

@@ -130,6 +130,8 @@ impl Splitter<'_> {
                         && self.catalog.follows_first(topic.name, partition.partition, &header)
                 });
 
+                // A rejected partition has its outcome at once. `None` stands for one that its
+                // shard will supply.
                 let position = outcomes.len();
                 match self.admit(request, topic.name, partition, frame, &mut memory) {
                     Err(rejection) => outcomes.push(Some(rejection.into())),
@@ -278,6 +280,7 @@ impl Splitter<'_> {
         for (name, lookups) in topics {
             let mut partitions = Vec::new();
             for (index, lookup) in lookups {
+                // As in Kafka, DeleteRecords is refused for a topic that is only compacted.
                 let refusal = match (self.catalog.find(Named::Name(name), index), lookup) {
                     (Err(error), _) => Some(error),
                     (_, None) => Some(ErrorCode::InvalidRequest),
@@ -335,11 +338,13 @@ fn offset_lookup(partition: &wire::ListPartition, replica_id: Option<BrokerId>) 
         // Any replica responds to the debugging id. Only a broker adds an epoch, to have it flush.
         (wire::LATEST_TIMESTAMP, Some(BrokerId::DEBUGGER)) if epoch.is_some() => Lookup::FlushedEnd,
         (wire::LATEST_TIMESTAMP, Some(BrokerId::DEBUGGER)) => Lookup::LogEnd,
+        // A follower gets the leader's LEO, and a consumer the high watermark.
         (wire::LATEST_TIMESTAMP, Some(_)) => Lookup::LeaderEnd(epoch),
         (wire::LATEST_TIMESTAMP, None) => Lookup::Offset(epoch, OffsetSpec::Latest),
         (wire::EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP, _) => {
             Lookup::Offset(epoch, OffsetSpec::Earliest)
         }
+        // Here the epoch field carries a partition epoch, and the request is invalid without one.
         (COMPACTED_TIMESTAMP, Some(_)) => Lookup::Compacted(PartitionEpoch(epoch?.0)),
         (ms @ (wire::MAX_TIMESTAMP | 0..), _) => Lookup::Time(epoch, ms),
         _ => return None,

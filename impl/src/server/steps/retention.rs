@@ -84,6 +84,8 @@ impl Retention {
         wall_ms: i64,
     ) {
         let was_truncated = log.leo() < leo_before;
+        // Other records will take the truncated offsets, so those no longer count as compacted. A
+        // running cleaning that covers them must be discarded.
         if was_truncated {
             self.clean = self.clean.min(log.leo());
             self.clean_everywhere = self.clean_everywhere.min(log.leo());
@@ -143,7 +145,8 @@ impl Retention {
             return log.start();
         }
 
-        // Each limit gives an offset below which the records may go, and the higher one counts.
+        // Each limit gives an offset below which the records may go, and the higher one counts. A
+        // limit that is not set gives `None`, which is below any offset.
         let by_time = config.retention_ms.map(|ms| self.older_than(log, ms, wall_ms));
         let by_size = config.retention_bytes.map(|bytes| log.last_segments(bytes));
         let expired = by_time.max(by_size).unwrap_or_default();
@@ -188,6 +191,8 @@ impl Retention {
             0 => hw,
             lag_ms => self.older_than(log, lag_ms, wall_ms).min(hw),
         };
+        // This selects the closed and flushed segments below `upto`. It gives `None` if there are
+        // none, or if a deletion or a swap is unfinished.
         let cleaning = log.plan_cleaning(self.clean, upto)?;
 
         // A cleaning is due if the dirty part has reached `min.cleanable.dirty.ratio`, if it is
@@ -221,6 +226,8 @@ impl Retention {
         watch: Option<Watch<'_>>,
     ) -> Result<bool, LogError> {
         let Cleaned { clean, end, next_expiry, .. } = cleaned;
+        // A truncation into the cleaned range has reset `cleaning`. The process log hears of the
+        // compaction before the swap, because recovery may complete a swap that a crash interrupts.
         let is_current = self.cleaning.take().is_some();
         if is_current && let Some(watch) = watch {
             watch.compacted(clean);

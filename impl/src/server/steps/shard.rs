@@ -199,8 +199,9 @@ impl<D: Disk> Shard<D> {
                 }
             };
 
-            // The producer has sent an earlier batch here, which the partition does not know.
-            // Appending this one would put it ahead of that batch.
+            // The producer has sent its first batch to this broker, but the partition does not know
+            // the producer, so that batch was refused. Appending this one would put it ahead of the
+            // retry of the first, which could then never succeed.
             if follows_first && hosted.partition.would_begin_with(bytes, options.acks) {
                 round.out.push(Output::Outcome(slot, ErrorCode::OutOfOrderSequenceNumber.into()));
                 continue;
@@ -263,10 +264,13 @@ impl<D: Disk> Shard<D> {
     /// Returns the coordinator of a `__consumer_offsets` partition, loading it if needed. Fails
     /// unless this broker can write to the partition.
     fn coordinator(&mut self, id: PartitionId, round: &mut Round<'_>) -> Coordinating<'_, D> {
+        // The loader is put back only if the loading goes on, so any other error discards it.
         let loader = self.loaders.remove(&id);
         let hosted = self.hosted.get_mut(&id).ok_or(ErrorCode::NotCoordinator)?;
 
         // A coordinator lasts only while this broker can write in the epoch of its loading.
+        // `writable_epoch` is the leader epoch, or the error that a produce with acks=all would get
+        // now.
         let epoch = hosted.writable_epoch();
         let is_stale = self.coordinators.get(&id).is_some_and(|loaded| Ok(loaded.epoch) != epoch);
         if is_stale && let Some(coordinator) = self.coordinators.remove(&id) {
@@ -278,7 +282,9 @@ impl<D: Disk> Shard<D> {
         })?;
         self.touched.insert(id);
 
-        // Each call loads one more part of the log.
+        // Each call loads one more part of the log. `loadable` gives `None` until the high
+        // watermark has reached the LEO, because a new leader could otherwise miss acknowledged
+        // offset commits.
         if !self.coordinators.contains_key(&id) {
             let end = hosted.replica().loadable().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
             let mut loader = loader.unwrap_or_default();
@@ -327,7 +333,8 @@ impl<D: Disk> Shard<D> {
                 timers.tick_at = timers.tick_at.min(at);
             }
 
-            // Retention pauses while the settings of the topics may be outdated.
+            // Retention pauses after a part of the metadata was lost, because the settings of the
+            // topics may then be outdated.
             if checks_retention && !metadata.keeps_everything() {
                 hosted.apply_retention(round);
             }
@@ -357,6 +364,8 @@ impl<D: Disk> Shard<D> {
         let map_bytes = self.config.cleaner_map_bytes;
         while let Some(id) = self.timers.uncleaned.pop() {
             let Some(hosted) = self.get(id) else { continue };
+            // An expired tombstone may go only once the other replicas have compacted past it, so
+            // note that they must be asked.
             if let Some(compacted_upto) = hosted.inquiry(wall_ms) {
                 self.timers.inquiries.insert(id, compacted_upto);
             }
@@ -439,6 +448,8 @@ impl<D: Disk> Shard<D> {
                 self.timers.tick_at = self.timers.tick_at.min(at);
             }
 
+            // Pass the outcomes of its own writes to the group coordinator. After a failed write
+            // its state may differ from the log, so it is dropped and loaded again.
             let written = std::mem::take(&mut hosted.written);
             let Some(coordinator) = self.coordinators.get_mut(&id) else { continue };
             let has_failed_write = !coordinator.release(&written, round);

@@ -58,6 +58,7 @@ impl Times {
         // A complete batch has `last_offset_delta + 1` records.
         let is_thinned = header.records <= header.last_offset_delta;
 
+        // The batch joins the last stretch, unless that is full or lies in an earlier segment.
         match self.0.last_mut() {
             Some(last) if last.bytes < STRETCH_BYTES && last.offsets.start >= segment => {
                 last.offsets.end = offsets.end;
@@ -142,6 +143,8 @@ impl Times {
         let mut best: Option<Found> = None;
         for stretch in stretches {
             let highest_possible_rank = (stretch.latest_ms, Reverse(stretch.offsets.start));
+            // The stretches are sorted with the highest bound first, so no later one can do better
+            // either.
             if best.is_some_and(|best| best.rank() > highest_possible_rank) {
                 break;
             }

@@ -58,6 +58,7 @@ impl<D: Disk> Hosted<D> {
 
         let requested = if to < 0 { hw } else { Offset(to as u64) };
         let to = requested.max(self.log().start());
+        // Offset 0 says that none of this deletion is due to retention.
         self.plan_deletion(to, Offset(0), round);
 
         // On a follower, this fails with NOT_LEADER_OR_FOLLOWER at the end of the round.
@@ -70,6 +71,7 @@ impl<D: Disk> Hosted<D> {
     pub fn apply_retention(&mut self, round: &mut Round<'_>) {
         self.roll_if_due(round.wall_ms);
         let hw = self.replica().hw();
+        // This is the log start that `retention.ms` and `retention.bytes` allow.
         let to = self.retention.retained(self.log(), hw, self.config, round.wall_ms);
         self.plan_deletion(to, to, round);
     }
@@ -96,12 +98,15 @@ impl<D: Disk> Hosted<D> {
     /// Carries out as much of the planned deletion as the controller has allowed.
     pub(super) fn delete_if_allowed(&mut self, round: &mut Round<'_>) {
         let Some(planned) = self.planned.take() else { return };
+        // A plan ends with its leader epoch.
         if self.leader_epoch() != Some(planned.epoch) {
             return;
         }
 
         let from = self.log().start();
-        // Below metadata version 3 there are no checks, and a deletion needs no permission.
+        // Below metadata version 3 there are no checks, and a deletion needs no permission. If the
+        // controller does not know what was deleted, `deletable` is `None`, and nothing is allowed
+        // yet.
         let to = match self.replica().checks() {
             Some(checks) => checks.deletable.unwrap_or_default().min(planned.start),
             None => planned.start,
@@ -113,6 +118,7 @@ impl<D: Disk> Hosted<D> {
             self.step(ReplicaInput::advance_log_start(to), round);
         }
 
+        // Only the part that is due to retention is logged for the operator.
         let offsets = from..to.min(planned.expired);
         if !offsets.is_empty() {
             round.out.push(Output::Event(Event::Expired { name: self.name.clone(), offsets }));
@@ -132,7 +138,9 @@ impl<D: Disk> Hosted<D> {
 
     /// Returns the deletion that this leader needs the controller to allow, if any.
     pub fn wanted_deletion(&self) -> Option<CheckInput> {
-        // If no replica has the log's first records, their absence must be allowed too.
+        // If no replica has the log's first records, their absence must be allowed too. Otherwise
+        // the followers would object to this log start. The higher of the two offsets counts, and
+        // with neither there is nothing to ask for.
         let lost_front = self.has_lost_front.then(|| self.log().start());
         let below = self.planned.map(|planned| planned.start).max(lost_front)?;
         if self.replica().may_delete_below(below) {
@@ -167,6 +175,7 @@ impl<D: Disk> Hosted<D> {
             let reported = self.follower_starts.get(replica);
             reported.is_some_and(|start| start.epoch == epoch && start.log_start >= deletion.to)
         };
+        // The maximal ISR includes the members that are only proposed so far.
         if leader.isr.membership.maximal().iter().all(has_deleted) {
             return Some(Outcome { offset: Some(deletion.to), ..ErrorCode::None.into() });
         }

@@ -43,7 +43,9 @@ impl Keeping {
     pub fn may_be_last_copy<D: Disk>(self, log: &Log<D>) -> bool {
         let is_empty = log.start() >= log.leo();
 
-        // If there was no unclean election, `unclean` is `None`, and no epoch is below it.
+        // A log that ends in an epoch before an unclean election may have committed records that
+        // the elected leader lacked. If there was no such election, `unclean` is `None`, and no
+        // epoch is below it. Without a leader, no other log is known to have the records either.
         let predates_unclean_election = log.epochs().last().map(|entry| entry.epoch) < self.unclean;
         !is_empty && (predates_unclean_election || !self.has_leader)
     }
@@ -78,7 +80,9 @@ impl Keeping {
             return Ok(Some(Kept::SetAside(stray)));
         }
 
-        // Otherwise only the records that have diverged from the leader's get a provisional copy.
+        // Otherwise only the records that have diverged from the leader's get a provisional copy. A
+        // follower that starts over at a higher offset drops only records that the leader has
+        // deleted, and then copies nothing.
         let diverged = from.max(after.leo());
         if !self.is_assigned || diverged >= log.leo() {
             return Ok(None);
@@ -111,6 +115,7 @@ pub(super) enum Kept {
 impl Provisional {
     /// Whether a leader that may lack committed records has been elected since the truncation.
     fn may_be_last_copy(&self, keeping: Option<Keeping>) -> bool {
+        // Without an unclean election, `unclean` is `None`, which is never the greater.
         keeping.is_some_and(|keeping| keeping.unclean > self.truncated_in)
     }
 
@@ -118,6 +123,9 @@ impl Provisional {
     fn is_obsolete(&self, replica: &Replica) -> bool {
         let Range { start, end } = self.stray.offsets;
         let epoch_now = replica.log().epochs.epoch_for_offset(start);
+        // If a record of another epoch is committed at the copy's first offset, the copied records
+        // can never be committed. If the high watermark has passed the whole copy, each of its
+        // offsets has its final record.
         let is_replaced =
             replica.hw() > start && epoch_now.is_some() && epoch_now != self.first_epoch;
         is_replaced || replica.hw() >= end

@@ -51,6 +51,7 @@ impl<D: Disk> Hosted<D> {
         round: &Round<'_>,
     ) -> (RequestId, Fetched) {
         let request = self.next_request();
+        // Remember a follower's log start, because a DeleteRecords waits for it.
         if let Some(follower) = fetch.replica_id
             && let Some(partition) = self.replica().registration()
             && partition.replicas.contains(&follower)
@@ -98,6 +99,7 @@ impl<D: Disk> Hosted<D> {
             unreachable!("a fetch ends in its response")
         };
         let part = Fetched { hw, log_start, diverging, ..error.into() };
+        // The core names no range if there is nothing to read, as after an error.
         let Some(range) = to_read else { return part };
 
         let limit = FetchLimit { bytes: limit.bytes.min(fetch.max_bytes as usize), ..limit };
@@ -111,6 +113,7 @@ impl<D: Disk> Hosted<D> {
             let one_batch = FetchLimit { bytes: 0, ..limit };
             records = self.read_range(request, is_from_follower, range, one_batch, round);
         }
+        // This gives `None` after a failed read, and records the damage or the disk failure.
         let Some(Records { piece, has_more }) = self.or_note_damage(records) else {
             return self.error_of_failed_read(is_from_follower).into();
         };
@@ -144,7 +147,9 @@ impl<D: Disk> Hosted<D> {
         let mut extent = self.log().extent(from, upto, max_bytes, limit.is_first)?;
 
         // Compaction can leave empty batches. A consumer is spared them, because several clients
-        // get stuck on a response that has only those.
+        // get stuck on a response that has only those. `is_thinned` asks the time index whether the
+        // cleaner has removed records in this range, and `next_records` finds the first batch that
+        // still has one.
         let skips_empty_batches =
             !is_from_follower && self.retention.times.is_thinned(from..extent.next);
         if skips_empty_batches {
@@ -177,6 +182,7 @@ impl<D: Disk> Hosted<D> {
     ) -> Result<(Vec<u8>, Option<Piece>), LogError> {
         let length = extent.bytes.end - extent.bytes.start;
         let disk = self.partition.log.disk_mut();
+        // `share` gives an open file for a zero-copy send, or `None` if the disk cannot lend one.
         let open_file =
             if must_copy || length < COPIED_BYTES { None } else { disk.share(&extent.file)? };
         let mut records = Vec::new();

@@ -105,7 +105,8 @@ impl<D: Disk> Hosted<D> {
             return false;
         }
 
-        // `deletable` is the offset below which the controller has allowed deletions.
+        // `deletable` is the offset below which the controller has allowed deletions. If it is
+        // unknown, the leader may have deleted anything.
         let deletable = replica.checks().and_then(|checks| checks.deletable);
         let may_delete = deletable.is_none_or(|deletable| deletable > self.log().start());
         let is_needed = self.standing == Standing::Eligible
@@ -150,7 +151,8 @@ impl<D: Disk> Hosted<D> {
         };
 
         // The follower may discard its whole log and start over, if its fetch was out of range or
-        // the leader has deleted everything up to that offset.
+        // the leader has deleted everything up to that offset. A response without a log start has
+        // `None`, which is below any offset.
         let may_start_over =
             response.error == ErrorCode::OffsetOutOfRange || Some(shared_end) <= response.log_start;
         if may_start_over && self.may_be_last_copy() {
@@ -172,6 +174,8 @@ impl<D: Disk> Hosted<D> {
         }
 
         self.step(ReplicaInput::metadata(round.now_ms, image, notice), round);
+        // The notice says how far the controller has allowed deletions. A log that starts later
+        // than that counts as damaged, and a leader's planned deletion may now go ahead.
         self.doubt_start();
         self.delete_if_allowed(round);
     }
@@ -203,11 +207,15 @@ impl<D: Disk> Hosted<D> {
 
         let begins_to_lead =
             partition.leader == Some(me) && self.leader_epoch() != Some(partition.leader_epoch);
+        // A new leader truncates to the start that the controller has recorded for its epoch. Until
+        // there is one, it truncates nothing.
         let start = notice.checks.and_then(|checks| checks.epoch_start);
         !begins_to_lead || start.is_none_or(|start| self.has_room_to_copy_from(start))
     }
 
     fn may_be_last_copy(&self) -> bool {
+        // That is so if the log has records, and either predates an unclean election or has no
+        // leader.
         self.keeping.is_some_and(|keeping| keeping.may_be_last_copy(self.log()))
     }
 

@@ -37,10 +37,14 @@ impl<D: Disk> Hosted<D> {
         if let Some((summary_end, summary)) = log.summary() {
             // The summary covers the batches below `summary_end`.
             (*producers, *retention) = summary;
+            // If the log does not start at 0, a producer that it does not know may still have
+            // written to it.
             producers.know_only_from(log.start());
             times_from = summary_end;
             producers_from = summary_end;
         } else {
+            // Without a summary, the time index needs every batch. The producer state starts from
+            // Kafka's snapshot file, which covers the batches below the returned offset.
             times_from = log.start();
             producers_from = producers.read_snapshot(log, hw)?;
         }
@@ -72,6 +76,7 @@ impl<D: Disk> Hosted<D> {
 
         // The active segment is empty if the log has just rolled.
         let has_rolled = log.segment_base(log.leo()) == log.leo();
+        // Within a segment, a summary is due only after a fixed number of appended bytes.
         let is_due_after_flush = log.flushed() == log.leo()
             && (has_rolled || Limit::SummaryBytes.is_exceeded_by(appended_since as usize));
         let has_grown_enough = appended_since >= bytes * SPACING;

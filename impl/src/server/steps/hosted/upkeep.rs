@@ -47,6 +47,8 @@ impl<D: Disk> Hosted<D> {
         self.unflushed_since_ms = (unflushed > 0).then_some(since_ms);
 
         let is_old = unflushed > 0 && (now_ms - since_ms) as u64 >= self.config.flush_ms;
+        // Either a broker has just announced the removal of another replica, or the metadata shows
+        // that one may be removed as soon as this replica is in sync.
         let is_relied_on = self.relied_on_until_ms.is_some_and(|until_ms| now_ms < until_ms)
             || self.keeping.is_some_and(|keeping| keeping.takes_over);
         is_old || (is_relied_on && unflushed > 0) || unflushed >= self.config.flush_messages
@@ -145,8 +147,12 @@ impl<D: Disk> Hosted<D> {
         self.roll_if_due(wall_ms);
 
         let Partition { log, producers, replica, .. } = &self.partition;
+        // This selects the segments, and gives `None` if too little is dirty and nothing is
+        // overdue.
         let cleaning = self.retention.plan(log, replica.hw(), self.config, wall_ms)?;
         let policy = Policy {
+            // A tombstone that is cleaned for the first time gets this expiry time. One whose
+            // expiry time has passed `expires_ms` may be removed.
             horizon_ms: wall_ms.saturating_add_unsigned(self.config.tombstone_ms),
             expires_ms: wall_ms,
             clean_everywhere: self.retention.clean_everywhere,
@@ -156,6 +162,7 @@ impl<D: Disk> Hosted<D> {
             room: self.room_for_cleaning(),
             ..Policy::default()
         };
+        // If the job fails, this offset shows whether segments were deleted under it meanwhile.
         let base = log.segment_base(log.start());
         Some(CleaningJob { cleaning, policy, disk: log.disk().clone(), base, wall_ms })
     }
@@ -173,6 +180,8 @@ impl<D: Disk> Hosted<D> {
         let swapped = match outcome {
             Ok(cleaned) => {
                 let watch = round.witness.map(|witness| witness.of(self.id));
+                // This discards the new segments if the old ones have changed meanwhile. `watch`
+                // records the compaction in the process log, for checking against the model.
                 self.retention.finish(log, cleaned, watch)
             }
             Err((error, base)) => {
@@ -180,6 +189,7 @@ impl<D: Disk> Hosted<D> {
                 let discarded = log.discard_cleaned().map(|()| has_swapped);
 
                 // The failure does not count if the disk was full, or the log has changed.
+                // Otherwise this log is not compacted again until the broker restarts.
                 let is_uncleanable = self.retention.fail(log, base, &error);
                 if is_uncleanable {
                     if error.is_invalid_batch() {

@@ -230,7 +230,8 @@ impl Worker {
     async fn run(mut self, mut inbox: Inbox) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
         loop {
-            // Work that the last round has left over does not wait for a message or a timer.
+            // Work that the last round has left over does not wait for a message or a timer. A
+            // deadline of 0 has always passed.
             let can_create_logs = !self.uncreated.is_empty() && self.has_room_for_log();
             let has_leftovers = can_create_logs || !self.slow_answers.is_empty();
             let due_ms = if has_leftovers { 0 } else { self.shard.due_ms() };
@@ -245,6 +246,8 @@ impl Worker {
                     return Ok(());
                 }
                 Err(failure) => {
+                    // After a failed write, the page cache may hold data that never reaches the
+                    // disk. So withdraw the notes by which the next startup would trust the logs.
                     self.common.acknowledged.revoke();
                     self.cancel_any_cleaning().await;
                     self.abandon(round);
@@ -322,6 +325,7 @@ impl Worker {
         match mail {
             Mail::Metadata if !self.has_stopped => self.apply_metadata(round).await?,
             Mail::Work { ticket, work, frame, queued_ms } => {
+                // A produce that has timed out in the queue is rejected, and gives `None`.
                 if let Some(work) = shard::unless_overdue(ticket, work, queued_ms, round) {
                     let may_delete = matches!(work, Work::LookUp(_));
                     self.shard.take(ticket, work, &frame.bytes, round);
@@ -344,6 +348,9 @@ impl Worker {
             Mail::Altered(proposal, answer) => {
                 self.on_alter_partition_response(proposal, answer, round);
             }
+            // The next five messages are the results of background tasks: the cleaner, the question
+            // of how far the other replicas have compacted, the probe of leaders before a log is
+            // dropped, the repair of a damaged log, and the flush of closed segments.
             Mail::Cleaned(id) => self.continue_cleaning(id, round).await?,
             Mail::Compacted(offsets) => {
                 self.is_inquiring = false;
@@ -366,6 +373,7 @@ impl Worker {
                 let partitions = self.stop(round).await?;
                 drop(reply.send(Some(partitions)));
             }
+            // A stopped shard ignores metadata, and `round` has handled `End`.
             Mail::Metadata | Mail::End => {}
         }
         self.store_starts()
@@ -518,6 +526,7 @@ impl Worker {
         self.shard.release(round);
         outbox.add_fetch_results(late);
         self.carry_out(std::mem::take(&mut round.out), &mut outbox)?;
+        // The next fetches are queued now, so let the fetcher tasks send them.
         self.waiting_fetchers.clear();
         outbox.send();
         Ok(())
@@ -526,6 +535,8 @@ impl Worker {
     /// Fails if a disk has failed, in this shard or in any other task.
     fn check_disks(&mut self) -> Result<(), ServerError> {
         if let Some(failure) = self.shard.failure().map(|why| ServerError::disk(&why)) {
+            // For a failed log, `summarize` removes the summary file, so that the next startup
+            // checks every batch.
             for hosted in self.shard.all() {
                 if hosted.partition.failure.is_some() {
                     hosted.summarize();

@@ -37,6 +37,8 @@ pub struct Cleaner {
 impl Worker {
     /// Starts a cleaning if one is due. The shard gets [`Mail::Cleaned`] when it finishes.
     pub(super) fn clean_if_due(&mut self, wall_ms: i64) -> Result<(), ServerError> {
+        // Compaction pauses after a part of the metadata was lost, because the topics' settings may
+        // be outdated.
         if self.cleaner.is_some() || self.metadata.keeps_everything() {
             return Ok(());
         }
@@ -91,6 +93,8 @@ impl Worker {
             hosted.or_note_failure(continued);
         }
 
+        // There are no flushes once the swap is complete. Otherwise their end brings the shard back
+        // to this function.
         let Some(flushes) = hosted.log().swap_flushes() else { return Ok(()) };
         let files = self.common.shared.host.files();
         self.start_cleaner(id, Arc::default(), move || {
@@ -151,6 +155,8 @@ impl Worker {
             let Some(hosted) = self.shard.touch(id) else { continue };
             let Partition { log, producers, .. } = &mut hosted.partition;
             if log.needs_closing() {
+                // The producer state at the log start is saved too, because the segments from which
+                // it could be rebuilt may be deleted after this flush.
                 let closing = log.begin_closing(&producers.snapshot(log.start()))?;
                 closings.push((id, closing));
             }
@@ -238,6 +244,7 @@ impl Worker {
         if has_truncated {
             storage.dirs().checkpoint(&mut logs)?;
         } else if has_changed {
+            // Capture the offsets now, so that another task can write them while the logs change.
             storage.dirs().stage(&mut logs);
             let storage = self.common.storage.clone();
             shared.spawn("checkpoint", async move {

@@ -61,12 +61,15 @@ impl Worker {
         let mut storage = lock(&self.common.storage);
         let Some(damaged) = storage.damaged.get(&name).cloned() else { return Ok(false) };
 
-        // The log may also be that of an earlier topic with the same name.
+        // The log may also be that of an earlier topic with the same name. One without a readable
+        // topic id counts as this topic's.
         let is_of_this_topic = damaged.topic_id.is_none_or(|stored_id| stored_id == topic_id);
         if is_of_this_topic {
             if controller.partition().replicas.contains(&shared.settings.node_id) {
                 return Ok(true);
             }
+            // This broker is no longer a replica. The process log, which `conform accept` checks
+            // against the model, must show that its log goes away.
             if let Some(witness) = round.witness {
                 witness.of(id).damaged();
             }
@@ -113,6 +116,8 @@ impl Worker {
     pub(super) fn check_damage(&mut self, touched: &[PartitionId]) {
         let shared = &self.common.shared;
         let damage = &self.common.damage;
+        // `touched` has the partitions that were just used, so only they can have found damage.
+        // Each log is reported once.
         for &id in touched {
             if let Some(hosted) = self.shard.get(id)
                 && let Some(error) = &hosted.damage
@@ -131,7 +136,8 @@ impl Worker {
             shared.metrics.damaged_partitions.dec_by((count_before - self.damaged.len()) as i64);
         }
 
-        // Restart only if another replica can take over, and the quorum can elect it.
+        // Restart only if another replica of a damaged log is in sync and can take over, and the
+        // quorum has a leader to elect it. Until then, a log with a bad batch is better than none.
         let controllers = self.damaged.iter().filter_map(|id| self.metadata.controller(*id));
         let mut in_sync = controllers.flat_map(|controller| &controller.partition().isr);
         let has_other_in_sync = in_sync.any(|broker| *broker != shared.settings.node_id);

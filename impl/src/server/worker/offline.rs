@@ -51,6 +51,7 @@ impl Worker {
             return Ok(());
         }
 
+        // A partition without a leader has nobody to ask, so its replica stays offline.
         let mut by_leader = BTreeMap::<BrokerId, LeaderEpochs>::new();
         for &id in &self.offline.ids {
             if let Some(controller) = self.metadata.controller(id)
@@ -123,6 +124,8 @@ impl Worker {
             }
             hosted.apply(controller.image(), controller.notice(me), round);
 
+            // The metadata is postponed if the disk has no room for that copy. A removed replica
+            // then has its whole directory renamed to a stray one, which needs no room.
             let is_assigned = controller.partition().replicas.contains(&me);
             if let Some(keeping) = hosted.keeping
                 && hosted.has_postponed_metadata()

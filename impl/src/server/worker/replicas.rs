@@ -229,9 +229,14 @@ impl Worker {
         let controller = &topic.partitions[index as usize];
 
         hosted.configure(topic.config);
+        // A producer up to this id may have written records that the log no longer has, as after an
+        // unclean election. If the replica does not know such a producer, it accepts any sequence
+        // from it.
         let forgotten = self.metadata.highest_forgotten_producer(topic, index);
         hosted.partition.producers.may_have_forgotten(forgotten);
         hosted.keeping = Some(keeping);
+        // This says whether the replica is in the ISR or the ELR, which decides whether it fetches
+        // on a full disk.
         hosted.standing = Standing::of(me, controller.partition());
 
         // The image is the same for all replicas, and the notice is for this one alone.
@@ -312,6 +317,8 @@ impl Worker {
             has_leader: partition.leader.is_some(),
             is_assigned: partition.replicas.contains(&me),
             shares_isr: is_in_isr && partition.isr.len() > 1,
+            // Another replica may be removed as soon as this one joins the ISR, so this one must
+            // flush whatever it acknowledges.
             takes_over: !removing.is_empty() && !removing.contains(&me) && !is_in_isr,
         }
     }
@@ -331,6 +338,8 @@ impl Worker {
         let name = &(topic.name.to_string(), index);
         self.cancel_cleaning(|cleaned| cleaned == id).await;
         self.slots.remove(&id);
+        // A background flush is running, and its result must not be applied to a later log of this
+        // partition.
         if self.is_closing {
             self.replaced.insert(id);
         }
@@ -341,6 +350,7 @@ impl Worker {
 
         let shared = &self.common.shared;
         let mut storage = lock(&self.common.storage);
+        // The log may have missed tombstones, and the replica is about to copy it again.
         let is_outdated = storage.outdated.remove(&id) && keeping.is_assigned;
         let log = match partition.map(|partition| partition.log) {
             Some(open) => Some(open),
@@ -352,6 +362,8 @@ impl Worker {
         // Close the log before its directory is moved or removed.
         drop(log);
 
+        // The process log, which `conform accept` checks against the model, must show why the log
+        // goes away. An outdated log counts as damaged there.
         match round.witness.map(|witness| witness.of(id)) {
             Some(watch) if is_outdated => watch.damaged(),
             Some(watch) => watch.removed(),
@@ -395,10 +407,14 @@ impl Worker {
             }
             None => (storage.dirs().create(&name, topic_id)?, None),
         };
+        // Take over what the startup has found: that a repair could not restore the log's first
+        // records, and the copies of truncated records that an earlier process has kept.
         let has_lost_front = storage.lost_fronts.remove(&id);
         let copies = storage.dirs().take_copies(&name);
         drop(storage);
 
+        // Rolls and deletions leave their flushes to a background task. The slot is where the shard
+        // notes how far this log has acknowledged records, for the next startup.
         log.defer_flushes();
         let slot = self.common.acknowledged.slot(&name, &log);
         self.slots.insert(id, slot.map_err(|error| ServerError::disk(&error))?);

@@ -146,6 +146,8 @@ impl Inquiry {
 
     /// Has the quorum record these offsets, and lowers each to what the metadata then has.
     async fn record(&self, mut compacted: Compacted) -> Compacted {
+        // An older metadata version has no command for purges, so the replicas' answers alone
+        // decide.
         if self.shared.metadata().version() < 3 {
             return compacted;
         }
@@ -160,6 +162,7 @@ impl Inquiry {
             self.shared.propose(&CommandV3::AllowPurges(purges)).await.ok();
         }
 
+        // The proposal may have failed, or have been ignored. Only what the metadata has counts.
         let latest = self.shared.metadata();
         for (id, below) in &mut compacted {
             *below = latest.purged(*id).below.min(*below);
@@ -176,8 +179,12 @@ impl Inquiry {
         below: Offset,
     ) -> Option<(PartitionId, PartitionEpoch, Purged)> {
         let asked_in = self.metadata.controller(id)?.partition().partition_epoch;
+        // The purge names the leader epoch of its last record, by which a restored log can tell
+        // whether it has the same records. With `below` at 0 there is nothing to purge.
         let last_offset = Offset(below.0.checked_sub(1)?);
         let epoch = epoch_at(self.epochs.get(&id)?, last_offset)?;
+        // The answers count only if every replica is in the ISR, and the partition epoch is still
+        // the one in which they were asked. No replica can then have restarted with another log.
         let is_new = latest.is_settled_in(id, asked_in) && latest.purged(id).below < below;
         is_new.then_some((id, asked_in, Purged { below, epoch }))
     }

@@ -216,6 +216,7 @@ async fn find_coordinator(
 ) -> Vec<u8> {
     let mut lacks_brokers = false;
     if request.key_type == GROUP_KEY {
+        // This creates the topic if it is missing, and returns the error if that fails.
         let errors = create_on_first_use(shared, &[OFFSETS_TOPIC]).await;
         lacks_brokers = errors.get(OFFSETS_TOPIC) == Some(&ErrorCode::InvalidReplicationFactor);
     }
@@ -247,6 +248,7 @@ async fn find_coordinator(
             }
             (GROUP_KEY, None) => (ErrorCode::CoordinatorNotAvailable, "its log has no leader"),
             (TRANSACTION_KEY, _) => {
+                // The code is chosen so that each kind of client shows the message below.
                 let error = if requester.version < 3 {
                     NO_TRANSACTIONS
                 } else {

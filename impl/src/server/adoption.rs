@@ -53,6 +53,8 @@ pub async fn adopt(
     }
 
     let count = legacy.topics.len();
+    // `insist` proposes a command until its outcome is known. Its outer error is fatal to the
+    // broker, and the inner one is the quorum's refusal.
     session::insist(shared, &Command::Adopt(legacy)).await?.map_err(|why| {
         let quorum = shared.settings.quorum_dir.display();
         let remedy = format!("remove {quorum}, and start a new cluster on these folders");
@@ -137,19 +139,23 @@ pub fn read(
                 }
             };
 
+            // klog has no transactions, so it could not hide these records from a consumer that
+            // reads only committed ones.
             if log.has_aborted()? || log.newest_snapshot()?.iter().any(has_open_transaction) {
                 let why = format!("{name}-{index} has an aborted or open transaction");
                 let remedy = "klog would serve its records; delete the topic in Kafka";
                 return Err(refused(format!("{why}, and {remedy}")));
             }
 
-            // Find a leader epoch that neither Kafka's metadata nor the log exceeds.
+            // Find a leader epoch that neither Kafka's metadata nor the log exceeds. klog's first
+            // leader gets a higher one, so that the epochs in the log keep rising.
             let epochs_in_log = log.epochs().iter().map(|start| start.epoch);
             epochs.push(epochs_in_log.fold(Epoch(partition.max_leader_epoch), Ord::max));
         }
 
-        // `config` is the `TopicConfig` that `Legacy` stores, and holds only some of the settings.
-        // Each of the others needs an edit.
+        // `values` has all of the topic's settings, as text. `resolve` parses them into the
+        // `TopicConfig` that `Legacy` stores, which has fields for only some. Each setting that
+        // `config` does not reproduce needs an edit.
         let values = image.values_of(name, settings, &mut left_out);
         let (config, _) = resolve(&[&values]);
         let edits: Edits = values

@@ -121,6 +121,7 @@ pub(crate) fn sources(config: Option<&Path>, reads_environment: bool) -> Result<
 
 impl Serve {
     fn settings(&self) -> Result<Settings, ServerError> {
+        // A broker of `klog cluster` takes its settings from its generated file alone.
         let reads_environment = !self.supervised;
         let sources = sources(self.config.as_deref(), reads_environment);
         let mut sources = sources.map_err(ServerError::Refused)?;
@@ -213,6 +214,7 @@ impl Cluster {
         let ports = self.ports()?;
         let brokers = self.settings(&dir, &ports)?;
 
+        // The lock keeps a second cluster from overwriting the brokers' files.
         let mut folder =
             FsDisk::open(&self.dir).map_err(|error| refused(error, "name another --dir"))?;
         let _lock = folder.lock(".lock").map_err(|_| {
@@ -332,6 +334,8 @@ impl Cluster {
 
     /// Checks `--dir`, and returns its absolute path, escaped for `log.dirs`.
     fn folder(&self) -> Result<String, ServerError> {
+        // An earlier run has left one properties file for each broker, and there are at most 9. A
+        // later run must have the same number, because the brokers are the quorum's voters.
         let has_config = |id: &u16| self.dir.join(format!("broker-{id}.properties")).exists();
         if let Some(nodes_before) = (1..=9).rfind(has_config)
             && nodes_before != self.nodes
@@ -462,6 +466,8 @@ impl Member {
     /// shutdown was clean.
     fn wait(&mut self) -> bool {
         let is_orderly = self.process.wait().is_ok_and(|status| status.success());
+        // A process log lists a broker's steps for checking against the model. One that has its end
+        // line stays as it is, and any other is ended as a crash.
         let end_log = |folder| witness::end_log(folder, self.settings.node_id, End::Crash);
         let has_ended_logs =
             self.settings.process_logs.iter().all(|folder| end_log(folder).is_ok());

@@ -136,6 +136,9 @@ impl Connection<'_> {
             // it has new partitions to fetch.
             self.responses.end_fetch_wait(Fetchers::Followers);
 
+            // Wait while too many responses are pending. An *exclusive* request also waits until
+            // the previous exclusive one has had its response. The wait returns false if the
+            // connection is closed.
             let is_exclusive = !is_produce(&frame.bytes);
             let at = host.now();
             if !self.responses.await_room(is_exclusive).await {
@@ -165,8 +168,9 @@ impl Connection<'_> {
         let unread_bytes = end - bytes.len();
         let mut charges = Vec::new();
         if unread_bytes > 0 {
-            // Frames may use half of the memory. A large one leaves an eighth of that for others,
-            // unless it needs more than the rest all by itself.
+            // Frames may use half of the memory. A large frame must leave an eighth of that half
+            // free, so that ordinary frames still get through. A frame that is too large for that
+            // waits until it is the only one.
             let half = settings.max_queued_bytes / 2;
             let limit = if end > ORDINARY_BYTES { unread_bytes.max(half - half / 8) } else { half };
             charges.push(self.charge(unread_bytes, limit).await?);
@@ -203,7 +207,8 @@ impl Connection<'_> {
             Ok(())
         };
 
-        // The request for a repair is klog's own, and is not in Kafka's format.
+        // A broker with a damaged log asks the other replicas for good batches. That request is
+        // klog's own and is not in Kafka's format, so it is recognised first.
         if let Some(wanted) = salvage::decode(&frame.bytes).transpose()? {
             if !self.may_be(wanted.asker) {
                 return Err(invalid("a request for a repair, which only a broker may send"));
@@ -224,6 +229,8 @@ impl Connection<'_> {
         let (header, request) = match decoded {
             Ok(decoded) => decoded,
             Err(error) => {
+                // Only an ApiVersions request that is too new gets a response, which lists the
+                // supported versions. Any other frame that cannot be decoded ends the connection.
                 let response = admin::unsupported(&frame.bytes, error).ok_or(invalid(error))?;
                 return respond(ApiId::ApiVersions.name(), response);
             }
@@ -242,7 +249,8 @@ impl Connection<'_> {
             );
         }
 
-        // Any other request is handled in this task.
+        // Any other request is handled in this task. Each handler returns `None` for a request that
+        // it does not serve.
         let requester =
             Requester { shared: self.shared, version, id, listener: &self.listener.name };
         let client = groups::Client { id: header.client_id.unwrap_or_default(), host: self.host };
@@ -267,6 +275,8 @@ impl Connection<'_> {
         if self.listener.name != profile.listener {
             return false;
         }
+        // The profile is what that broker has announced about itself. On a listener with SASL or
+        // client certificates, the peer must have used the same login and certificate.
         if self.user.is_some() && self.user != profile.user {
             return false;
         }
@@ -324,6 +334,8 @@ impl Connection<'_> {
         // at 0.
         let is_fetch = !matches!(request, RequestBody::ListOffsets(_));
         let follower = sender(request).filter(|broker| is_fetch && broker.0 >= 0);
+        // A follower's fetch reads uncommitted records and moves the high watermark, so no client
+        // may send one.
         let is_impostor = follower.is_some_and(|broker| !self.may_be(broker));
 
         // No request waits longer than `connections.max.idle.ms`.
@@ -342,11 +354,14 @@ impl Connection<'_> {
     /// Queues an open response, and sends each shard its part of the request.
     fn send_to_shards(&self, split: Split, frame: &Arc<Frame>, arrival: Arrival) -> io::Result<()> {
         let (exchange, work) = split;
+        // The `shape` is the request's list of topics and partitions.
         let name_bytes: usize = exchange.shape.iter().map(|(topic, ..)| topic.len()).sum();
         if name_bytes > MAX_NAME_BYTES {
             return Err(invalid(format!("topic names of more than {MAX_NAME_BYTES} bytes")));
         }
 
+        // Kafka's metrics have a name for each kind of fetch. `None` is a request other than a
+        // fetch.
         let name = match exchange.is_followers() {
             Some(true) => "FetchFollower",
             Some(false) => "FetchConsumer",

@@ -99,6 +99,7 @@ impl LeaderCounts {
         if isr_size < partition.replicas.len() - reassignment.adding.len() {
             self.under_replicated += 1;
         }
+        // Min ISR counts as at most the number of replicas.
         let min_isr = effective_min_isr(partition.min_isr, partition.replicas.len()) as usize;
         if isr_size < min_isr {
             self.under_min_isr += 1;
@@ -197,6 +198,9 @@ fn register_waiting(shared: &Shared, registry: &mut Registry) {
 
     if is_active_controller {
         let partitions = metadata.topics().flat_map(|topic| &topic.partitions);
+        // Only a partition without a leader awaits something: any one eligible replica, a report of
+        // the log from each of several replicas, or an operator's decision. It counts once for each
+        // broker that it waits for.
         for awaited in partitions.filter_map(Controller::awaited) {
             match awaited {
                 Awaited::AnyOf(brokers) | Awaited::AllOf(brokers) => {

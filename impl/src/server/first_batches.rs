@@ -56,6 +56,7 @@ impl FirstBatches {
             topic: crc_fast::crc32_iscsi(topic.as_bytes()),
             partition,
         };
+        // A producer's first batch has sequence 0.
         if batch.base_sequence == 0 {
             self.newer.insert(stream, topic_id);
             return false;
@@ -64,6 +65,8 @@ impl FirstBatches {
         match self.newer.get(&stream).or(self.older.get(&stream)) {
             // A first batch does not count if it went to an earlier topic with the same name.
             Some(Some(id_then)) => Some(*id_then) == topic_id,
+            // This broker did not know the topic yet, so it refused the first batch. That is the
+            // very case in which the second must not overtake it.
             Some(None) => true,
             None => false,
         }

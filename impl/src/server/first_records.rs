@@ -35,6 +35,7 @@ pub async fn run(
     checks: UnboundedSender<CheckInputs>,
 ) -> Result<(), ServerError> {
     let mut received = Vec::new();
+    // The reports that have gone to `checks`, and that the controller has not accepted yet.
     let mut passed_on = BTreeMap::new();
     while committed.recv_many(&mut received, usize::MAX).await > 0 {
         passed_on.retain(|partition, report| is_needed(&shared, *partition, *report));

@@ -85,6 +85,8 @@ impl Reader {
         bytes.resize(upto, 0);
 
         while filled < upto {
+            // A large read goes straight into `bytes`, which saves a copy. The first `?` on it is
+            // for the deadline, and the second for the socket's error.
             if self.unread.is_empty() && upto - filled >= BUFFER_BYTES {
                 let read = self.host.until(deadline, self.socket.read(&mut bytes[filled..])).await;
                 filled += fail_at_eof(read.ok_or_else(late)??)?;
@@ -100,6 +102,8 @@ impl Reader {
                 filled += count;
                 self.unread.start += count;
             }
+            // `until` lets a read that is ready win over the deadline. Without this check, a peer
+            // that keeps sending a few bytes would never time out.
             if filled < upto && self.host.now() > deadline {
                 return Err(late());
             }

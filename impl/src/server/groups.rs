@@ -138,9 +138,13 @@ async fn join(
         member_id: request.member_id.to_owned(),
         protocol_type: request.protocol_type.into(),
         member: joining_member(request, client),
+        // From version 4 on, a new member can be told its id and asked to join again (KIP-394).
+        // From version 9 on, a restarted static leader can be told to skip the assignment
+        // (KIP-814).
         takes_invitation: version >= 4,
         can_skip: version >= 9,
     };
+    // These are the fields of a response with an error, where -1 means no generation.
     let refused = Joined { member_id: join.member_id.clone(), generation: -1, ..Joined::default() };
 
     let call = PendingCall::send(shared, request.group_id, Call::Join(join));
@@ -236,6 +240,8 @@ async fn heartbeat(requester: Requester<'_>, request: &wire::HeartbeatRequest<'_
 async fn leave(requester: Requester<'_>, request: &wire::LeaveGroupRequest<'_>) -> Vec<u8> {
     // Before version 3, the request names one member, and the response has only that one's error.
     let is_single_member = requester.version < 3;
+    // LeaveGroup has no generation, so each caller gets -1. `MAX_PARTITIONS` serves as the limit on
+    // the members too, and bounds the response.
     let mut callers = Vec::new();
     for member in request.members.iter().take(MAX_PARTITIONS) {
         callers.push(caller(member.member_id, member.group_instance_id, -1));
@@ -321,6 +327,7 @@ fn check_commit(
         .filter(|topic| topic.partition(requested.partition).is_some())
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let commit_metadata = requested.metadata.unwrap_or_default();
+    // This limit is `offset.metadata.max.bytes`.
     if commit_metadata.len() > shared.settings.max_note_bytes {
         return Err(ErrorCode::OffsetMetadataTooLarge);
     }
@@ -542,12 +549,15 @@ fn passes_filter(filter: &[&str], name: &str) -> bool {
 async fn list(requester: Requester<'_>, request: &wire::ListGroupsRequest<'_>) -> Vec<u8> {
     use State::{CompletingRebalance, Empty, PreparingRebalance, Stable};
     let shared = requester.shared;
+    // Every group in klog is of the type `classic`, so a filter without that type leaves no state.
     let mut wanted_states = vec![Empty, PreparingRebalance, CompletingRebalance, Stable];
     wanted_states.retain(|&state| {
         passes_filter(&request.states_filter, state_name(state))
             && passes_filter(&request.types_filter, "classic")
     });
 
+    // Ask every partition of `__consumer_offsets`. This call is about no single group, so its group
+    // id is empty.
     let partition_count =
         shared.metadata().topic_named(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions.len());
     let calls: Vec<_> = (0..partition_count as i32)

@@ -33,9 +33,12 @@ pub fn drop_unknown(
     for (name @ (topic_name, _), Opened { log, topic_id, .. }) in &*logs {
         let found = UnknownLog { name: name.clone(), topic_id: *topic_id, offsets: log.offsets() };
         match *topic_id {
+            // The topic exists, so the log stays.
             Some(id) if metadata.topic(id).is_some_and(|topic| *topic.name == *topic_name) => {
                 warn_if_forgotten(shared, name);
             }
+            // This cluster issued or imported the id, so the topic was deleted, or lost with a part
+            // of the metadata.
             Some(id) if metadata.may_have_had(id) => unknown.push(found),
             // The broker crashed while creating this log.
             None if log.leo().0 == 0 => unknown.push(found),
@@ -48,6 +51,8 @@ pub fn drop_unknown(
         }
     }
 
+    // Close those logs. `drop_logs` then deletes one if it has no topic id or its topic's deletion
+    // is recorded, and renames any other to a stray directory, which no replica serves.
     logs.retain(|name, _| unknown.iter().all(|log| log.name != *name));
     drop_logs(shared, dirs, unknown)
 }
@@ -76,13 +81,15 @@ pub fn doubt_starts(
     let metadata = shared.metadata();
     logs.retain(|name, Opened { log, topic_id, high_watermark }| {
         let Some(controller) = metadata.controller_named(name) else { return true };
-        // The controller has allowed the deletion of the records below this offset.
+        // The controller has allowed the deletion of the records below this offset. If it does not
+        // know how far that is, there is nothing to compare with.
         let Some(deletable) = controller.deletable() else { return true };
         let start = log.start();
         if start <= deletable {
             return true;
         }
 
+        // The log has lost its first records, so close it and leave it to the repair.
         let disk = log.disk().clone();
         let error = format!("{}: {}", disk.root().display(), unexplained_start(start, deletable));
         let checkpoints = log.before_checkpoint(*high_watermark);
@@ -105,7 +112,8 @@ pub fn not_intact(
         shared.warn("not-intact", json!({"partitions": names.len()}), &message);
     }
 
-    // Without an epoch, the whole shutdown counts as unclean, and needs no list.
+    // `intact.epoch` is the previous incarnation's broker epoch, and is `None` if no log is intact.
+    // The broker then registers as after an unclean shutdown, which needs no list.
     let mut doubted = BTreeSet::new();
     if intact.epoch.is_none() {
         return doubted;
@@ -115,6 +123,8 @@ pub fn not_intact(
         for (id @ (_, index), controller) in topic.partition_ids().zip(&topic.partitions) {
             let is_assigned = controller.partition().replicas.contains(&shared.settings.node_id);
             let name = (topic.name.to_string(), index);
+            // A log that was intact at first may since have been found damaged, and is then not in
+            // `logs`.
             let is_intact = intact.has(&name) && logs.contains_key(&name);
             if is_assigned && !is_intact {
                 doubted.insert(id);
@@ -141,8 +151,10 @@ pub fn outdated(
 
     for (name, Opened { log, .. }) in logs {
         let Some(id) = id_of(name) else { continue };
-        // Tombstones may be gone from the offsets below `below`. A log has no stale value if it has
-        // none of those offsets, or all of them.
+        // Tombstones may be gone from the offsets below `below`. For example, a key has a value at
+        // offset 3 and a tombstone at 8, and this log is a backup that ends at 5. If the others
+        // have removed the tombstone, this replica never fetches it, and keeps the value. So a log
+        // is safe only if it has none of those offsets, or all of them.
         let Purged { below, epoch } = metadata.purged(id);
         let has_none_of_prefix = log.offsets().is_empty() || below <= log.start();
         // An intact log has missed nothing, because every replica had compacted that prefix.

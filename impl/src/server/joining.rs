@@ -31,6 +31,7 @@ pub async fn join_cluster(
     identity: Option<Identity>,
     is_from_kafka: bool,
 ) -> Result<Identity, ServerError> {
+    // Log any damage that was found in this broker's copy of the metadata log.
     for note in shared.quorum.damage() {
         shared.warn("quorum-damage", json!({}), &note);
     }
@@ -47,6 +48,7 @@ pub async fn join_cluster(
     race(insist(shared, &found), warn_of_rejections(shared)).await?.ok();
 
     let cluster_id = shared.metadata().cluster_id.clone();
+    // Data folders from another cluster mean a wrong setting. Only Kafka's may have another id.
     if let Some(stored_id) = &stored_id
         && *stored_id != cluster_id
         && !is_from_kafka
@@ -57,6 +59,7 @@ pub async fn join_cluster(
     // Another voter may have detected meanwhile that this folder is a restored copy.
     await_admission(shared).await?;
     warn_of_stale_voters(shared);
+    // Store the id in the quorum's folder too.
     shared.quorum.name_cluster(&cluster_id).await;
 
     // If some brokers do not support the latest version yet, a task keeps trying.
@@ -125,6 +128,8 @@ async fn supported_version(shared: &Shared) -> u32 {
     }
     let Some(versions) = shared.quorum.versions().await else { return metadata.version() };
 
+    // A member that has not responded has `None`. In an existing cluster it may run an older
+    // release, so it keeps the version where it is.
     let is_new_cluster = metadata.brokers().is_empty();
     let assumed = if is_new_cluster { LATEST_VERSION } else { metadata.version() };
     versions.into_iter().map(|version| version.unwrap_or(assumed)).fold(LATEST_VERSION, u32::min)
@@ -170,6 +175,7 @@ async fn await_admission(shared: &Shared) -> Result<(), ServerError> {
     let mut may_warn_at = shared.host.now() + QUIET;
     while !shared.quorum.is_admitted() {
         check_quorum(shared)?;
+        // `awaited` explains a wait for more than a majority, as after an empty or restored folder.
         let (event, message) = match shared.quorum.awaited() {
             Some(message) => ("empty-voter", message),
             None => ("no-quorum", NO_MAJORITY.to_owned()),

@@ -65,6 +65,8 @@ impl Shared {
     /// lasting problem can fill the operator's disk.
     pub fn warn_seldom(&self, event: &str, mut facts: Value, message: &str) {
         let subject = format!("{event} {}", facts["topic"]);
+        // `admit` returns `None` for a repeat that comes too soon, and otherwise counts those that
+        // it has held back since the last line.
         let Some(skipped) = lock(&self.repeats).admit(subject, self.now_ms()) else { return };
         if skipped == 0 {
             return self.warn(event, facts, message);
@@ -194,6 +196,8 @@ impl Shared {
                 self.log_partition_event(name, "compacted", facts, &message);
                 self.metrics.cleanings.inc();
             }
+            // This event and the next go into sets that the task for full disks reads. It then has
+            // the replica make way for the others.
             Event::LacksRoom(id) => _ = lock(&self.lacking_room).insert(*id),
             Event::CannotLead(id, name) => {
                 lock(&self.unable_to_lead).insert(*id);

@@ -89,9 +89,13 @@ impl Queue {
         if state.waiting.is_empty() {
             return;
         }
+        // Without a parked fetch there is no wait to end. Taking the socket allows only one nudge
+        // for each fetch, and tells the fetcher task to expect a second response.
         let Some(socket) = state.parked_on.take() else { return };
         drop(state);
 
+        // A leader ends a follower's parked fetch when any new request arrives on its connection.
+        // This one has no partitions, and waits 0 ms.
         let mut request = fetcher::request(&[], CorrelationId(-1), None, 0);
         let written = socket.try_write(&request);
         request.drain(..written);
@@ -131,6 +135,7 @@ impl Queue {
 /// Connects to another broker's inter-broker listener.
 pub async fn connect(shared: &Shared, broker: BrokerId) -> io::Result<Reader> {
     let Shared { settings, host, .. } = shared;
+    // The first listener is the inter-broker listener.
     let name = &settings.listeners[0].name;
     let address = shared.metadata().endpoint(broker, name).map(ToString::to_string);
     let address = address.ok_or_else(|| invalid(format!("it has no listener {name}")))?;
@@ -230,6 +235,7 @@ impl Fetcher {
 
         let (response_id, response) =
             wire::decode_versioned_response(&frame, ApiId::Fetch.version()).map_err(invalid)?;
+        // `answers` is `None` unless the response has exactly the requested partitions, in order.
         match fetcher::answers(fetches, &response, &frame) {
             Some(answers) if response_id == id => Ok((frame, answers)),
             _ => Err(invalid("a response to another request")),

@@ -32,6 +32,7 @@ pub async fn demand(
     for _ in 0..MAX_FRAMES {
         let mut frame = Vec::new();
         reader.read_until(&mut frame, 4, deadline).await?;
+        // This checks the length prefix, so that no memory is taken for an oversized frame.
         wire::next_frame(&frame, MAX_BYTES).map_err(|_| invalid(NOT_LOGGED_IN))?;
         let end = frame_bytes(&frame);
         reader.read_until(&mut frame, end, deadline).await?;
@@ -81,6 +82,8 @@ impl Login<'_> {
         let (header, request) = match RequestBody::decode(frame) {
             Ok(decoded) => decoded,
             Err(error) => {
+                // An ApiVersions request that is too new gets the list of supported versions, so
+                // that the client can try again.
                 return match admin::unsupported(frame, error) {
                     Some(response) => (response, Outcome::Continues),
                     None => (Vec::new(), Outcome::Failed(NOT_LOGGED_IN)),
@@ -94,6 +97,8 @@ impl Login<'_> {
             RequestBody::ApiVersions(_) => {
                 (requester.response(&admin::api_versions(ErrorCode::None)), Outcome::Continues)
             }
+            // There is one handshake, and it comes before the tokens. Any other order fails the
+            // login.
             RequestBody::SaslHandshake(request) if self.challenge.is_none() => {
                 self.on_handshake(requester, request.mechanism)
             }
@@ -125,6 +130,7 @@ impl Login<'_> {
                 return (Vec::new(), Outcome::Failed("the users file cannot be read"));
             }
         };
+        // A malformed line locks out only the user that it names, so the login goes on.
         if let Some(why) = &users.complaint {
             self.shared.warn_seldom("users-unreadable", json!({}), why);
         }
@@ -163,6 +169,8 @@ impl Login<'_> {
     /// Passes the client's token to the SCRAM exchange, and returns the server's token.
     fn step(&mut self, token: &[u8]) -> (Vec<u8>, Outcome) {
         match self.challenge.as_mut().and_then(|challenge| challenge.step(token)) {
+            // The exchange names the user only after its last step, and returns `None` if it has
+            // failed.
             Some((token, Some(user))) => (token, Outcome::LoggedIn(user)),
             Some((token, None)) => (token, Outcome::Continues),
             None => (Vec::new(), Outcome::Failed(WRONG_PASSWORD)),

@@ -402,6 +402,8 @@ impl Metadata {
             }
             Command::Register { broker, incarnation, listeners, clean_shutdown } => {
                 let advertised = (incarnation, listeners);
+                // This older form of the command cannot name single partitions that may have lost
+                // records.
                 let not_intact = BTreeSet::new();
                 return self.register(broker, advertised, clean_shutdown, &not_intact, witness);
             }
@@ -472,6 +474,8 @@ impl Metadata {
         not_intact: &BTreeSet<PartitionId>,
         witness: Option<&Witness>,
     ) -> Result<Reply, Refusal> {
+        // Each process picks a random incarnation, so an equal one is the same process asking
+        // again.
         let is_retry = self.advertised.get(&broker) == Some(&advertised);
         if is_retry {
             return Ok(Reply::Registered(self.brokers()[&broker].epoch));
@@ -507,6 +511,8 @@ impl Metadata {
         };
 
         // A member of the new ISR has truncated the records that the last unclean election lost.
+        // Remember that, so that the broker no longer treats its log as the last copy of any of
+        // them.
         let (topic, index) = id;
         let was_unclean =
             self.unclean.get(&topic).is_some_and(|epochs| epochs.contains_key(&index));
@@ -539,6 +545,8 @@ impl Metadata {
         let Some(controller) = self.topic_mut(topic)?.partitions.get_mut(partition as usize) else {
             return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
         };
+        // A reassignment can elect a leader. Keep the ISR and the ELR from before it, to tell
+        // whether that election was unclean.
         let eligible = eligible(controller);
         let mut effects = Vec::new();
         if let Err(why) = controller.reassign(target, &mut effects) {
@@ -578,6 +586,8 @@ impl Metadata {
     ) -> Option<ControllerEffect> {
         let index = self.index;
         let controller = self.controller_mut(id)?;
+        // A broker can be fenced in a single partition. Fencing it there again would change
+        // nothing, and neither would unfencing it where it is not fenced.
         if v5::is_moot(controller, input) {
             return None;
         }
@@ -662,11 +672,14 @@ impl Metadata {
         let name = Arc::<str>::from(name);
         let partitions = self.new_partitions((id, 0), placement, config, witness)?;
         self.names.insert(name.clone(), id);
+        // A producer from before the deletion of a topic with this name may continue its sequence
+        // here. Producer ids rise with the serial number, so this id covers all such producers.
         let highest_earlier_producer = self.producer_id(self.last_deletion_of(&name));
         let topic = Topic { id, name, config, partitions, highest_earlier_producer };
         self.topics.insert(id, Arc::new(topic));
 
         let created = self.enable_rules(id, 0, witness);
+        // Tell the new controllers that none of their records has been deleted yet.
         self.note_created(created);
         Ok(Reply::Created(id))
     }
@@ -692,6 +705,8 @@ impl Metadata {
     /// Returns a serial number after which no topic of this name has been deleted.
     fn last_deletion_of(&self, name: &str) -> u64 {
         let checksum = crc_fast::crc32_iscsi(name.as_bytes());
+        // For a name that is not in the list, assume the latest deletion that has dropped out of
+        // it.
         let listed = self.deleted_names.iter().rfind(|(other, _)| *other == checksum);
         listed.map_or(self.last_deletion, |(_, serial)| *serial)
     }
@@ -879,6 +894,7 @@ impl Metadata {
         let mut replicas_in_rack = BTreeMap::new();
         for mut candidates in [up, down] {
             while chosen.len() < factor {
+                // A rack without a replica gives `None`, which is less than any count.
                 let rack_load =
                     |position: &usize| replicas_in_rack.get(&self.rack(candidates[*position]));
                 let Some(best) = (0..candidates.len()).min_by_key(rack_load) else { break };

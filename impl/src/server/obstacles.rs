@@ -56,6 +56,8 @@ impl<'a> Wait<'a> {
         error: io::Error,
     ) -> Result<(), String> {
         let may_pass = match error.kind() {
+            // The broker's previous process may still be exiting. An address that the machine lacks
+            // may appear at any time, so that wait has no limit.
             ErrorKind::AddrInUse => self.waited() < PREDECESSOR_EXIT,
             ErrorKind::AddrNotAvailable => true,
             ErrorKind::InvalidInput | ErrorKind::PermissionDenied => false,

@@ -75,6 +75,7 @@ pub async fn list_offsets(
     ids: &[PartitionId],
     query: ListOffsetsQuery,
 ) -> io::Result<BTreeMap<PartitionId, Offset>> {
+    // The request lists partitions by topic, so group the adjacent ids of each topic.
     let mut topics = Vec::new();
     for of_topic in ids.chunk_by(|(one, _), (other, _)| one == other) {
         let (topic_id, _) = of_topic[0];
@@ -102,6 +103,8 @@ pub async fn list_offsets(
     let (_, response): (_, wire::ListOffsetsResponse<'_>) =
         wire::decode_versioned_response(&frame, ApiId::ListOffsets.version()).map_err(invalid)?;
 
+    // The response names topics, so convert the names back to ids. A partition with an error has no
+    // offset.
     let mut offsets = BTreeMap::new();
     for topic in &response.topics {
         let Some(known) = metadata.topic_named(topic.name) else { continue };

@@ -85,6 +85,7 @@ impl Drop for ConnectionGuard {
         let shared = &self.gate.shared;
         lock(&shared.connections).remove(&self.number);
         shared.metrics.connections.dec();
+        // Each task that serves partitions may still hold a delayed fetch of this connection.
         for shard in 0..shared.settings.shards {
             shared.send(shard, Mail::Gone(self.number));
         }
@@ -208,7 +209,10 @@ impl Gate {
         // broker is assumed to have as many shards as this one, and at least 8.
         let other_brokers = self.shared.metadata().brokers().len().saturating_sub(1);
         let needed_by_brokers = other_brokers * 2 * settings.shards.max(8);
+        // The reserve also has room for the connections on trial. The brokers get at most an eighth
+        // of the descriptors.
         let reserved = 2 * TRIALS + needed_by_brokers.min(file_limit / 8);
+        // Brokers connect only to the first listener, so no other can use the reserve.
         let is_inter_broker_listener = listener.name == settings.listeners[0].name;
         if other_brokers == 0 || !is_inter_broker_listener || open >= limit + reserved {
             return Err(io::Error::other(why));
@@ -245,6 +249,7 @@ impl Gate {
             }
         }
 
+        // The task owns the guard, so the connection is cleaned up even if the task cannot start.
         let guard = ConnectionGuard { gate: self.clone(), number, responses };
         let serve = async move {
             let ConnectionGuard { gate, responses, .. } = &guard;

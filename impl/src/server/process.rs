@@ -95,6 +95,7 @@ impl Process {
     /// the clean shutdown marker. That needs no quorum, because it only says what is on the disk.
     pub async fn shut_down(self) -> Result<(), ServerError> {
         let Running { shared, epoch, storage, acknowledged, ports, .. } = self.0;
+        // From now on, the heartbeat task does not ask to be unfenced.
         shared.is_leaving.store(true, Ordering::SeqCst);
         let StoppedShards { has_resigned, mut hosted } = stop_shards(&shared, epoch).await;
 

@@ -80,10 +80,12 @@ fn announcement(shared: &Shared, profile: &Profile) -> Option<CommandV2> {
 fn disagreements(metadata: &Metadata) -> Vec<String> {
     let mut warnings = Vec::new();
     for (setting, broker_setting) in TopicSetting::all() {
+        // Skip the settings that only a topic can have, and those that klog ignores.
         let Some(broker_setting) = broker_setting else { continue };
         if !setting.has_effect {
             continue;
         }
+        // This groups the brokers by the default that each has announced.
         let brokers_by_value = metadata.opinions(setting);
         if brokers_by_value.len() <= 1 {
             continue;
@@ -94,6 +96,8 @@ fn disagreements(metadata: &Metadata) -> Vec<String> {
             .map(|(value, brokers)| format!("{value} on broker {}", brokers[0]))
             .collect();
         let examples = examples.join(" and ");
+        // `agreed` has the defaults from the brokers' files that are in effect. Without an entry
+        // there, the built-in default applies.
         let [_, agreed] = metadata.defaults();
         let value = agreed.get(setting.name).map_or(setting.default, String::as_str);
         warnings.push(format!(

@@ -67,6 +67,8 @@ pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {
 /// when this broker first saw that wait.
 async fn resume_retention(shared: &Shared, metadata: &Metadata, paused_at: &mut Option<Duration>) {
     let now = shared.host.now();
+    // Retention and compaction wait after most voters were lost, because a lost change of the
+    // settings may have turned them off.
     if !metadata.keeps_everything() {
         *paused_at = None;
         return;
@@ -82,6 +84,8 @@ async fn resume_retention(shared: &Shared, metadata: &Metadata, paused_at: &mut 
 /// lost report is resent on the next check.
 async fn report_logs(shared: &Shared, metadata: &Metadata) {
     let me = shared.settings.node_id;
+    // Collecting the replicas' status involves every partition, so first check that some leaderless
+    // partition lacks this broker's report.
     if !metadata.controllers().any(|(_, controller)| controller.needs_report_of(me)) {
         return;
     }
@@ -91,6 +95,8 @@ async fn report_logs(shared: &Shared, metadata: &Metadata) {
     for replica in shared.reports().await {
         // Only a replica of a leaderless partition describes its log.
         let Some((id, report)) = replica.holding else { continue };
+        // Skip a report that the controller has, or that is from another leader epoch or broker
+        // epoch.
         if !metadata.controller(id).is_some_and(|controller| controller.needs(&report)) {
             continue;
         }
@@ -132,6 +138,8 @@ async fn force_elections(shared: &Shared, metadata: &Metadata) {
         return;
     }
 
+    // An election is forced once every active replica has reported, if the logs have not settled
+    // the dispute.
     let inputs: Vec<_> = metadata
         .controllers()
         .filter(|(_, controller)| controller.awaits_forced_election())
@@ -143,7 +151,8 @@ async fn force_elections(shared: &Shared, metadata: &Metadata) {
     }
 }
 
-/// Logs the partitions that have been leaderless for a while, with one line for each cause.
+/// Logs the partitions that have been leaderless for a while. Those that wait for the same thing
+/// share one line. `waits` carries each partition's wait from one call to the next.
 fn warn_of_leaderless(
     shared: &Shared,
     metadata: &Metadata,
@@ -154,6 +163,8 @@ fn warn_of_leaderless(
     let mut names_by_cause = BTreeMap::<String, Vec<String>>::new();
     for topic in metadata.topics() {
         for (id @ (_, index), controller) in topic.partition_ids().zip(&topic.partitions) {
+            // A partition without a leader waits for certain replicas, or for an operator. One with
+            // a leader gives `None`, and so drops out of `waits`.
             let Some(awaited) = controller.awaited() else { continue };
             // A wait for something else is a new wait, and gets its own warning.
             let mut wait = match earlier_waits.remove(&id) {

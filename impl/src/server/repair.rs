@@ -115,12 +115,14 @@ fn remove_deleted_segments(
     let Some(topic_id) = log.topic_id else { return Ok(false) };
     let (_, index) = *name;
     let id = (topic_id, index);
+    // This is `None` if there was no unclean election, or if this replica has been in sync since.
     if metadata.last_unclean_epoch(id, common.shared.settings.node_id).is_some() {
         return Ok(false);
     }
     let Some(deletable) = metadata.controller(id).and_then(Controller::deletable) else {
         return Ok(false);
     };
+    // Segments are removed only if the disk is full.
     if log.disk.room() >= Room::Enough {
         return Ok(false);
     }
@@ -207,7 +209,8 @@ async fn continue_repair(
             Salvaged::End { is_damaged } if is_only_replica => {
                 end_alone(common, name, &mut repair, is_damaged)?
             }
-            // The replica is not intact, and fetches whatever it lacks like any follower.
+            // Whatever is missing at the end need not be repaired. The broker has registered this
+            // log as one that may have lost records, and it fetches them like any follower.
             Salvaged::End { .. } => Progress::Complete,
         };
 
@@ -242,6 +245,8 @@ fn end_alone(
         return Ok(Progress::Advanced);
     }
 
+    // `lacks_tail` means that the checkpoints show flushed or committed records beyond the new
+    // log's end.
     if is_damaged || repair.rebuild.lacks_tail() {
         warn_of_hole(common, name, repair, end);
         return Ok(Progress::Waits);
@@ -271,9 +276,13 @@ async fn fill_hole(
             have_all_responded = false;
             continue;
         };
+        // `fill` takes the batches only if the leader epochs show that they are the records that
+        // this log had.
         if repair.rebuild.fill(&hole, (&bytes, &their_log.epochs()))? {
             return Ok(Progress::Advanced);
         }
+        // Keep the response of the current leader, whose log decides whether records may be given
+        // up.
         if their_log.leads_in == Some(controller.partition().leader_epoch) {
             leader_log = Some(their_log);
         }
@@ -342,9 +351,10 @@ fn decide_about_hole(
         return Ok(Progress::Advanced);
     }
 
-    // Otherwise only the leader can justify giving up the rest of the log. If its log is intact
-    // there and has still not filled the hole, it has other records or none. Ours were then
-    // uncommitted, or were given up. A log that is not believed also ends at the hole.
+    // Otherwise only the leader can justify giving up the rest of the log. Suppose that its log
+    // reaches back to the hole and is undamaged there, and yet it has not filled the hole. Then it
+    // has other records at those offsets, or none. Ours were therefore never committed, or were
+    // lost in an unclean election. A log that is not believed also ends at the hole.
     let Some(leader_log) = leader_log else { return Ok(Progress::Waits) };
     let is_leader_intact_there = !leader_log.is_hole && leader_log.start <= hole.start;
     if !repair.rebuild.is_believed() || is_leader_intact_there {
@@ -367,6 +377,8 @@ fn finish(common: &Common, name: &TopicPartition, repair: Repair) -> Result<(), 
         _ => return rebuild.abandon(),
     };
 
+    // If the damaged log may have records that the new one lacks, it is kept in a stray directory
+    // for the operator.
     if let Some(stray) = rebuild.finish()? {
         shared.set_aside(name, "the repaired log may lack records of the damaged one", &stray);
     }

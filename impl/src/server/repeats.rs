@@ -27,6 +27,8 @@ impl Repeats {
     /// were skipped since the last one that was logged.
     pub fn admit(&mut self, subject: String, now_ms: i64) -> Option<u64> {
         let is_recent = |repeat: &Repeat| now_ms < repeat.seen_ms + LONGEST_MS;
+        // A new warning is the occasion to forget all old ones, which bounds the map. If this
+        // warning was among them, it starts again with the shortest pause.
         if !self.by_subject.get(&subject).is_some_and(is_recent) {
             self.by_subject.retain(|_, repeat| is_recent(repeat));
         }

@@ -68,6 +68,7 @@ pub async fn recover_quorum(
     host: Arc<dyn Host>,
     accepts_loss: bool,
 ) -> Result<QuorumRecovery, RecoveryError> {
+    // This has the voters' addresses and the TLS settings. `None` leaves the cluster id open.
     let config = voter::config(settings, None).map_err(RecoveryError::Refused)?;
 
     // The outer error means that no voter has responded, and the inner one that they refuse.

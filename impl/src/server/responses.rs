@@ -162,6 +162,7 @@ impl Responses {
                 && let Some(is_from_follower) = exchange.is_followers()
                 && (is_from_follower || fetchers == Fetchers::All)
             {
+                // The fetch now counts as complete with the records that it has, however few.
                 exchange.release();
                 has_released = true;
             }
@@ -176,6 +177,8 @@ impl Responses {
     /// Adds a result to the request with this number, unless its response was already sent.
     pub fn update(&self, request: u64, add: impl FnOnce(&mut Exchange)) {
         let state = &mut *lock(&self.state);
+        // A number below `first` has left the queue, as when a shard reports more records for a
+        // fetch that is already answered.
         let Some(position) = request.checked_sub(state.first) else { return };
         if let Some((_, Pending::Open(exchange))) = state.queue.get_mut(position as usize) {
             add(exchange);
@@ -195,6 +198,8 @@ impl Responses {
                 bytes.drain(..written);
             }
 
+            // The writer task sends the rest, and then calls this function again for the later
+            // responses.
             if encoded.pieces.iter().any(|piece| piece.len() > 0) {
                 return self.hand_over(encoded);
             }

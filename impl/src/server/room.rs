@@ -63,12 +63,15 @@ pub async fn watch(
 
     while shared.runs_after(CHECK_INTERVAL).await {
         update_full_folders(&shared, &reserves, &mut full_folders);
+        // Try to create the reserves again. That succeeds once space has been freed, and the next
+        // check sees it.
         if !full_folders.is_empty() {
             reserves.refill();
         }
 
         // Return to the ISR once no folder is full, or one that was full at the last step back has
         // room again. A partition that needs this broker for min ISR gets it back in any case.
+        // Unfencing only lets the replica catch up and rejoin.
         let has_more_room =
             full_folders.is_empty() || !full_folders.is_superset(&full_at_step_back);
         let partitions = partitions_to_rejoin(&shared, epoch, has_more_room);
@@ -115,7 +118,8 @@ fn partitions_to_leave(shared: &Shared, is_full: bool) -> BTreeSet<PartitionId> 
     let mut blocked_leaders = std::mem::take(&mut *lock(&shared.unable_to_lead));
     blocked_leaders.retain(|id| image(id).is_some_and(has_successor));
 
-    // A replica that turns records away leaves the ISR, if min ISR holds without it.
+    // A replica that turns records away leaves the ISR, if min ISR holds without it. Otherwise its
+    // leaving would let no record commit, and brokers that are all full would take turns for ever.
     let is_spare = |image: &PartitionImage| image.isr.contains(&me) && !needs(image, me);
     let mut spare_members = std::mem::take(&mut *lock(&shared.lacking_room));
     spare_members.retain(|id| is_full && image(id).is_some_and(is_spare));
@@ -131,6 +135,7 @@ fn partitions_to_rejoin(
 ) -> BTreeSet<PartitionId> {
     let metadata = shared.metadata();
     let me = shared.settings.node_id;
+    // A broker that is fenced as a whole, or is shutting down, rejoins nowhere.
     if !metadata.is(me, epoch, |state| state == BrokerState::Active) {
         return BTreeSet::new();
     }

@@ -100,6 +100,8 @@ pub fn respond(shared: &Shared, &SalvageRequest { id, from, .. }: &SalvageReques
         && let Ok(salvage) = Salvage::of(&directory)
     {
         source.epochs = salvage.epochs.iter().map(|entry| (entry.epoch, entry.start)).collect();
+        // The asker checks batches by their leader epochs, so records before the first known epoch
+        // are of no use to it.
         let first_epoch_start = salvage.epochs.first().map_or(Offset(0), |first| first.start);
         source.start = salvage.first_base().max(first_epoch_start);
         match salvage.read(from) {
@@ -107,7 +109,9 @@ pub fn respond(shared: &Shared, &SalvageRequest { id, from, .. }: &SalvageReques
                 source.is_hole = false;
                 bytes = batches;
             }
+            // No good batch follows. Unless damaged bytes do, this log simply ends before `from`.
             Salvaged::End { is_damaged } => source.is_hole = is_damaged,
+            // The log is damaged at `from` or starts after it, so `is_hole` stays set.
             _ => {}
         }
     }

@@ -61,6 +61,7 @@ pub async fn register(
         listeners.insert(listener.name.clone(), listener.advertised.clone());
     }
     let broker = shared.settings.node_id;
+    // This number lets the metadata tell a retry of this process from the registration of another.
     let incarnation = u64::from_be_bytes(random(shared)?);
 
     loop {
@@ -79,6 +80,8 @@ pub async fn register(
                 listeners,
                 clean_shutdown,
                 not_intact: not_intact.clone(),
+                // If this process dies and the command is committed late, this keeps it from
+                // replacing a successor's registration.
                 replaces: old.map(|old| old.epoch),
             };
             insist(shared, &register).await?
@@ -158,6 +161,8 @@ pub async fn send_heartbeats(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<
                 shared.info("active-controller", json!({}), "is the active controller");
             }
             last_heartbeat = Some(Heartbeat { acknowledged_at: shared.host.now(), leader });
+            // The heartbeat has renewed the session, so the broker will not be fenced again at
+            // once. A broker that is shutting down stays fenced.
             if is_fenced && !shared.is_leaving.load(Ordering::SeqCst) {
                 shared.propose(&Command::Unfence { broker, epoch }).await.ok();
             }
@@ -209,7 +214,9 @@ pub async fn await_active(shared: &Shared, epoch: BrokerEpoch) -> Result<(), Ser
         }
     }
 
-    // A client that connects at once should find the broker leading (rule EP1).
+    // A client that connects at once should find the broker leading. An elected broker leads only
+    // after the controller has recorded where its epoch starts (rule EP1), and `awaits_start` is
+    // true until then.
     let has_started_leading = |metadata: &Metadata| {
         let mut partitions = metadata.topics().flat_map(|topic| &topic.partitions);
         !partitions.any(|controller| {
@@ -335,6 +342,8 @@ pub async fn resign(shared: &Shared, epoch: BrokerEpoch) -> bool {
 
     let shut_down = Command::ShutDown { broker, epoch };
     while shared.propose_within(&shut_down, election_timeout * 2).await.is_err() {
+        // Give up at once if half or more of the voters refuse connections, because no majority can
+        // confirm anything then.
         if shared.quorum.is_outnumbered() || shared.host.now() > deadline {
             return false;
         }

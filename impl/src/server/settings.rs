@@ -215,6 +215,8 @@ impl Settings {
 
     /// Returns this broker's topic defaults, including a caller's changes to [`Self::topic`].
     pub(crate) fn defaults(&self) -> Values {
+        // `defaults` has the text from the settings, and `topic` the parsed form. Parse the text
+        // again, so that the two can be compared in the same spelling.
         let (written, _) = resolve(&[&self.defaults]);
         let written = written.values();
         // A value that differs from the written one was changed after parsing.
@@ -226,6 +228,7 @@ impl Settings {
     /// Returns the replication factor of `__consumer_offsets`, given how many brokers have
     /// registered. Only the default is lowered to the size of the cluster.
     pub(crate) fn offsets_replicas(&self, registered: usize) -> i16 {
+        // `given` has the settings that the operator has written.
         if self.wording.given.contains_key("offsets.topic.replication.factor") {
             return self.offsets_replication_factor;
         }
@@ -345,6 +348,8 @@ impl Draft {
     /// Fills in the derived settings, and returns the settings that conflict with others.
     fn finish(&mut self) -> Vec<Conflict> {
         let settings = &mut self.settings;
+        // Combine the listener settings into the client listeners and the quorum's. The checks
+        // below need those, so a conflict here ends the work.
         (settings.listeners, settings.controller_listener) = match self.listeners.resolve() {
             Ok(resolved) => resolved,
             Err(conflict) => return vec![conflict],
@@ -391,6 +396,8 @@ impl Draft {
             conflicts.push(Conflict::new("log.dirs", "a folder is named twice; name it once"));
         }
 
+        // An observer copies the metadata but does not vote. `process.roles` and the list of voters
+        // must agree on which of the two this broker is.
         let is_listed_as_voter = settings.voters.contains_key(&settings.node_id);
         if !self.is_observer && !is_listed_as_voter {
             conflicts.push(Conflict::new(

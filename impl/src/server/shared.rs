@@ -208,6 +208,7 @@ impl Shared {
             error: ErrorCode::RequestTimedOut,
             message: format!("the quorum has not confirmed it, but may yet: {why}"),
         };
+        // Refuse at once a command that is too new for the cluster's metadata version.
         self.metadata().require(command.needs())?;
 
         // Wait for the commit, and then until this broker has applied the entry.
@@ -270,11 +271,15 @@ impl Shared {
         let guarded = async move {
             let bug = || ServerError::Bug(format!("the {name} thread panicked; report this bug"));
             let mut task = pin!(task);
+            // Catch a panic in each poll, so that it becomes the broker's error and does not just
+            // end this task.
             let ended = poll_fn(|context| {
                 let polled = catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context)));
                 polled.unwrap_or_else(|_| Poll::Ready(Err(bug())))
             });
             if let Err(failure) = ended.await {
+                // Only the first error is kept. Clients are disconnected, so that they turn to
+                // other brokers.
                 shared.failure.get_or_init(|| failure);
                 shared.close_connections();
             }

@@ -89,7 +89,9 @@ async fn start(
     witness: Option<Witness>,
     stop: Arc<AtomicBool>,
 ) -> Result<Option<Running>, ServerError> {
-    // The first host runs the broker, and the second runs its voter.
+    // The first host runs the broker, and the second runs its voter. Find the data folder that has
+    // the quorum's files. Then wrap both hosts, so that a write on a full disk can draw on the
+    // reserves.
     voter::find_folder(&mut settings, &*hosts[0].files()).map_err(ServerError::Refused)?;
     let (reserves, [host, voter_host]) = room::with_reserves(&settings, hosts);
 
@@ -165,9 +167,11 @@ impl Starting {
             Some(folders) => folders,
             None => open_logs(&shared.settings, &*shared.host, identity.clone())?,
         };
-        // Find out which logs are intact.
+        // Find out which logs are intact. This also starts the new notes, so that the findings
+        // survive if the broker stops before it has registered.
         let vouched = folders.dirs.vouch(&folders.started);
         let (intact, acknowledged) = vouched.map_err(|error| ServerError::disk(&error))?;
+        // Create the reserve files that are missing.
         reserves.refill();
         shared.host.settle().await;
 
@@ -196,7 +200,8 @@ impl Starting {
             return Ok(None);
         }
 
-        // Register. From here on the logs may change, so the clean shutdown marker must go.
+        // Register, and mark the notes with the new broker epoch. From here on the logs may change,
+        // so the clean shutdown marker must go.
         let Folders { mut dirs, started } = folders;
         let Some((epoch, intact)) = self.register(&started, intact).await? else { return Ok(None) };
         acknowledged.begin(epoch).map_err(|error| ServerError::disk(&error))?;
@@ -204,7 +209,8 @@ impl Starting {
         shared.host.settle().await;
 
         // Hand the logs to the shards. An *outdated* log of a compacted topic may have missed
-        // tombstones.
+        // tombstones that the other replicas have removed, so its shard copies it again.
+        // `lost_fronts` is filled later, by the repair of damaged logs.
         let Started { logs, damaged, .. } = started;
         let outdated = inventory::outdated(shared, &intact, &logs, &damaged);
         let lost_fronts = BTreeSet::new();
@@ -253,11 +259,14 @@ impl Starting {
         let kafka_log = adoption::metadata_log(&shared.settings, &*shared.host.files());
         let identity =
             joining::join_cluster(shared, self.identity.clone(), kafka_log.is_some()).await?;
+        // Import the topics of a Kafka broker's folders, unless an earlier start has done that.
         let is_adopted = shared.metadata().legacy().cluster_id == identity.cluster_id;
         if !is_adopted && let Some(path) = kafka_log {
             refuse_damage(started)?;
             adoption::adopt(shared, &path, &identity.cluster_id, &started.logs).await?;
         }
+        // Store the cluster id in new folders. Then remove the logs of unknown topics, and count a
+        // log as damaged if it starts later than any deletion explains.
         dirs.identify(&identity)?;
 
         inventory::drop_unknown(shared, dirs, &mut started.logs)?;
@@ -282,7 +291,9 @@ impl Starting {
         let is_older = |epoch| registered.is_some_and(|registered| epoch < registered.epoch);
 
         // The logs are a backup if they come from an earlier broker epoch than the registered one.
-        // They may also have gone back together with the quorum's folder. A backup is not intact.
+        // For example, the marker says epoch 7, but the metadata shows that this broker has since
+        // run in epoch 9. They may also have gone back together with the quorum's folder, which
+        // `was_restored` reports. A backup is not intact, and `withdrawn` doubts every log.
         let was_restored = shared.quorum.was_restored();
         let is_backup = match started.clean_shutdown {
             Some(epoch) => is_older(epoch),
@@ -309,6 +320,8 @@ impl Starting {
                 session::insist(shared, &report).await?.ok();
             }
         }
+        // The quorum reports the restore even after a restart, until it is told that the broker has
+        // acted on it.
         if was_restored {
             shared.quorum.forget_restore().await;
         }

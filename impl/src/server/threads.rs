@@ -219,6 +219,7 @@ impl Socket for Stream {
 
     #[cfg(target_os = "linux")]
     fn try_write(&self, bytes: &[u8]) -> usize {
+        // A connection with TLS has no bare socket, and leaves all writes to the blocking path.
         let Some(socket) = self.bare() else { return 0 };
         // The socket is a blocking one, and this flag makes a single write non-blocking. The offset
         // `u64::MAX` stands for the current position.
@@ -236,6 +237,8 @@ impl Socket for Stream {
         let count = (range.end - range.start) as usize;
         let sent = rustix::fs::sendfile(self.bare()?, file.of_os()?, Some(&mut position), count);
         Some(match sent {
+            // The caller repeats the call until the range is sent. So a file that ends too early
+            // must be an error, while an interruption only counts as no progress.
             Ok(0) => Err(ErrorKind::WriteZero.into()),
             Err(rustix::io::Errno::INTR) => Ok(0),
             other => other.map_err(Into::into),

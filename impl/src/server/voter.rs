@@ -97,7 +97,7 @@ fn quorum_tls(settings: &Settings) -> Result<klog_quorum::Tls, String> {
     credentials.check_own(&settings.quorum_address().host)?;
 
     // If clients get their certificates from a CA that the quorum trusts, the CA alone does not
-    // tell a member from a client. The certificate's host is then checked as well.
+    // tell a member from a client. The certificate must then also be valid for a member's host.
     let mut hosts = None;
     for listener in settings.client_listeners() {
         let (client_credentials, auth) = settings.security_of(listener);
@@ -157,6 +157,9 @@ impl Applier {
 impl StateMachine for Applier {
     fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>> {
         let witness = self.witness.as_deref();
+        // The closure overwrites this value. An outer error means that this release cannot decode
+        // the command, and stops the voter. An inner one is an ordinary refusal, and goes to the
+        // proposer.
         let mut applied = Ok(Ok(Reply::Done));
         self.published.change(|metadata| applied = metadata.apply_entry(index, command, witness));
 
@@ -180,11 +183,13 @@ impl StateMachine for Applier {
         let mut draft = self.draft();
         let witness = self.witness.as_deref();
         for &(index, command) in commands {
+            // A command that is refused changes nothing, as on every other broker.
             draft.apply_entry(index, command, witness)?.ok();
         }
 
-        // The opening command needs metadata version 3. The two before it raise the version that
-        // far, and have no effect if it is there already.
+        // The opening command fences every broker, and lets the replicas' logs decide each leader.
+        // It needs metadata version 3. The two commands before it raise the version that far, and
+        // have no effect if it is there already. The three get the indexes that end at `index`.
         let opening =
             [CommandV2::Begin.to_entry(), CommandV3::Begin.to_entry(), OPENING.to_entry()];
         for (index, command) in (index - 2..).zip(opening) {

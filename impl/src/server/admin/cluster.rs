@@ -120,7 +120,8 @@ pub async fn metadata(
         }
     }
 
-    // `failures` has the error for each topic that could not be created.
+    // Create the topics that are missing, if both sides allow it. `failures` has the error for each
+    // topic that could not be created.
     let may_create = request.allow_auto_topic_creation && shared.settings.auto_create_topics;
     let failures =
         if may_create { create_on_first_use(shared, &names).await } else { BTreeMap::new() };
@@ -136,6 +137,8 @@ pub async fn metadata(
     topics.extend(names.into_iter().map(|name| match find_topic(metadata, name) {
         Ok(topic) => describe(topic),
         Err(refusal) => {
+            // The topic is still missing. If its creation failed, that error says more than
+            // "unknown topic".
             let error = failures.get(name).copied().unwrap_or(refusal.error);
             missing_topic(error, Some(name), NO_ID)
         }
@@ -226,6 +229,7 @@ fn describe_partition(
         replicas: state.replicas.clone(),
         isr: replicas_where(&|id| state.isr.contains(id)),
         elr: Some(replicas_where(&|id| state.elr.contains(id))),
+        // klog reports only the last known leader in this field.
         last_known_elr: Some(Vec::from_iter(state.last_leader)),
         offline_replicas: replicas_where(&|id| is_fenced(metadata, *id) || has_stepped_back(id)),
     }
@@ -248,8 +252,11 @@ pub fn describe_partitions(
     let mut topics = Vec::new();
     let mut next_cursor = None;
 
+    // Pages follow the order of the names, so skip the topics before the cursor's.
     for name in names.split_off(start.topic) {
         if partitions_left == 0 {
+            // The page is full. If it ended inside the previous topic, the cursor already points
+            // there.
             next_cursor.get_or_insert(wire::Cursor { topic: name, partition: 0 });
             break;
         }
@@ -318,6 +325,7 @@ fn log_dir<'a>(shared: &Shared, folder: &'a Path, reports: &'a [Report]) -> wire
             offset_lag: 0,
             is_future: false,
         };
+        // The reports are sorted by name, so the partitions of a topic are adjacent.
         match topics.last_mut() {
             Some(topic) if topic.name == name => topic.partitions.push(partition),
             _ => topics.push(wire::LogDirTopic { name, partitions: vec![partition] }),

@@ -153,6 +153,7 @@ fn default_settings(metadata: &Metadata, file: &Values) -> Vec<Setting<'static>>
 /// Returns the configured settings, the defaults for new topics, and the current voters.
 fn broker_settings(shared: &Shared) -> Vec<Setting<'_>> {
     let settings = &shared.settings;
+    // These are the settings as the operator wrote them. The value of a secret is `None`.
     let given = &settings.wording.given;
     let voters: Vec<_> =
         shared.quorum.voters().iter().map(|(id, address)| format!("{id}@{address}")).collect();
@@ -225,6 +226,8 @@ pub fn describe_configs(
         if let Ok(settings) = &outcome {
             let synonyms = settings.iter().flat_map(|setting| &setting.synonyms);
             bytes += synonyms.map(Synonym::bytes).sum::<usize>();
+            // The response must fit in a frame. `bytes` counts only the synonyms' names and values,
+            // so it gets just a quarter of that size.
             if bytes > wire::MAX_FRAME_BYTES as usize / 4 {
                 let message = "the response is full; ask for fewer at once";
                 outcome = refuse(ErrorCode::InvalidRequest, message);
@@ -277,6 +280,7 @@ pub async fn alter_configs(
     request: &wire::IncrementalAlterConfigsRequest<'_>,
     requester: Requester<'_>,
 ) -> Vec<u8> {
+    // The draft starts from every change that the quorum has committed so far.
     let mut changes = Changes::up_to_date(shared, request.validate_only).await;
     let mut outcomes = Vec::new();
     for resource in &request.resources {
@@ -302,6 +306,8 @@ pub async fn replace_configs(
     let mut outcomes = Vec::new();
     for asked in &request.resources {
         let is_topic = asked.resource_type == wire::TOPIC_RESOURCE;
+        // List every setting of this resource. A topic setting has one name on a topic, such as
+        // `retention.ms`, and another as a broker's default, such as `log.retention.ms`.
         let mut names = Vec::new();
         for (setting, broker_name) in TopicSetting::all() {
             if is_topic {
@@ -321,6 +327,7 @@ pub async fn replace_configs(
             operation: SET,
             value: config.value,
         });
+        // The edits apply in order, so a listed setting ends up with its new value.
         let resource = wire::AlterResource {
             resource_type: asked.resource_type,
             name: asked.name,
@@ -369,6 +376,7 @@ async fn configure(changes: &mut Changes<'_>, asked: &wire::AlterResource<'_>) -
 /// inherits the other values. At version 1, it has a copy of every value.
 async fn configure_topic(changes: &mut Changes<'_>, name: &str, edits: &Edits) -> Outcome<Reply> {
     let topic = find_topic(changes.draft()?, name)?.clone();
+    // These are the topic's overrides as they would be after the edits.
     let after = changes.draft.edited(changes.draft.own_values(&topic), edits)?;
     let is_edited = |setting: &str| edits.iter().any(|(edited, _)| edited == setting);
 
@@ -378,6 +386,7 @@ async fn configure_topic(changes: &mut Changes<'_>, name: &str, edits: &Edits) -
         reject_offsets_topic(name)?;
     }
 
+    // This is true from metadata version 2 on, once this broker has announced its defaults.
     if changes.may_inherit() {
         changes.make(CommandV2::Configure { topic: Some(topic.id), edits: edits.clone() }).await
     } else {

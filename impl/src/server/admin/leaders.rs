@@ -29,6 +29,7 @@ pub async fn elect_leaders(
     requester: Requester<'_>,
 ) -> Vec<u8> {
     let validate_only = false;
+    // The draft starts from every change that the quorum has committed so far.
     let mut changes = Changes::up_to_date(shared, validate_only).await;
     // The elections are tried on the draft, so keep the metadata as it was before them.
     let before_elections = changes.draft.clone();
@@ -36,6 +37,7 @@ pub async fn elect_leaders(
         name: &topic.name,
         partitions: topic.partition_ids().map(|(_, index)| index).collect(),
     });
+    // A request without a list of topics means all partitions.
     let asked = request.topics.clone().unwrap_or_else(|| all_partitions.collect());
 
     // An outcome is `Ok` for now if the election looks possible.
@@ -171,6 +173,7 @@ fn try_election(
 
     match (election_type, controller.partition().leader) {
         (PREFERRED, _) => {
+            // `try_out` applies the command to the draft only, and proposes nothing.
             match changes.try_out(&Command::MoveLeader { partition, to: preferred })? {
                 Reply::Moved(MoveOutcome::Moved) => Ok(()),
                 Reply::Moved(MoveOutcome::NotNeeded) => {
@@ -180,6 +183,7 @@ fn try_election(
             }
         }
         (UNCLEAN, Some(_)) => refuse(ErrorCode::ElectionNotNeeded, "it has a leader"),
+        // This cannot be tried in advance. `commit_forced` finds out whether a leader is elected.
         (UNCLEAN, None) => Ok(()),
         _ => refuse(ErrorCode::InvalidRequest, "an election is preferred (0) or unclean (1)"),
     }
@@ -205,7 +209,8 @@ pub async fn alter_reassignments(
         outcomes.push(topic_outcomes);
     }
 
-    // A client expects a removal that needs no copying to be done when it gets the response.
+    // A client expects a removal that needs no copying to be done when it gets the response. Such a
+    // removal still waits until the remaining replicas have flushed, so give them a moment.
     shared.await_metadata(RESPONSE_TIME, |metadata| !awaits_flush(metadata, request)).await;
 
     let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcomes)| {
@@ -233,6 +238,8 @@ fn awaits_flush(
         let Some(topic) = metadata.topic_named(asked.name) else { return false };
         let mut partitions =
             asked.partitions.iter().filter_map(|entry| topic.partition(entry.partition));
+        // `relied_on` has the ISR members that stay, and is empty unless their flush is all that is
+        // missing.
         partitions.any(|partition| !partition.relied_on().is_empty())
     })
 }
@@ -264,7 +271,8 @@ async fn reassign(
     let command = Command::Reassign { partition, target };
 
     // If the reassignment would remove a replica at once, every broker that stays in the ISR must
-    // first confirm that it has the log open and flushed.
+    // first confirm that it has the log open and flushed. `serves` asks it over the network. The
+    // ISR alone is no proof, because a broker that has just died stays in it until it is fenced.
     for broker in remaining_isr(changes.draft()?, partition, &command).unwrap_or_default() {
         if !serves(changes.shared, broker, partition, RESPONSE_TIME).await {
             let message = format!(

@@ -36,6 +36,8 @@ pub async fn describe(
     request: &wire::DescribeQuorumRequest<'_>,
     requester: Requester<'_>,
 ) -> Vec<u8> {
+    // Kafka presents its quorum as partition 0 of the metadata topic, and a request must ask for
+    // exactly that.
     let partitions = vec![wire::PartitionIndex { partition: 0 }];
     let outcome =
         if request.topics == [wire::DescribeQuorumTopic { name: METADATA_TOPIC, partitions }] {
@@ -44,6 +46,7 @@ pub async fn describe(
             refuse(ErrorCode::UnknownTopicOrPartition, format!("ask for {METADATA_TOPIC}-0"))
         };
 
+    // After an error, `outcome.iter()` is empty, and so are the lists of the response.
     let members = outcome.iter().flat_map(|quorum| &quorum.members);
     let endpoints: Vec<_> =
         members.filter_map(|(id, member)| Some((*id, Endpoint::parse(&member.address)?))).collect();
@@ -71,10 +74,13 @@ fn as_partition(quorum: &Description, now_ms: i64) -> wire::QuorumPartition<'sta
     let mut voters = Vec::new();
     let mut observers = Vec::new();
     for (id, member) in &quorum.members {
+        // `silence` is the time since the quorum's leader last heard from the member. In the
+        // response, -1 means unknown.
         let last_heard_ms = match member.silence {
             Some(silence) => now_ms - silence.as_millis() as i64,
             None => -1,
         };
+        // Both sides are counts of entries in the metadata log.
         let is_caught_up = member.entries >= quorum.committed;
         let replica = wire::QuorumReplica {
             id: BrokerId(*id as i32),
@@ -117,7 +123,7 @@ async fn member(
 
     let member = description(shared).await?.members.remove(&(id.0 as u64));
     let known_folder = member.as_ref().map_or(NO_ID, |member| TopicId(member.folder.to_be_bytes()));
-    // A request need not name the folder, and the quorum need not know it.
+    // A request need not name the folder, and the quorum need not know it. Either is then `NO_ID`.
     if folder != known_folder && folder != NO_ID && known_folder != NO_ID {
         let message = format!("broker {id} has the folder {known_folder}, not {folder}; name that");
         return refuse(ErrorCode::VoterNotFound, message);
@@ -174,6 +180,7 @@ pub async fn unregister(shared: &Shared, broker: BrokerId) -> Outcome<()> {
             );
             refuse(ErrorCode::InvalidRequest, message)
         }
+        // Neither the quorum nor the metadata knows the broker.
         None if !shared.metadata().brokers().contains_key(&broker) => {
             let message = format!("there is no broker {broker}; see `klog describe brokers`");
             refuse(ErrorCode::BrokerIdNotRegistered, message)

@@ -58,16 +58,19 @@ async fn create_topic(
     changes: &mut Changes<'_>,
     topic: &wire::CreatableTopic<'_>,
 ) -> Outcome<Created> {
+    // Only the brokers create `__consumer_offsets`.
     reject_offsets_topic(topic.name)?;
     let edits = topic.configs.iter().map(|config| edit(config.name, SET, config.value));
     let edits = edits.collect::<Outcome<_>>()?;
     let placement = placement(&changes.shared.settings, topic)?;
 
+    // A request that only validates creates no topic, so it must not report the draft's id.
     let id = match create(changes, topic.name, placement, edits).await? {
         Reply::Created(id) if !changes.validate_only => id,
         _ => NO_ID,
     };
 
+    // The draft has the topic in either case.
     let created = find_topic(&changes.draft, topic.name)?;
     Ok(Created {
         id,
@@ -210,6 +213,7 @@ async fn grow_topic(
     reject_offsets_topic(asked.name)?;
     let topic = find_topic(changes.draft()?, asked.name)?;
     let current_count = topic.partitions.len();
+    // The new partitions get as many replicas as the first one has.
     let factor = topic.partitions[0].partition().replicas.len();
 
     let added_count = asked.count.saturating_sub(current_count as i32);
@@ -222,6 +226,8 @@ async fn grow_topic(
         None | Some([]) => {
             Placement::Spread { partitions: added_count, replication_factor: factor as i16 }
         }
+        // Checking the first list is enough, because the command refuses lists of different
+        // lengths.
         Some(new) if new.len() == added_count as usize && new[0].broker_ids.len() == factor => {
             let replicas = new.iter().map(|assignment| broker_ids(&assignment.broker_ids));
             Placement::Assigned(replicas.collect())
@@ -232,6 +238,7 @@ async fn grow_topic(
             return refuse(ErrorCode::InvalidReplicaAssignment, message);
         }
     };
+    // With `from`, the command fails if another request has added partitions meanwhile.
     changes.make(Command::AddPartitions { topic: topic.id, from: current_count, placement }).await
 }
 
@@ -280,6 +287,8 @@ fn defaults(settings: &Settings, name: &str, brokers: usize) -> (Placement, Edit
 
     let placement = Placement::Spread {
         partitions: settings.offsets_partitions,
+        // This is `offsets.topic.replication.factor`, whose default is lowered in a smaller
+        // cluster.
         replication_factor: settings.offsets_replicas(brokers),
     };
     let edits = vec![

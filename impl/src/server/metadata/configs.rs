@@ -109,6 +109,9 @@ impl Metadata {
                     continue;
                 }
                 Edit::Append(items) => {
+                    // `checked` validates a value and normalises it. An append or a subtraction
+                    // starts from the list in effect, which may be inherited, and its result
+                    // becomes an override.
                     let added = checked(name, items).map_err(invalid_config)?;
                     let before = self.list_in_effect(&values, name)?;
                     join_distinct(before.split(',').chain(added.split(',')))
@@ -157,6 +160,9 @@ impl Metadata {
         };
 
         for (setting, _) in TopicSetting::all() {
+            // While the brokers differ, as in a rolling restart with a new file, the default in
+            // effect stays. Only a retention takes the longest value at once, which deletes nothing
+            // that any broker would keep.
             let do_all_agree = self.opinions(setting).len() == 1;
             if do_all_agree {
                 self.adopt_common_default(setting);
@@ -226,6 +232,7 @@ impl Metadata {
         let overrides = self.edited(Values::new(), edits)?;
         let (config, _) = self.resolved(&overrides);
         let reply = self.create_topic(name, placement, config, witness)?;
+        // `topic_id` is the id that the current command has just given to the topic.
         self.set_overrides(self.topic_id(), overrides, witness);
         Ok(reply)
     }
@@ -260,6 +267,8 @@ impl Metadata {
             return;
         }
 
+        // The effective settings have changed. The controllers need two of them: whether an
+        // election may be unclean, and min ISR.
         let index = self.index;
         let topic = self.topic_mut(id).expect("it has settings");
         topic.config = config;
@@ -267,6 +276,7 @@ impl Metadata {
             *controller = controller.clone().with_unclean_election(config.unclean);
         }
 
+        // The process log must say that records may vanish by compaction from now on.
         let becomes_compacted =
             before.cleanup == Cleanup::Delete && config.cleanup != before.cleanup;
         if becomes_compacted && let Some(witness) = witness {

@@ -39,6 +39,9 @@ impl Metadata {
 
     /// Records that every replica had compacted this prefix of its log in this partition epoch.
     pub(super) fn allow_purge(&mut self, id: PartitionId, epoch: PartitionEpoch, prefix: Purged) {
+        // The replicas were asked in `epoch`. If the partition has changed since, one of them may
+        // have restarted with another log, so the answers no longer count. The prefix only ever
+        // grows.
         if self.is_settled_in(id, epoch) && self.purged(id).below < prefix.below {
             let (topic, index) = id;
             Arc::make_mut(&mut self.purged).entry(topic).or_default().insert(index, prefix);

@@ -89,7 +89,10 @@ impl Metadata {
                 let advertised = (incarnation, listeners);
 
                 // If the sender does not know the current registration, a later process has
-                // overtaken it.
+                // overtaken it. For example, a process proposes this command and dies, its
+                // successor registers, and only then is the command committed. A retry of a
+                // successful registration does not know the current one either, but must get its
+                // epoch again.
                 let is_late = self.brokers().get(&broker).map(|image| image.epoch) != replaces;
                 let is_retry = self.advertised.get(&broker) == Some(&advertised);
                 if is_late && !is_retry {
@@ -100,6 +103,7 @@ impl Metadata {
             }
             CommandV2::Unregister { broker } => {
                 self.unregister(broker)?;
+                // Drop its profile too, so that its topic defaults no longer count.
                 self.announce(broker, None, witness);
             }
             CommandV2::Announce { broker, profile } => {
@@ -146,6 +150,7 @@ impl Metadata {
         let index = self.index;
         let Some(controller) = self.controller_mut(id) else { return };
         let mut effects = Vec::new();
+        // The controller returns false for a stale input, which changes nothing.
         if !controller.recover(input.clone(), &mut effects) {
             return;
         }
@@ -153,7 +158,9 @@ impl Metadata {
         if let Some(witness) = witness {
             witness.of(id).recovering(index, input, &effects, controller);
         }
-        // Any leader that this elects counts as unclean, but only a forced one may lose records.
+        // `note_election` records an election as unclean if the leader is not in `eligible`. That
+        // list is empty here, so any leader that this elects counts as unclean. But only a forced
+        // election may lose records.
         let is_forced = matches!(input, RecoveryInput::ElectAnyway);
         let eligible = [];
         self.note_election(id, &eligible, is_forced);

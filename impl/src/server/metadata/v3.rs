@@ -128,8 +128,14 @@ impl Metadata {
 
     /// Applies `DistrustHistory`. New ids derive from serial numbers, so those skip ahead.
     fn distrust_history(&mut self, witness: Option<&Witness>) {
+        // A command's serial number is its index plus `skipped`. After this jump, no new topic or
+        // producer gets an id that a lost command may have issued.
         self.skipped += LOST_COMMANDS;
+        // A lost command may have lengthened a retention, so nothing is deleted or compacted for
+        // now.
         self.keeps_everything = true;
+        // The registry tracks the brokers, and fences them all. Each partition then has no leader
+        // until its replicas' logs have been compared.
         self.registry.distrust_history();
 
         for id in self.partition_ids() {

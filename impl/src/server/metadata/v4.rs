@@ -39,7 +39,8 @@ impl Metadata {
             let controller = self.controller_mut(id).expect("it exists");
             *controller = controller.clone().with_epoch_starts();
 
-            // The process log gets an event only if the controller now keeps a list of starts.
+            // Not every controller can keep a list of starts, and the process log gets an event
+            // only for one that now does.
             if let Some(witness) = witness
                 && controller.epoch_starts().is_some()
             {

@@ -82,6 +82,8 @@ impl Metadata {
         input: &ControllerInput,
         witness: Option<&Witness>,
     ) {
+        // `is` also fails for an earlier broker epoch. So a late command can neither affect a
+        // restarted broker, nor unfence a replica of a broker whose session has ended.
         if self.is(replicas.broker, replicas.epoch, |state| state == BrokerState::Active) {
             for id in &replicas.partitions {
                 self.step(*id, input, witness);
@@ -91,6 +93,7 @@ impl Metadata {
 
     /// Enables rules EP4 to EP6 for these partitions, if the cluster is at metadata version 5.
     pub(super) fn keep_starts(&mut self, ids: Vec<PartitionId>, witness: Option<&Witness>) {
+        // This is `None` below version 5.
         let Some(kept) = self.kept_starts else { return };
         let index = self.index;
         for id in ids {

@@ -140,6 +140,9 @@ impl Metadata {
         witness: Option<&Witness>,
     ) -> io::Result<Result<Reply, Refusal>> {
         let (version, body) = unwrap(entry)?;
+        // `version` says which enum the command belongs to. It need not be the cluster's version,
+        // because older commands stay valid. `unwrap` has rejected anything above 5, so the last
+        // arm is version 5.
         Ok(match version {
             1 => self.apply(index, decode(body)?, witness),
             2 => {

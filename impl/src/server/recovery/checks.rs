@@ -49,11 +49,14 @@ pub async fn run(
             inputs.push(input);
         }
 
+        // Proposing an input does not remove it. It is proposed again until the metadata shows that
+        // it is accepted or stale.
         drop_needless(&shared.metadata(), &mut pending);
         if pending.is_empty() {
             continue;
         }
         let is_confirmed = propose(&shared, &pending).await;
+        // Pause after a failure. `runs_after` returns false if the broker has stopped meanwhile.
         if !is_confirmed && !shared.runs_after(MIN_PAUSE).await {
             return Ok(());
         }
@@ -83,6 +86,7 @@ fn drop_needless(metadata: &Metadata, pending: &mut Pending) {
 
 /// Proposes one input of each partition. Returns whether the quorum has confirmed the command.
 async fn propose(shared: &Shared, pending: &Pending) -> bool {
+    // A command may name each partition only once. Its other inputs follow in later commands.
     let inputs: CheckInputs =
         pending.iter().map(|(id, inputs)| (*id, inputs[0])).take(COMMAND_ENTRIES).collect();
     if shared.propose(&CommandV3::Check(inputs.clone())).await.is_err() {
@@ -104,6 +108,7 @@ fn warn_of_objection(shared: &Shared, (topic, index): PartitionId, objection: Ob
     let Some(topic) = metadata.topic(topic) else { return };
     let Some(controller) = topic.partition(index) else { return };
     let epoch = objection.leader_epoch;
+    // An accepted objection deposes the leader, which ends its epoch. So this one was not accepted.
     if controller.partition().leader_epoch == epoch {
         return;
     }
@@ -112,6 +117,8 @@ fn warn_of_objection(shared: &Shared, (topic, index): PartitionId, objection: Ob
         Grounds::Committed { hw, .. } => {
             format!("the leader of epoch {epoch} lacks committed records below offset {hw}")
         }
+        // The controller had allowed that deletion, and the replica had only not heard of it yet.
+        // If `deletable` is `None`, no deletion is known and this arm does not match.
         Grounds::LogStart(start) if Some(start) <= controller.deletable() => return,
         Grounds::LogStart(start) => {
             format!("the leader of epoch {epoch} starts at offset {start}, without any deletion")

@@ -65,6 +65,7 @@ impl Written {
             listeners.push(self.listener(name, bound, quorum)?);
         }
 
+        // Take the quorum's listener out of the list. At least one must remain for the clients.
         let controller = match listeners.iter().position(|listener| listener.name == quorum) {
             Some(index) if listeners.len() > 1 => listeners.remove(index),
             _ => {
@@ -106,6 +107,7 @@ impl Written {
         };
 
         let mut advertised = named(&self.advertised, name).unwrap_or(bound).clone();
+        // As in Kafka, an empty host is advertised as the machine's name.
         if advertised.host.is_empty() && name != quorum {
             advertised.host = rustix::system::uname().nodename().to_string_lossy().into();
         }

@@ -104,6 +104,8 @@ impl Sources {
 
     /// Returns the entry that takes effect for `name`, which may be that of a synonym.
     fn entry(&self, name: &str) -> Option<&Entry> {
+        // Only in these two kinds of row are the names synonyms. Other rows list unrelated
+        // settings.
         let synonyms = match row(name) {
             Some((names, Treatment::Honoured(_) | Treatment::OfTopics(_))) => names,
             _ => name,
@@ -144,6 +146,8 @@ impl Sources {
                         ignored.push(name.clone());
                     }
                 }
+                // This error does not quote the line, because its "name" may be a piece of a
+                // password.
                 Err(_) if may_be_part_of_secret(name) => errors.push(format!(
                     "{place}: this is not a setting; write NAME=VALUE, and `\\` before a line break"
                 )),
@@ -165,6 +169,8 @@ impl Sources {
             }
         }
 
+        // Check the settings against each other only if each is valid, because a missing value
+        // would cause misleading conflicts.
         if errors.is_empty() {
             for Conflict { setting, message } in draft.finish() {
                 let place = self.entry(setting).map_or(source, |entry| &entry.place);
@@ -204,6 +210,8 @@ impl Draft {
                 Ok(true)
             }
             Treatment::Credential => {
+                // `set` returns `None` only for a name that is no credential, which this row rules
+                // out.
                 self.settings.credentials.set(name, value).transpose()?;
                 Ok(true)
             }
@@ -250,6 +258,7 @@ impl Draft {
                 own_credentials.set(name, value).transpose()?;
                 Ok(true)
             }
+            // These store nothing, so the check for the whole broker serves for one listener too.
             Some((_, Treatment::Ignored | Treatment::Only(..))) => self.set(name, value),
             _ => Err("klog cannot set this for one listener; set it for all".to_owned()),
         }

@@ -236,6 +236,7 @@ fn assign(config: &mut TopicConfig, intake: &mut Intake, name: &str, value: &str
         }
         "min.compaction.lag.ms" => config.min_compaction_lag_ms = number as u64,
         "min.insync.replicas" => config.min_isr = number as u32,
+        // A negative retention does not convert, and so becomes `None`, which means no limit.
         "retention.bytes" => config.retention_bytes = number.try_into().ok(),
         "retention.ms" => config.retention_ms = number.try_into().ok(),
         "segment.bytes" => config.segment_bytes = number as u32,
@@ -244,6 +245,7 @@ fn assign(config: &mut TopicConfig, intake: &mut Intake, name: &str, value: &str
             config.unclean = UncleanElection::Allowed;
         }
         "unclean.leader.election.enable" => config.unclean = UncleanElection::Forbidden,
+        // klog only stores and describes the other settings.
         _ => {}
     }
 }

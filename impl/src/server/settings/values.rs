@@ -46,6 +46,7 @@ impl Kind {
             Self::Int(least, most) => Ok(number(text, least..=most)?.to_string()),
             Self::Long(least) => match number(text, least..=i64::MAX) {
                 Ok(long) => Ok(long.to_string()),
+                // The minimum may be as low as `i64::MIN`, so quoting the range would not help.
                 Err(_) if least < 0 => Err("write a whole number, or -1 for no limit".to_owned()),
                 Err(why) => Err(why),
             },
@@ -153,6 +154,8 @@ pub fn rack(text: &str) -> Result<Option<String>, String> {
 
 /// Whether a setting's value may be a secret, and so must not be shown.
 pub fn is_secret(name: &str) -> bool {
+    // This errs on the side of hiding, and `pas` also matches a misspelled `password`. The type of
+    // a keystore and the names of mechanisms are no secrets.
     let fragments = ["pas", "jaas", "key", "sasl", "secret", ".config."];
     let is_suspect = fragments.iter().any(|fragment| name.to_lowercase().contains(fragment));
     let is_harmless = name.starts_with("ssl.keystore.t") || name.contains("mechanism");
@@ -172,6 +175,7 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
     let name: String = name.to_lowercase().chars().take(80).collect();
     let by_distance = known.map(|candidate| (strsim::levenshtein(candidate, &name), candidate));
     let (distance, closest) = by_distance.min()?;
+    // A typo has at most two wrong, missing or extra characters.
     (distance <= 2).then_some(closest)
 }
 

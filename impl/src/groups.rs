@@ -145,6 +145,8 @@ impl Groups {
     /// Handles a request. It gets exactly one reply, which for a join or a sync may come in a later
     /// step.
     pub fn call(&mut self, request: RequestId, id: &str, call: Call, step: &mut Step) {
+        // A deferred request has no reply yet. Its member keeps the request id, and the group
+        // replies when the rebalance moves on.
         if let Some(outcome) = self.dispatch(request, id, call, step).transpose() {
             step.replies.push((request, outcome));
         }
@@ -218,6 +220,8 @@ impl Groups {
         if !(config.min_session_ms..=config.max_session_ms).contains(&join.member.session_ms) {
             return Err(ErrorCode::InvalidSessionTimeout);
         }
+        // Only a new member can create a group. One with an id gets UNKNOWN_MEMBER_ID if its group
+        // is gone.
         if join.member_id.is_empty() {
             self.create_if_missing(id)?;
         }
@@ -243,6 +247,8 @@ impl Groups {
             self.create_if_missing(id)?;
         }
         let entry = self.by_id.get_mut(id).ok_or(ErrorCode::IllegalGeneration)?;
+        // This fails for a member of an earlier generation, and for a non-member unless the group
+        // is empty.
         entry.group.admit_commit(caller, step.now_ms)?;
 
         for (place, committed) in offsets {
@@ -317,7 +323,11 @@ impl Groups {
     fn sweep(&mut self, is_deleted: impl Fn(TopicId) -> bool, step: &mut Step) {
         let cutoff_ms = step.wall_ms - self.config.retention_ms;
         self.by_id.retain(|id, GroupWithOffsets { group, offsets }| {
+            // A group is stored when it becomes empty, so an abandoned one has had no member for
+            // the whole retention.
             let is_abandoned = group.is_deserted() && group.stored_at_ms < cutoff_ms;
+            // `None` means that the subscriptions are unknown, and then no topic counts as
+            // unsubscribed.
             let topics = if group.state == State::Stable { group.topics() } else { None };
 
             offsets.retain(|place, committed| {

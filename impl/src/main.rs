@@ -394,6 +394,7 @@ fn recover(arguments: &Recover, out: &mut dyn Write) -> io::Result<u8> {
     raise_file_limit();
     let options = Options { accept_loss: arguments.accept_loss, ..Options::default() };
     let recover_logs = || -> Result<_, DataError> {
+        // Opening the folders is what recovers the logs.
         let (dirs, mut started) = LogDirs::open(&arguments.folders, &options)?;
         // Shut the folders down again, so that the broker's next start still counts as clean.
         if let Some(epoch) = started.clean_shutdown {
@@ -446,6 +447,7 @@ fn unfit_for_recovery(path: &Path) -> Option<String> {
         return Some(format!("{shown} {what}; {remedy}"));
     }
 
+    // This gives the folder's owner if the command runs as root and the folder is another user's.
     root.owner_below_root().map(|user| {
         format!(
             "{shown} belongs to user {user}, whose broker could not use the files that root \

@@ -326,6 +326,8 @@ impl<D: Disk> Node<D> {
     pub fn checkpoint_hw(&mut self) -> Result<(), NodeError> {
         let hw = self.replica().hw();
         self.checkpoint(checkpoint::HW_FILE, hw)?;
+        // The log may have recorded that it ends below the old checkpoint (rule D8). The new
+        // checkpoint makes that record unnecessary.
         if self.is_standalone {
             self.log_mut().after_own_checkpoint(hw)?;
         }
@@ -342,6 +344,8 @@ impl<D: Disk> Node<D> {
     /// clean-shutdown marker with this broker epoch. On an error the shutdown is unclean, and the
     /// process must still exit. The marker is never written before the other writes are durable.
     pub fn shut_down(mut self) -> Result<D, NodeError> {
+        // After a disk failure the log may lack acknowledged records, so it must not get the
+        // marker.
         if self.hosted().partition.failure.is_some() {
             return Err(LogError::Fenced.into());
         }

@@ -85,6 +85,9 @@ impl<D: Disk> Partition<D> {
         timeout_ms: i32,
         now_ms: i64,
     ) -> Result<ReplicaInput, Rejection> {
+        // A batch without a producer id has no sequence. If the core is going to refuse the batch,
+        // the check is skipped so that the core's error wins. `check` returns the offsets of the
+        // original if the batch is a retry.
         let is_checked = header.producer_id >= 0 && self.replica.refusal(acks).is_none();
         let original = if is_checked { self.producers.check(header)? } else { None };
 
@@ -211,6 +214,8 @@ impl<D: Disk> Partition<D> {
         let Payload::Fetched { bytes, spans } = payload else {
             unreachable!("the core replicates in the step of the fetch response")
         };
+        // The core may append fewer batches than were fetched, so find the bytes of those that it
+        // has chosen.
         let selected = records::bytes_of(batches, spans, bytes);
         let selected = selected.expect("the core selects among the fetched batches");
 
@@ -223,6 +228,8 @@ impl<D: Disk> Partition<D> {
 
     /// Advances the log start. A snapshot saves the producer state before any segment is removed.
     fn advance_start(&mut self, to: Offset) -> Result<(), LogError> {
+        // A broker's log removes its segments later, and gets its snapshot then. Only a standalone
+        // log needs one now.
         if !self.log.defers_flushes() {
             let entries = self.producers.snapshot(to);
             if !entries.is_empty() {
@@ -234,6 +241,8 @@ impl<D: Disk> Partition<D> {
 
     fn truncate(&mut self, to: Offset) -> Result<(), LogError> {
         self.log.end_at(to)?;
+        // Only each producer's last batches are remembered. A truncation of committed batches may
+        // expose older ones, which must be read from the log again.
         let is_state_complete = self.producers.truncate(to);
         if !is_state_complete {
             self.producers.read(&self.log, self.replica.hw())?;

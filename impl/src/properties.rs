@@ -28,6 +28,7 @@ pub fn text(path: &Path) -> Result<String, String> {
     let text = match bytes[..] {
         [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
         [0xfe, 0xff, ..] | [0, _, ..] => utf16(u16::from_be_bytes),
+        // What is not valid UTF-8 counts as Latin-1, where each byte is one character.
         _ => String::from_utf8(bytes.clone())
             .unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()),
     };
@@ -57,6 +58,7 @@ pub fn parse(text: &str) -> Vec<(usize, String, String)> {
             }
         }
 
+        // As in Java, the name ends at `=`, `:` or white space.
         let end = line.find(|c: char| c == '=' || c == ':' || c.is_whitespace());
         let (name, rest) = line.split_at(end.unwrap_or(line.len()));
         let rest = rest.trim_start();

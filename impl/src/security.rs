@@ -145,6 +145,7 @@ impl Credentials {
     /// Checks that a peer with the same truststore would accept our certificate for `host`.
     pub fn check_own(&self, host: &str) -> Result<(), String> {
         let PemFile { place, certificates: chain, .. } = self.read_keystore()?;
+        // A host that is no valid name in TLS cannot be checked here.
         let Ok(name) = ServerName::try_from(host) else { return Ok(()) };
 
         let outcome = self.host_verifier()?.verify_server_cert(
@@ -266,6 +267,7 @@ impl Dialer {
                 "sasl.mechanism" => {
                     credentials.mechanism = Mechanism::parse(&value).map_err(at_line)?;
                 }
+                // `set` gives `None` for a setting that is not about security.
                 _ => credentials.set(&name, &value).unwrap_or(Ok(())).map_err(at_line)?,
             }
         }

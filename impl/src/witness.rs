@@ -171,6 +171,8 @@ impl Watch<'_> {
         after: &Replica,
     ) {
         let of = self.partition;
+        // Collect the batches' checksums and the state that changes often: the log's offsets and,
+        // on a leader, each follower's progress and the number of delayed produces.
         let crcs = Batch::all_in(records).map(|batch| batch.crc).collect();
         let log = Offsets::of(after);
         let followers = after.leader().into_iter().flat_map(|leader| &leader.isr.followers);
@@ -191,8 +193,8 @@ impl Watch<'_> {
             *notice = Notice::NONE;
         }
 
-        // A step is written as a `Line` of the format's version 2, unless it has a newer input or
-        // effect.
+        // A step is written as a `Line` of the format's version 2 where possible. `express` gives
+        // `None` if the step has a newer input or effect.
         let in_version_2 = Step::express(&took, logged.clone());
         let standing_now = Standing::of(after);
 
@@ -244,8 +246,8 @@ impl Watch<'_> {
         self.record(Event::Removed(self.partition));
     }
 
-    /// Records that the log is about to be renamed to a stray directory, because it was found
-    /// damaged at startup.
+    /// Records that the log is about to be renamed to a stray directory, because it was found at
+    /// startup to be damaged, or to have possibly missed tombstones.
     pub fn damaged(self) {
         self.record(Event::Damaged(self.partition));
     }

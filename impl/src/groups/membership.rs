@@ -280,6 +280,7 @@ impl Group {
             return;
         }
 
+        // In this state, a member is waiting exactly if it has joined again.
         let is_late = step.now_ms >= self.deadline;
         if is_late {
             self.members.retain(|_, member| member.is_waiting() || member.instance.is_some());
@@ -289,6 +290,7 @@ impl Group {
             self.members.values().all(Member::is_waiting) && self.pending_ids.is_empty();
         let leader = self.next_leader();
         let is_ready = leader.is_some() && (have_all_joined || is_late);
+        // A group without members does not wait, and becomes empty below.
         if !is_ready && !self.members.is_empty() {
             return;
         }
@@ -363,6 +365,8 @@ impl Group {
         mut sync: Sync,
         step: &mut Step,
     ) -> Result<Option<Reply>, ErrorCode> {
+        // This fails unless the caller is a member of this generation, and no newer rebalance has
+        // begun.
         self.heartbeat(&sync.caller, step.now_ms)?;
         let has_other_type = sync.protocol_type.is_some_and(|name| name != self.protocol_type);
         let has_other_protocol = sync.protocol.is_some() && sync.protocol != self.protocol;
@@ -497,6 +501,8 @@ impl Group {
 
         let count_before = self.members.len();
         self.members.retain(|_, member| {
+            // A member whose request is deferred sends no heartbeats, so its silence does not
+            // count.
             if member.is_waiting() {
                 return true;
             }

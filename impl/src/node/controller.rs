@@ -150,6 +150,7 @@ impl ControllerNode {
             let result = match recovery {
                 LeaderRecoveryState::Recovered => {
                     let input = ControllerInput::AlterPartition { from, request: proposal };
+                    // There is no response if this step has made the controller resign.
                     self.run(input, out).ok_or(ErrorCode::NotController)?
                 }
                 LeaderRecoveryState::Recovering => {
@@ -182,6 +183,7 @@ impl ControllerNode {
         step: impl FnOnce(&mut Controller, &mut Vec<ControllerEffect>),
         out: &mut Vec<ControllerOutput>,
     ) -> Option<AlterPartitionResponse> {
+        // Only a replaced controller may have to roll back, so only it keeps its earlier state.
         let before = match self.leadership {
             Leadership::Active => None,
             Leadership::Replaced => Some(self.controller.clone()),
@@ -190,6 +192,8 @@ impl ControllerNode {
 
         let mut effects = Vec::new();
         step(&mut self.controller, &mut effects);
+        // A step that changes the metadata stands for a record in the quorum's log. Any other step,
+        // such as a refusal, needs no commit, so a replaced controller still responds to it.
         let writes_record =
             effects.iter().any(|effect| matches!(effect, ControllerEffect::Metadata(_)));
         if writes_record && let Some(before) = before {

@@ -125,6 +125,8 @@ impl<D: Disk> Node<D> {
                 } else {
                     fetcher::answers(&[wanted], &response.body().map_err(undecodable)?, frame)
                 };
+                // Either decoder gives `None` if the response lacks this partition, and otherwise
+                // exactly one answer.
                 let answers = answers.ok_or_else(|| incomplete(MISSING_PARTITION))?;
                 self.in_flight.remove(correlation_id);
 
@@ -137,6 +139,8 @@ impl<D: Disk> Node<D> {
                     return Ok(());
                 }
 
+                // The replica sees a corrupt batch as an error in the response, and fetches again.
+                // The caller is told afterwards.
                 let corruption = answers[0].corruption;
                 self.round(now_ms, out, |shard, round| shard.fetched(to, answers, frame, round));
                 match corruption {

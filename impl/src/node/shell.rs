@@ -84,6 +84,7 @@ impl<D: Disk> Node<D> {
         out: &mut Vec<Outgoing>,
     ) -> Result<(), NodeError> {
         let (asked, request) = read_request(peer, frame)?;
+        // Only the controller serves this request.
         if matches!(request, RequestBody::AlterPartition(_)) {
             let refusal = alter_partition_error(ErrorCode::NotController);
             out.push(response(peer, asked.response(&refusal)));
@@ -96,6 +97,7 @@ impl<D: Disk> Node<D> {
             catalog: &OnePartition { node: &self.config, topic },
             wall_ms: (now_ms >= WALL_CLOCK_MS).then_some(now_ms),
             max_timeout_ms: i32::MAX,
+            // A node responds to every fetch at once.
             max_wait_ms: 0,
             memory: crate::storage::log::batch::MAX_UNPACKED_BYTES,
             // A Kafka follower appends the whole response at once, so the response must fit in a
@@ -104,6 +106,8 @@ impl<D: Disk> Node<D> {
         };
         let split = splitter.split(asked, &request, frame);
         let (exchange, mut work) = split.ok_or_else(|| NodeError::unserved(peer, frame))?;
+        // `shape` has one entry for each topic. A topic without partitions has not been counted
+        // yet, but takes space in the response too.
         if exchange.shape.len() > MAX_PARTITIONS {
             return Err(NodeError::TooMany { peer, count: exchange.shape.len() });
         }
@@ -139,6 +143,8 @@ impl<D: Disk> Node<D> {
     ) {
         let mut round = round_at(now_ms);
         work(&mut self.shard, &mut round);
+        // Collect the results of fetches, and have the shard put the messages that it has held back
+        // into `round.out`.
         let fetch_updates = self.shard.fetch_updates(&round);
         self.shard.release(&mut round);
 
@@ -149,6 +155,7 @@ impl<D: Disk> Node<D> {
                 }
                 Output::Fetch(to, _, fetch) => out.push(self.send_fetch(to, fetch)),
                 Output::Proposal(proposal) => out.push(self.send_alter_partition(proposal.request)),
+                // A node has no consumer groups, no operator's log and no metrics.
                 Output::Reply(..) | Output::Event(_) => {}
             }
         }

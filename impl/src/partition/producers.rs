@@ -118,6 +118,7 @@ impl Producers {
                 let [producer, ..] = entry;
                 self.push(producer, batch, hw);
             }
+            // The snapshot lacks the older batches, so a truncation below it needs a rebuild.
             self.settled = from;
         }
         Ok(from)
@@ -164,6 +165,8 @@ impl Producers {
         let known = self.batches.get(&header.producer_id);
         let may_be_forgotten = self.lacks_front || header.producer_id <= self.highest_forgotten;
         let expected = match known.and_then(VecDeque::back) {
+            // The producer's earlier batches may be gone from this log, so any sequence is
+            // accepted.
             None if may_be_forgotten => return Ok(None),
             Some(last) if new.epoch < last.epoch => {
                 return Err((ErrorCode::InvalidProducerEpoch, "the producer has a newer epoch"));

@@ -116,6 +116,7 @@ pub fn refusal(program: &Command, words: &[OsString], error: &Error) -> String {
     let mut parts: Vec<&str> = lines.filter(|line| !is_noise(line)).collect();
 
     if let Some(hint) = rejected(error).and_then(|word| hint(&path, &word)) {
+        // The hint replaces clap's own tips, so keep only the line that names the error.
         parts.truncate(1);
         parts.push(hint);
     }
@@ -188,6 +189,8 @@ fn hint(path: &str, rejected: &str) -> Option<&'static str> {
     });
 
     match (known, path) {
+        // The table comes first. The other arms guess from the word's shape, such as a setting that
+        // was typed without its flag.
         (Some(row), _) => Some(row.advice),
         (None, "klog describe") if !is_flag || rejected == "--topic" => {
             Some("write brokers, groups, or `partitions TOPIC`")

@@ -19,6 +19,8 @@ const LIBRARY_MESSAGES: [(&str, &str); 6] = [
 pub fn in_plain_words(message: &str) -> String {
     let mut plain = message.to_owned();
 
+    // Rust prints such an error as `No such file or directory (os error 2)`. The number gives that
+    // whole text again, so that it can be replaced.
     for rest in message.split("(os error ").skip(1) {
         let Some(Ok(code)) = rest.split(')').next().map(str::parse) else { continue };
         let error = io::Error::from_raw_os_error(code);

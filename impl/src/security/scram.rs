@@ -214,6 +214,7 @@ impl Challenge {
             return Some((reply, None));
         }
 
+        // The exchange can finish without a user, if `validate` above has rejected the login.
         let user = session.validation().flatten()?;
         Some((reply, Some(user)))
     }

@@ -82,6 +82,7 @@ impl Tls {
         while state.wants_write() {
             state.write_tls(&mut *outgoing)?;
         }
+        // The write below may block, and must not keep the reading thread from the TLS state.
         drop(state);
 
         socket.write_all(&outgoing)?;

@@ -88,6 +88,7 @@ impl Abandoned {
 
         let path = folder.join(file_name(broker, incarnation));
         let file = File::options().read(true).write(true).open(path)?;
+        // A running process holds this lock, and the system releases it however the process ends.
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Ok(None),
@@ -119,6 +120,7 @@ impl Abandoned {
     /// Replaces whatever follows the complete lines with the event `last` and an end line.
     fn end(mut self, last: Option<&Event>, how: Ending) -> io::Result<()> {
         let mut text = Vec::new();
+        // The process died before it had written its header.
         if self.lines == 0 {
             push_line(&mut text, &header(self.broker, self.incarnation));
         }
@@ -209,6 +211,8 @@ impl LogFile {
             push_line(&mut self.text, event);
             self.events += 1;
         }
+        // Go back to the start of the old end line, and overwrite it with the event and a new end
+        // line.
         if let Some(bytes) = &mut self.end_bytes {
             self.file.seek(SeekFrom::End(-(*bytes as i64)))?;
             let before = self.text.len();

@@ -13,6 +13,7 @@ pub fn current() -> Option<Boot> {
     let id = u128::from_str_radix(&id.trim().replace('-', ""), 16).ok()?;
 
     let statistics = fs::read_to_string("/proc/stat").ok()?;
+    // `btime` is the time of the boot, in seconds since 1970.
     let seconds = statistics.lines().find_map(|line| line.strip_prefix("btime "))?;
     Some(Boot { id, began: Duration::from_secs(seconds.parse().ok()?) })
 }
@@ -25,6 +26,7 @@ pub fn memory() -> Option<PathBuf> {
     fs::DirBuilder::new().mode(0o700).create(&path).ok();
 
     let found = fs::symlink_metadata(&path).ok()?;
+    // These are the write bits of the group and of all other users.
     let others_may_write = found.mode() & 0o022 != 0;
     let is_private = found.is_dir() && found.uid() == user && !others_may_write;
     (is_private && is_in_memory(&path)).then_some(path)

@@ -57,6 +57,7 @@ impl Kept {
 
 /// Whether enough descriptors are free to keep `file` open while a client receives it.
 pub fn may_lend(file: &dyn File) -> bool {
+    // A simulated file needs no descriptor. Real files may exceed the size of the cache by half.
     file.of_os().is_none() || OPEN.load(Ordering::Relaxed) < max_cached_files() * 3 / 2
 }
 

@@ -154,6 +154,8 @@ impl Files for OsFiles {
         Ok(Stamp {
             inode: metadata.ino(),
             changed: Duration::new(metadata.ctime().max(0) as u64, metadata.ctime_nsec() as u32),
+            // A write sets both times to the same value. Any other change sets only the ctime to
+            // the present.
             is_written: modified == changed,
             mount: Some([metadata.dev(), boot::mount_of(path).unwrap_or(0)]),
         })

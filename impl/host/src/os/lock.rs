@@ -37,6 +37,8 @@ impl Lock {
     /// Locks the file, creating it if needed. Fails with `WouldBlock` if it is already locked.
     pub(super) fn take(path: &Path) -> io::Result<Self> {
         let mut held = held();
+        // Look the file up without opening it, because closing a second descriptor would release
+        // the lock.
         if path.metadata().is_ok_and(|metadata| held.contains_key(&id_of(&metadata))) {
             return Err(io::ErrorKind::WouldBlock.into());
         }

@@ -27,6 +27,7 @@ pub fn block_on<T>(task: impl Future<Output = T>) -> T {
     let mut task = pin!(task);
     let mut context = Context::from_waker(&waker);
     loop {
+        // Each sleep that is still pending sets the alarm again during the poll.
         ALARM.set(None);
         if let Poll::Ready(result) = task.as_mut().poll(&mut context) {
             return result;

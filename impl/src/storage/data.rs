@@ -186,8 +186,10 @@ impl LogDirs {
             Starter::Tool => None,
         };
 
-        // Lock the folders, and read their checkpoints. A damaged checkpoint or a failed flush in
-        // any folder is a reason to distrust the evidence for every log.
+        // Lock the folders, and read their checkpoints. All folders must belong to one broker, so
+        // `open` fills in `identity` from the first folder if the caller gave none. `prepare`
+        // returns a reason if a checkpoint is damaged or a flush has failed. A loss could then go
+        // unnoticed, so one such folder is enough to distrust the evidence for every log.
         let mut dirs = Self { folders: Vec::new(), config: options.log };
         let mut started = Started::empty();
         let mut identity = options.identity.clone();
@@ -198,14 +200,18 @@ impl LogDirs {
             dirs.folders.push(folder);
         }
 
-        // A run that did not end cleanly leaves its broker epoch in a folder. The highest epoch is
-        // that of the previous run.
+        // A run that did not end cleanly leaves its broker epoch in a folder, and the highest epoch
+        // is that of the previous run. `Former` is what that run noted in the machine's memory: how
+        // far it had acknowledged each log. Reading it fails with a reason if those notes are gone
+        // or cannot be trusted, as after a reboot.
         let roots = dirs.folders.iter().map(|folder| &folder.root);
         let last_used = roots.max_by_key(|root| Former::epoch_in(root));
         started.crashed_in = last_used.and_then(Former::epoch_in);
         let previous_run = last_used.map(Former::read);
         let trusted_run = previous_run.as_ref().and_then(|read| read.as_ref().ok());
 
+        // Scan each folder's logs into `surveyed`. A folder's `marker` is the broker epoch in its
+        // clean shutdown marker, or `None` if that file is missing or out of date.
         let mut surveyed = BTreeMap::new();
         let mut markers = Vec::new();
         for folder in &mut dirs.folders {
@@ -231,6 +237,8 @@ impl LogDirs {
             started.notes.push(note.to_owned());
         }
 
+        // Pair each log with what the previous run acknowledged in it. After recovery, the broker
+        // checks that those records are still there.
         if let Some(previous_run) = previous_run {
             started.evidence = Evidence::gather(previous_run, &surveyed);
         }
@@ -238,8 +246,10 @@ impl LogDirs {
             started.evidence.distrust(reason);
         }
 
-        // No log has been changed so far, and the markers must go before one is (KAFKA-10471).
-        // After a clean shutdown a broker changes no log until it has registered, so it keeps them.
+        // No log has been changed so far, and the markers must go before one is. Otherwise a crash
+        // after that change would pass for a clean shutdown (KAFKA-10471). After a clean shutdown a
+        // broker changes no log until it has registered, so it keeps the markers for now. In both
+        // cases the previous run's notes are removed, since they have been read.
         let kept_marker = started.clean_shutdown.filter(|_| program != Starter::Tool);
         for folder in &mut dirs.folders {
             match kept_marker {
@@ -254,7 +264,7 @@ impl LogDirs {
             folder_list.record()?;
         }
         // A standalone node, which runs one partition without a data folder, keeps its marker in
-        // the log's own directory.
+        // the log's own directory. Remove those too, and only then repair and open the logs.
         for log in surveyed.values_mut() {
             checkpoint::take_clean_shutdown(&mut log.disk)?;
         }

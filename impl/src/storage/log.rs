@@ -435,7 +435,8 @@ impl<D: Disk> Log<D> {
             }
 
             let epoch = if batch::is_legacy(&bytes[consumed..]) {
-                // A batch with magic 0 or 1 stores no epoch, so it belongs to the preceding one.
+                // A batch with magic 0 or 1 stores no epoch. It gets the one that the epoch
+                // checkpoint has for its offset, or that of the preceding batch if that is newer.
                 let covering = self.epochs.iter().rfind(|entry| entry.start <= base);
                 covering.map(|entry| entry.epoch).max(last_epoch).unwrap_or_default()
             } else {
@@ -449,6 +450,8 @@ impl<D: Disk> Log<D> {
             last_epoch = Some(epoch);
         }
 
+        // `note_gap` durably raises the offset in the file `compacted`, below which recovery
+        // accepts gaps within a segment. One write for the last gap covers all the earlier ones.
         if let Some(end) = gap_end {
             let marked = checkpoint::note_gap(&mut self.disk, end, self.leo);
             self.fence_on_error(marked)?;
@@ -509,6 +512,8 @@ impl<D: Disk> Log<D> {
     /// Whether `epochs` is what remains of the log's epochs without the offsets below its start.
     /// Recovery trims the stored ones in the same way, so such a change need not be stored.
     fn is_trimmed_to(&self, epochs: &[EpochStart]) -> bool {
+        // For example, with epoch 1 from offset 0, epoch 2 from 5 and epoch 3 from 9, a log start
+        // of 7 leaves epoch 2 from 7 and epoch 3 from 9.
         let above_start = self.epochs.partition_point(|entry| entry.start <= self.start);
         let (below, above) = self.epochs.split_at(above_start);
         let first = below.last().map(|entry| EpochStart { start: self.start, ..*entry });
@@ -557,7 +562,8 @@ impl<D: Disk> Log<D> {
     ) -> Result<(), LogError> {
         while let Some(first) = batches.first() {
             if self.defers_flushes() && self.start == self.leo {
-                // The deleted records must not share a segment with new ones.
+                // In a broker's log whose start has passed every record, begin a new segment. The
+                // old one can then be removed, which it could not if it held new records too.
                 self.roll_now()?;
             }
             if !self.fits(self.active().bytes, first) {
@@ -734,6 +740,8 @@ impl<D: Disk> Log<D> {
             |next| Ok(Extent { file: self.active().log_name.clone(), bytes: 0..0, next });
         for number in self.segment_of(from)..self.segments.len() {
             let segment = &self.segments[number];
+
+            // `start` is the byte position of the first batch that ends above `from`.
             let (start, first) = self.locate(number, from)?;
             // Compaction can leave a segment without a batch that ends above `from`.
             let Some(first) = first else { continue };
@@ -751,6 +759,9 @@ impl<D: Disk> Log<D> {
             } else {
                 Boundary { position: segment.bytes, offset: self.leo }
             };
+
+            // The size limit never cuts off the first batch, and otherwise drops the batch that
+            // would cross it.
             let limit = start + first.bytes.max(max_bytes);
             if end.position > limit {
                 end = self.boundary_at_or_before(segment, start, limit)?;
@@ -1129,15 +1140,17 @@ impl<D: Disk> Log<D> {
             return Ok(());
         }
 
-        // Complete the work that a broker has left to the background: the swap of compacted
-        // segments, and the flushes of closed ones.
+        // Complete the work that a broker has left to the background, because it concerns segments
+        // that may be removed now. `finish_swap` gives compacted segments their final names, and
+        // `close_now` flushes the closed segments.
         self.finish_swap()?;
         self.close_now()?;
 
         // The segment with this index becomes the last one.
         let keep = self.segment_of(offset);
-        // The first removed batch begins below `offset` if it straddles it, and above it after a
-        // gap. The new LEO is the lower of the two.
+        // The new LEO is where the first removed batch begins, but at most `offset`. Truncating to
+        // 7 removes a batch 5..10 whole, and the LEO becomes 5. If compaction has left nothing from
+        // 5 to 8, the first removed batch begins at 9, and the LEO becomes 7.
         let Boundary { position, offset: first_removed } = self.boundary(keep, offset)?;
         let leo = first_removed.min(offset);
         self.note_truncation(leo)?;

@@ -81,6 +81,7 @@ impl Reserves {
 
     /// Returns the number of pieces that are still missing.
     fn refill_one(&self, reserve: &Reserve) -> u32 {
+        // A folder whose free space cannot be read does not count as full.
         let Ok([total, usable]) = self.files.space(&reserve.folder) else { return 0 };
         let bytes = piece_bytes(total);
 
@@ -90,7 +91,7 @@ impl Reserves {
         let missing: Vec<_> =
             (0..PIECES).map(|number| reserve.piece(number)).filter(is_missing).collect();
 
-        // Leave the room of two pieces free.
+        // Create only as many pieces as leave the room of two more free for the logs.
         let fitting = (usable / bytes.max(1)).saturating_sub(2).min(missing.len() as u64);
         let mut still_missing = missing.len() as u32;
         for path in &missing[..fitting as usize] {
@@ -122,8 +123,9 @@ impl Reserves {
     }
 
     /// Whether a write to `path` may use up a piece. A log's summary file never does, because it is
-    /// only a cache. A copy does if the folder is full already, because it may be what frees the
-    /// disk.
+    /// only a cache. A copy, such as the cleaner's output, must not be what fills the disk, so it
+    /// gets no first piece. Once the folder is full anyway, a copy may use the lendable pieces,
+    /// because finishing it may free the disk. Every other write may use them all.
     fn may_draw(&self, path: &Path) -> bool {
         let used = self.containing(path).map_or(0, |reserve| reserve.used.load(Ordering::SeqCst));
         if path.ends_with(SUMMARY_FILE) {

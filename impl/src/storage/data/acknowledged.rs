@@ -101,6 +101,10 @@ impl Acknowledged {
     /// Writes the header, which attributes all entries to the incarnation `epoch`.
     pub fn begin(&self, epoch: BrokerEpoch) -> Result<(), DiskError> {
         let boot = self.root.system().boot().map(|boot| boot.id);
+
+        // The header goes into block 0 of the entries in memory, and then into the file on the
+        // disk. The next startup believes the entries only if the two are equal. A disk that was
+        // restored from an earlier run has an older broker epoch, and so does not match.
         let header = Header { epoch, boot }.words();
         self.write(0, header)?;
 
@@ -142,6 +146,10 @@ impl Acknowledged {
     ) -> Result<Slot, DiskError> {
         let place = Place::of(name, log.disk())?;
         let mut blocks = self.blocks();
+
+        // A log must never have two entries, or the next startup rejects the whole file. So it gets
+        // the block that it had before, if there is one. Failing that, it reuses the block of a
+        // removed log, and only then does the file grow.
         let (block, written) = if let Some((block, entry)) = blocks.inherited.remove(name) {
             // The log was intact at startup, so its entry is written already.
             (block, Some(entry))

@@ -200,6 +200,9 @@ impl Folder {
             inner_markers.push(checkpoint::read_clean_shutdown(&disk)?);
 
             // A broker resets each damaged checkpoint file of the log, and then scans it again.
+            // `reset_damaged` replaces the file that the error names with one that claims nothing,
+            // and returns `None` if the error is about anything else. The summary file goes too, so
+            // that the next scan validates every batch.
             let notes_before = notes.len();
             let mut resets = Vec::new();
             let scanned = loop {
@@ -219,7 +222,9 @@ impl Folder {
             let checkpoints = self.checkpoints.get(&partition).copied().unwrap_or_default();
             match scanned {
                 Ok(log) if starter != Starter::Tool && log.survey.has_lost_front() => {
-                    // The repair makes the scan's advice needless.
+                    // An index is left whose segment should be the log's first, and no deletion
+                    // explains that. The broker will fetch those records from another replica, so
+                    // the operator does not need the scan's advice on restoring them.
                     notes.truncate(notes_before);
                     let error = format!("{}: its first segment is gone", disk.root().display());
                     let topic_id = log.topic_id;
@@ -231,6 +236,8 @@ impl Folder {
                     surveyed.insert(partition, log);
                 }
                 Err(error) if starter == Starter::Tool => return Err(error.into()),
+                // A broker starts without this log. `Damaged::of` still fails for an error that is
+                // no damage, such as a missing permission.
                 Err(error) => {
                     damaged.insert(partition, Damaged::of(disk, checkpoints, error)?);
                 }
@@ -239,7 +246,8 @@ impl Folder {
 
         let (marker, log_ends) = checkpoint::read_clean_shutdown_at(&self.root)?.unzip();
 
-        // The marker lists where each log ended, so it is stale if one ends elsewhere now.
+        // The marker lists where each log ended, so it is stale if one ends elsewhere now. That
+        // happens if a backup was copied over the folder, which leaves the marker in place.
         let moved = self.moved_ends(&log_ends.unwrap_or_default(), surveyed);
         let has_moved_end = !moved.is_empty();
         notes.extend(moved);
@@ -349,7 +357,8 @@ impl Folder {
             notes.truncate(notes_before);
             self.checkpoints.entry(partition.clone()).or_default().recovery_point =
                 acknowledged_end;
-            // A tool's scan trusts no part of the log.
+            // Scan again as a tool would, which validates every batch. The invalid batch now lies
+            // below the recovery point, so it counts as damage and is not simply truncated.
             return self.survey_log(partition, disk, options, Starter::Tool, None, notes);
         }
         Ok(surveyed)

@@ -55,6 +55,9 @@ impl Folders {
     /// Fails if a folder names one that is missing, unless the number of that one is in `lost`.
     /// Changes nothing.
     pub fn check(roots: Vec<FsDisk>, lost: &BTreeSet<u32>) -> Result<Self, DataError> {
+        // For example, a broker has /a and /b, and the disk of /b is not mounted. /b then looks
+        // like a new, empty folder, and only the list in /a shows that logs are missing. `lost`
+        // comes from the setting `klog.lost.folders`, by which the operator gives a folder up.
         let folders: Vec<_> =
             roots.into_iter().map(|root| Folder { list: read(&root), root }).collect();
         for Folder { root, list } in &folders {

@@ -86,7 +86,9 @@ impl LogDirs {
         let Started { clean_shutdown, evidence, .. } = started;
 
         // Only an intact log gets an entry in the new file. After a clean shutdown that entry
-        // describes the whole log. After a crash it is the old one, if the log still matches it.
+        // describes the whole log. After a crash it is the old one, provided that `is_in` holds:
+        // the recovered log is at least as long and as large, and has the same leader epoch at the
+        // entry's end. Every other log is listed in `doubted`, under the reason.
         let mut entries = BTreeMap::new();
         let mut doubted = BTreeMap::<_, Vec<_>>::new();
         for (name, opened) in &started.logs {
@@ -120,8 +122,10 @@ impl LogDirs {
         let intact = Intact { epoch, doubted, logs };
 
         let acknowledged = Acknowledged::create(&self.folders[0].root, entries)?;
-        // The entries count only once `begin` has named their broker epoch. After a clean shutdown
-        // that is not needed yet, because its marker is still there, and covers every log.
+        // The entries count only once `begin` has written the broker epoch that they belong to.
+        // Until this process has registered, that is still the previous one. After a clean shutdown
+        // no header is needed yet, because the marker is still there and covers every log. If the
+        // write fails, `revoke` voids the file, and the next start doubts every log.
         if clean_shutdown.is_none()
             && let Some(epoch) = epoch
         {

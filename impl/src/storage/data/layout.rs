@@ -90,7 +90,8 @@ pub fn gone(
     for (partition, _) in directories.iter().filter_map(|name| parse_directory(name)) {
         gone.remove(&partition);
     }
-    // Rely on the recovery point, because a deleted topic can linger in the other checkpoints.
+    // A partition had flushed records if its recovery point is above its log start. The high
+    // watermark is not used, because a deleted topic can linger in the other checkpoints.
     gone.retain(|_, known| known.recovery_point > known.start);
 
     let line = |((topic, partition), known): (TopicPartition, Checkpoints)| {
@@ -121,8 +122,9 @@ pub struct Directory {
 impl Directory {
     /// Reads the checkpoints in the directory at `path` and in its parent, the data folder.
     pub fn find(path: &Path) -> Result<Self, LogError> {
-        // Try the path as given first, since a partition's directory may be a symlink to another
-        // disk.
+        // The checkpoints are in the parent folder, but a symlink has two parents. Try the path as
+        // given first, since a partition's directory may be a symlink to another disk. If that
+        // parent has no checkpoint for the partition, try the parent of the real path.
         let as_given = Self::beside(path, path)?;
         match path.canonicalize() {
             Ok(real) if as_given.high_watermarks.is_empty() && as_given.unknown.is_none() => {
@@ -156,6 +158,8 @@ impl Directory {
         disk: FsDisk,
         outer: Option<(TopicPartition, Checkpoints)>,
     ) -> Result<Self, LogError> {
+        // A standalone node keeps its checkpoints inside the log's directory, and a broker keeps
+        // them in the data folder (`outer`). If both exist, the higher offsets count.
         let mut high_watermarks = checkpoint::read_offsets(&disk, checkpoint::HW_FILE)?;
         let mut checkpoints = checkpoint::read_own(&disk)?;
         if let Some((partition, outer)) = outer {

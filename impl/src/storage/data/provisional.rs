@@ -60,6 +60,8 @@ impl Provisional {
         }
 
         let disk = FsDisk::existing_on(root.system(), root.path(directory));
+
+        // The marker is a checkpoint file with a single entry. An epoch of −1 becomes `None`.
         let parse_epoch = |word: &str| word.parse().ok().filter(|epoch| *epoch >= 0).map(Epoch);
         let parse_line = |words: &[&str]| {
             let [topic, index, start, end, first_epoch, truncated_in] = *words else { return None };

@@ -74,18 +74,23 @@ impl Rebuild {
         config: LogConfig,
     ) -> Result<Self, LogError> {
         // The scan at startup has stopped at the first damage, and other files may have more.
+        // `Salvage::of` fails on a damaged checkpoint file, and `reset_damaged` replaces that file
+        // with one that claims nothing. Repeat until the log opens, or the error is of another
+        // kind.
         while let Err(error) = Salvage::of(&damaged).map(drop)
             && checkpoint::reset_damaged(&mut damaged, &error)?.is_some()
         {}
 
         // Small files in the log's own directory can override the data folder's checkpoints.
         let known = outer.as_amended_in(&damaged).unwrap_or_default();
-        // The salvage is `None` if the damaged log is not believed.
+        // The salvage is `None` if the damaged log is not believed, because it cannot be read or
+        // has another topic id. Its log start is then unknown too, and 0 is assumed.
         let salvage = Salvage::of(&damaged).ok().filter(|_| layout::is_of_topic(&damaged, id));
         let damaged_start =
             salvage.as_ref().map_or(Offset(0), |salvage| salvage.first_base().max(known.start));
         let start = damaged_start.min(deletable.unwrap_or(known.start));
 
+        // Create the new log in the scratch directory, empty and beginning at `start`.
         let mut disk = stray::begin_scratch(name, &damaged)?;
         disk.replace(PARTITION_FILE, layout::partition_file(id).as_bytes())?;
         let (mut log, _) = Log::open(disk, config)?;
@@ -172,11 +177,15 @@ impl Rebuild {
         (bytes, their_epochs): (&[u8], &[EpochStart]),
     ) -> Result<bool, LogError> {
         let Some(own_epochs) = &self.epochs else { return Ok(false) };
-        // That replica may have lost its epoch checkpoint.
+        // That replica may have lost its epoch checkpoint. Its batch headers then give the epochs.
         let their_epochs =
             &if their_epochs.is_empty() { epochs_in(bytes) } else { their_epochs.to_vec() };
 
-        // Two logs with the same epoch at an offset have the same records up to that offset.
+        // The other replica may have diverged from this one, so its batches must be matched. Two
+        // logs with the same epoch at an offset have the same records up to that offset. For
+        // example, the hole is 10..20, and this log's good batch at 20 has epoch 3. If the other
+        // replica also has epoch 3 at 20, all its batches in the hole are right. If not, a batch is
+        // right only if both logs have the same epoch at its last offset.
         let agrees_after_hole =
             hole.next_epoch.is_some() && hole.next_epoch == epoch_at(their_epochs, hole.end);
         let has_same_records = |header: &BatchHeader| {
@@ -305,8 +314,10 @@ impl Rebuild {
             }
         }
 
-        // The data folder's checkpoints still describe the damaged log. So the new log gets a file
-        // that keeps them from applying above `committed`, and a high watermark of its own.
+        // The data folder's checkpoints still describe the damaged log. If the new log is shorter,
+        // the next start would take that for a loss. So the new log gets a file that keeps the
+        // checkpoints from applying above `committed`, and a high watermark of its own. `committed`
+        // is the old high watermark, as far as the new log has those records.
         let committed = if is_believed { high_watermark.min(leo) } else { Offset(0) };
         checkpoint::write_truncation(disk, committed)?;
         stray::note_committed(disk, &self.name, committed)?;
@@ -318,6 +329,7 @@ impl Rebuild {
         let complete = root.path(&format!("{}{COMPLETE}", scratch.trim_end_matches("-delete")));
         rename(&root, &built, &complete)?;
 
+        // The offsets of the damaged log are only known roughly, from its checkpoints.
         let damaged_offsets = start..recovery_point.max(high_watermark).max(leo);
         let keeps_damaged = self.has_given_up || self.lacks_tail();
         exchange(&root, &complete, &self.name, keeps_damaged.then_some(damaged_offsets))

@@ -74,6 +74,9 @@ pub fn copy(
     high_watermark: Offset,
     epochs: Option<[Option<Epoch>; 2]>,
 ) -> Result<Stray, LogError> {
+    // The copy is a log of its own: the batches, the topic id and the high watermark, so that `klog
+    // dump-log` and `klog compare` can read it. It gets its `-stray` name only once all of that is
+    // durable.
     let log_disk = log.disk();
     let fill = |mut disk: FsDisk| {
         log.copy_from(from, &mut disk)?;

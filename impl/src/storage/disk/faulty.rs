@@ -95,11 +95,13 @@ impl<D: Disk> FaultyDisk<D> {
         match &mut self.state {
             State::Healthy => Ok(()),
             State::Broken => Err(0),
+            // The fault waits for another kind of call, so this one does not count.
             State::Armed(fault) if fault.on != on && fault.on != FaultOn::Change => Ok(()),
             State::Armed(fault) if fault.after > 0 => {
                 fault.after -= 1;
                 Ok(())
             }
+            // The calls that may succeed are used up, so this one fails.
             State::Armed(fault) => {
                 let Fault { tear, then, .. } = *fault;
                 self.state = match then {

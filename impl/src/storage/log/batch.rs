@@ -185,6 +185,9 @@ impl BatchHeader {
         if magic != MAGIC {
             return Err(BatchError::Magic(magic));
         }
+
+        // The byte positions here and below are those in the table at the top of this file. The
+        // length field counts the bytes after itself, so it covers at least the rest of the header.
         let length = i32_at(head, 8);
         if length < (HEADER_BYTES - LENGTH_END) as i32 {
             return Err(BatchError::Length(length));
@@ -196,6 +199,7 @@ impl BatchHeader {
             return Err(BatchError::Offsets { base, last_delta });
         }
 
+        // Compaction can leave fewer records than offsets, even none, but never more.
         let records = i32_at(head, 57);
         let offsets = i64::from(last_delta) + 1;
         if records < 0 || i64::from(records) > offsets {

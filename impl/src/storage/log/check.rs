@@ -24,6 +24,8 @@ impl<D: Disk> Log<D> {
         mut bytes: &[u8],
         offsets: Range<Offset>,
     ) -> Result<(), LogError> {
+        // The quick check needs no disk access: each batch is intact, begins where the one before
+        // ended, and has the right epoch. If anything else is found, `check` reads the files.
         let mut next = offsets.start;
         while !bytes.is_empty()
             && let Ok(header) = batch::verify(bytes)
@@ -64,8 +66,10 @@ impl<D: Disk> Log<D> {
 
     /// Checks the checksums, offsets and epochs of the batches in and around these offsets.
     pub(crate) fn check(&self, offsets: Range<Offset>) -> Result<(), LogError> {
-        // Continue to the second batch past the range. A batch inside the range can appear to be
-        // past it if its base offset is corrupt, and only the next batch reveals that.
+        // Continue to the second batch past the range. For example, the range is 0..10, and a
+        // flipped bit turns the base offset 8 into 24. That batch looks like the first one past the
+        // range, after a gap. Only the next batch, which begins at 10, shows that it is out of
+        // place.
         let mut batches_beyond = 0;
         for number in self.segment_of(offsets.start)..self.segments.len() {
             let segment = &self.segments[number];

@@ -156,12 +156,17 @@ impl Checkpoints {
     /// Returns these offsets as overridden by the marker files in the log's directory. Marker files
     /// hold the changes that cannot wait for the data folder's next periodic checkpoint.
     pub(crate) fn as_amended_in<D: Disk>(self, disk: &D) -> Result<Self, LogError> {
+        // Suppose that the checkpointed high watermark is 100, and the log was then truncated to
+        // 80. The offsets from 80 on are missing or hold other records, so the checkpoint counts
+        // only up to 80. An unfinished truncation counts too, because recovery will finish it.
+        // Without either, `u64::MAX` limits nothing.
         let mut truncated_to =
             read_offset(disk, TRUNCATED_FILE, OFFSETS_REMEDY)?.unwrap_or(Offset(u64::MAX));
         if let Some(Intent::To(offset)) = read_intent(disk)? {
             truncated_to = truncated_to.min(offset);
         }
 
+        // An empty `compacted` file says that the log may have been compacted at any offset.
         let allows_any_gap = disk.len(COMPACTED_FILE)? == Some(0);
         Ok(Self {
             start: read_offset(disk, START_FILE, START_REMEDY)?.unwrap_or(self.start),
@@ -409,7 +414,8 @@ pub(crate) fn reset_damaged<D: Disk>(
         [HW_FILE, RECOVERY_POINT_FILE, LOG_START_FILE, CLEANER_FILE, EPOCHS_FILE, INTENT_FILE];
 
     // A file that overrides a checkpoint cannot simply go, because the checkpoint would then apply
-    // again. It gets the weakest content instead.
+    // again. It gets the offset 0 instead. As a log start, that hides no record, and as a
+    // truncation it says that nothing is known to be flushed or committed.
     if let Some(name) = removable.into_iter().find(is_damaged_file) {
         disk.remove(name)?;
         disk.sync_dir()?;

@@ -118,6 +118,8 @@ impl Cleaning {
             let (group, later) = remaining.split_at(self.group_size(remaining, first_index));
             let group_end = self.end_of(first_index + group.len() - 1);
 
+            // Copy what remains of each of the group's batches into one new file. `sift` returns
+            // the batch without its obsolete records, or `None` if the whole batch can go.
             let mut replacement = Replacement::create(to, group[0].base, self.config)?;
             for segment in group {
                 self.each_batch(from, segment, policy, |header, bytes| {
@@ -170,6 +172,8 @@ impl Cleaning {
             }
 
             self.each_batch(disk, segment, policy, |header, batch| {
+                // A full map ends the pass before this batch. `count_if` returns its argument, and
+                // only counts the event for the simulator.
                 if Limit::CleanerMapBytes.count_if(map_bytes > policy.map_bytes) {
                     clean = header.base_offset;
                     return Ok(false);
@@ -300,6 +304,10 @@ impl Sieve<'_> {
 
         let policy = self.policy;
         let unpacked = batch::unpack(bytes, *header)?;
+
+        // A tombstone goes only once its delete horizon has passed and every replica has compacted
+        // past it. A replica that missed the tombstone would otherwise keep the key's old value for
+        // ever.
         let has_expired =
             header.delete_horizon().is_some_and(|horizon| horizon <= policy.expires_ms)
                 && header.next_offset() <= policy.clean_everywhere;
@@ -313,7 +321,9 @@ impl Sieve<'_> {
             !(is_replaced || is_expired_tombstone || is_deleted)
         });
 
-        // The first and the last batch of a leader epoch keep their header, like a pinned batch.
+        // An emptied batch keeps its header if a producer may still retry it (`pinned`), or if it
+        // is the first or the last batch of a leader epoch. Followers learn the epochs from the
+        // batches, so without those they would disagree on where an epoch begins.
         let offsets = header.base_offset..header.next_offset();
         let is_pinned = policy.pinned.range(offsets.clone()).next().is_some()
             || self.epoch_starts.range(offsets.clone()).next().is_some()

@@ -66,15 +66,21 @@ impl Log<FsDisk> {
         let name = Segment::at(base).log_name;
         // If compaction was about to replace the segment, the good batches are in another file.
         let is_swapped = damaged.len(&format!("{name}{}", super::files::SWAP))?.is_some();
+
+        // `end_if_whole` reads the segment, and returns its end offset if every batch is good and
+        // no epoch is older than this log's last one.
         let Some(end) = salvage.end_if_whole(base, self.last_epoch()) else { return Ok(false) };
         if end <= self.leo || is_swapped {
             return Ok(false);
         }
+
+        // A hard link shares the file's bytes. If it cannot be made, the caller copies instead.
         if damaged.system().link(&damaged.path(&name), &self.disk.path(LINK)).is_err() {
             return Ok(false);
         }
 
-        // The link takes the place of the file of a new, empty segment.
+        // The link takes the place of the file of a new, empty segment at `base`. An empty log
+        // restarts there, and any other starts a new segment at its LEO.
         if base != self.leo {
             self.truncate_fully(base)?;
         }

@@ -59,7 +59,9 @@ impl<D: Disk> Log<D> {
             return false;
         }
 
-        // The sweep writes a snapshot. On a full disk, that is worthwhile only if a segment goes.
+        // The sweep writes a snapshot. On a full disk, that is worthwhile only if a segment goes:
+        // the log start has passed the first segment, or every record. A disk in memory has no
+        // `directory`, and is never full.
         let frees_a_segment = self.segment_of(self.start) > 0 || self.start == self.leo;
         frees_a_segment
             || self.disk.directory().is_none_or(|directory| directory.room() == Room::Enough)
@@ -83,7 +85,8 @@ impl<D: Disk> Log<D> {
     /// Removes what the durable snapshot at `start` has made needless.
     pub(super) fn finish_sweep(&mut self, start: Offset) -> Result<(), LogError> {
         self.remove_snapshots_below(start)?;
-        // A segment that was closed during the flush waits for the next one.
+        // `closed_end` is the base of the first closed segment that is not flushed yet, or else the
+        // LEO. Such a segment was closed during this flush, and waits for the next one.
         let swept = start.min(self.closed_end());
         self.swept = Some(swept);
         self.remove_below(swept)

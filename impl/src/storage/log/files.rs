@@ -79,6 +79,8 @@ impl Files {
         };
 
         // A `.swap` file is usable only if no `.cleaned` file is left at or below its base offset.
+        // Otherwise the cleaner had not finished renaming its output, and had removed no old
+        // segment yet. The swap is then dropped, and the old segments stay.
         let first_cleaned = files_ending_in(CLEANED).map(|file| file.base).min();
         let (swaps, unusable_swaps): (Vec<_>, Vec<_>) = files_ending_in(SWAP)
             .partition(|file| first_cleaned.is_none_or(|base| file.base < base));
@@ -91,6 +93,8 @@ impl Files {
         files.unflushed = files_ending_in(UNFLUSHED).map(|file| file.base).collect();
         let replaced = files.take_swaps(disk, swaps)?;
 
+        // A truncation to an offset removes the segments that begin above it, and a full truncation
+        // removes them all. Recovery shortens the segment that contains the offset later.
         let is_truncated = |base: Offset| match intent {
             Some(Intent::To(offset)) => base > offset,
             Some(Intent::StartAt(_)) => true,
@@ -105,6 +109,8 @@ impl Files {
                 continue;
             }
 
+            // A `.swap` segment replaces the old segments in its range, with their indexes.
+            // Producer snapshots stay valid, because compaction does not change the producer state.
             let is_replaced =
                 suffix != SNAPSHOT && replaced.iter().any(|bases| bases.contains(&base));
             if is_replaced || is_truncated(base) {
@@ -118,9 +124,11 @@ impl Files {
                 }
             } else {
                 files.obsolete.push(name.clone());
-                // An index without a log file is expected if Kafka was deleting the segment,
-                // because Kafka renames the log file to `.deleted` first. But if the old index was
-                // renamed too, this index belongs to a replacement segment that has been lost.
+                // This is an index without a log file. Kafka renames the log file to `.deleted`
+                // first, so a crash during a deletion leaves such an index, and nothing is lost.
+                // Without a `.deleted` log file, the segment may be lost. So it may if there is
+                // also a `.deleted` index: the deletion then got past the index, and this one
+                // belongs to a later segment of the same name.
                 let is_deleted = |name: &str| names.contains(&format!("{name}{DELETED}"));
                 if is_index && (!is_deleted(&log_name(base)) || is_deleted(name)) {
                     files.orphans.push(Orphan { base, bytes: disk.len(name)?.unwrap_or(0) });

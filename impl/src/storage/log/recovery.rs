@@ -95,7 +95,10 @@ impl<D: Disk> Log<D> {
 
         let Survey { start, leo, checkpoints, .. } = survey;
         let active_base = segments.last().expect("a log has a segment").base;
-        // A closed segment is durable unless it has an `.unflushed` marker.
+        // A broker flushes a closed segment in the background, and an `.unflushed` marker exists
+        // until it has. So everything below the first marked segment is durable, or everything
+        // below the active segment if none is marked. A marker can outlive its segment, which is
+        // why its offset is clamped to the log.
         let unflushed_bases = std::mem::take(&mut survey.files.unflushed);
         let first_unflushed = match unflushed_bases.first() {
             Some(&base) => base.min(active_base).max(segments[0].base),
@@ -111,7 +114,9 @@ impl<D: Disk> Log<D> {
         };
 
         // The log begins with no background work, and does its own flushes until a broker takes
-        // them over. `rolled` lists the closed segments that have a marker.
+        // them over. `rolled` lists the closed segments that have a marker. `flushed` counts only
+        // what is known to be durable, because a record that could be read may be just in the page
+        // cache.
         let mut log = Self {
             disk,
             config,
@@ -139,15 +144,19 @@ impl<D: Disk> Log<D> {
         if is_truncated || has_stale_marker {
             log.close_now()?;
         }
+
+        // `repair` has flushed the segment that now ends the log.
         if is_truncated {
             log.flushed = leo;
         }
         if survey.intent.is_some() {
-            // The data folder's checkpoints must not apply to the truncated offsets.
+            // The checkpointed offsets may lie above the new LEO. A small file records the
+            // truncation, so that the next start does not take that for a loss.
             log.note_truncation(leo)?;
         }
 
-        // A power loss can leave a log that ends below its start.
+        // A power loss can leave a log that ends below its start. For example, DeleteRecords has
+        // durably moved the start to 100 while only the records below 90 were flushed.
         if leo < start {
             log.resume_at_start()?;
         }
@@ -156,7 +165,7 @@ impl<D: Disk> Log<D> {
             log.truncate_companions()?;
         }
         if let Some(Intent::StartAt(_)) = survey.intent {
-            // The old log start must not apply after a full truncation.
+            // A full truncation can lower the log start, so override the stored one.
             log.note_restart(start)?;
         }
 

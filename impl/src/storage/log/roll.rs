@@ -148,6 +148,9 @@ impl<D: Disk> Log<D> {
         &mut self,
         producers: &[snapshot::Entry],
     ) -> Result<Closing, LogError> {
+        // `swept` is the offset below which segments have been removed. A sweep is due if the log
+        // start has moved beyond it. `begin_sweep` then writes the producer snapshot at the log
+        // start, which must be durable before the batches that it describes are removed.
         let sweep = match self.swept {
             Some(from) if self.needs_sweep() => Some(Sweep { from, to: self.start }),
             _ => None,
@@ -165,6 +168,9 @@ impl<D: Disk> Log<D> {
     /// that were closed after the flushes began keep their markers.
     pub(crate) fn finish_closing(&mut self, closing: &Closing) -> Result<(), LogError> {
         self.check_writable()?;
+
+        // `rolled` is in the order of its numbers, so the first `covered` segments were closed
+        // before the flushes began. The log is now durable up to the segment that follows them.
         let covered = self.rolled.partition_point(|rolled| rolled.number <= closing.number);
         if covered > 0 {
             let end = self.rolled.get(covered).map_or(self.active().base, |rolled| rolled.base);

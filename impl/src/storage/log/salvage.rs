@@ -169,7 +169,8 @@ impl<'a, D: Disk> Salvage<'a, D> {
         }
         let mut reader = SegmentReader::sequential(self.disk, &segment);
 
-        // Begin below `from`, because an index entry confirms only the end of its batch.
+        // `first_byte` looks up in the offset index where to begin reading. Begin below `from`,
+        // because an index entry confirms only the end of its batch.
         let mut position =
             first_byte(&mut reader, &segment, Offset(state.from.0.saturating_sub(1)))?;
         if position > 0
@@ -189,7 +190,9 @@ impl<'a, D: Disk> Salvage<'a, D> {
 
             let base = header.base_offset;
             let next = header.next_offset();
-            // Batches that end by `from` only confirm offsets. A result never spans damage.
+            // A batch that ends by `from` is not wanted, and only confirms the next one's offset. A
+            // result never spans damage: the batches collected before the damage are returned
+            // first. If there are none, the offsets from `from` up to this good batch are a hole.
             if next > state.from {
                 let is_full = Limit::BufferBytes.is_exceeded_by(state.bytes.len());
                 if (state.is_broken && !state.bytes.is_empty()) || is_full {
@@ -245,7 +248,10 @@ impl<'a, D: Disk> Salvage<'a, D> {
             return Ok(Some(header));
         }
 
-        // The batch follows a gap or an overlap, so the one after it must confirm its offset.
+        // The batch follows a gap or an overlap, so its base offset may be corrupt, and the batch
+        // after it must confirm it. For example, the last good batch ends at 10, and this one
+        // claims 14..16. If the following one begins at 16, the gap is real. If it begins at 12,
+        // this batch belongs at 10..12. `following` is `None` if nothing readable follows.
         let is_last_in_segment = position + header.bytes >= self.segments[number].bytes;
         let following = if is_last_in_segment {
             self.segments.get(number + 1).map(|segment| segment.base)
@@ -267,8 +273,10 @@ impl<'a, D: Disk> Salvage<'a, D> {
         }
 
         // Nothing confirms or contradicts the offset, so it is enough that the gap has a reason.
-        // Damage before the batch is one, unless counting the offsets shows that the batch should
-        // begin elsewhere. Compaction is another.
+        // One reason is a bad batch before this one. But if that batch's checksum was right, its
+        // number of offsets is known, and this batch must begin where the count ends
+        // (`counted_base`). The other reason is compaction. A `compacted` file that was found
+        // damaged allows any gap, so it is no evidence for a batch that nothing follows.
         let is_unbounded = following.is_none() && self.compacted == checkpoint::COMPACTED_ANYWHERE;
         let is_miscounted = counted_base
             .is_some_and(|counted| counted != base && !self.is_compacted_below(counted));

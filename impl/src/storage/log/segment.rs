@@ -386,7 +386,9 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         expected: Offset,
     ) -> Result<bool, DiskError> {
         const SECTOR: u64 = 512;
-        // A valid batch also starts with zeros: the high bytes of its base offset.
+        // A valid batch also starts with zeros: the high bytes of its base offset. If only those
+        // bytes lie in the first sector, their being zero proves nothing, so that sector is
+        // skipped.
         let leading_zeros = u64::from(expected.0.leading_zeros() / 8);
         let is_zero = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
 
@@ -424,7 +426,8 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         let mut pos = invalid_at + 1;
         while pos < self.end {
             // Skip runs of zeros, such as a preallocated tail. A batch cannot start with 12 zero
-            // bytes, because those bytes include its length.
+            // bytes, because those bytes include its length. It can start with up to 11, so the
+            // search goes on that far before the end of the run.
             let ahead = self.bytes(pos, (self.end - pos).min(256))?;
             let zeros = ahead.iter().take_while(|byte| **byte == 0).count() as u64;
             if zeros >= 12 {
@@ -432,8 +435,9 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
                 continue;
             }
 
-            // Record data can look like a header. Require a plausible offset, to avoid computing a
-            // checksum at every position.
+            // Record data can look like a header. To avoid computing a checksum at every position,
+            // require a plausible base offset: above `expected`, and less than 2^31 from it, which
+            // is the most that one segment can span.
             let is_near = |header: BatchHeader| {
                 let distance = header.base_offset.0.wrapping_sub(expected.0);
                 (1..1 << 31).contains(&distance)

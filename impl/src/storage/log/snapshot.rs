@@ -68,13 +68,17 @@ impl<D: Disk> Log<D> {
         let snapshots = self.companions.iter().filter_map(|name| Some((offset_of(name)?, name)));
         let mut snapshots: Vec<_> = snapshots.filter(|(offset, _)| *offset <= self.leo).collect();
 
-        // Segments below the log start may still exist, and the replay can begin in them.
+        // A broker removes the segments below the log start only once a snapshot at that offset is
+        // durable. Until then, the replay can begin in them. The loop goes through those segments.
         let mut replay_from = self.segments[0].base;
         for number in 0..self.segment_of(self.start) {
-            // A complete segment has a batch that reaches up to the next segment.
+            // A complete segment has a batch that reaches up to the next segment. `locate` finds
+            // the batch with the last offset before that one, if there is any.
             let successor = &self.segments[number + 1];
             let (_, last_batch) = self.locate(number, Offset(successor.base.0 - 1))?;
-            // A power loss has shortened this deleted segment, so any earlier state is outdated.
+            // Without it, a power loss has shortened this segment. A replay from further back would
+            // miss the lost batches, and leave some producer with an outdated sequence number. So
+            // the replay begins after this segment, and the snapshots before that are useless.
             if last_batch.is_none() {
                 replay_from = successor.base;
                 snapshots.retain(|(offset, _)| *offset >= replay_from);

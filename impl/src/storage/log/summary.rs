@@ -36,7 +36,8 @@ impl<D: Disk> Log<D> {
         let epoch = self.epochs.iter().rfind(|entry| entry.start < end)?.epoch;
 
         // List the segments that have records from the log start up to `end`. The last one counts
-        // only with its bytes below `end`.
+        // only with its bytes below `end`, so that later appends do not invalidate the summary.
+        // `boundary` gives the byte position at which the batches from `end` on begin.
         let last = self.segment_of(Offset(end.0 - 1));
         let mut segments: Vec<_> =
             self.segments[..=last].iter().map(|segment| (segment.base, segment.bytes)).collect();
@@ -76,7 +77,9 @@ impl<D: Disk> Log<D> {
 
         let (stored, summary): (Prefix, T) = serde_json::from_slice(json).ok()?;
         let current = self.prefix(stored.end)?;
-        // Segments may have been deleted from the front since the summary was stored.
+        // Deleting segments from the front keeps the summary valid, so the log's list need only
+        // match the end of the stored one. A truncation with new records in their place changes the
+        // epoch, and compaction changes a size.
         let is_valid = stored.epoch == current.epoch
             && stored.segments.ends_with(&current.segments)
             && stored.start <= current.start;

@@ -123,6 +123,9 @@ impl Survey {
         outer: Checkpoints,
         visit: &mut Visitor<'_>,
     ) -> Result<Self, LogError> {
+        // `Files::list` finds the segments that count, as if an interrupted truncation or
+        // compaction had finished. `as_amended_in` corrects the data folder's checkpoints for the
+        // truncations and deletions since they were written.
         let intent = checkpoint::read_intent(disk)?;
         let files = Files::list(disk, intent)?;
         let mut checkpoints = outer.as_amended_in(disk)?;
@@ -177,6 +180,8 @@ impl Survey {
     /// Whether the log is consistent with a clean shutdown: there is nothing to truncate and no
     /// loss to report.
     pub fn is_whole(&self) -> bool {
+        // A clean shutdown flushes the log, which moves the recovery point to the LEO. A recovery
+        // point of 0 is what a log without a checkpoint entry has, and contradicts nothing.
         let is_flushed = [Offset(0), self.leo].contains(&self.checkpoints.recovery_point);
         is_flushed && self.torn.is_none() && self.damage.is_none() && self.losses.is_empty()
     }
@@ -241,14 +246,18 @@ impl Survey {
         let mut reader = SegmentReader::sequential(disk, segment);
 
         let is_last = defect.segment + 1 == self.files.segments.len();
-        // A defect with a remedy is an intact batch in the wrong place, or a gap.
+        // A defect with a remedy is an intact batch in the wrong place, or a gap. One without is a
+        // malformed batch, and only that can be a torn tail. `is_cut_short` is a defect in a closed
+        // segment that was still waiting for its flush, and that looks as a power loss would leave
+        // it.
         let is_zero = remedy.is_none() && reader.is_zero_from(position)?;
         let is_cut_short = !is_last
             && self.files.unflushed.contains(&segment.base)
             && reader.ends_as_after_power_loss(position, next)?;
         let Checkpoints { recovery_point, high_watermark, .. } = self.checkpoints;
 
-        // The detail tells the operator why the defect is not a harmless torn tail.
+        // Only the last branch can find a harmless torn tail. Everything else is damage, and
+        // `detail` tells the operator why.
         let detail = if remedy.is_some() {
             // An unwritten sector may have zeroed only the base offset, which the checksum does not
             // cover.
@@ -494,11 +503,15 @@ impl<D: Disk> Scanner<'_, D> {
         if defect.is_some() || scan.next > successor.base {
             return Ok(defect.or(Some(gap_defect(CORRUPT))));
         }
+
+        // The segment ends before its successor begins. That does not matter below the log start.
         if successor.base <= self.start {
             return Ok(None);
         }
 
-        // An index that covers the missing offsets proves a loss, even if the topic is compacted.
+        // Compaction may explain the gap, but not if there is a sign of a loss. One sign is an
+        // index that covers the missing offsets, whether of a vanished segment or of this one. The
+        // other is that this segment was never flushed, so that a power loss may have shortened it.
         let missing = scan.next..successor.base;
         let is_missing = self.files.orphans.iter().any(|orphan| missing.contains(&orphan.base));
         let may_be_short = self.files.unflushed.contains(&segment.base);
@@ -560,9 +573,11 @@ impl<D: Disk> Scanner<'_, D> {
                 break;
             }
 
-            // A valid batch can be evidence of compaction in two ways. It confirms the offset of a
-            // previous batch that came after a gap, or it has fewer records than offsets. The
-            // latter counts only without a `compacted` file, which alone says how far klog has
+            // A valid batch can be evidence of compaction in two ways. First, it confirms a gap
+            // before the previous batch. With batches 0..5, 8..10 and 10..12, a corrupt base offset
+            // in the second would make it overlap the third, so the gap from 5 to 8 is real.
+            // Second, it has fewer records than offsets, which only the cleaner causes. That counts
+            // only without a `compacted` file, because that file says exactly how far klog has
             // compacted.
             let confirms_gap = self.gaps.is_unconfirmed;
             let has_lost_records = header.records <= header.last_offset_delta;
@@ -660,7 +675,9 @@ impl<D: Disk> Scanner<'_, D> {
                 return empty_prefix();
             }
 
-            // The first batch must match its index entry. Each other must follow its predecessor.
+            // The first batch must match its index entry. Each other must follow its predecessor,
+            // or come after a gap at an offset that is known to be compacted. If no such offset is
+            // known, the maximum is `None`, which is below every `Some`, so no gap is allowed.
             let may_follow_gap = Some(base) <= self.gaps.compacted.max(self.gaps.cleaned);
             let is_in_place = match indexed_end.take() {
                 Some(end) => end == header.next_offset(),

@@ -51,12 +51,18 @@ impl<D: Disk> Log<D> {
         if cleaned.groups.iter().all(|group| group.new.is_none()) {
             return Ok(());
         }
+
+        // `raised_gap` returns the offset that the `compacted` file needs for the new gaps, or
+        // `None` if it allows them already. The new content is written now, under another name, so
+        // that the broker can flush it in the background before the first step renames it.
         if let Some(end) = checkpoint::raised_gap(&self.disk, cleaned.end, self.leo)? {
             self.disk.create(GAPS_FILE)?;
             self.disk.append(GAPS_FILE, checkpoint::text_of(&[end.to_string()]).as_bytes())?;
             self.swap.push(Step::NoteGaps(end));
         }
 
+        // The groups are committed oldest first. After a crash in between, a key's old value is
+        // therefore never left without the later tombstone that deleted it.
         let mut replaced = Vec::new();
         let mut installed = Vec::new();
         for Group { old, new } in cleaned.groups {

@@ -100,8 +100,9 @@ impl Entry {
 
     /// Whether `log` contains all the records that this entry describes.
     pub fn is_in(&self, log: &Log<FsDisk>) -> bool {
-        // The same epoch at the same offset means the same records. Deleted records cannot be
-        // compared.
+        // Two logs with the same leader epoch at an offset have the same records up to there, so it
+        // is enough to compare the last acknowledged record's epoch. If the log start has passed
+        // that record, there is nothing left to compare.
         let has_same_epoch = self.end <= log.start() || epoch_below(log, self.end) == self.epoch;
         self.end <= log.leo() && self.bytes <= log.bytes() && has_same_epoch
     }

@@ -43,6 +43,8 @@ impl Former {
 
     /// Reads the entries, if they are from the run that this folder is from, and from this boot.
     pub fn read(root: &FsDisk) -> Result<Self, Doubt> {
+        // The header on the disk names the run. A restart of the machine since then may have been a
+        // power loss, which can take acknowledged records that were not flushed.
         let header = read_header(root).ok_or(UNKNOWN)?;
         let Header { epoch, boot } = Header::from_words(header).ok_or(UNKNOWN)?;
         let (former_boot, current_boot) = boot.zip(root.system().boot()).ok_or(UNSUPPORTED)?;
@@ -50,6 +52,8 @@ impl Former {
             return Err(REBOOTED);
         }
 
+        // The file in memory consists of checksummed blocks, and the first is its own header. If
+        // the headers differ, the folder is from another run than the entries, as after a restore.
         let bytes = read_entries(root)?;
         let (blocks, _) = bytes.as_chunks();
         let mut blocks = blocks.iter().map(format::decode);
@@ -58,7 +62,9 @@ impl Former {
         }
 
         let mut entries = BTreeMap::new();
-        // A block with a wrong checksum is skipped, so its log has no entry.
+        // A block with a wrong checksum is skipped, so its log has no entry. An entry's `place`
+        // identifies its log. A broker writes one entry for each log, so a file with two for the
+        // same log is not believed.
         for words in blocks.flatten() {
             let entry = Entry::from_words(words);
             if entries.insert(entry.place, entry).is_some() {

@@ -47,6 +47,7 @@ pub(super) fn header(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         bytes: LENGTH_END as u64 + length as u64,
         leader_epoch: None,
         crc: signed_at(12, 4) as u32,
+        // The low four bits are the codec and the timestamp type, as with magic 2.
         attributes: i16::from(bytes[17] & 0x0f),
         last_offset_delta: 0,
         base_timestamp: timestamp,
@@ -105,6 +106,8 @@ pub(super) fn convert(
             messages.split_at_checked(inner_header.bytes as usize).ok_or(bad_field("length"))?;
         let (key, value) = key_and_value(message).ok_or(bad_field("length"))?;
 
+        // Each message becomes a record whose offset is relative to the first message's. The
+        // offsets must increase, and may have gaps where the log was compacted.
         let first = *first_offset.get_or_insert(inner_header.base_offset.0);
         let delta = inner_header.base_offset.0.checked_sub(first);
         last_delta = match delta.and_then(|delta| i32::try_from(delta).ok()) {

@@ -214,9 +214,13 @@ impl Admission {
             return Ok(());
         }
 
+        // Until the member has learned its bound, this is `None`, and it rejects every request that
+        // the bound would decide.
         let bound = self.bound();
         let is_safe = match request {
-            // A leader below the bound may have been deposed with this member's forgotten vote.
+            // A leader below the bound may have been deposed with this member's forgotten vote. For
+            // example, the member helped to elect a leader in term 5, and then lost its disk. If it
+            // now followed the old leader of term 4, both leaders could commit entries.
             Request::Append { vote, .. } | Request::Snapshot(vote, _) => {
                 bound.is_some_and(|bound| vote.choice.term >= bound.term)
             }
@@ -224,7 +228,9 @@ impl Admission {
             Request::PreVote(candidacy) if candidacy.last.is_none() => true,
             // A vote for an id that no member has only raises the term.
             Request::Vote(candidacy) if candidacy.vote.choice.voted_for == NOBODY => true,
-            // This is Raft's rule for granting a vote, applied to the bound.
+            // This is Raft's rule for granting a vote, applied to the bound. The member may have
+            // voted in any term up to the bound's, so the term must be higher. It may have
+            // acknowledged any entry up to the bound's, so the candidate must have that entry.
             Request::PreVote(candidacy) | Request::Vote(candidacy) => bound.is_some_and(|bound| {
                 candidacy.vote.choice.term > bound.term && candidacy.last >= bound.last
             }),

@@ -25,8 +25,11 @@ pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u
     let admission = &voter.network.admission;
     if let &Request::Append { vote, acknowledged, .. } = request {
         let position = admission.log.position();
-        // Detect whether this member has lost entries that it acknowledged. Applied entries count
-        // as present, because a newly installed snapshot can be ahead of the log.
+        // The leader names the last entry that this member has acknowledged to it. If the member
+        // lacks that entry, its disk has gone back, and `doubt_folder` keeps it out of Raft until
+        // it has caught up. A leader of an older term proves nothing, because its successor may
+        // have truncated the entry. Applied entries count as present, because a newly installed
+        // snapshot can be ahead of the log.
         let last = position.last.max(voter.machine.applied().map(Into::into));
         if vote.choice.term >= position.term && last < acknowledged {
             admission.doubt_folder().map_err(unknown)?;
@@ -52,7 +55,8 @@ pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u
             Response::Append(appended)
         }
         &Request::PreVote(candidacy) => {
-            // Read the status before `pre_vote` reads the log position. In the other order, the
+            // Members also use a pre-vote to ask what this one holds, so the payload has its
+            // status. Read that before `pre_vote` reads the log position. In the other order, the
             // response could combine the status "caught up" with an outdated position.
             let report = voter.report().to_bytes();
             let response = election::pre_vote(voter, from, candidacy.into()).await?;
@@ -61,6 +65,9 @@ pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u
         &Request::Vote(candidacy) => Response::Vote(election::vote(voter, candidacy).await?.into()),
         Request::Snapshot(vote, head) => {
             let mut meta = SnapshotMeta::try_from(head.clone()).map_err(unknown)?;
+
+            // The initial membership is never replicated. If the snapshot has no later one, this
+            // member uses its own.
             meta.last_membership = voter.machine.or_initial(Some(meta.last_membership));
             let snapshot = Snapshot { meta, snapshot: bytes.into() };
 
@@ -78,12 +85,16 @@ pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u
             let outcome = raft.handle_transfer_leader(request).await.map_err(unknown)?;
             Response::Transfer(outcome.map_err(Into::into))
         }
+        // The remaining requests are klog's own. This one asks the leader to commit a command.
         Request::Propose => return voter.append(bytes).await,
+        // This is a broker's sign of life to the leader, and not Raft's heartbeat.
         Request::Heartbeat => {
             voter.accept_heartbeat(from)?;
             Response::Done
         }
         Request::Ping => return Ok((Response::Done, voter.status().to_bytes())),
+        // These two arms serve `klog quorum recover`, after most voters have lost their folders.
+        // The first is the operator's request, and the second has the coordinating voter's steps.
         &Request::Recover { accepts_loss, is_forwarded } => {
             Response::Recovered(recovery::recover(voter, accepts_loss, is_forwarded).await)
         }

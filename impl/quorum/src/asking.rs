@@ -53,6 +53,9 @@ async fn retry_until_answered(
     let is_proposal = matches!(request, Request::Propose);
     loop {
         let leader = wait_for_leader(voter).await?;
+
+        // A leader that is paused or cut off may never respond. So the wait also ends once another
+        // voter leads, and the request's outcome is then unknown.
         let replaced = async {
             wait_until_replaced(voter, leader).await;
             Err(unknown(format!("voter {leader} lost the lead before it answered")))
@@ -60,8 +63,11 @@ async fn retry_until_answered(
 
         match race(ask(voter, leader, request, bytes), replaced).await {
             Ok(response) => return Ok(response),
+            // The command may be in the log already, and a retry could append it twice.
             Err(why @ Failed::Unknown(_)) if is_proposal => return Err(why),
+            // The command was not appended, for example because that voter no longer leads.
             Err(_) if is_proposal => sleep(PAUSE).await,
+            // Any other request is safe to repeat. The pause is an eighth of the time so far.
             Err(why) => {
                 *refusal = Some(why);
                 sleep((began.elapsed() / 8).clamp(PAUSE, LONGEST_PAUSE)).await;

@@ -41,6 +41,10 @@ pub async fn stand_early(voter: Arc<Voter>) -> Result<(), Fatal<Types>> {
 
     loop {
         voter.network.peers.refusal.notified().await;
+
+        // Some peer has just refused a connection. That matters only if it is the one that this
+        // voter follows or has voted for. The lease must end first, or this voter would reject the
+        // other candidates.
         let vote = contact(&voter).await?.vote;
         let is_gone = || voter.is_refused(vote.leader_id.voted_for);
         if is_gone() {
@@ -150,7 +154,8 @@ pub async fn pre_vote(
 ) -> Result<VoteResponse<Types>, Failed> {
     let vote = contact(voter).await.map_err(unknown)?.vote;
     let term = request.vote.leader_id.term;
-    // A leader that asks for pre-votes must have restarted.
+    // If this voter's own leader asks for a pre-vote in a later term, it has restarted and leads no
+    // more. Its lease would only delay the election.
     if vote.committed && vote.leader_id.voted_for == from && vote.leader_id.term < term {
         end_lease(voter, vote).await.map_err(unknown)?;
     }
@@ -189,9 +194,10 @@ pub async fn resign_if_unreachable(voter: Arc<Voter>) {
             |id: u64| voter.progress(id).answered.is_some_and(|time| time.elapsed() < period);
         let follower_count = peers.keys().filter(|&&id| has_answered(id)).count();
 
-        // The callers are the voters that have reached this one in this period. The leader is
-        // unreached if its followers are a majority without it, and its callers are none even with
-        // it.
+        // The callers are the voters that have sent this one a request in this period. The leader
+        // is unreached if two things hold. Its followers are a majority without it, so they can
+        // elect another. And the callers are no majority, even with the leader itself. With three
+        // voters, both followers respond to replication, but neither gets a request through.
         let mut callers = peers;
         callers.retain(|_, peer| peer.has_called.swap(false, Relaxed));
         let is_unreached = is_majority(follower_count) && !is_majority(callers.len() + 1);

@@ -125,8 +125,11 @@ impl Folder {
                 return Err(self.damage(name, &format!("unreadable from byte {}", bytes.len())));
             }
 
-            // No valid record begins here. The end of the file also counts as torn, with nothing to
-            // cut. A flaw in the first record is always damage.
+            // No valid record begins here, and `flaw` says why. `Torn` is an interrupted last
+            // write, which nobody can have relied on. The end of the file also counts as torn, with
+            // nothing to cut. `Flipped` is a last record that is one bit away from a valid one. It
+            // may have been acknowledged, so it is repaired and not cut. The first record is
+            // written atomically, so any flaw in it is damage.
             match record::flaw(&bytes, position) {
                 Flaw::Torn if position > FORMAT.len() => break,
                 Flaw::Flipped { position: flipped_at, byte } if position > FORMAT.len() => {

@@ -57,7 +57,8 @@ const GRACE: u32 = 4;
 /// Joins as an observer, and does so again if a new history has begun without this member.
 pub async fn stay_joined(voter: Arc<Voter>) {
     let admission = &voter.network.admission;
-    // A new history begins `LOST_TERMS` terms beyond the surviving logs.
+    // A new history begins `LOST_TERMS` terms beyond the surviving logs, and ordinary elections
+    // never get half that far ahead. A voter's last mark has the term that it last reported.
     let is_far_ahead = |id| {
         let own_term = admission.log.position().term;
         admission
@@ -75,6 +76,9 @@ pub async fn stay_joined(voter: Arc<Voter>) {
                 break;
             }
         }
+
+        // The leader that this member followed belongs to the lost history. Forgetting it makes
+        // `join` ask again.
         voter.has_followed.store(false, Relaxed);
     }
 }
@@ -142,9 +146,10 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
         let Some(bound) = bound else { continue };
         let position = log.position();
 
-        // In a new quorum no voter is behind, so no voter gets a bound. They then grant no pre-vote
-        // until they have finished catching up. A majority has therefore durably recorded that it
-        // has caught up before the first vote is cast.
+        // A member that has reached the bound finishes without storing it. That matters in a new
+        // quorum, where no voter is behind. Without a stored bound a voter grants no pre-vote until
+        // it has finished catching up. A majority has therefore durably recorded that it has caught
+        // up before the first vote is cast.
         if position.has_reached(bound) {
             admission.finish_catching_up().await?;
             continue;
@@ -153,7 +158,8 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
         admission.set_bound(bound);
         if position.last >= bound.last {
             // Only the term is behind. Raise it without waiting for a leader, because this voter
-            // may be the only one that can be elected.
+            // may be the only one that can be elected. It votes for `NOBODY`, an id that no member
+            // has, so it cannot vote for anyone else in that term.
             let vote =
                 VoteRequest::new(Vote::new(bound.term, NOBODY), position.last.map(Into::into));
             drop(voter.raft.vote(vote).await);
@@ -193,6 +199,9 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
         let has_listened = began.elapsed() >= LISTENING;
         // Asking a machine that is off takes until a timeout, which counts as waiting for it.
         let asked_at = Instant::now();
+
+        // Ask each peer once more. Meanwhile another task may have settled the matter: joining as
+        // an observer sets a bound, and a recovery admits the member.
         round.extend(voter).await;
         if admission.is_admitted() || admission.bound().is_some() {
             return None;
@@ -204,6 +213,10 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
             admission.wait_for(describe_awaited_voters(voter, &silence));
             if admission.is_unverified() && round.is_majority(&round.undoubted()) {
                 let waited = majority_since.get_or_insert(asked_at).elapsed();
+
+                // A strict member needs a majority of the other voters, which `majority::ask`
+                // checks. Any other gives the silent voters `GRACE` election timeouts, and then
+                // takes the highest term and entry of those that have responded.
                 let bound = if voter.is_strict() {
                     majority::ask(voter, &round, began.elapsed()).await
                 } else if waited >= voter.network.election_timeout * GRACE {
@@ -212,7 +225,8 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
                     None
                 };
                 if bound.is_some() {
-                    // Another member may have revealed a restore meanwhile.
+                    // Another member may have revealed meanwhile that this folder was restored. A
+                    // majority is then not enough, and the caller starts over.
                     return if admission.is_unverified() { bound } else { None };
                 }
             }
@@ -222,8 +236,9 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
             // to call (see `LISTENING`).
             if round.confirms(&earlier) && (has_listened || !round.is_majority(&round.waiting())) {
                 // It gives the bound, unless the voters belong to different clusters, or a
-                // committed entry may be lost. `wait_for` only records the reason, for the
-                // operator.
+                // committed entry may be lost. `is_lost` says that most voters are empty in a
+                // quorum that is not new, or that most are in doubt and an observer is ahead of
+                // them all. `wait_for` only records the reason, for the operator.
                 match round.check_cluster(voter) {
                     Ok(()) if !round.is_lost() => return Some(round.highest()),
                     Ok(()) => admission.wait_for(await_operator(voter, &round).await),

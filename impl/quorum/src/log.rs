@@ -72,11 +72,16 @@ impl Log {
         let snapshot = image.map(|image| image.last);
         let exists = folder.recover(LOG, warnings, |body| log.replay(Reader(body)))?;
 
-        // The operator may still correct the initial voters if this member has never voted.
+        // `None` makes the caller create a new log. That happens in a new folder, and also if the
+        // settings name other initial voters and this member has never voted. The operator can thus
+        // correct a mistake in them before the first election.
         let is_corrected = log.id == id && log.voters != *voters && log.vote.is_none();
         if snapshot.is_none() && (!exists || is_corrected) {
             return Ok(None);
         }
+
+        // Entries are purged only once a snapshot covers them. `None` is below every id, so this
+        // also catches a purged log without any snapshot.
         if log.purged > snapshot {
             return Err(folder.damage(SNAPSHOT, "missing, or older than the start of the log"));
         }
@@ -322,7 +327,9 @@ impl RaftLogStorage<Types> for LogStore {
         let mut change = Vec::new();
         put(&mut change, &[TRUNCATE, last.next_index()]);
         lock(&self.log).truncate(last.next_index());
-        // Lower the note first, or a crash could leave the file behind it.
+        // An empty write only updates the note to the shorter log, and must come first. If the file
+        // were truncated first, a crash could leave it behind the note, and the next start would
+        // take the folder for a restored copy.
         self.write(Vec::new()).await?;
         self.write(change).await
     }

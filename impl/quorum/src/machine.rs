@@ -216,6 +216,7 @@ impl RaftStateMachine<Types> for Machine {
                     |machine| machine.apply(index, &command.0),
                 )?,
                 EntryPayload::Membership(membership) => {
+                    // Entry 0 has the initial membership, which is stored as `None`.
                     lock(&self.state).members =
                         unless_initial(Members::new(Some(entry.log_id), membership.clone()));
                     Vec::new()
@@ -224,6 +225,8 @@ impl RaftStateMachine<Types> for Machine {
             };
 
             lock(&self.state).applied = Some(entry.log_id);
+
+            // Only the leader that proposed the entry has a caller that waits for the reply.
             if let Some(responder) = responder {
                 responder.send(reply);
             }

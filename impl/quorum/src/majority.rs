@@ -50,7 +50,10 @@ pub async fn ask(voter: &Voter, earlier: &Survey, waited: Duration) -> Option<Po
     let responders = majority_in(&survey)?;
 
     // Returns the lowest term in which a responder supports no silent voter. That is its current
-    // term, unless its vote there went to a voter that has not responded.
+    // term, unless its vote there went to a voter that has not responded. For example, the
+    // responders elected voter 3 in term 7, and voter 3 is silent. It may still lead, and commit an
+    // entry with an acknowledgement that this member has forgotten. Once a majority is in term 8,
+    // it cannot.
     let safe_term = |id| {
         let report = &survey.reports[id];
         let is_not_silent = |id| responders.contains(&id) || [voter.id, NOBODY].contains(&id);
@@ -58,7 +61,9 @@ pub async fn ask(voter: &Voter, earlier: &Survey, waited: Duration) -> Option<Po
         if report.voted_for.is_some_and(is_not_silent) { term } else { term + 1 }
     };
 
-    // The highest of those terms is safe for all. It is enough that a majority is in it.
+    // The highest of those terms is safe for all. It is enough that a majority is in it. The member
+    // must then catch up to the highest term and the highest last entry that any voter has
+    // reported.
     let term = responders.iter().map(safe_term).max()?;
     let (in_term, behind): (Vec<_>, Vec<_>) =
         responders.iter().copied().partition(|id| survey.reports[id].position.term == term);

@@ -75,7 +75,9 @@ pub async fn change(
         return Err(Failed::Undone("another change of the voters is under way".into()));
     }
 
-    // A broker that was unregistered must not displace the one that has taken its id since.
+    // A broker that was unregistered must not displace the one that has taken its id since. For
+    // example, broker 4 is unregistered, a new broker 4 joins, and then the old one is started
+    // again. Its log has a lower `since` for id 4 than the current membership has.
     if let (Change::Observe(new_address), Some(node)) = (change, before.get_node(&id))
         && since.is_some_and(|since| since < node.since)
         && *new_address != node.address
@@ -125,8 +127,9 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
         ));
     }
 
-    // A change of an observer is settled here. The other two yield a new set of voters. The address
-    // is `None` if the id is no member.
+    // `Observe` adds or moves an observer, and `Forget` removes one, so both are settled here.
+    // `Promote` and `Demote` yield a new set of voters. The address is `None` if the id is no
+    // member.
     let mut voters: BTreeSet<_> = before.voter_ids().collect();
     let node = before.membership().get_node(&id);
     let address = node.map(|node| voter.network.peers.address(id, node));
@@ -259,7 +262,10 @@ pub async fn follow(voter: Arc<Voter>) {
         }
 
         // The leader finishes what is left to do, but not on the pass in which it first sees a
-        // membership. A joint membership lists the old voters first, and the new ones last.
+        // membership, when the request that made it may still be at work. Three things can be left.
+        // A change of voters has stopped halfway, at the joint membership, which lists the old
+        // voters first and the new ones last. Or a change has made the leader an observer. Or an
+        // earlier release has written the members without their former addresses.
         if !is_new && voter.confirmed_term().is_some() {
             if is_joint(&members) {
                 let target = members.get_joint_config().last().cloned().unwrap_or_default();

@@ -117,6 +117,11 @@ impl Memory {
     pub fn remember(&self, id: u64, mark: Mark) {
         let mut state = lock(&self.0);
         let known = state.others.entry(id).or_default();
+
+        // A mark is outdated if it is behind the last one of the same folder, or is of a folder
+        // that the member has since replaced. Storing it would erase the evidence of that. Any
+        // other mark becomes the last in the list, and the oldest folders beyond the limit are
+        // forgotten.
         if !mark.is_outdated(known) {
             known.retain(|earlier| earlier.folder != mark.folder);
             known.push(mark);

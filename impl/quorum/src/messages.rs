@@ -329,6 +329,9 @@ impl Mark {
     /// Whether this mark shows that a member has gone back to an older folder, or to an older state
     /// of its latest folder. `known` has the last mark of each of its folders, oldest first.
     pub fn is_outdated(self, known: &[Self]) -> bool {
+        // For example, a member has reported folder A and then folder B with 50 entries. It has
+        // gone back if it now shows A again, or B with 40 entries. A folder C is not outdated: a
+        // member on a new folder knows by itself that it must catch up.
         let Some((last, replaced)) = known.split_last() else { return false };
         let is_behind = self.term < last.term || self.entries < last.entries;
         let is_replaced = replaced.iter().any(|earlier| earlier.folder == self.folder);

@@ -173,6 +173,8 @@ impl RaftNetworkV2<Types> for Link {
             vote: append.vote.into(),
             previous,
             committed: append.leader_commit.map(Into::into),
+            // This is klog's addition to Raft. A follower that lacks this entry learns that its
+            // disk has gone back.
             acknowledged: peer.acknowledged(term),
         };
         let response = if self.sends_heartbeats {
@@ -187,7 +189,9 @@ impl RaftNetworkV2<Types> for Link {
                 Ok(Ok(append.last_log_id()))
             }
             (Response::Append(Appended::Conflict), Some(log_id)) => {
-                // A conflict at an entry that the follower has acknowledged shows that it lost it.
+                // A conflict means that the follower lacks the entry `previous`. If it has
+                // acknowledged that entry in this term, it has lost it since. openraft does not
+                // expect that, and needs permission to send the entries again.
                 if previous <= peer.acknowledged(term) {
                     self.allow_reversion().await?;
                 }
@@ -212,6 +216,9 @@ impl RaftNetworkV2<Types> for Link {
 
         // A late grant says nothing about the present, and could interrupt a slow election.
         let is_late = sent.elapsed() >= election_timeout;
+
+        // This voter also ignores a grant while it lets a candidate with a lower id go first, and
+        // during the backoff after its own last vote.
         let may_stand = !self.network.precedence.is_given() && self.network.truce.may_stand();
         if is_late || !may_stand {
             response.vote_granted = false;

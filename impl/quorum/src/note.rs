@@ -70,7 +70,9 @@ impl Note {
     pub fn compare(&self, folder: u128) -> Comparison {
         match self.read(folder) {
             Some((_, noted)) if !self.durable.has_reached(noted) => Comparison::Behind,
-            // Between two mounts, the member may have run on another machine.
+            // The folder has reached the note. But if it was mounted again since, the member may
+            // have run on another machine in between, and this machine's note would not show how
+            // far it got there. A strict member then does not rely on the note.
             Some((mount, _)) if mount == self.mount || !self.is_strict => Comparison::Reached,
             _ => Comparison::Unknown,
         }
@@ -94,6 +96,8 @@ impl Note {
         }
         let Some(file) = &self.file else { return Ok(()) };
 
+        // The record is overwritten in place. If that fails, the old note must not stay, because it
+        // would vouch for a folder that has lost the later writes.
         let mut body = self.heading(folder);
         put(&mut body, &self.mount);
         let last_term = durable.last.map_or(0, |last| last.term);

@@ -38,6 +38,8 @@ pub fn recover(
 }
 
 async fn ask(config: Config, accepts_loss: bool) -> Result<Result<Recovery, String>, Unconfirmed> {
+    // Only a failure to connect leads on to the next voter. Once a voter has been asked, its
+    // outcome is final, even if that is a timeout. `Unconfirmed` means that no response came.
     let mut problems = Vec::new();
     for (&id, address) in &config.voters {
         let problem = |error| format!("voter {id} at {address}: {error}");

@@ -175,7 +175,9 @@ impl Peer {
                 Err(_) => {}
             }
 
-            // The other connections are probably broken too.
+            // The watched connection has ended or could not be made, so the others are probably
+            // broken too. `lost` ends the Raft calls that wait for this peer. `refusal` wakes the
+            // task that starts an early election if the peer was the leader.
             self.lost.notify_waiters();
             lock(&self.idle).clear();
             if self.is_refused() {
@@ -195,6 +197,8 @@ impl Peer {
             // The backoff between elections allows for this time.
             self.caller.admission.log.truce.note_round_trip(self.id, sent.elapsed());
 
+            // The response has the peer's durable mark. Remembering it lets this member notice
+            // later if the peer returns with less.
             let Status { folder, durable, .. } = Status::read(&pong).unwrap_or_default();
             *lock(&self.folder) = Some(folder);
             if let Some(mark) = durable {
@@ -237,7 +241,9 @@ impl Peer {
         let addresses = self.name.addresses().await?;
         let mut stream = stream::connect(&self.name.get(), &addresses, config.tls.as_ref()).await?;
 
-        // Every log has entry 0, so only further entries are worth offering an address for.
+        // `mark` lets the peer check this member's folder, and `remembered` lets it check its own.
+        // The address is for a peer that has lost its log, and looks for a member that still has
+        // one. Every log has entry 0, so only a member with further entries offers its address.
         let hello = Hello {
             version: VERSION,
             from: config.id,

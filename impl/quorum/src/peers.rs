@@ -59,7 +59,10 @@ impl Peers {
             return node.address.clone();
         };
 
-        // An earlier release kept no list of former addresses, so any address may have been left.
+        // For example, the settings name voter 2 at host A, and it has since joined again from host
+        // B. A is then among its former addresses, and B is used. If the operator changes the
+        // settings to host C, that is no former address, and C is used. An earlier release kept no
+        // such list (`None`), so any address may have been left.
         let may_have_left = node.has_joined
             && node.former.as_ref().is_none_or(|former| former.contains(configured));
         if may_have_left { node.address.clone() } else { configured.clone() }

@@ -38,6 +38,8 @@ pub async fn listen(listener: Arc<dyn Listener>, voter: Arc<Voter>, tls: Option<
             continue;
         };
 
+        // At the limit, the oldest of them is closed and the new one is accepted. Idle connections
+        // therefore cannot lock a voter out.
         strangers.retain_mut(Handle::runs);
         if Limit::Strangers.is_exceeded_by(strangers.len() + 1)
             && let Some(oldest) = strangers.pop_front()
@@ -61,8 +63,9 @@ async fn greet(
     let mut stream = stream::accept(socket, tls.as_ref(), &voter.network.peers.addresses()).await?;
     let (hello, cluster): (Hello, _) = wire::receive(&mut stream, wire::HELLO_BYTES).await?;
 
-    // The limit leaves room for the strangers, which have not sent a `Hello` yet, and for each
-    // other member. That needs a connection for every proposal that it forwards, and some more.
+    // The limit leaves room for the connections that have not sent a `Hello` yet (`Strangers`), and
+    // for each other member. A member needs one connection for each proposal that it forwards at
+    // the same time, and the factor leaves room for its other requests.
     let per_member = 4 * Limit::ForwardedProposals.value();
     let max_connections =
         Limit::Strangers.value() + per_member * voter.network.peers.all().len().max(1);
@@ -76,6 +79,8 @@ async fn greet(
 
     if welcome.is_ok() {
         learn_caller(&voter, &hello);
+
+        // The caller's process runs, even if its port refused this member's last connection.
         if let Some(peer) = voter.network.peers.get(hello.from) {
             peer.note_alive();
         }

@@ -71,6 +71,8 @@ pub fn is_last(file: &[u8], position: usize, length: usize) -> bool {
 /// Each record is flushed before the next is written, so only the last one can be torn. But a last
 /// record that is one bit away from a valid one may have been acknowledged, and must not be cut.
 pub fn flaw(file: &[u8], position: usize) -> Flaw {
+    // If the header is invalid, the record's length is unknown. A valid record anywhere after it
+    // shows that this one was not the last, and so cannot be torn.
     let Some((end, crc)) = parse(&file[position..], position) else {
         if (position + 1..file.len()).any(|later| body_at(file, later).is_some()) {
             return Flaw::Damaged;
@@ -78,10 +80,15 @@ pub fn flaw(file: &[u8], position: usize) -> Flaw {
         return flip_in_header(file, position).unwrap_or(Flaw::Torn);
     };
 
+    // The header is valid. If more bytes follow the record, it is not the last. If the file ends
+    // within it, its write was interrupted.
     if end != file.len() {
         return if end < file.len() { Flaw::Damaged } else { Flaw::Torn };
     }
 
+    // The record is the last and has its full length, but its body has the wrong checksum. The
+    // difference between the checksums shows whether one flipped bit explains that, and which. In a
+    // long body, other damage would too often look like one bit, so no repair is risked.
     let body = &file[position + HEADER..];
     match bits_after_flip(crc32c(body) ^ crc, body.len()) {
         None => Flaw::Torn,

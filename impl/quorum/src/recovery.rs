@@ -44,6 +44,9 @@ pub async fn recover(
     // The task goes on if the caller gives up, so that two recoveries never overlap.
     let task = spawn(async move {
         let recovery_guard = voter.recovering.lock().await;
+
+        // Ask every voter and observer what it holds. A silent voter may still have the newest log,
+        // or may go on with the old history, so all voters must respond.
         let survey = Survey::of_everyone(&voter).await;
         if let Some(silence) = survey.silence(&voter) {
             return Err(format!(
@@ -52,12 +55,16 @@ pub async fn recover(
         }
         survey.check_cluster(&voter)?;
 
+        // `source` is the member with the most up-to-date log, or `None` if nothing is lost.
+        // Without `accepts_loss`, the operator only wants this description.
         let mut recovery = describe(&voter, &survey)?;
         let Some(source) = recovery.source else { return Ok(recovery) };
         if !accepts_loss {
             return Ok(recovery);
         }
 
+        // The ids are sorted, so this is the lowest. Any other member passes the request on to it,
+        // but only once, so that two members cannot pass it back and forth.
         let coordinator = *survey.voters.keys().next().ok_or("no log names a voter")?;
         if coordinator == voter.id {
             coordinate(&voter, &survey, source).await?;
@@ -113,6 +120,7 @@ async fn coordinate(voter: &Voter, survey: &Survey, source: u64) -> Result<(), S
         call(voter, id, &Request::Halt, &[]).await?;
     }
 
+    // The new history begins far beyond the highest term and the longest log that survive.
     let positions = || survey.reports.values().map(|report| report.position);
     let last = EntryId {
         term: positions().fold(Position::default(), Position::join).term + LOST_TERMS,

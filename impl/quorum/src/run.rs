@@ -50,6 +50,10 @@ async fn recover_and_start(
     machine: Box<dyn StateMachine>,
     failure: Failure,
 ) -> io::Result<Arc<Voter>> {
+    // `writer` queues all later writes to the folder. `memory` has the folder's id, and says
+    // whether the folder is known to be empty or restored. `note` is the term and last entry that
+    // the previous process left in the machine's memory, and `is_verified` says that the folder has
+    // reached them. `failure` receives the first fatal error.
     let (stored, writer) = open(config.clone(), failure.clone()).await?;
     let Stored { log, image, cluster, memory, note, is_verified, accepts_loss, warnings, .. } =
         stored;
@@ -59,10 +63,13 @@ async fn recover_and_start(
         Machine::new(machine, image, first_voters.clone(), writer.clone(), failure.clone())
             .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
 
+    // The truce is a backoff after each vote, which lets an election on slow disks finish.
     let log = LogStore::new(log, note, writer, Truce::new(config.election_timeout));
     let admission = Arc::new(Admission::new(log, memory, is_verified, accepts_loss));
     admission.has_history.store(stored.has_history, Relaxed);
-    // A member that is no initial voter cannot expect the others to list it.
+    // Members normally check on connecting that they have the same initial voters, and that the
+    // caller is one of them. `is_dynamic` turns that off, as it must for a member that joins later.
+    // `Caller` is what outgoing connections need to know of this member.
     let is_dynamic = (!first_voters.contains(&config.id)).into();
     let caller = Caller { config, cluster, admission, first_voters, is_dynamic };
     let voter = start(caller, machine, warnings).await?;
@@ -145,11 +152,17 @@ async fn start(caller: Caller, machine: Machine, warnings: Vec<String>) -> io::R
         recovering: tokio::sync::Mutex::default(),
     });
 
+    // These keep the peers in line with the membership, and join as an observer if necessary.
     spawn(members::follow(voter.clone()));
     spawn(joining::stay_joined(voter.clone()));
+
+    // These catch up after the folder may have lost votes or entries, and store what the members
+    // report of their progress, which later reveals such a loss.
     spawn(joining::catch_up(voter.clone()));
     spawn(joining::drop_lost_bounds(voter.clone()));
     spawn(joining::keep_marks(voter.clone()));
+
+    // These serve requests, replace a dead or unreachable leader early, and limit the log's size.
     spawn(port::listen(listener, voter.clone(), config.tls.clone()));
     spawn(election::stand_early(voter.clone()));
     spawn(election::resign_if_unreachable(voter.clone()));
@@ -184,6 +197,9 @@ async fn bound_log(voter: Arc<Voter>, log: LogStore) -> Result<(), Fatal<Types>>
         sleep(Duration::from_millis(250)).await;
         if Limit::QuorumLogBytes.is_exceeded_by(log.size()) {
             let metrics = voter.metrics.borrow_watched().clone();
+
+            // Drop the entries that the last snapshot covers. If those are gone already, take a new
+            // snapshot, so that the next round can drop more.
             if let Some(snapshot) = metrics.snapshot.filter(|&last| Some(last) > metrics.purged) {
                 voter.raft.trigger().purge_log(snapshot.index).await?;
             } else if metrics.last_applied > metrics.snapshot {

@@ -73,6 +73,9 @@ impl Session {
         }
 
         // Once the goal is older than `lag`, the entries that are committed now become the new one.
+        // For example, the goal is set at 100 entries. A follower that has 120 passes, even if the
+        // leader has committed 150 by then. One that is stuck at 120 fails once the goal has moved
+        // on.
         self.goal.take_if(|(_, since)| since.elapsed() > lag);
         let (goal, _) = *self.goal.get_or_insert((committed, Instant::now()));
         if matched < goal {

@@ -71,14 +71,18 @@ pub fn open(config: &Config) -> io::Result<(Folder, Stored)> {
     let mut position = log.position();
     // A snapshot that was just installed can be ahead of the log.
     position.last = position.last.max(image.as_ref().map(|image| image.last.into()));
-    // Only a verified member keeps its note. Any other erases it, until it has caught up.
+    // The member is verified if the folder has reached the note, and so has forgotten nothing.
+    // After a reboot there is no note, and the member must first ask the other voters. Only a
+    // verified member keeps its note. Any other erases it until it has caught up, or its next start
+    // would count as verified.
     let mut note = Note::open(files, config, position)?;
     let memory = read_memory(&folder, position, &note, &mut warnings)?;
     let is_verified = note.compare(memory.folder()) == Comparison::Reached;
     note.keep_for(is_verified.then(|| memory.folder()))?;
 
-    // If `folder-ids` says that the folder is in doubt, only the operator can have removed the
-    // marker.
+    // The member itself clears the doubt in `folder-ids` before it removes `catching-up`. If only
+    // that file is gone, the operator has removed it, which is a way to accept the loss of most
+    // voters.
     let accepts_loss = memory.doubt().is_some() && !folder.has(CATCHING_UP)?;
     let has_history = folder.has(CLUSTER)?;
     let stored = Stored {

@@ -94,6 +94,10 @@ pub async fn accept(
     let Some(tls) = tls else { return Ok(Box::new(socket)) };
     let stream = TlsAcceptor::from(tls.server.clone()).accept(socket).await?;
     let (_, connection) = stream.get_ref();
+
+    // The handshake has shown that the CA signed the caller's certificate. If that CA also signs
+    // the certificates of Kafka clients, `hosts` is set, and the certificate must name a member's
+    // host too. Otherwise any client could act as a voter.
     let is_admitted = match &tls.hosts {
         Some(verifier) => is_for_a_member(&**verifier, connection.peer_certificates(), members),
         None => true,

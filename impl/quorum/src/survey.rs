@@ -94,7 +94,9 @@ impl Survey {
         };
         self.reports.insert(voter.id, own_report);
 
-        // The most up-to-date log that knows the voters decides who they are.
+        // The most up-to-date log that knows the voters decides who they are. This member's own
+        // list may be out of date, since its folder may be empty or restored. A report lacks the
+        // voters if it comes from an observer whose log has no change of the membership yet.
         let informed = self.reports.values().filter(|report| report.status.voters.is_some());
         let newest = informed.max_by_key(|report| report.position.last);
         let named = newest.and_then(|report| report.status.voters.clone());

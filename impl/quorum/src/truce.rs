@@ -55,7 +55,8 @@ impl Truce {
         // The election takes up to two more flushes after this one.
         let backoff = (flush * 2).min(self.first).saturating_mul(2_u32.saturating_pow(votes));
         let nearest = lock(&self.round_trips).values().min().copied().unwrap_or_default();
-        // The winner may need a new connection to announce itself.
+        // The winner may need a new connection to announce itself, which takes three round trips
+        // with TLS. `nearest` is the shortest round trip to any member.
         let backoff = backoff.saturating_add(nearest * 3).min(LONGEST);
 
         let grants_from = Instant::now() + backoff;

@@ -156,11 +156,15 @@ impl Voter {
     pub fn accept_heartbeat(&self, from: u64) -> Result<(), Failed> {
         let mut sessions = lock(&self.sessions);
         let term = self.confirmed_term().ok_or_else(|| self.not_leader())?;
+
+        // Every member has a session, which starts afresh in each term.
         let session = sessions.of_term(term, &self.members()).get_mut(&from);
         let session = session
             .ok_or_else(|| unknown(format!("{from} is no member; restart it to join again")))?;
 
-        // The leader is no peer of itself, so its own heartbeat needs no check.
+        // `check` fails if the sender has stopped responding to replication, or stays behind the
+        // committed entries. Such a broker would act on stale metadata, so it must not count as
+        // alive. The leader is no peer of itself, so its own heartbeat needs no check.
         if let Some(peer) = self.network.peers.get(from) {
             let lag = self.network.election_timeout * LAG;
             session.check(&self.progress(from), lag).map_err(|why| {

@@ -53,6 +53,9 @@ impl Queue {
     pub async fn write_to(mut self, folder: Folder, failure: Failure) {
         let mut batch = Batch { folder, failure, body: Vec::new(), waiting: Vec::new() };
         let mut jobs = Vec::new();
+
+        // Each round takes all writes that have queued up during the last flush, so that their
+        // appends share the next one. The loop ends when every `Writer` has been dropped.
         while self.0.recv_many(&mut jobs, usize::MAX).await > 0 {
             for (write, done) in jobs.drain(..) {
                 match write {

@@ -82,6 +82,8 @@ impl Connection {
         despite_reset(stream.set_read_timeout(Some(timeout)))?;
         despite_reset(stream.set_write_timeout(Some(timeout)))?;
 
+        // TLS checks the broker's certificate against the host, without the port and without the
+        // brackets of an IPv6 address. If the dialer has no TLS settings, the stream stays plain.
         let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
         let host = host.trim_matches(['[', ']']);
         let stream = Stream::connect(stream, host, dialer.tls.as_ref())?;
@@ -102,6 +104,8 @@ impl Connection {
             return Err(ClientError::Login(format!("it offers {offered:?}, and not {mechanism}")));
         }
 
+        // `run` takes the mechanism through its steps, and calls this to send each token and get
+        // the broker's. Both SASL requests are sent in version 1.
         let exchange = |token: &[u8]| {
             let response: wire::SaslAuthenticateResponse<'_> =
                 self.call(1, &wire::SaslAuthenticateRequest { token })?;

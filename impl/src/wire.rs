@@ -226,8 +226,8 @@ pub fn encode_versioned_response<'a, M: ResponseCodec<'a>>(
 /// null) record sets. `lengths` has the size in bytes of each partition's records.
 pub(crate) fn frame_around_records(frame: &[u8], version: i16, lengths: &[usize]) -> Vec<Vec<u8>> {
     const OURS: &str = "we have encoded it";
-    // Decode the frame to find where each partition's records belong. Older versions of Fetch are a
-    // message of their own.
+    // Decode the frame to find where each partition's records belong. The versions of Fetch that
+    // name topics instead of giving their ids are a message of their own, `FetchByName`.
     let (api, partitions): (_, Vec<_>) = if ApiId::Fetch.versions().contains(&version) {
         let (_, response) =
             decode_versioned_response::<FetchResponse<'_>>(frame, version).expect(OURS);
@@ -250,7 +250,8 @@ pub(crate) fn frame_around_records(frame: &[u8], version: i16, lengths: &[usize]
         }
         // The decoded records borrow from the frame, so their address gives their position.
         let records_at = partition.records.expect(OURS).as_ptr().addr() - frame.as_ptr().addr();
-        // The piece ends with the real length of the records, in place of the length 0.
+        // The piece ends with the real length of the records, in place of the length 0. That field
+        // directly precedes the records, and `min_size` is its size in this version.
         let mut piece = frame[piece_start..records_at - <&[u8]>::min_size(version)].to_vec();
         codec::write_length(&mut piece, Some(length), version);
         pieces.push(piece);

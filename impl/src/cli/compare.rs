@@ -156,6 +156,10 @@ pub fn compare(paths: &[PathBuf], export: Option<&mut Export>) -> Result<Compari
     }
 
     let leader = choose_leader(&replicas);
+
+    // An abandoned directory, such as a `-stray` one, may hold records that the leader has never
+    // had. Below the leader's log start, those cannot be told from records that retention has
+    // removed, so the comparison passes over them and warns.
     for replica in replicas.iter().filter(|replica| replica.is_abandoned()) {
         let path = replica.directory.disk.root().display();
         let start = replicas[leader].survey.start;
@@ -315,7 +319,9 @@ impl Replica {
         let new_epoch = latest.map_or(0, |epoch| epoch.0.saturating_add(1));
         leader_epochs.assign(Epoch(new_epoch), leader_leo);
 
-        // Each round is one fetch to which the leader responds with a diverging epoch.
+        // Each round is one fetch. The leader looks up its newest epoch at or below the follower's
+        // last one, and where that epoch ends. The logs diverge if it is an older epoch, or if it
+        // ends before the follower's LEO. The follower then truncates, and fetches again.
         own_epochs.truncate_from_end(leo);
         while let Some(last) = own_epochs.latest()
             && let Some((epoch, end)) = leader_epochs.end_offset_for_peer(last, leader_leo)
@@ -481,9 +487,9 @@ impl Merge<'_> {
     ) -> Result<(), CompareError> {
         let holders: Vec<usize> =
             (0..heads.len()).filter(|replica| heads[*replica] == Some(entry)).collect();
-        // A replica does not count as lacking a record that retention or compaction removed. If the
-        // replica has no record at this offset, such a removal is assumed below its log start, and
-        // below the offset where the logs diverge.
+        // A replica with another record at this offset lacks this one. One with no record here may
+        // have removed it by retention or compaction, which does not count. That is assumed below
+        // its log start, and below the offset up to which its log agrees with the holder's.
         let lacks = |replica: usize| {
             if let Some(other) = heads[replica] {
                 return other != entry;
@@ -496,7 +502,9 @@ impl Merge<'_> {
             return Ok(());
         }
 
-        // The record's batch, and the outcome of its transaction, are read from its first holder.
+        // The record's batch is read from its first holder. So is the outcome of its transaction:
+        // "committed", "aborted" or "open", or `None` without a transaction. `is_committed` is
+        // about replication instead, and says that the record is below a replica's high watermark.
         let leader_lacks = lacks(self.leader);
         let holder = &mut self.cursors[holders[0]];
         let Some(header) = holder.header else { return Ok(()) };
@@ -515,6 +523,7 @@ impl Merge<'_> {
             Fate::Uncommitted
         };
 
+        // Aborted records are not exported, because they should not be produced again.
         if let (Fate::Lost | Fate::Uncommitted, Some(export)) = (fate, &mut self.export) {
             export.add(header, &holder.bytes, entry.offset, fate, outcome)?;
         }

@@ -36,15 +36,20 @@ pub fn run(root: &Path, settings: Settings) -> Result<Report, DemoError> {
     let Settings { min_isr, now_ms, .. } = settings;
     let mut claims = Claims::default();
 
-    // The scenarios that get `main` continue each other on that cluster: the follower fetches,
-    // drops out of the ISR, and then the leader takes records alone. The others have their own.
+    // The scenarios that get `main` continue each other on that cluster of brokers 1 and 2: the
+    // follower fetches, drops out of the ISR, and then the leader takes records alone. The others
+    // have their own. Each returns its section of the report.
     let mut main = Cluster::open(root, &[1, 2], min_isr, now_ms)?;
     let rounds = scenarios::rounds(&mut main, settings, &mut claims)?;
     let lag = scenarios::lag(&root.join("lag-test"), settings, &mut claims)?;
     let shrink = scenarios::shrink(&mut main, settings, &mut claims)?;
     let (acks_all, acks_one) = scenarios::after_the_shrink(&mut main, settings, &mut claims)?;
+
+    // Both the leader and the controller can remove a replica from the ISR.
     let two_judges =
         scenarios::leader_and_controller_shrink(&root.join("two-judges"), settings, &mut claims)?;
+
+    // A produce with acks=all can keep waiting, succeed, or fail because the ISR has shrunk.
     let verdicts = scenarios::verdicts(&root.join("verdicts"), settings, &mut claims)?;
     let kip101 = scenarios::kip101(&root.join("kip-101"), settings, &mut claims)?;
     let epochs = scenarios::epochs(&mut claims)?;

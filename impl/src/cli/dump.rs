@@ -126,6 +126,9 @@ pub(crate) fn survey(directory: &Directory, visit: &mut Visitor<'_>) -> Result<S
     // Build no offset index, since its memory use would grow with the log.
     let config = LogConfig { index_interval_bytes: u32::MAX, ..LogConfig::default() };
     let mut survey = Survey::of(&directory.disk, &config, directory.checkpoints, visit)?;
+
+    // A torn tail also counts as damage if it lies below the checkpointed recovery point or high
+    // watermark. The batches before it are all valid, so such a log can still be shown.
     if survey.torn.is_none()
         && let Some(damage) = survey.damage.take()
     {
@@ -138,6 +141,9 @@ pub(crate) fn survey(directory: &Directory, visit: &mut Visitor<'_>) -> Result<S
 pub(crate) fn notes(directory: &Directory, survey: &Survey) -> Vec<String> {
     let path = directory.disk.root().display();
     let mut notes = Vec::new();
+
+    // A chore is a swap of the log cleaner that a crash interrupted, and that recovery will finish
+    // or drop.
     for chore in survey.chores() {
         notes.push(format!("{path}: at the next start, {chore}"));
     }
@@ -148,6 +154,7 @@ pub(crate) fn notes(directory: &Directory, survey: &Survey) -> Vec<String> {
         notes.push(torn.line());
     }
 
+    // The data folder's checkpoints could not be read, so the high watermark is unknown.
     if let Some(error) = &directory.unknown {
         notes.push(format!("cannot tell whether committed records are gone: {error}"));
     }

@@ -78,6 +78,7 @@ fn address(text: &str) -> Result<String, &'static str> {
 impl Access {
     /// Connects to the first bootstrap server that responds. A rejected login ends the search.
     fn connect(&self) -> Result<Admin, OperatorError> {
+        // The dialer has the TLS and SASL settings. The default is plain text without a login.
         let dialer = match &self.command_config {
             Some(path) => Dialer::read(path).map_err(OperatorError::Refused)?,
             None => Dialer::default(),
@@ -93,6 +94,9 @@ impl Access {
                     return Err(OperatorError::Refused(format!("{address}: {error}; {remedy}")));
                 }
                 Err(error) => {
+                    // A broker that accepts the connection is running, so the advice to start one
+                    // would mislead. It may be waiting for its quorum, or may expect other security
+                    // settings.
                     if matches!(error, ClientError::Closed) && self.command_config.is_none() {
                         remedy = CLOSED_REMEDY;
                     } else if error.is_about_security() {

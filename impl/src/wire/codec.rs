@@ -299,7 +299,8 @@ pub fn write_tagged_field(out: &mut Vec<u8>, tag: u32, write: impl FnOnce(&mut V
     let size = out.len() - start;
     out[start - 1] = size as u8;
     if size >= 0x80 {
-        // Only one byte was reserved for the size. Insert its other bytes before the value.
+        // Only one byte was reserved for the size. It keeps the low seven bits, and its top bit
+        // says that more follow. Those are appended after the value, and then rotated to before it.
         out[start - 1] |= 0x80;
         write_varint(out, (size >> 7) as u32);
         out[start..].rotate_left(size);

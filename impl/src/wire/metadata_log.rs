@@ -56,6 +56,8 @@ impl<'a> Change<'a> {
         // Each of the three varints is below 128, and so takes one byte.
         let [_, kind, _] = reader.fixed("type and version")?;
 
+        // Each `read` consumes the next field, and takes its encoding from the type that receives
+        // it. So the fields are written here in the order of Kafka's schema for that record.
         Ok(match kind {
             TOPIC_RECORD => Self::Topic { name: read(reader)?, id: read(reader)? },
             PARTITION_RECORD => {

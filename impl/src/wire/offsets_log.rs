@@ -81,6 +81,8 @@ impl<'a> Entry<'a> {
 
     /// Decodes a record. Returns `None` if it is malformed or of another type.
     pub fn decode(key: &'a [u8], value: &'a [u8]) -> Option<Self> {
+        // A key begins with its type in two bytes. Types 0 and 1 are committed offsets, and 2 is a
+        // group. `read` rejects any higher type, such as those of the newer group protocols.
         match key {
             [0, 0 | 1, ..] => Some(Self::Offset(read(KEYS, key)?, Some(read(VALUES, value)?))),
             _ => Some(Self::Group(read(KEYS, key)?, Some(read(VALUES, value)?))),

@@ -153,6 +153,8 @@ impl Export {
         offset: Offset,
         extra_fields: &str,
     ) -> Result<(), String> {
+        // Records arrive one by one in offset order, but a batch can only be unpacked whole. So its
+        // lines are formatted once, and are kept until the offsets have passed that batch.
         self.batches.retain(|batch| batch.header.next_offset() > offset);
         if self.batches.iter().all(|batch| batch.header != header) {
             let unpacked = batch::unpack(bytes, header).map_err(|error| error.to_string())?;
@@ -185,6 +187,8 @@ impl Export {
             return serde_json::to_vec(&line).map_err(|error| error.to_string());
         }
 
+        // The console producer ends a record at a line break, and its key at the first tab. So a
+        // value may contain a tab only if a key precedes it.
         let is_plain = |bytes: &&[u8], breaks: &[char]| {
             str::from_utf8(bytes).is_ok_and(|text| !text.contains(breaks))
         };

@@ -90,6 +90,8 @@ impl Comparison {
         let ranges_with = |fate| self.ranges.iter().filter(move |range| range.fate == fate);
         let lost: u64 = ranges_with(Fate::Lost).map(|range| range.records).sum();
         let uncommitted: u64 = ranges_with(Fate::Uncommitted).map(|range| range.records).sum();
+
+        // The followers may be behind, but none has a record that the leader lacks.
         if !self.loses_records() {
             return writeln!(
                 f,
@@ -97,6 +99,10 @@ impl Comparison {
             );
         }
 
+        // A record is `Lost` if it lies below the checkpointed high watermark of a replica that has
+        // it, and `Uncommitted` otherwise. The latter means nothing if that checkpoint was not
+        // found, as when the directory was copied out of its data folder. `on` lists a range's
+        // replicas.
         let mut holders = ranges_with(Fate::Uncommitted)
             .flat_map(|range| &range.on)
             .map(|index| &self.replicas[*index]);

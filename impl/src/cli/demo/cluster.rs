@@ -92,6 +92,8 @@ impl Cluster {
             responses: Vec::new(),
         };
 
+        // A new controller has every broker registered already. Start each with the broker epoch
+        // that it has there. The first image then gives them their roles, and the followers fetch.
         let image = cluster.controller.controller().image();
         for (&id, broker) in &image.brokers {
             cluster.open_node(id, broker.epoch)?;
@@ -111,6 +113,8 @@ impl Cluster {
             log: LogConfig::default(),
         };
 
+        // `started` has the logs that were recovered from the folder. At the first start there is
+        // none.
         let (mut folder, mut started) = self.start(id)?;
         let partition = (TOPIC.to_owned(), PARTITION);
         let node = if let Some(opened) = started.logs.remove(&partition) {

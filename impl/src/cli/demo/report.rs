@@ -329,6 +329,8 @@ fn verdicts(report: &Report, out: &mut String) -> fmt::Result {
 }
 
 fn kip101(report: &Report, out: &mut String) -> fmt::Result {
+    // The scenario produces two records, m1 and m2. It ran with each way to truncate, and each of
+    // those with m2 uncommitted and committed. `end` is where the leader says that `epoch` ends.
     let Kip101 { hw_truncation: by_hw, epoch_truncation: by_epoch } = report.kip101;
     let (epoch, end) = by_epoch.end_offset;
 

@@ -41,6 +41,8 @@ pub(super) fn rounds(
 ) -> Result<Vec<Round>, DemoError> {
     let mut rounds = Vec::new();
     for round in 1..=settings.rounds {
+        // Each round adds one record. The follower's fetch confirms only the records that it had
+        // before, so the high watermark stays one behind the LEO.
         let leo = u64::from(round);
         let hw = leo - 1;
         let produced = cluster.produce(ONE, &format!("order {round}"), ACKS_ONE)?;
@@ -255,12 +257,16 @@ pub(super) fn verdicts(
     settings: Settings,
     claims: &mut Claims,
 ) -> Result<Vec<String>, DemoError> {
-    // A produce waits for offset 1. The gate is the leader's state: its HW, and the ISR's size.
+    // A produce waits for the HW to reach 1. The gate is the leader's state: its HW, and the size
+    // of its ISR. In the three cases the HW is too low, is high enough, and is high enough with an
+    // ISR below the minimum of 2.
     let gate = |hw, maximal_isr| IsrGate { hw: Offset(hw), maximal_isr, min_isr: 2 };
     let verdicts = [gate(0, 2), gate(1, 2), gate(1, 1)].map(|gate| gate.verdict(Offset(1)));
     let expected = [Verdict::NotYet, Verdict::Committed, Verdict::NotEnoughReplicasAfterAppend];
     claims.check("a delayed produce has three outcomes", &verdicts, &expected)?;
 
+    // A broker normally responds in the step that advances the HW. `Deferred` holds that back, so
+    // that the ISR can shrink in between.
     let mut cluster = Cluster::open(root, &[1, 2], 2, settings.now_ms)?;
     cluster.completion = Completion::Deferred;
     cluster.produce(ONE, "order 1", ACKS_ALL)?;

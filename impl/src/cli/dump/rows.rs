@@ -155,6 +155,9 @@ struct HeaderRow<'a> {
 impl<'a> RecordRow<'a> {
     pub fn of(header: &BatchHeader, record: &Record<'a>) -> Self {
         let size = |blob: Option<&[u8]>| blob.map_or(-1, |bytes| bytes.len() as i64);
+
+        // In a control batch, the key says which kind of marker the record is. In any other batch
+        // it is the application's, and must not be read that way.
         let control_type = record.control_type().filter(|_| header.is_control());
         let ends_transaction = matches!(control_type, Some(batch::ABORT | batch::COMMIT));
         // The value of a transaction marker is a 2-byte version, and then the coordinator epoch.

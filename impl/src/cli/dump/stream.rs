@@ -125,6 +125,9 @@ impl<'a> Printer<'a> {
 
     fn partition(&mut self, path: &Path) -> Result<(), Stop> {
         let directory = Directory::find(path)?;
+
+        // A second reader looks ahead for the markers that end transactions, so that each batch can
+        // be printed with its transaction's outcome.
         let mut transactions = Transactions::in_batches(Batches::in_directory(&directory.disk)?);
         // The scan calls back with each valid batch, and stops if one cannot be printed.
         let mut printed = Ok(());
@@ -138,6 +141,10 @@ impl<'a> Printer<'a> {
         if !survey.losses.is_empty() {
             self.has_losses = true;
         }
+
+        // The batches are printed already, so this `Dump` has only the log's offsets and epochs.
+        // `notes` are warnings about a torn tail, lost records and what the next start would
+        // change.
         let dump = Dump::of(&directory, &survey, Vec::new());
         let mut notes = notes(&directory, &survey);
         if self.is_json {
@@ -194,6 +201,7 @@ impl<'a> Printer<'a> {
             self.batch(&stored, &mut transactions)?;
         }
 
+        // The reader stops at the first invalid batch. Its error has the form "X, found Y".
         if let Some((position, error)) = batches.invalid {
             let text = error.to_string();
             let (expected, found) = text.split_once(", found ").unwrap_or((&text, "less"));

@@ -40,12 +40,16 @@ impl<'a> Transactions<'a> {
             self.read(batches)?;
         }
 
+        // A producer has one transaction at a time, so a batch belongs to the one that its
+        // producer's next marker ends. If no marker follows, the transaction is still open.
         let offset = header.base_offset;
         let producer = match self.producers.get(&header.producer_id) {
             Some(producer) if offset < producer.decided => producer,
             _ => return Ok(Some("open")),
         };
 
+        // The aborted transactions are in offset order. Only the first that ends at or after this
+        // batch can contain it.
         let earlier = producer.aborted.partition_point(|offsets| *offsets.end() < offset);
         match producer.aborted.get(earlier) {
             Some(offsets) if offsets.contains(&offset) => Ok(Some("aborted")),

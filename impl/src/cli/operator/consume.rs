@@ -63,6 +63,8 @@ impl Arguments {
 
     /// Reads each partition up to its current end, and repeats that with `--follow`.
     fn print_all(&self, out: &mut dyn Write) -> Result<(), Stop> {
+        // `leaders` sends each request to a partition's current leader, and retries across a
+        // failover. `positions` has the next offset to print in each partition.
         let leaders = &mut Leaders::of(&self.access, self.name.required("consume")?, Use::Read)?;
         let mut positions = Vec::new();
         for partition in leaders.partitions(self.partition)? {
@@ -76,7 +78,10 @@ impl Arguments {
         let mut left = self.max_messages.unwrap_or(u64::MAX);
         loop {
             for (partition, next) in &mut positions {
-                // A new leader withholds the latest offset until its high watermark has caught up.
+                // A new leader withholds the latest offset until its high watermark has caught up,
+                // and the request is retried until then. So `end` never misses a committed record.
+                // The test below is for inequality, so that an `--offset` beyond the end is
+                // fetched, and fails with a message.
                 let end = list_offset(leaders, *partition, wire::LATEST_TIMESTAMP)?;
                 while left > 0 && *next != end {
                     let bytes = fetch(leaders, *partition, *next)?;
@@ -122,6 +127,9 @@ impl Arguments {
             let bytes = unread.split_off(..header.bytes as usize).expect("it is whole");
             for record in batch::unpack(bytes, header).map_err(invalid)?.records() {
                 let record = record.map_err(invalid)?;
+
+                // A fetch returns whole batches, so the first may begin before `next`. Control
+                // records are transaction markers, which consumers never see.
                 if *left > 0 && record.offset >= *next && !header.is_control() {
                     self.print(partition, &header, &record, out)?;
                     *left -= 1;

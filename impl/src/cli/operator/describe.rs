@@ -266,12 +266,20 @@ impl PartitionRow {
             for partition in &topic.partitions {
                 let key = (topic.name.clone(), partition.index);
                 let log_end_of = |id: &BrokerId| log_ends.get(id)?.get(&key).copied();
+
+                // A lag is the leader's LEO minus the replica's, and is `None` if either is
+                // unknown. Among the replicas with an unknown LEO, those whose broker responds have
+                // a log that is damaged or not yet created.
                 let lag_of =
                     |id| Some(log_end_of(&partition.leader?)?.saturating_sub(log_end_of(id)?));
 
                 let unknown =
                     partition.replicas.iter().copied().filter(|id| log_end_of(id).is_none());
                 let unopened = unknown.clone().filter(responds).collect();
+
+                // Without a leader, any member of the ELR can be elected once it returns. If the
+                // ELR is empty, the controller compares the replicas' logs, and waits for the
+                // unknown ones.
                 let awaited = match partition.leader {
                     Some(_) => None,
                     None if partition.elr.is_empty() => Some(unknown.collect()),
@@ -303,6 +311,9 @@ impl PartitionRow {
         let mut groups = BTreeMap::<String, Vec<_>>::new();
         for row in rows {
             let Some(ids) = row.awaited.clone() else { continue };
+
+            // If the ELR is empty and every log is known, there is no broker left to wait for. The
+            // logs then do not show which one is right, and the operator must decide.
             let awaited = if !row.partition.elr.is_empty() {
                 Awaited::AnyOf(ids)
             } else if ids.is_empty() {
@@ -363,6 +374,9 @@ impl GroupRow {
     ) -> Result<(Vec<Self>, Vec<String>), OperatorError> {
         let mut rows = Vec::new();
         let mut notes = Vec::new();
+
+        // A broker lists only the groups that it coordinates, so all must be asked. A fenced broker
+        // coordinates none.
         for broker in brokers.iter_mut().filter(|broker| !broker.is_fenced) {
             let mut has_listed_all = false;
             if let Some(admin) = &mut broker.admin {

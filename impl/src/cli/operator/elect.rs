@@ -51,6 +51,9 @@ impl Arguments {
     pub fn run(&self) -> Result<(bool, String), OperatorError> {
         let mut admin = self.access.connect()?;
         let selected = self.selected_partitions(&mut admin)?;
+
+        // A partition can have a leader in the metadata although that broker is down, if the quorum
+        // has no majority to replace it. The warning says so.
         let warning = silent_leader_warning(&selected).unwrap_or_default();
         let waiting: Vec<_> =
             selected.into_iter().filter(|row| row.partition.leader.is_none()).collect();
@@ -125,6 +128,9 @@ fn cost(row: &PartitionRow) -> String {
     if running.is_empty() {
         return "it cannot be forced, because no running broker has a log".to_owned();
     }
+
+    // Every log that was reported is empty. If those are all the replicas, no running disk has a
+    // record that the election could cost.
     if row.log_ends.iter().flatten().all(|end| *end == 0) {
         return if have_all_reported {
             "none, unless a disk with this log can still be mounted or restored".to_owned()
@@ -132,10 +138,14 @@ fn cost(row: &PartitionRow) -> String {
             "all, because no running replica has a record".to_owned()
         };
     }
+
+    // Every log is known, and yet the controller has elected none, because the logs do not show
+    // which one has the committed records.
     if have_all_reported {
         return "those of a diverging or outdated log; `klog compare` shows them".to_owned();
     }
-    // The broker that was elected last had every committed record then, even if it never led.
+    // Some replica is down. The broker that was elected last had every committed record then, even
+    // if it never led. If it runs, the election can cost only what its disk has lost since.
     match row.partition.last_leader {
         Some(last) if running.contains(&last) => {
             format!("those that broker {last} has lost from its disk; it was in sync to the end")

@@ -77,7 +77,9 @@ impl<'a> Leaders<'a> {
 
         let found = response.topics.first().ok_or_else(incomplete)?;
         // For a reader, an unknown topic is a final error. Kafka also returns this error for a
-        // topic that it is still creating, so writers retry.
+        // topic that it is still creating, so writers retry. That is the difference between the two
+        // checks: `topic::check` makes it `Refused`, and this file's `check` makes it
+        // `Unavailable`.
         if !self.writes && found.error == ErrorCode::UnknownTopicOrPartition {
             topic::check("read", self.topic, found.error, None)?;
         }

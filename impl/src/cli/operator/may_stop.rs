@@ -89,9 +89,9 @@ impl Arguments {
             OperatorError::Unavailable(format!("{unreachable}; see `klog describe brokers`"))
         })?;
 
-        // The quorum must keep a majority. That check needs the voters to be brokers, so it is
-        // skipped if neither set contains the other. Kafka then has dedicated controllers, whose
-        // state is unknown.
+        // The quorum must keep a majority. That check needs the voters to be brokers, as they are
+        // in klog. With brokers 1 to 3 and voters 101 to 103, neither set contains the other. Kafka
+        // then has dedicated controllers, whose state is unknown, and the check is skipped.
         let staying_voters = voters.intersection(&staying).count();
         let voters_are_brokers = registered.is_subset(&voters) || voters.is_subset(&registered);
         let mut obstacles = Vec::new();
@@ -113,6 +113,8 @@ fn partition_obstacle(
     id: BrokerId,
     staying: &BTreeSet<BrokerId>,
 ) -> Option<String> {
+    // A broker outside the ISR and the ELR neither counts towards min ISR nor can be elected, so
+    // stopping it makes nothing worse.
     if !partition.isr.contains(&id) && !partition.elr.contains(&id) {
         return None;
     }

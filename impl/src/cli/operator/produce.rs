@@ -82,6 +82,8 @@ impl Arguments {
     ) -> Result<(), OperatorError> {
         let leaders = Leaders::of(&self.access, topic, Use::Write)?;
         let partitions = leaders.partitions(self.partition)?;
+
+        // Any broker can give out a producer id, so the first partition's leader is asked.
         let mut producer = Producer::new(leaders, partitions[0])?;
 
         // Lines without a key go to the next partition with each chunk. Starting at the producer id
@@ -99,7 +101,8 @@ impl Arguments {
                     let why = format!("line {number} lacks the separator; give it a key");
                     return Err(OperatorError::Refused(why));
                 };
-                // Java's producer clears the sign bit of the hash, and takes the remainder.
+                // A key goes to the same partition as with Java's producer, which clears the sign
+                // bit of the hash and takes the remainder.
                 let choice = match key {
                     Some(key) => (murmur2(key, KAFKA_SEED) & 0x7fff_ffff) as usize,
                     None => turn,
@@ -108,6 +111,8 @@ impl Arguments {
                 batches.entry(partitions[choice % partitions.len()]).or_default().push(record);
             }
 
+            // If a send fails, `in_flight` tells the user which lines are stored for certain, and
+            // which only may be.
             in_flight.end += lines.len();
             for (partition, records) in &batches {
                 producer.send(*partition, records)?;

@@ -94,6 +94,9 @@ impl Arguments {
 
     fn ask_broker(&self, action: Running) -> Result<String, OperatorError> {
         let mut admin = self.access.connect()?;
+
+        // A change returns the broker and its new role. The default folder id is all zeros, and
+        // lets klog accept whichever folder the broker has.
         let (id, role) = match action {
             Running::Describe => {
                 let quorum = admin.quorum()?;
@@ -130,6 +133,9 @@ impl Arguments {
         };
 
         let quorum = admin.quorum()?;
+
+        // A change of the voters leaves the brokers' settings out of date. Unregistering an
+        // observer does not.
         let advice = match action {
             Running::Unregister(_) => String::new(),
             _ => quorum.advice(id),

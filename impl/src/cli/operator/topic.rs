@@ -298,6 +298,9 @@ impl Admin {
     /// Describes one topic, or all topics if `name` is `None`. The result is sorted by name.
     pub(super) fn describe(&mut self, name: Option<&str>) -> Result<Vec<Topic>, OperatorError> {
         let mut topics = BTreeMap::new();
+
+        // The broker responds in pages. The cursor names the topic and partition at which the next
+        // page begins, so one topic's partitions can be spread over several pages.
         let mut cursor: Option<(String, i32)> = None;
         loop {
             let request = wire::DescribeTopicPartitionsRequest {
@@ -327,6 +330,8 @@ impl Admin {
         }
 
         let mut topics: Vec<_> = topics.into_values().collect();
+
+        // The settings need another kind of request, which is sent for 1,000 topics at a time.
         for chunk in topics.chunks_mut(1000) {
             self.add_settings(chunk)?;
         }

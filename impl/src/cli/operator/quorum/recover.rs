@@ -36,12 +36,14 @@ impl Arguments {
         let host = klog_quorum::os_host()
             .map_err(|error| OperatorError::Refused(format!("cannot start a thread: {error}")))?;
 
+        // This asks the first voter that responds. Nothing changes without `--accept-loss`.
         let outcome = block_on(recover_quorum(&settings, host, self.accept_loss));
         let recovery = outcome.map_err(|error| match error {
             RecoveryError::Refused(why) => OperatorError::Refused(shown(&why)),
             RecoveryError::Unavailable(why) => OperatorError::Unavailable(shown(&why)),
         })?;
 
+        // There is no source if no majority was lost in the first place.
         let has_majority = recovery.is_done || recovery.source.is_none();
         Ok((has_majority, access.printed(text(&recovery), &json!(recovery))))
     }
@@ -81,6 +83,7 @@ fn text(recovery: &QuorumRecovery) -> String {
         );
     }
 
+    // A recovery is needed, but has not been asked for. Say what it would cost.
     for silent in recovery.members.iter().filter(|copy| copy.folder.is_none()) {
         let _ =
             writeln!(text, "Broker {} may have newer metadata; start it if you can.", silent.id);

@@ -1,4 +1,4 @@
-//! Validates real brokers' process logs (`klog-process`, versions 2 and 3) against the model.
+//! Validates real brokers' process logs (`klog-process`, versions 2 to 5) against the model.
 //!
 //! The judge keeps the model's state of every replica and controller, with real offsets and epochs.
 //! For each event it maps the relevant numbers to the model's small ones (`window.rs`), runs the

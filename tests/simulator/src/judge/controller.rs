@@ -96,6 +96,8 @@ pub fn step(state: &mut State, input: &ControllerInput) -> Result<Vec<Controller
     let (mut window, (mut view, event)) =
         Window::around(|window| (view_of(state, window), event_of(input, window)));
     let (from, event) = event.ok_or("the model's controller has no clock")?;
+    // The model never makes a request that cannot succeed, such as a move of the leadership to a
+    // broker outside the ISR. The real controller gets such requests, and must reject them.
     if !is_enabled(&state.shows, input, &view, from) {
         return rejection(&state.shows, input).map(|response| vec![response]);
     }
@@ -109,6 +111,7 @@ pub fn step(state: &mut State, input: &ControllerInput) -> Result<Vec<Controller
 
     let effect = |(to, event)| effect_of(input, to, &event, &window);
     let mut effects: Vec<_> = sent(outbox).map(effect).collect();
+    // The model does not respond to the operator, so add the real controller's response.
     if let ControllerInput::MoveLeader { to } = *input {
         effects.push(ControllerEffect::AnswerMoveLeader { to, outcome: MoveOutcome::Moved });
     }
@@ -162,6 +165,8 @@ pub fn confirm_flush(
 ) -> Result<Vec<ControllerEffect>, String> {
     let (mut window, mut view) = Window::around(|window| view_of(state, window));
     let actor = actor_of(state, false, &window);
+    // These are the ISR members that will stay. The others are dropped only once each of these has
+    // reported a flush in the current partition epoch.
     let remaining = window.real_brokers(&relied_on(&actor, &view.image));
     let current = state.shows.image.partition.partition_epoch;
     if report.partition_epoch != current || !remaining.contains(&report.broker) {
@@ -186,6 +191,8 @@ pub fn recover(
     shown: Option<BrokerId>,
 ) -> Result<Vec<ControllerEffect>, String> {
     let election = state.election.as_mut().ok_or("this partition has no election by logs")?;
+    // A report yields a leader only if it decides the election. The other input is a forced
+    // election.
     let leader = match input {
         RecoveryInput::Report(report) => {
             election.report(report, &state.shows.image, state.extras.history)?
@@ -196,6 +203,8 @@ pub fn recover(
 
     let winner = election.report_of(leader).ok_or("leader sent no report")?;
     if let Some(history) = &mut state.extras.history {
+        // An objection is refuted if the deposed leader turns out to have the record. `settle` then
+        // obliges the objector to follow it in the new epoch. Either way it ends the dispute.
         let is_refuted = history.dispute.is_some_and(|dispute| election.refutes(dispute));
         let epoch = Epoch(state.shows.image.partition.leader_epoch.0 + 1);
         history.settle(winner, is_refuted, epoch);
@@ -220,6 +229,7 @@ pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffec
     let history = state.extras.history.as_mut().ok_or("its replicas do not check each other")?;
 
     match input {
+        // The allowed offset only rises. `None` means that it is unknown, and is below any offset.
         CheckInput::AllowDeletion { leader_epoch, below }
             if is_led_in(leader_epoch) && history.deletable < Some(below) =>
         {
@@ -228,20 +238,30 @@ pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffec
         CheckInput::HasRecords { leader_epoch } if is_led_in(leader_epoch) => {
             history.had_records = true;
         }
+        // `begun` has the last leader epoch whose start is recorded, so each epoch begins once. It
+        // is `None` below metadata version 4, which records no starts.
         CheckInput::BeginEpoch { leader_epoch, log }
             if is_led_in(leader_epoch)
                 && history.begun.is_some_and(|(begun, _)| begun < leader_epoch) =>
         {
-            // The recorded starts may show that the new leader's log is outdated (rule EP5).
+            // An outdated log may hold records that a forgotten start would have cut off, so its
+            // leader is deposed (rule EP5). The winner of an unclean election, whose choice is
+            // pending until this step, keeps its log all the same (rule EP6).
             let election = state.election.get_or_insert_default();
             if election.starts.is_outdated(tail_of(log)) && !election.is_choice_pending(*history) {
                 return Ok(depose(state, None, None));
             }
 
+            // The epoch starts at the leader's LEO, or lower if the earlier starts cut its log. If
+            // the log is kept although it is outdated, or they would cut it below its high
+            // watermark, it `rewrites_history`: even the records below the start may be others than
+            // before.
             let beginning = election.starts.begin(leader_epoch, tail_of(log));
             history.begun = Some((leader_epoch, Some(beginning.start)));
 
-            // Offsets that may have been deleted can now be written again, with other records.
+            // Offsets that may have been deleted can now be written again, with other records. For
+            // example, the records below 10 may be deleted, and a leader begins at offset 4.
+            // Followers must then doubt their log start, as after an unclean election (rule T11).
             if let Some(deletable) = history.deletable
                 && (beginning.start < deletable || beginning.rewrites_history)
             {
@@ -258,6 +278,7 @@ pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffec
             }
         }
         CheckInput::Object(objection) => return object(state, objection),
+        // A guard above has failed, for example because the input is from an earlier leader epoch.
         _ => return Err(format!("this input is not valid in {}", super::json(&state.shows.image))),
     }
     Ok(Vec::new())
@@ -276,6 +297,9 @@ fn object(state: &mut State, objection: Objection) -> Result<Vec<ControllerEffec
     });
 
     let is_current = image.brokers.get(&broker).is_some_and(|known| known.epoch == broker_epoch);
+    // An objection counts if a replica has made it in the current leader epoch, unless it is about
+    // a log start that the controller has allowed. `small_grounds` is `None` if the model lacks
+    // such grounds.
     let counts = |grounds| objection_counts(&view.image, from, Some(epoch), grounds);
     if !is_current || !small_grounds.is_some_and(counts) {
         return Err(format!("this objection is not valid in {}", super::json(image)));
@@ -287,6 +311,7 @@ fn object(state: &mut State, objection: Objection) -> Result<Vec<ControllerEffec
     };
     let effects = depose(state, Some(broker), lacks);
     if let Some(election) = &mut state.election {
+        // Forget the recorded starts, which may stem from the deposed leader's wrong log.
         election.distrust_starts();
     }
     Ok(effects)
@@ -319,6 +344,7 @@ fn depose(
 
     state.extras.history = Some(history);
     if let Some(election) = &mut state.election {
+        // No replica is known to have had every committed record, so empty the last known ELR.
         election.distrust();
     }
     vec![ControllerEffect::Metadata(state.shows.image.clone())]

@@ -64,6 +64,8 @@ impl Default for Election {
 impl Election {
     /// Updates the last known ELR and the reports after a controller step (rules Y2, Y4).
     pub fn update(&mut self, before: &Image, after: &Image, is_unclean: bool, window: &mut Window) {
+        // The last known ELR has the replicas that left both the ISR and the ELR since the ISR last
+        // had its minimum size. Each had every committed record, but may have lost its tail.
         let known = window.nodes(&self.last_known_elr);
         let known = recovery::last_known_elr(known, before, after);
         if is_unclean {
@@ -74,6 +76,8 @@ impl Election {
 
         let is_isr_full = after.isr.len() >= after.replica_count().into();
         self.has_forked = (self.has_forked || is_unclean) && !is_isr_full;
+        // A backup counts in full again once it is in the ISR. A report expires with an election,
+        // or when its sender stops being active.
         self.restored.retain(|id| !after.isr.contains(&window.node(*id)));
         self.reports.retain(|id, _| after.leader.is_none() && after.is_active(window.node(*id)));
     }
@@ -127,21 +131,26 @@ impl Election {
             return Err(format!("this log report is not valid in {}", super::json(image)));
         }
         let dispute = history.and_then(|history| history.dispute);
+        // `committed` has the reported log start and high watermark.
         if dispute.is_some() && report.committed.is_none() {
             return Err("a report in a dispute needs a log start and a high watermark".to_owned());
         }
 
         self.store_report(report.clone(), history.unwrap_or_default().unclean_epoch);
+        // After a false alarm the deposed leader is elected again, without waiting for the others.
         if let Some(dispute) = dispute
             && self.refutes(dispute)
         {
             return Ok(Some(dispute.accused));
         }
 
-        // A dispute, and any election from metadata version 4 on, needs every replica's report.
-        // `begun` is set from that version on.
+        // There are two election rules. The newer one applies in a dispute, and to every election
+        // from metadata version 4 on, which is when `begun` is set. `None` means that nobody is
+        // elected yet.
         let elected = match history {
             Some(history) if history.begun.is_some() || dispute.is_some() => {
+                // An ELR member can still be elected cleanly. After an unclean election, the logs
+                // are not compared until its winner's start is recorded (rule EP6).
                 let must_wait = !partition.elr.is_empty() || self.is_choice_pending(history);
                 if must_wait {
                     None
@@ -153,8 +162,8 @@ impl Election {
         };
         let Some(node) = elected else { return Ok(None) };
 
-        // In this file, the model's node n is the nth replica. An empty log cannot win if the
-        // partition has had records.
+        // In this file, the model's node n is the nth replica. If the partition has had records, a
+        // log that ends at offset 0 has lost them, so it cannot win (rule W3).
         let leader = partition.replicas[usize::from(node) - 1];
         let had_records = history.is_some_and(|history| history.had_records);
         if had_records && self.reports[&leader].leo == Offset(0) {
@@ -180,6 +189,11 @@ impl Election {
     fn store_report(&mut self, mut log: LogReport, unclean_epoch: Epoch) {
         let (start, hw) = log.committed.unwrap_or_default();
         let last_epoch = log.epochs.last().map(|(epoch, _)| *epoch);
+        // The log counts only up to the start of any later epoch. For example, it ends at 9 in
+        // epoch 1, and epoch 2 started at 6. That leader lacked the offsets 6 to 8, so they are
+        // left out. If that would cut committed records, the log counts in full, unless an unclean
+        // election has given them up. Only an operator may elect a log that is cut in that way, or
+        // is older than the starts.
         let counted = self.starts.count(Tail { last_epoch, leo: log.leo, hw }, unclean_epoch);
         log.leo = counted.end.max(start);
         log.epochs.retain(|(_, start)| *start < log.leo);
@@ -223,6 +237,8 @@ impl Election {
             let log = reported_log(node, self.reports.get(id)?, &boundaries);
             logs.push(log.needing_operator(self.need_operator.contains(id)));
         }
+        // The longest log wins that has the disputed record, and whose election loses nothing that
+        // must be kept of another log.
         election.elects(&logs)
     }
 
@@ -238,6 +254,8 @@ impl Election {
                 Some(log) => {
                     holdings.push(Holding::new(node, standing, epochs_of(log, &boundaries)));
                 }
+                // The election waits for a missing report, since that log may have the last copy of
+                // a record.
                 None if recovery::awaits(standing) => return None,
                 None => {}
             }
@@ -252,9 +270,12 @@ impl Election {
             holdings.push(Holding::new(node, Standing::LastLeader, vec![]));
         }
 
+        // An ELR member can still be elected cleanly.
         if !partition.elr.is_empty() {
             return None;
         }
+        // The longest log that continues the last leader's wins, unless two candidates diverge. It
+        // is in doubt if another log has deleted the records that would show whether the two agree.
         let elected = recovery::elects(&holdings)?;
         let is_in_doubt = is_safeguarded && recovery::may_diverge_unseen(&holdings, elected);
         (!is_in_doubt).then_some(elected)

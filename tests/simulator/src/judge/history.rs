@@ -52,12 +52,14 @@ pub struct Dispute {
 impl History {
     /// Returns the checks that a broker must receive with this image.
     pub fn checks_of(&self, broker: BrokerId, partition: &PartitionImage) -> Checks {
-        // A candidate for a clean election defends its committed records of every epoch. Any other
-        // replica may have records that the last unclean election has given up.
+        // A follower *defends* its committed records: it objects rather than truncate them. A
+        // member of the ISR or ELR defends those of every epoch. Any other replica may have records
+        // that the last unclean election has given up, so it defends its log only if its last
+        // committed record is from that election's epoch or a later one.
         let is_candidate = partition.isr.contains(&broker) || partition.elr.contains(&broker);
         let mut checks = Checks::default();
-        // A replica keeps its committed records if the last of them has at least the epoch
-        // `defends_from`. One whose objection was refuted must obey in this leader epoch.
+        // A replica whose objection was refuted defends nothing in this leader epoch, so
+        // `defends_from` stays `None`.
         if self.must_follow != Some((broker, partition.leader_epoch)) {
             checks.defends_from = Some(if is_candidate { Epoch(0) } else { self.unclean_epoch });
         }
@@ -84,6 +86,8 @@ impl History {
         }
 
         self.must_follow = None;
+        // The winner's log start now counts as allowed. Otherwise its followers would object to it
+        // (rule W2).
         if let Some((start, _)) = winner.committed {
             self.deletable = self.deletable.map(|deletable| deletable.max(start));
         }

@@ -69,6 +69,9 @@ struct Merge<'a> {
 
 /// Judges all events of a run. The brokers take turns, until all have finished or all must wait.
 pub fn judge(survey: Survey<'_>) -> Result<Allowed, JudgeError> {
+    // A first pass has sorted the logs by broker and incarnation. For each partition it has found
+    // the metadata log indexes of the controller's steps, and of the upgrades of the metadata
+    // version.
     let Survey { logs, indexes, upgrades, .. } = survey;
     let mut partitions = BTreeMap::new();
     for (id, indexes) in indexes {
@@ -76,6 +79,8 @@ pub fn judge(survey: Survey<'_>) -> Result<Allowed, JudgeError> {
         partitions.insert(id, Partition::new(indexes, upgrades));
     }
 
+    // A process counts as running until its end marker is judged. The broker's next registration
+    // waits for that. Only a process that has hosted a replica has a known broker epoch.
     let mut lives = Lives::new();
     for log in &logs {
         if let Some(epoch) = log.broker_epoch {
@@ -163,6 +168,7 @@ impl<'a> Merge<'a> {
         highest_index: &mut u64,
     ) -> Result<(), Obstacle> {
         let Process { broker, broker_epoch, .. } = self.logs[location.log];
+        // `Restored` says that the process has opened a replica from its disk.
         if let Event::Line(Line::Restored(restored)) = event
             && Some(restored.broker_epoch) != broker_epoch
         {

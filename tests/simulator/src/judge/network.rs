@@ -81,6 +81,7 @@ impl Network {
     pub fn deliver(&mut self, to: BrokerId, step: &Step) -> bool {
         match &step.took {
             &Input::Fetch { request, fetch, .. } => {
+                // A consumer writes no process log, so its fetch is trusted.
                 let Some(follower) = follower_in(&fetch) else { return true };
                 let is_sent = self.fetches.take(&(to, fetch));
                 if is_sent {
@@ -98,12 +99,15 @@ impl Network {
                 let position = received.iter().position(|served| {
                     served.fetch == *request && served.responses.iter().any(explains_input)
                 });
+                // Without a match, the response can only be an error that the broker has sent
+                // without a step of its replica.
                 let Some(position) = position else { return is_unserved(answer, &step.crcs) };
 
                 // Remove the matching fetch and all earlier ones, whose responses count as lost.
                 received.drain(..=position);
                 true
             }
+            // `Lost` is no message. It says that the sender has given up waiting.
             Input::AlterPartitionAnswer { answer: AlterPartitionResponse::Lost, .. } => true,
             Input::AlterPartitionAnswer { proposal, answer, .. } => {
                 self.responses.take(&(proposal.clone(), answer.clone()))

@@ -130,6 +130,7 @@ impl Partition {
                 &Some(*upgrade),
                 &self.upgrades.with_horizon,
             )?),
+            // These checks come with the replica's next images.
             (Event::Notified((_, checks)), _) => {
                 running(&mut self.replicas, broker)?.notified = *checks;
                 Ok(())
@@ -137,6 +138,7 @@ impl Partition {
             (Event::Distrusted(_), _) => {
                 Err("the judge cannot follow metadata that was rolled back".to_owned().into())
             }
+            // Any other event with a metadata log index is a step of the controller.
             (_, Some(index)) => self.apply_controller_event(index, event, lives),
             (_, None) => Err("the judge cannot follow this event".to_owned().into()),
         }
@@ -151,25 +153,30 @@ impl Partition {
         if registration.is_none_or(|known| known.epoch < restored.broker_epoch) {
             return Err(Obstacle::NotYet("the controller has not assigned this broker epoch"));
         }
+        // The broker must be assigned by an image that is no older than any that it has acted on.
         let from = self.replicas.get(&broker).map_or(0, |replica| replica.newest_image);
         let assigned = self.images.first_assigning(from, broker);
         let position = assigned.ok_or(Obstacle::NotYet("the broker is not in the assignment"))?;
 
         let replica = self.replicas.entry(broker).or_insert_with(|| Replica::new(broker));
         replica.newest_image = position;
-        // The recovery resets these three. A replica is vouched for if its broker has stayed in the
-        // ELR by claiming that it still has every record.
+        // The recovery resets these three, so read them first. A replica is vouched for if its
+        // broker has stayed in the ELR by claiming that it still has every record.
         let is_vouched_for = replica.is_vouched_for;
         let before = replica.state.log.clone();
         let was_altered = replica.is_disk_altered();
         let found = replica.restore(restored, &self.records)?;
 
         if was_altered && self.is_compactable && replica.state.log.cleaned < restored.log.leo {
-            // The batches may come from a backup, or from the replicas that repaired the log.
+            // The batches may come from a backup, or from the replicas that repaired the log, and
+            // may have been compacted there. So allow gaps anywhere in this log. `conclude` checks
+            // that some replica has compacted that far.
             replica.note_cleaned(restored.log.leo);
             self.inherited_compactions += 1;
         }
 
+        // The log is whole, or lacks its last writes, or is one that only an altered disk explains.
+        // In the last two cases the broker counts towards the losses that may excuse a lost record.
         match found {
             Found::Whole => return Ok(()),
             Found::Shorter => {
@@ -180,6 +187,7 @@ impl Partition {
             }
             Found::Altered { regains_front } => {
                 self.have_altered_logs.insert(broker);
+                // The log began within a batch, and now starts at an earlier record of that batch.
                 if regains_front {
                     self.regained_fronts += 1;
                 }
@@ -208,7 +216,11 @@ impl Partition {
         let acts_in = running.and_then(|replica| replica.state.standing.role.epoch());
         let is_corrupt_at_startup = is_damaged && running.is_none();
 
-        // Find the earliest image that justifies the deletion, for any of the three reasons.
+        // Find the earliest image that justifies the deletion, because that leaves the most images
+        // for the broker's later events. For the first reason it must not assign the broker. For
+        // the other two it must have a leader, and have the broker outside the ISR and ELR. For the
+        // second, a reassignment must also be adding the broker or it must report damage, and it
+        // must not act in that leader epoch.
         let unassigned = self.images.first_dropping(from, broker);
         let not_relied_on = self
             .images
@@ -218,6 +230,7 @@ impl Partition {
             self.images.first_catching_up(from, broker).filter(|_| is_corrupt_at_startup);
         let position = match [unassigned, not_relied_on, repairable].into_iter().flatten().min() {
             Some(position) => position,
+            // The log of a deleted partition needs no image.
             None if self.is_deleted => from,
             None => return Err(Obstacle::NotYet("it deletes a log that the partition counts on")),
         };
@@ -253,6 +266,8 @@ impl Partition {
         let mut extras = &Extras::default();
         match &step.took {
             Input::Metadata { image, .. } => {
+                // A process may skip images, but never goes back. So search from the last one that
+                // it has read, for an equal image that gives it the checks in `notified`.
                 let unknown = "the controller has not published this image since the one before";
                 let position =
                     self.images.find(replica.images_read, image, broker, replica.notified);
@@ -301,6 +316,7 @@ impl Partition {
         {
             for effect in &step.did {
                 if let Effect::AppendReplicated { batches } = effect {
+                    // This is the end of the last gap or rewritten batch in the response.
                     let cleaned = self.records.cleaned_in(request.offset, batches, &step.crcs);
                     replica.note_cleaned(cleaned);
                 }
@@ -371,6 +387,7 @@ impl Partition {
 
     /// Checks that a broker stops cleanly only once it knows that it is not active (rule BR5).
     pub fn may_end(&self, broker: BrokerId, ending: Ending) -> Result<(), Obstacle> {
+        // The replica has resigned if its last image shows the broker as fenced or shutting down.
         let replica = self.replicas.get(&broker);
         let is_active =
             replica.is_some_and(|replica| replica.ending.is_none() && !replica.has_resigned);
@@ -397,6 +414,8 @@ impl Partition {
         event: &Event,
         lives: &Lives,
     ) -> Result<(), Obstacle> {
+        // `judged` has an entry for each of the first `indexes`. So this event is a copy of a
+        // judged one, or must wait for an earlier one, or is the next.
         let position = self.indexes.partition_point(|other| *other < index);
         match self.judged.get(position) {
             Some(first) if *first == digest(event) => return Ok(()),
@@ -440,6 +459,8 @@ impl Partition {
             }
             (Event::Line(Line::Decided(Decision { took, did, shows, .. })), Some(mut state)) => {
                 self.check_cause(took, &state.shows, lives)?;
+                // Unclean elections may be switched on or off at any time, so take the logged
+                // setting.
                 state.shows.unclean = shows.unclean;
                 let effects = controller::step(&mut state, took)?;
                 self.accept_step(Logged { shows, did }, state, &effects)?;
@@ -482,6 +503,8 @@ impl Partition {
             && let Some(history) = &mut state.extras.history
             && history.begun.is_none()
         {
+            // The current leader goes on without a recorded start. If the ISR has not been full
+            // since an unclean election, any deleted offset may have been written again.
             history.begun = Some((state.shows.image.partition.leader_epoch, None));
             let has_forked = state.election.as_ref().is_some_and(|election| election.has_forked);
             history.reused = match history.deletable {
@@ -503,6 +526,8 @@ impl Partition {
 
         state.extras.is_safeguarded = true;
         if self.upgrades.by_logs.is_some() {
+            // A partition that is created with these rules has deleted nothing. For an older one it
+            // is unknown what was deleted, and whether an earlier election was unclean.
             let is_new = self.indexes.first() == Some(&from);
             state.extras.history = Some(History {
                 unclean_epoch: state.shows.image.partition.leader_epoch,
@@ -525,7 +550,8 @@ impl Partition {
         self.accept_step(Logged { shows, did }, state, &effects)
     }
 
-    /// Checks that a replica had the cause to tell the controller this (rules W1 to W3).
+    /// Checks that some replica has been in a state that lets it tell the controller this (rules W1
+    /// to W3). The report may arrive much later, so the replicas remember such states.
     fn check(
         &mut self,
         Checked { took, did, shows, .. }: &Checked,
@@ -533,10 +559,14 @@ impl Partition {
     ) -> Result<(), Obstacle> {
         let committed = self.replicas.values().map(Replica::highest_hw).max().unwrap_or_default();
         let has_cause = match *took {
+            // Only committed records may be deleted.
             CheckInput::AllowDeletion { below, .. } => below <= committed,
             CheckInput::HasRecords { .. } => committed > Offset(0),
-            // Only the broker can know, and to claim it costs no record.
+            // The broker says that it runs on a backup. Only it can know, and to claim it costs no
+            // record.
             CheckInput::Restored { .. } => true,
+            // A replica must have been elected in this epoch with the reported last epoch, LEO and
+            // HW.
             CheckInput::BeginEpoch { leader_epoch, log } => {
                 let reported = (leader_epoch, tail_of(log));
                 self.replicas.values().any(|replica| replica.elected_with.contains(&reported))
@@ -667,7 +697,9 @@ impl Partition {
                 }
 
                 // Rule Y1: a broker that stays in the ELR by claiming that its log is intact must
-                // still have its records after recovery.
+                // still have its records after recovery. The claim is a clean shutdown in its
+                // previous broker epoch. After a real clean stop the recovery allows no loss
+                // anyway.
                 let stays =
                     clean_shutdown == Some(old) && before.image.partition.elr.contains(&broker);
                 if let Some(replica) = self.replicas.get_mut(&broker) {
@@ -700,7 +732,8 @@ impl Partition {
         let after = &shows.image.partition;
 
         // Rule J4: cancelling a reassignment can leave a record with fewer copies than it had when
-        // it was committed.
+        // it was committed. For example, b1 and the added b4 commit it at min ISR 2, and then b4 is
+        // dropped. One loss of records is then enough to lose it.
         let drops_copy = before.isr.union(&before.elr).any(|id| !after.replicas.contains(id));
         if drops_copy {
             self.lowest_min_isr = self.lowest_min_isr.min(Some(after.isr.len() + after.elr.len()));
@@ -723,6 +756,8 @@ impl Partition {
     /// Adds the partition's counts to `allowed`. Fails if an acknowledged record is lost, except in
     /// the cases that [`Allowed::lost`] lists.
     pub fn conclude(&self, allowed: &mut Allowed) -> Result<(), (Location, String)> {
+        // `first_loss` is the first lost batch that no unclean election explains. `check_gaps`
+        // fails if a log was read with gaps beyond where any replica has compacted.
         let acknowledged = self.records.acknowledged(&self.unclean_epochs);
         self.records.check_gaps()?;
 
@@ -732,7 +767,8 @@ impl Partition {
         allowed.acknowledged += acknowledged.all;
         allowed.lost += acknowledged.lost;
 
-        // The protocol promises nothing once as many brokers as the min ISR have lost records.
+        // The protocol promises nothing once as many brokers as the min ISR have lost records. At
+        // min ISR 2, for example, a record may be on b1 and b2 alone, and both may lose power.
         let is_outside_guarantee =
             self.lowest_min_isr.is_some_and(|min_isr| self.have_lost_records.len() >= min_isr);
         match acknowledged.first_loss {

@@ -33,6 +33,8 @@ impl Past {
     pub fn follow(&mut self, before: &Log, after: &Log) {
         let old = before.offsets;
         let new = after.offsets;
+        // A log start that falls, or jumps past the old end, means that the log was emptied and
+        // began again elsewhere.
         let is_replaced = new.start < old.start || new.start > old.leo;
         if new.leo < old.leo || is_replaced {
             self.truncated.push(self.with_front(before));
@@ -84,7 +86,9 @@ fn cut(log: &Log, offsets: Offsets, records: &Records) -> Option<FormerLog> {
         return None;
     }
 
-    // A log may have begun within a batch, whose first records are on the disk too.
+    // A log may have begun within a batch, whose first records are on the disk too. `produced`
+    // returns that batch. If it has the offsets 3 to 5, a log that began at 4 may come back from
+    // offset 3, but from no lower one.
     let &(first_epoch, began) = log.epochs.first()?;
     let regains_front = start < began;
     if regains_front && start < records.produced(first_epoch, began)?.base {

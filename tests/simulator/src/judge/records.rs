@@ -88,6 +88,8 @@ impl Records {
         has_altered_disk: bool,
         location: Location,
     ) -> Result<(), String> {
+        // The last entry of the cache is the new epoch, so the one before it is that of the last
+        // record.
         let previous_epoch = log.epochs.iter().rev().nth(1).map(|(previous, _)| *previous);
         let Offsets { start, leo, .. } = log.offsets;
         let begun = LeaderEpoch {
@@ -181,7 +183,9 @@ impl Records {
         for batch in read {
             let follows_compacted_gap = offset < batch.base && batch.base <= log.cleaned;
             if follows_compacted_gap {
-                // An epoch that begins at the log start may have lost its first batch.
+                // A follower learns where an epoch starts from its first batch, so that batch must
+                // not be in the gap. An epoch that begins at the log start may have lost its first
+                // batch, hence the 1.
                 let gap = offset.max(Offset(log.offsets.start.0 + 1))..batch.base;
                 if is_for_follower
                     && let Some((epoch, _)) =
@@ -269,6 +273,9 @@ impl Records {
 
     /// Returns the leader epochs in order, without those of altered disks that left no trace: a
     /// later leader has taken over, and its log does not continue theirs.
+    ///
+    /// For example, b1 leads from an old backup, and then b2 leads with a log that has nothing of
+    /// b1's epoch. What b1 lacked is then not lost.
     fn lasting_leaders(&self) -> Vec<&LeaderEpoch> {
         let mut lasting_leaders = Vec::new();
         let mut continued = BTreeSet::new();
@@ -294,6 +301,9 @@ impl Records {
             for (&earlier, _) in
                 self.epochs.range(leader.previous_epoch.unwrap_or(Epoch(0))..leader.epoch)
             {
+                // The leader has the epoch of its last record up to its LEO. Of a later epoch it
+                // has nothing, but the offsets below its log start count as deleted rather than
+                // lost.
                 let from =
                     if Some(earlier) == leader.previous_epoch { leader.leo } else { leader.start };
                 let cut = Cut { leader, from };
@@ -319,18 +329,24 @@ impl Records {
                 let Some(acknowledged_in) = batch.acknowledged_in else { continue };
                 count.all += batch.next.0 - batch.base.0;
 
+                // Usually a batch is acknowledged in its own epoch. Every later leader must then
+                // have it, so it is enough to look at the one that lacks the most of that epoch.
                 let lacking_leader = if acknowledged_in == epoch {
                     deepest_cut.filter(|cut| batch.next > cut.from).map(|cut| cut.leader)
                 } else {
-                    // The batch was acknowledged in a later epoch than it was written in. Only the
-                    // leaders from that later epoch on are required to have it.
+                    // Only a retry was acknowledged, in a later epoch. For example, the batch is
+                    // written in epoch 1, the leader of epoch 2 lacks it, and that of epoch 3 has
+                    // it and acknowledges the retry. Only the leaders from epoch 3 on must have it.
                     lasting_leaders.iter().copied().find(|leader| {
                         leader.epoch >= acknowledged_in && self.lacks(leader, epoch, batch.next)
                     })
                 };
                 let Some(leader) = lacking_leader else { continue };
+                // Records below that leader's log start count as deleted.
                 count.lost += batch.next.0 - batch.base.max(leader.start).0;
 
+                // An unclean election excuses the loss if it came after the acknowledgement, and no
+                // later than the election of that leader.
                 let between = (Bound::Excluded(acknowledged_in), Bound::Included(leader.epoch));
                 let is_excused = unclean.range(between).next().is_some();
                 if !is_excused {

@@ -85,6 +85,8 @@ impl Disk {
         }
 
         for FormerLog { log, regains_front } in self.past.cut_to(last, start, leo, records) {
+            // Nothing of that log is lost, and its checkpoint is any that the replica can have
+            // written.
             let state = recovered(id, log, Ending::Crash, leo, hw.min(self.highest_hw));
             if summary(&state) == (restored.log, restored.epochs) {
                 return Some((state, Found::Altered { regains_front }));
@@ -112,15 +114,21 @@ impl Disk {
             }
         }
 
-        // A clean stop completes all writes, but any other exit may interrupt the last step.
+        // A clean stop completes all writes, but any other exit may interrupt the last step. If
+        // that step appended the offsets 5 to 7, for example, only the log below 5 is surely
+        // written.
         let earlier = if ending == Ending::Stop { &[][..] } else { &self.before_writes };
         let surely_written =
             earlier.iter().fold(last.offsets.leo, |leo, log| leo.min(log.offsets.leo));
-        // A power loss or a rollback can take the last step's records after they were acknowledged.
+        // A log that ends below `whole_leo` has lost records. A crash only interrupts writes, which
+        // were not acknowledged yet. But a power loss or a rollback can take the last step's
+        // records after they were acknowledged.
         let may_undo_writes = ending == Ending::PowerLoss || self.is_altered;
         let whole_leo = if may_undo_writes { last.offsets.leo } else { surely_written };
 
-        // Recover a log as close to the logged LEO and high watermark as the exit allows.
+        // Recover a log as close to the logged LEO and high watermark as the exit allows. A power
+        // loss spares only what was flushed, and a crash spares all that was written. If the logged
+        // values are outside those limits, the comparison below fails.
         let recover = |log: &Log| {
             let flushed = log.offsets.flushed.min(last.offsets.flushed);
             let durable = if ending == Ending::PowerLoss { flushed } else { surely_written };

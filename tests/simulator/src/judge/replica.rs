@@ -116,6 +116,8 @@ impl Replica {
             expect_same("does", &step.did.get(position), &effects.get(position))?;
         }
 
+        // A leader may delete only below the offset that the controller has allowed (rule W2).
+        // `None` means that it has allowed nothing yet.
         if let Input::AdvanceLogStart { to } = step.took
             && let Some(checks) = self.state.checks
             && !effects.is_empty()
@@ -163,6 +165,8 @@ impl Replica {
                     self.objections.push(made);
                 }
             }
+            // A new leader reports the end of its log, so that the controller can record where its
+            // epoch starts.
             if state.awaits_start() {
                 let Offsets { start, leo, hw, .. } = state.log.offsets;
                 let last_epoch =
@@ -171,6 +175,7 @@ impl Replica {
             }
         }
 
+        // The replica flushes every append because a reassignment relies on it, and reports that.
         if state.flushes_appends {
             self.has_flushed_in.insert(state.standing.partition_epoch);
         }
@@ -182,7 +187,8 @@ impl Replica {
     fn note_writes(&mut self, step: &Step, before: Log) {
         self.disk.before_writes.clear();
         if self.state.flushes_appends && before.offsets.flushed < self.state.log.offsets.flushed {
-            // Rule J11: the flush is the last write.
+            // A replica on which a reassignment relies flushes in the same step (rule J11). The
+            // flush is the last write, so a crash may leave the new log unflushed.
             let mut unflushed = self.state.log.clone();
             unflushed.offsets.flushed = before.offsets.flushed;
             self.disk.before_writes.push(unflushed);
@@ -216,6 +222,7 @@ impl Replica {
             Stepper { state: &mut state, fetch_max_bytes: 0, extras }.step(&append_only);
             self.disk.before_writes.push(state.log);
         }
+        // A crash may also leave the emptied log, or the log as it was before the step.
         if let Some(offsets) = offsets_after_full_truncation {
             self.disk.before_writes.push(Log { offsets, ..Log::default() });
         }
@@ -285,6 +292,8 @@ impl Replica {
 
     /// Records that the broker has begun to delete the log and its checkpoint.
     pub fn remove(&mut self) {
+        // The last log is kept, because a crash may undo its deletion. But if that log was gone
+        // already, no crash can bring it back.
         let was_already_gone = self.disk.removal == Some(Removal::Done);
         self.disk.removal = Some(Removal::Begun);
         if was_already_gone {
@@ -292,6 +301,8 @@ impl Replica {
             self.state.log = Log::default();
             self.disk.before_writes = Vec::new();
         }
+        // The replica stops without a clean shutdown. Endings are ordered by how much they can
+        // lose: a stop, a crash, a power loss.
         self.ending = self.ending.max(Some(Ending::Crash));
     }
 
@@ -317,6 +328,8 @@ impl Replica {
 
     /// Records a broker exit, even if that process never opened this replica.
     pub fn end(&mut self, how: Ending) {
+        // A log that was closed cleanly is safe from later exits. Otherwise keep the ending that
+        // can lose more, such as a power loss after a crash.
         match self.ending {
             None => self.ending = Some(how),
             Some(Ending::Stop) => {}
@@ -337,11 +350,14 @@ impl Replica {
             return Err("it has been restored in this broker epoch before".to_owned());
         }
         let ending = self.ending.ok_or("it is restored while it runs")?;
+        // This fails unless the logged offsets and epochs are those of a log that the exit can have
+        // left. `found` says whether that log has lost records.
         let (state, found) =
             self.disk.recover(self.state.id, &self.state.log, ending, restored, records)?;
         let state = State { broker_epoch, lag_max_ms, ..state };
 
         let before = std::mem::take(self);
+        // `past` has the replica's former logs, any of which an altered disk may bring back.
         let mut past = before.disk.past;
         past.follow(&before.state.log, &state.log);
         let disk = Disk {

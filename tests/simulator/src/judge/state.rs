@@ -261,6 +261,8 @@ impl State {
     fn follower(&self, follower: &Follower, window: &mut Window) -> FollowerState {
         let since = self.now_ms.saturating_sub(self.lag_max_ms);
         let is_recent = |stamp: Option<i64>| stamp.is_some_and(|stamp| stamp >= since);
+        // A follower that reaches this offset was caught up as of its previous fetch. That helps
+        // only if the fetch was within the lag time.
         let previous = follower.leader_leo_at_fetch.filter(|_| is_recent(follower.last_fetch_ms));
         FollowerState {
             broker: window.node(follower.id),

@@ -72,6 +72,7 @@ impl Stepper<'_> {
                 Vec::new()
             }
             Input::AppendFailed => self.fail(),
+            // After a failed write, only the two inputs above still change the replica.
             _ if self.state.standing.role == Role::Failed => rejection_by_failed(input),
             Input::Metadata { ref image, .. } => self.metadata(image),
             Input::Produce { request, acks, records, timeout_ms, .. } => {
@@ -85,6 +86,7 @@ impl Stepper<'_> {
             Input::Fetch { request, ref fetch, .. } if follower_in(fetch).is_some() => {
                 self.serve_follower(request, fetch)
             }
+            // This is a consumer's fetch, or a parked fetch that is evaluated again.
             Input::Fetch { request, ref fetch, .. } | Input::Reread { request, ref fetch } => {
                 vec![self.read_only_fetch(request, fetch)]
             }
@@ -118,6 +120,8 @@ impl Stepper<'_> {
             Input::AlterPartitionAnswer { ref proposal, ref answer, .. } => {
                 self.handle(|window| (CONTROLLER, response_event(proposal, answer, window)))
             }
+            // In the model, `Verdict` completes the delayed produces that are ready, and `Tick`
+            // runs the task that shrinks the ISR.
             Input::CompleteProduces { .. } => self.handle(|_| (CONTROLLER, Event::Verdict)),
             Input::CheckLag { .. } => self.handle(|_| (CONTROLLER, Event::Tick)),
             Input::ResendProposal { .. } => self.handle(|_| (CONTROLLER, Event::Resend)),
@@ -225,6 +229,8 @@ impl Stepper<'_> {
     /// The writes that turn the log `before` into the present one.
     fn writes(&mut self, before: Offsets, fetched: &[BatchShape]) -> Vec<Effect> {
         let after = &mut self.state.log.offsets;
+        // No truncation or append explains a log that ends below its old start, or that starts
+        // above its old end without fetched records. It was emptied, and begins again.
         let restarts_below = after.leo < before.start;
         let restarts_above = after.start > before.leo && fetched.is_empty();
         if restarts_below || restarts_above {
@@ -274,6 +280,7 @@ impl Stepper<'_> {
             (CONTROLLER, Event::Metadata(Arc::new(small)))
         });
         reaction.view.checks.get_or_insert_default().awaits_start = was_waiting;
+        // Only from metadata version 3 on does a reassignment wait for flushes (rule J11).
         reaction.actor.rules.drops_after_flush = Arc::new(move || is_safeguarded);
         if image.partition.replicas.contains(&self.state.id) {
             return self.write_and_send(reaction);
@@ -539,8 +546,9 @@ impl Stepper<'_> {
         let runs = self.runs_without_gaps(position, &answer.batches);
 
         // If compaction left a gap before the first batch of a newer epoch, the model sees that gap
-        // as records of the follower's last epoch. They must not count as proof that the logs match
-        // (rule T9), so the model first gets a response without records.
+        // as records of the follower's last epoch. For example, if the follower's LEO is 5 and that
+        // batch is at 8, the model gets the offsets 5 to 7 as such records. They must not count as
+        // proof that the logs match (rule T9), so the model first gets a response without records.
         let begins_with_gap =
             runs.first().map(|run| run.epoch) != answer.batches.first().map(|batch| batch.epoch);
         let mut chunk_size = if begins_with_gap { 0 } else { EPOCHS_AT_ONCE };
@@ -551,6 +559,9 @@ impl Stepper<'_> {
                 let sender = window.node(from);
                 (sender, Event::Peer(Arc::new(model_response(position, answer, chunk, window))))
             });
+            // Ask beforehand whether the response makes the follower discard its log, and where the
+            // empty log then starts (rules T9 to T11). The state afterwards does not always show
+            // that.
             let new_start = restarts_at(&reaction.actor, &reaction.view, &reaction.event);
             let new_start = new_start.map(|start| reaction.window.offsets.real(start));
             let messages = self.react(reaction);
@@ -574,6 +585,8 @@ impl Stepper<'_> {
             remaining = later_runs;
             chunk_size = EPOCHS_AT_ONCE;
 
+            // If the model did not take a whole chunk, the later ones do not continue its log. Only
+            // the fetch after the last chunk is expected of the real replica, which takes one step.
             let has_appended_all = self.state.log.offsets.leo == position.offset;
             if remaining.is_empty() || is_stale || !has_appended_all {
                 let restart = restart.map(|start_at| Effect::TruncateFully { start_at });
@@ -591,6 +604,7 @@ impl Stepper<'_> {
         fetch: &FetchRequest,
         answer: &FetchResponse,
     ) -> Option<Vec<Effect>> {
+        // A replica without checks never objects.
         let checks = self.state.checks?;
         let position =
             FetchPosition { epoch: fetch.current_epoch.unwrap_or_default(), offset: fetch.offset };

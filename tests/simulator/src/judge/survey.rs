@@ -163,9 +163,12 @@ impl<'a> Survey<'a> {
     fn note(&mut self, event: &Event, path: &Path, line: u64) -> Result<(), Finding> {
         let finding = |what| Finding { file: path.to_owned(), line, what };
         match event {
+            // The process has opened a replica, which shows its broker epoch.
             Event::Line(Line::Restored(restored)) => {
                 self.broker_epoch.get_or_insert(restored.broker_epoch);
             }
+            // The next four events mark the upgrades to metadata versions 2 to 5. Each broker logs
+            // them. The first is kept, and the later pass compares the others with it.
             &Event::RecoversByLogs((partition, index)) => {
                 self.upgrades.entry(partition).or_default().by_logs.get_or_insert(index);
             }
@@ -217,6 +220,7 @@ impl<'a> Survey<'a> {
         let (partition, index) =
             event.partition().zip(event.index()).expect("it is a controller's");
 
+        // All topic ids of one cluster begin with the same 8 bytes.
         let (topic_id, _) = partition;
         let prefix = *topic_id.0.first_chunk().expect("an id has 16 bytes");
         let (cluster, first) = self.cluster.get_or_insert_with(|| (prefix, path.to_owned()));

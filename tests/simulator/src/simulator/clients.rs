@@ -187,6 +187,8 @@ impl Clients {
 
     /// Deletes and recreates the topic with this id, if the operator has done so before.
     pub async fn repeat_deletion(&self, id: TopicId) {
+        // A loss of metadata can bring a deleted topic back. The judge knows which ids were
+        // deleted.
         let Some(topic) = self.scene.judge(|judge| judge.repeat_deletion(id)) else { return };
         let client = self.patient_client();
         Operator::repeat_deletion(client, topic, id).await;

@@ -210,6 +210,8 @@ impl Client {
         let request = Request::new(self.rng.version(ApiId::DeleteRecords.versions()), &message);
 
         // Tell the judge before sending, because the request may take effect without a response.
+        // `asked` is its list of the requests to this partition, and `verdict` has its clock and
+        // its findings.
         let number = self.scene.judge(|judge| {
             let (asked, verdict) = judge.asked(place);
             asked.begin_deletion(to, verdict)
@@ -222,9 +224,13 @@ impl Client {
         let error = result.error;
         let low = result.low_watermark.map(|offset| offset.0);
         self.scene.judge(|judge| {
+            // The judge checks the low watermark, and narrows down how far the request has deleted.
             let (asked, verdict) = judge.asked(place);
             asked.finish_deletion(number, error, low, verdict);
         });
+        // The request names the topic, so the response may be about a topic that was deleted
+        // meanwhile. `incarnation` returns `None` in that case, and also if records were lost since
+        // the request.
         Some((error, low.filter(|_| self.incarnation(&reply, place).is_some())))
     }
 }

@@ -135,6 +135,7 @@ impl Client {
         }
         self.scene.host.sleep(self.rng.pause(mean_ms)).await;
 
+        // `None` means that no probe is running, and is below any duration.
         while self.scene.probed_for() > Some(RELIEF) {
             self.scene.host.sleep(self.rng.pause(500)).await;
         }
@@ -217,6 +218,8 @@ impl Client {
                 continue;
             };
             let topic_id = described.topic_id;
+            // The judge numbers a topic's ids. It returns `None` for an id that no deletion
+            // explains, which it has reported.
             let Some(incarnation) = self.scene.judge(|judge| judge.identify(topic, topic_id))
             else {
                 continue;

@@ -35,6 +35,7 @@ impl Consumer {
     /// Fetches once from the leader of a random partition, and advances the positions.
     async fn round(&mut self) -> Option<()> {
         let place = self.client.rng.one_of(&self.client.scene.places);
+        // This is usually the leader that the client knows, and now and then a random broker.
         let broker = self.client.route(place).await?;
         if self.client.rng.ratio(1, 4) {
             self.look_up(broker, place).await?;
@@ -44,6 +45,7 @@ impl Consumer {
         let results = self.client.fetch(broker, &fetch).await?;
         for (Wanted { place, layout, offset, .. }, fetched) in fetch.parts.iter().zip(results) {
             // A position that is out of range may have been deleted, so ask for the log start.
+            // `polled.next` is the offset after the last fetched batch, if there is one.
             let next = match fetched.error {
                 ErrorCode::None => fetched.polled.next,
                 ErrorCode::OffsetOutOfRange => {
@@ -90,6 +92,7 @@ impl Consumer {
     fn plan_fetch(&mut self, place: Place) -> Fetch {
         let places = self.client.neighbours(place);
         let Client { rng, view, .. } = &mut self.client;
+        // A tight limit has room for about one batch, which tests the rules on oversized batches.
         let mut choose_limit = || {
             let is_tight = self.plan.is_tight && rng.ratio(1, 2);
             if is_tight { rng.one_of(&[0, 200, 600, 2000]) + rng.size(9) } else { 1 << 20 }

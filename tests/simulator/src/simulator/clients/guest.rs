@@ -104,6 +104,7 @@ impl Guest {
         let nth_batches = |nth| queues.iter().filter_map(|queue| queue.get(nth).cloned()).collect();
         let requests: Vec<Vec<Batch>> = (0..longest).map(nth_batches).collect();
 
+        // If the connection fails, the batches stay open, and `write` sends them again.
         client.prepare_connection(broker).await?;
         for batches in &requests {
             let request = client.encode_produce(ACKS_ALL, batches);
@@ -113,6 +114,7 @@ impl Guest {
 
         for batches in &requests {
             let reply = self.client.receive(broker).await?;
+            // This shows the response to the judge, and returns each batch's base offset or error.
             for (batch, outcome) in self.client.judge_produced(&reply, ACKS_ALL, batches)? {
                 self.handle_outcome(open.get_mut(&batch.place)?, &batch, outcome);
             }

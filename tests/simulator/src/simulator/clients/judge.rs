@@ -169,9 +169,11 @@ impl Judge {
     }
 
     /// Returns the incarnation with this topic id. The operator learns each id before it deletes
-    /// the topic, so an unknown id must belong to the latest incarnation.
+    /// the topic, so an unknown id must belong to the latest incarnation. If that one has another
+    /// id already, this reports an anomaly and returns `None`.
     pub fn identify(&mut self, topic: usize, id: TopicId) -> Option<usize> {
         let Incarnations { latest, ids } = self.incarnations.entry(topic).or_default();
+        // `ids` is indexed by incarnation, so it has `latest` entries until the latest one is seen.
         let is_latest_unseen = ids.len() == *latest;
         if is_latest_unseen && !ids.contains(&id) {
             ids.push(id);
@@ -196,8 +198,11 @@ impl Judge {
         }
     }
 
-    /// Returns the topic that had this id before the operator deleted it. Its successor is lost
-    /// with the metadata, so the next id begins another incarnation.
+    /// Returns the topic that had this id before the operator deleted it, or `None` if it has not.
+    ///
+    /// A loss of metadata can bring such a topic back, and the operator then deletes and creates it
+    /// once more. The topic that had replaced it is gone, so if a client has seen that one, the
+    /// next id begins another incarnation.
     pub fn repeat_deletion(&mut self, id: TopicId) -> Option<usize> {
         let (&topic, incarnations) = self.incarnations.iter().find(|(_, incarnations)| {
             let mut deleted_ids = incarnations.ids.iter().take(incarnations.latest);

@@ -95,6 +95,7 @@ impl Client {
         // A workload has at most 6 groups, and groups `n` and `n + 6` share a coordinator.
         let memberless = group_name(group + 6);
 
+        // If this commit succeeds, the broker was still the coordinator after `as_of`.
         let mut error = self.commit(broker, &memberless, NO_GENERATION, "").await?;
         for group_id in [&group_name(group), &memberless] {
             if error != ErrorCode::None {
@@ -203,7 +204,8 @@ impl Member {
         let group = group_name(self.group);
 
         // Of 40 rounds, 4 are audits, 16 are heartbeats, and the rest are commits. A member that
-        // churns uses two of those 4 to leave or to go silent.
+        // churns uses two of those 4 to leave or to go silent. Two of the arms below do not return,
+        // and so lead to the commit.
         match self.client.rng.below(40) {
             0 if self.plan.churns => return self.leave(broker).await,
             // Go silent for about a session timeout, and then commit without rejoining.
@@ -277,6 +279,9 @@ impl Member {
         let reply = self.client.call(broker, request.waiting(session_ms)).await?;
 
         let synced: wire::SyncGroupResponse<'_> = self.client.decode(&reply)?;
+        // If failures have destroyed records of the group's offsets partition since the request,
+        // the group may use this generation again. The assignment is then ignored, and the member
+        // rejoins.
         let partition = partition_of(self.group, self.client.scene.work.offsets_partitions);
         let is_outdated =
             self.client.is_outdated(&reply, Place { topic: Place::OFFSETS, partition });

@@ -108,8 +108,9 @@ impl Operator {
         let end = self.client.list_offset(broker, place, &before, LATEST_TIMESTAMP).await?;
 
         let rng = &mut self.client.rng;
-        // A trim deletes only a few of the oldest records. `None` asks for the high watermark.
-        // `size(n)` draws a number below 2^n, and favours small ones.
+        // A trim deletes only a few of the oldest records. Otherwise the arms ask for the high
+        // watermark (`None`), an offset at or beyond the end, one just before the end, or any in
+        // the log. `size(n)` draws a number below 2^n, and favours small ones.
         let to = match rng.below(12) {
             _ if chore == Chore::Trim => Some(start + rng.size(4) as u64),
             0 => None,
@@ -126,8 +127,9 @@ impl Operator {
         let (error, low) = self.client.delete_records(broker, place, to).await?;
         self.count_success(error, "deletions acknowledged")?;
 
-        // Treat the deletion as permanent only if the ELR is empty. As in Kafka, an ELR member that
-        // still has the deleted records may be elected later.
+        // From now on the judge can require that the log start never falls below `low`. That holds
+        // only if the ELR is empty: as in Kafka, an ELR member that still has the deleted records
+        // may be elected later. `low` is `None` if the response may be about another incarnation.
         let low = low?;
         let after = self.client.fetch_metadata(broker).await?.remove(&place)?;
         let is_same_leadership =

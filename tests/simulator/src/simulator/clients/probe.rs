@@ -167,6 +167,7 @@ impl Probe {
         let leader = layout.leader.ok_or("it has no leader")?;
         if let Some(offset) = self.write(leader).await? {
             let fetched = self.read(leader, &layout, offset).await?;
+            // The fetch has returned a batch, or the log start has passed the record meanwhile.
             let is_read_or_deleted = fetched.polled.next.is_some() || fetched.start > Some(offset);
             if !is_read_or_deleted {
                 return Err(format!("broker {leader} does not serve offset {offset}"));
@@ -251,6 +252,7 @@ impl Probe {
         let mut leader = self.fetch_layout(bootstrap).await?.leader.ok_or("it has no leader")?;
         let mut layout = self.fetch_layout(leader).await?;
 
+        // The current leader is read first. After that, the leadership moves to the next replica.
         if checked.contains(&leader) {
             if layout.isr.len() < layout.replicas.len() {
                 return Err("its ISR is not full".to_owned());
@@ -294,6 +296,7 @@ impl Probe {
                 return Err(format!("the log of broker {leader} keeps changing"));
             }
             scene.judge(|judge| {
+                // The log must have the last record that clients know of each key.
                 let mut ledger = judge.ledger(place, layout.incarnation);
                 ledger.check_last_values(leader, log.offsets, &log.records);
             });

@@ -185,6 +185,8 @@ impl Client {
 
     fn judge_outcome(&self, reply: &Reply, acks: i16, batch: &Batch, outcome: Outcome) {
         let Batch { place, number, .. } = *batch;
+        // This is `None` if the topic may have been recreated, or has lost records, since the
+        // request.
         let incarnation = self.incarnation(reply, place);
         self.scene.judge(|judge| match (outcome, incarnation) {
             (Err(ErrorCode::None), _) => {
@@ -196,6 +198,8 @@ impl Client {
                 asked.record_failure(number, error);
             }
             (Ok(base), Some(incarnation)) => {
+                // Only acks=all promises that the batch stays. With acks=1 the judge just notes
+                // where it was put.
                 let mut ledger = judge.ledger(place, incarnation);
                 if acks == 1 {
                     ledger.appended(number, base);
@@ -251,6 +255,7 @@ impl Producer {
 
         let place = self.client.rng.one_of(&self.client.scene.places);
         let broker = self.client.route(place).await?;
+        // These are all partitions with the same leader, this one included.
         let mut places = self.client.neighbours(place);
         // Skip about half of the leader's other partitions, unless they have batches to retry.
         places.retain(|other| {
@@ -415,6 +420,8 @@ impl Producer {
             {
                 // Kafka's producer can renumber the batches, unless a later one is in the log. In a
                 // run without failures (`is_ordinary`), such a failed write is a finding.
+                // `overtaking` is `None`, and so below any number, if no batch has overtaken
+                // another.
                 let is_overtaken = stream.overtaking > Some(batch.number);
                 if is_overtaken && self.client.scene.is_ordinary.load(Ordering::SeqCst) {
                     self.client.report_failed_write(&batch, "has been overtaken");
@@ -424,6 +431,8 @@ impl Producer {
                 *stream = Stream { epoch: stream.epoch + 1, acknowledged, ..Stream::default() };
                 self.client.scene.note("producer epochs");
             }
+            // After any other error the batch is retried. So is a later batch that is out of order,
+            // since it may only have arrived before the oldest.
             Err(_) => {}
         }
     }

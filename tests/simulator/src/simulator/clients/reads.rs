@@ -149,6 +149,7 @@ impl Client {
             results.push(self.judge_fetched(&reply, fetch.version, wanted, fetched));
         }
 
+        // Only the first batch of the whole response may exceed a size limit (KIP-74).
         self.scene.judge(|judge| judge.verdict.check_fetch_size(broker, fetch.max_bytes, &sizes));
         Some(results)
     }
@@ -163,7 +164,10 @@ impl Client {
         fetched: Fetched,
     ) -> Fetched {
         let Layout { incarnation, epoch, .. } = wanted.layout;
-        // A fetch carries the topic id since version 13, and the leader epoch since version 9.
+        // A fetch carries the topic id since version 13, and the leader epoch since version 9. For
+        // a fetch by name, the method `incarnation` says which one the broker must have had, if
+        // that is certain. `is_outdated` says that records were destroyed since the request was
+        // sent.
         let may_be_other_incarnation =
             version < 13 && self.incarnation(reply, wanted.place) != Some(incarnation);
         let epoch = (version >= 9).then_some(epoch);
@@ -225,6 +229,8 @@ impl Client {
                 (wire::LATEST_TIMESTAMP, Some(epoch)) => {
                     ledger.check_latest_offset(epoch, offset, reply.sent);
                 }
+                // Without an epoch the broker may be a deposed leader, whose latest offset is
+                // stale.
                 (wire::LATEST_TIMESTAMP, None) => {}
                 (wire::EARLIEST_TIMESTAMP, _) => ledger.check_log_start(epoch, offset, reply.sent),
                 _ => ledger.check_timestamp_lookup(

@@ -202,6 +202,8 @@ impl Work {
 
     /// Generates a random workload for a cluster of at least two brokers.
     pub fn of_seed(rng: &mut SplitMix64, brokers: u8) -> Self {
+        // In a quarter of the runs, every topic flushes each record. A value that `one_of` lists
+        // twice is twice as likely.
         let flushes = rng.ratio(1, 4);
         let topic_count = rng.one_of(&[1, 1, 2, 2, 3]);
         let topics: Vec<_> =

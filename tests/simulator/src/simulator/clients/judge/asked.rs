@@ -81,6 +81,8 @@ impl Asked {
 
     /// Records a failed attempt to produce. After most errors the batch may still be in the log.
     pub fn record_failure(&mut self, batch: usize, error: ErrorCode) {
+        // A broker returns these errors before it appends. Others, such as a timeout, may come
+        // after.
         let is_rejected = matches!(
             error,
             ErrorCode::NotEnoughReplicas
@@ -123,7 +125,9 @@ impl Asked {
             verdict.anomaly("not-deleted", &text);
         }
 
-        // Narrow down how far the request may have deleted. A rejected one has deleted nothing.
+        // Narrow down how far the request may have deleted. For one up to the high watermark, a
+        // success shows that offset as the low watermark. A rejected one has deleted nothing. After
+        // another error, such as a timeout, it may still have had its full effect.
         deletion.to = match error {
             ErrorCode::None => deletion.to.or(low_watermark),
             ErrorCode::OffsetOutOfRange

@@ -94,7 +94,8 @@ impl Ledger<'_> {
         self.log.deleted.raise(epoch, start, self.verdict.now);
     }
 
-    /// Checks the log start offset returned for a request sent at `sent`.
+    /// Checks the log start offset returned for a request sent at `sent`. `epoch` is `None` if the
+    /// leader epoch is unknown. The broker may then be a deposed leader, so a low start is allowed.
     pub fn check_log_start(&mut self, epoch: Option<i32>, start: u64, sent: Duration) {
         if let Some(epoch) = epoch
             && let Some(deleted) = self.log.deleted.highest_before(epoch, sent)
@@ -128,9 +129,10 @@ impl Ledger<'_> {
             return;
         }
 
-        // If a request to delete up to the high watermark failed or got no response, it is unknown
-        // how much it deleted. It cannot have deleted a batch that was sent after its response, so
-        // find the time of the last such response. A missing response counts as infinitely late.
+        // A request whose `to` is `None` asked for the high watermark, and failed or got no
+        // response, so it is unknown how much it deleted. It cannot have deleted a batch that was
+        // sent after its response, so find the time of the last such response. A missing response
+        // counts as infinitely late. `emptied_until` is `None` if there was no such request.
         let open_ended = self.deletions().filter(|deletion| deletion.to.is_none());
         let emptied_until = open_ended.map(|deletion| deletion.until).max();
         let what = format!("the log starts at {start}, beyond any deletion: a record is missing");
@@ -139,14 +141,17 @@ impl Ledger<'_> {
         }
 
         let mut removed: Vec<_> = self.log.within(unexplained.clone()).collect();
-        // A record that compaction has removed does not keep its segment from expiring. So in a
-        // compacted topic, a recent timestamp does not prove that a batch had to be retained. Only
-        // a batch that ends exactly at the new log start is judged there.
+        // A record that compaction has removed does not keep its segment from expiring. For
+        // example, the cleaner removes a segment's only recent record, and retention then deletes
+        // the segment. So in a compacted topic, a recent timestamp does not prove that a batch had
+        // to be retained. Only a batch that ends exactly at the new log start is judged there.
         let is_compacted = self.asked.topic.keys.is_some();
         if is_compacted && matches!(retention, Retention::Ms(_)) {
             removed.retain(|batch| batch.end == start);
         }
 
+        // A batch is wrongly gone if it was built too late for such a request, and is too young to
+        // expire. Any time is later than `None`.
         for batch in removed {
             let was_built_later = Some(self.asked.batches[batch.batch].since) > emptied_until;
             if was_built_later && !self.may_have_expired(&batch) {
@@ -190,7 +195,9 @@ impl Ledger<'_> {
         self.asked.deletions.iter().filter(|deletion| deletion.until >= self.log.since)
     }
 
-    /// Whether a replica's log start offset may have reached `offset` by the time `by`.
+    /// Whether a replica's log start offset may have reached `offset` by the time `by`. Either a
+    /// DeleteRecords that was sent by then can reach that far, or the topic has retention and
+    /// clients have seen such a log start at any time.
     pub(super) fn may_start_at(&self, offset: u64, by: Duration) -> bool {
         let by_request = self
             .deletions()
@@ -205,6 +212,8 @@ impl Ledger<'_> {
         let is_other_record =
             self.record_at(offset).is_some_and(|record| record.timestamp != timestamp);
 
+        // An earlier match was wrongly skipped only if it must still be in the log. Compaction or
+        // retention may have removed it, and so may a DeleteRecords past its offset.
         let topic = self.asked.topic;
         let keeps_all = topic.keys.is_none() && topic.retention == Retention::Forever;
         let skips_record = keeps_all

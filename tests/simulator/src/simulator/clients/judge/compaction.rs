@@ -86,6 +86,9 @@ impl Ledger<'_> {
 
         for (offset, when) in std::mem::take(&mut self.log.gaps) {
             let Some(record) = self.record_at(offset) else { continue };
+            // The record may be missing for three reasons: a later record of its key had been built
+            // when the gap was seen, it is a tombstone that expires, or the log start may have
+            // passed it.
             let mut same_key = candidates.get(&record.key).into_iter().flatten();
             if same_key.any(|other| other.may_supersede(offset, when)) {
                 self.verdict.note("records compacted");
@@ -146,6 +149,7 @@ impl Ledger<'_> {
     /// end above `offset`. The cleaner may then have removed the record at `offset` in its favour,
     /// so that neither is left. `of_key` has every record of that key.
     fn may_have_lost_successor(&self, offset: u64, of_key: &[Candidate]) -> bool {
+        // This is the time of the last loss that took only records above `offset`.
         let Some(time_of_loss) = self.lost_after(offset) else { return false };
         of_key.iter().any(|other| other.may_supersede(offset, time_of_loss))
     }

@@ -37,6 +37,8 @@ impl Verdict {
             total_bytes += bytes;
             total_batches += partition.batches;
 
+            // While the response is still empty, no limit excuses a partition that has records to
+            // read. Otherwise a batch above the limit would block its consumer for ever.
             if let Some(end) = partition.high_watermark
                 && end > offset
                 && total_bytes == 0
@@ -48,6 +50,8 @@ impl Verdict {
                 );
                 self.anomaly("fetch-starved", &text);
             }
+            // The count includes the earlier partitions, so only the response's first batch is
+            // exempt.
             if bytes > limit && total_batches > 1 {
                 let text = format!(
                     "broker {broker} sends {bytes} bytes of {place} from offset {offset}, where \

@@ -108,6 +108,9 @@ impl Judge {
         commit.acknowledged = Some(self.verdict.now);
         self.verdict.counts.offset_commits += 1;
 
+        // The commit had to be rejected if a member had received the assignment of a later
+        // generation before it was sent. A rebalance that ended while it was in flight proves
+        // nothing.
         let Commit { group, generation, sent, .. } = &*commit;
         let later_keys = (group.clone(), generation + 1)..(group.clone(), i32::MAX);
         let mut later_generations = self.groups.generations.range(later_keys);
@@ -145,7 +148,9 @@ impl Judge {
         }
 
         // Look for a commit that must have overwritten the fetched offset. The order of two commits
-        // is certain only if the second was sent after the first was acknowledged.
+        // is certain only if the second was sent after the first was acknowledged. So a fetched
+        // commit that was never acknowledged may have been applied last. If no offset was fetched,
+        // any acknowledged commit should have been there.
         let follows_fetched = |commit: &Commit| match fetched {
             Some(fetched) => {
                 fetched.acknowledged.is_some_and(|acknowledged_at| acknowledged_at < commit.sent)
@@ -154,6 +159,8 @@ impl Judge {
         };
         let overwriting = commits.iter().enumerate().rev().find_map(|(newer, commit)| {
             let when = commit.acknowledged?;
+            // The broker need not know a commit that was acknowledged after `as_of`, because it may
+            // have been deposed by then.
             let must_be_visible =
                 is_of_this_partition(commit) && !commit.is_destroyed && when < as_of;
             (must_be_visible && follows_fetched(commit)).then_some((newer, when))

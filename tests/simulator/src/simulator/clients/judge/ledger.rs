@@ -131,11 +131,14 @@ impl Ledger<'_> {
         let overlapping: Vec<_> = self.log.within(base..end).collect();
         for old in &overlapping {
             let text = format!("{}, takes the place of {}", new.describe(), old.describe());
+            // Name an acknowledged batch as the lost one if there is any, since that is more
+            // serious.
             let lost = if old.acknowledged.is_some() { old } else { &new };
             self.report_lost("two-values", lost, lost.base..lost.end, &text);
         }
 
-        // A batch must be above all batches that were committed before it was built.
+        // A batch must be above all batches that were committed before it was built. Otherwise the
+        // log must have lost its end in between.
         let above = self.log.committed.range(end..).map(|(_, old)| *old);
         let older_above: Vec<_> = above.filter(|old| old.since < sent.since).collect();
         for old in older_above {
@@ -150,6 +153,7 @@ impl Ledger<'_> {
 
     /// Checks the records and the high watermark that a consumer fetched from offset `from`.
     pub fn polled(&mut self, from: u64, polled: &Polled, high_watermark: u64) {
+        // `next` is the offset after the last batch, and `None` if the response has no batch.
         let Some(next) = polled.next else { return };
 
         let offsets = || polled.records.iter().map(|record| record.offset);
@@ -158,6 +162,7 @@ impl Ledger<'_> {
             let offsets: Vec<_> = offsets().take(20).collect();
             return self.anomaly("poll-order", &format!("a fetch from {from} gets {offsets:?}"));
         }
+        // No log can be longer than the number of records that were sent to it, retries included.
         if next > high_watermark.min(self.asked.records_sent) {
             let text = format!(
                 "a consumer reads up to offset {next}; the high watermark is {high_watermark}, \
@@ -272,6 +277,8 @@ impl Ledger<'_> {
     /// Runs the checks that a single response cannot decide.
     pub(super) fn check_history(&mut self) {
         self.check_rejected();
+        // Idempotent producers' batches must be in sequence, and compaction or deletion must
+        // explain each offset that a consumer found empty.
         self.check_producers();
         self.check_gaps();
     }

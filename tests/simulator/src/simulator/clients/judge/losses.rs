@@ -27,6 +27,7 @@ impl Judge {
 
         for loss in new_losses {
             let (topic_id, partition) = loss.partition_id;
+            // The only topic outside the workload is `__consumer_offsets`.
             let mut topics = self.partitions.keys().map(|place| place.topic);
             let topic =
                 topics.find(|topic| Place::name(*topic) == loss.topic).unwrap_or(Place::OFFSETS);
@@ -34,10 +35,13 @@ impl Judge {
             self.lost_at.insert(place, loss.at);
 
             if topic == Place::OFFSETS {
+                // The groups that this partition stores may have lost any commit that is not left.
                 let is_affected =
                     |group: &str| partition_of_name(group, offsets_partitions) == partition;
                 self.groups.forget(is_affected, &commits_in(&loss.left));
             } else if let Some(incarnation) = self.identify(topic, topic_id) {
+                // The topic may have been recreated since, so its id decides which log has lost
+                // them.
                 self.ledger(place, incarnation).forget(loss);
             }
         }
@@ -52,12 +56,15 @@ impl Judge {
 impl Ledger<'_> {
     /// Judges the history up to a loss, and then removes all knowledge of the lost offsets.
     fn forget(&mut self, loss: &Loss) {
+        // A destroyed front explains its own log start. Any other start must be explained by
+        // DeleteRecords or retention, which is checked while the batches are still known.
         if loss.is_at_front {
             self.log.start = self.log.start.max(loss.start);
         }
         self.check_log_start(None, loss.start, loss.at);
         self.check_history();
 
+        // The log now ends at `end`, and the offsets from there on may be given to other records.
         let log = &mut *self.log;
         let end = loss.offsets.start;
         log.committed.retain(|_, batch| batch.end <= end);
@@ -66,9 +73,12 @@ impl Ledger<'_> {
 
         log.destroyed_front =
             if loss.is_at_front { loss.start } else { log.destroyed_front.min(end) };
-        // A destroyed front can reach past the committed records.
+        // The log start falls to the new end if it was above. But a destroyed front can reach past
+        // the committed records: if those end at 1 and all below 3 is destroyed, the log may start
+        // at 3.
         log.start = log.start.min(end).max(log.destroyed_front);
 
+        // A latest offset that has fallen to the new end is no anomaly.
         log.high_watermarks.lower_to(end);
         // Forget the acknowledged deletions, because the surviving replica may have missed them.
         log.deleted.lower_to(0);

@@ -56,6 +56,7 @@ impl Ledger<'_> {
     fn check_sequence(&mut self, current: Stamped, last: Option<Stamped>, known_from: u64) {
         let Stamp { producer, epoch, sequence } = current.stamp;
         let last_end = last.map_or(0, |last| last.batch.end);
+        // Without a previous batch, the epoch -1 makes any batch with sequence 0 begin an epoch.
         let (last_epoch, next_sequence) = match last {
             Some(last) => (last.stamp.epoch, last.next_sequence()),
             None => (-1, 0),
@@ -64,7 +65,8 @@ impl Ledger<'_> {
         let continues_epoch = epoch == last_epoch && sequence == next_sequence;
         let begins_epoch = epoch > last_epoch && sequence == 0;
         let goes_back = (epoch, sequence) < (last_epoch, next_sequence);
-        // The skipped batches may be at offsets that no client has seen.
+        // The skipped batches may be at offsets that no client has seen. For example, sequence 0 is
+        // at offset 0 and sequence 2 at offset 2, and nobody has read offset 1.
         let may_follow_unseen = !goes_back && last_end < known_from;
         if continues_epoch || begins_epoch || may_follow_unseen {
             return;
@@ -74,6 +76,7 @@ impl Ledger<'_> {
             self.verdict.note("producers forgotten");
             return;
         }
+        // A partition remembers only this many producers, so it may have dropped this one.
         if self.producer_count() > Limit::Producers.value() {
             self.verdict.note("producers beyond the limit");
             return;
@@ -104,15 +107,22 @@ impl Ledger<'_> {
     /// `last` is the producer's previous batch, as far as clients know.
     fn may_have_forgotten_producer(&self, batch: Committed, last: Option<Stamped>) -> bool {
         let last_end = last.map_or(0, |last| last.batch.end);
+        // A producer does not notice that its topic was recreated. It may go on with sequence 5,
+        // which is then its first batch in the new log.
         let topic_was_recreated = last.is_none() && self.log.incarnation > 0;
 
-        // Compaction may have removed the producer's last batch, and a failure may then have
-        // destroyed the batch that superseded it.
+        // A failure may have destroyed all of the producer's batches, which the judge then forgets
+        // too. If one has survived, the replica still knows the producer, unless the topic is
+        // compacted: the cleaner may have removed that batch in favour of a later one, which was
+        // then destroyed. Either way, a loss must have cut the log between `last` and `batch`.
         let may_be_gone = last.is_none() || self.asked.topic.keys.is_some();
         let last_batch_was_lost = may_be_gone
             && self.log.losses.iter().any(|loss| (last_end..=batch.base).contains(&loss.log_end));
 
-        // A log that starts here or later has none of the producer's earlier batches.
+        // A log that starts here or later has none of the producer's earlier batches. One that
+        // starts at 0 has dropped nothing, hence the 1. The start may have got there because
+        // failures destroyed the log's oldest records, or by DeleteRecords or retention before
+        // clients saw `batch`, which is what `may_start_at` tests.
         let forgetting_start = last_end.max(1);
         let front_was_destroyed =
             (forgetting_start..=batch.base).contains(&self.log.destroyed_front);

@@ -39,6 +39,7 @@ impl Work {
         topics.extend((0..rng.between(1, 2)).map(|_| Topic::of_day(rng)));
 
         let has_fixed_keys = rng.ratio(3, 4);
+        // Only the depth of the pipeline and the use of compression are left to `Producer::random`.
         let producer = |_| Producer {
             habits: Habits::ordinary(400),
             mode: Mode::Idempotent,
@@ -52,6 +53,8 @@ impl Work {
         let group = Group { habits: Habits::ordinary(600), members: 1, churns: false };
         let groups = if rng.ratio(1, 3) { vec![group] } else { Vec::new() };
 
+        // Half of the days have each of these chores. Every day has trims, which delete a few of
+        // the oldest records.
         let mut chores = vec![
             (Chore::DeleteRecords, 10_000),
             (Chore::MoveLeader, 5000),

@@ -308,6 +308,8 @@ impl Entrance {
             return Ok(());
         }
         let listener = {
+            // A child that is being spawned has copies of our sockets, which would keep the port in
+            // use.
             let _alone = klog_launch::process::no_spawns();
             TcpListener::bind(self.port.address)?
         };

@@ -144,6 +144,8 @@ impl Cluster {
         let host = self.host(broker);
         let listener = host.listener.address;
         let controller = host.controller.address;
+        // This is the proxy's address for the quorum traffic from `voter` to broker `to`. Without a
+        // voter it is the address that all followers use, which the broker advertises.
         let address_for = |voter, to| {
             let leads_there = |route: &Route| route.voter == voter && route.to == to;
             match self.entrances.iter().find(|entrance| leads_there(&entrance.route)) {
@@ -348,6 +350,8 @@ impl Cluster {
                     power::cut_tail(&data, STEADY, index, partition.leader_epoch, batches)?;
             }
         }
+        // Remove the file by which the broker could tell what it has lost. A real reboot
+        // invalidates it.
         power::end_boot(&data)?;
         self.record_end(broker, End::PowerLoss)
     }

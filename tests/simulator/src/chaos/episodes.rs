@@ -117,6 +117,7 @@ fn compose(seed: u64, episodes: &[Episode]) -> Schedule {
     let mut script = Script { rng, brokers, steps: Vec::new() };
     for episode in episodes {
         let mut roles = shuffled(&mut script.rng, [1, 2, 3]);
+        // Give the role that loses power to that broker.
         while episode.powerless_role.is_some_and(|role| roles[role] != fragile) {
             roles.rotate_left(1);
         }

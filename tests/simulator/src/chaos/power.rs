@@ -38,11 +38,13 @@ pub fn cut_tail(
     // A segment is named after its base offset, with leading zeros, so the greatest is the last.
     let Some(segment) = segments.max() else { return Ok(0) };
 
+    // A log is flushed up to its checkpointed recovery point. Without a checkpoint that is 0.
     let checkpoints = read_checkpoints(&FsDisk::existing(data)).map_err(io::Error::other)?;
     let known = checkpoints.get(&(topic.to_owned(), index)).copied().unwrap_or_default();
     let bytes = fs::read(&segment)?;
     let mut unflushed = Vec::new();
     let mut position = 0;
+    // The scan ends at the end of the file, or at a batch that the kill has torn.
     while let Ok(header) = batch::verify(&bytes[position as usize..]) {
         if header.leader_epoch >= Some(epoch) && header.base_offset >= known.recovery_point {
             unflushed.push((position, header));

@@ -231,6 +231,7 @@ fn obey<'a>(
             }
             Ok(Order::FailFlush) => FAILS_FLUSH.store(true, SeqCst),
             Ok(Order::FillDisk) => {
+                // A limit on the size of this process's files stands in for a full disk.
                 let largest = folders.iter().map(|folder| largest_file(folder)).max().unwrap_or(0);
                 let limit = Rlimit { current: Some(largest + ROOM), ..getrlimit(Resource::Fsize) };
                 setrlimit(Resource::Fsize, limit).map_err(|error| error.to_string())?;

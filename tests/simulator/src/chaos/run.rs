@@ -135,6 +135,7 @@ impl Run {
         self.execute(step)?;
 
         let Some((kind, _)) = before else { return Ok(()) };
+        // A storm draws its steps blindly, so some are impossible and do not count as planned.
         if self.episode != STORM {
             self.reach.planned.insert(kind);
         }
@@ -229,6 +230,8 @@ impl Run {
             let is_exempt = image.replicas.iter().any(|replica| replica.0 > 3);
             is_exempt || image.isr.contains(&id(broker)) == is_member
         };
+        // `polled` has the partitions that get records all the time. Only there does a leader
+        // notice that a follower lags.
         self.wait_until(STEP_TIMEOUT, |run| run.cluster.view.polled().all(is_settled))?;
         Ok(())
     }

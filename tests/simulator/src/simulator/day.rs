@@ -104,6 +104,7 @@ impl Day {
         let mut presences = BTreeMap::new();
 
         for (number, job) in (1..).zip(&self.jobs) {
+            // This records the topic's new state, and checks that it was in the state `before`.
             let mut is_valid_change = |topic, before, after| {
                 stage.work.is_passing(topic) && presences.insert(topic, after) == before
             };
@@ -174,6 +175,8 @@ fn add_job(rng: &mut SplitMix64, brokers: MachineId, work: &mut Work, jobs: &mut
         2 | 3 => jobs.push(Job::Maintenance { broker, ms: rng.between(2000, 15_000) as u32 }),
         4 => {
             let only = if rng.ratio(1, 2) { Some(broker) } else { None };
+            // The topic has one partition, with a replica on every broker. `only` is `None` if all
+            // disks are to be full.
             jobs.push(Job::Fill { topic: work.add_passing(1, brokers, by), only, by });
         }
         5..=7 => {

@@ -229,6 +229,7 @@ impl Mount {
             return work(disk);
         }
 
+        // The countdown has run out, so the process ends during this call.
         self.life.end(fuse.termination.clone());
         if fuse.termination == Termination::Crash {
             disk.suffered.insert("crash-at-write");
@@ -236,6 +237,7 @@ impl Mount {
         disk.fuse = None;
 
         // A write sees that the process has ended, and decides itself how much of it takes effect.
+        // Any other call takes effect in half of the cases.
         if call == Call::Append || disk.rng.ratio(1, 2) {
             drop(work(disk));
         }

@@ -259,6 +259,8 @@ impl Executor {
             }
 
             let id = ready.remove(rng.below(ready.len()));
+            // Skip a task that has finished. A paused one is woken again when its process
+            // continues.
             let Some(slot) = &mut slots[id] else { continue };
             if slot.life.is_paused.load(Relaxed) {
                 continue;

@@ -114,6 +114,8 @@ impl Host for Machine {
             loop {
                 let wait = world.network().handshake(route, is_repeated);
                 world.executor.sleep_until(world.executor.now() + wait).await;
+                // This is `None` if nothing responds, an error for a refusal, or the connection's
+                // id.
                 let attempt = world.network().connect(&life, route);
                 if let Some(id) = attempt.transpose()? {
                     return Ok(

@@ -326,6 +326,8 @@ impl Network {
         };
 
         let peer = opposite(side);
+        // A write fails once the end of the peer's stream has arrived. Until then it succeeds, as
+        // in TCP, although nobody will read it.
         let knows_of_close = connection.pipes[peer].has_ended(self.executor.now());
         // A machine that is back after a power loss no longer knows the connection.
         let is_forgotten = connection.ends[peer] == End::Vanished
@@ -402,6 +404,7 @@ impl Network {
             // The peer of a process that has exited sees either a reset or the end of the stream.
             self.connections.get_mut(&id).expect("it is open").reset();
         } else {
+            // An empty segment marks the end of the stream.
             self.send(id, side, Vec::new());
         }
     }

@@ -418,6 +418,8 @@ impl Stage {
             }
         }
 
+        // These two are called only for their errors. The second parses the settings as a broker
+        // does.
         self.lowered_limits()?;
         self.settings_of(1, &self.folders(), QUORUM_PORT, "").map(drop)
     }

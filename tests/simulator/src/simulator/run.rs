@@ -92,8 +92,11 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     if let Some(day) = &plan.stage.day {
         day::prepare(&cluster, day);
     }
+    // If a broker refuses to start, the simulated operator does what its message says.
     cluster.start(operator::remedy);
     let failures = plan.failures.clone();
+    // The result is `Ok(None)` if a broker fails or the cluster stalls, and an error if the
+    // simulation itself cannot go on.
     let result = world.run(&machine, async move {
         run.cluster.unless_one_fails(Box::pin(run.go(failures))).await.flatten()
     });
@@ -122,6 +125,8 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
             }
             state.reach.has_acknowledged = report.counts.records_acknowledged > 0;
         }
+        // A panic on machine 0 is the simulator's bug. Any other error says that every task waits
+        // for ever, or that one never waits.
         Err(why) if has_panicked => return Err(why),
         Err(text) => report.findings.push(Finding { kind: Kind::Stalled, text }),
     }
@@ -147,6 +152,8 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
 
     // The model cannot judge a run in which the metadata was rolled back.
     if !state.has_lost_majority {
+        // The judge may find as many records lost as failures and forced elections have excusably
+        // taken. `quietly` turns a panic of the judge into an error.
         let rejected =
             quietly(|| judge(&logs, copies.offsets_excused(), &mut report, &mut survival))
                 .map_err(|why| format!("the judge {why}"))?;
@@ -326,6 +333,7 @@ impl Run {
         self.slow_down(stage.slow_disks.filter(|disks| !disks.from_the_start));
         self.inject(clients, failures, millis(stage.ms)).await;
         cluster.note("the failures end".to_owned());
+        // From now on an operator does what the brokers' logs ask for, such as forcing an election.
         let operator = operator::attend(cluster.clone(), clients.clone());
         drop(cluster.host.spawn("operator", Box::pin(operator)));
 
@@ -410,7 +418,9 @@ impl Run {
         let wait = starts.fold(self.session * 5 / 4, Duration::max);
         self.inject(clients, meanwhile.clone(), wait).await;
 
-        // The results can be dropped, because the clients record their findings.
+        // The results can be dropped, because the clients record their findings. A minority that is
+        // cut off from the quorum is fenced, so every partition must move to the majority.
+        // Otherwise the partitions that the minority leads are exempt at first.
         if links.lanes.contains(&Lane::Quorum) {
             drop(clients.serves(&majority, &[], self.patience).await);
         } else if clients.serves(&majority, &minority, self.patience).await.is_ok() {

@@ -37,6 +37,8 @@ pub fn shrink(failed: &Outcome, patience: Duration) -> Option<Outcome> {
         plan.failures.retain(|failure| failure.at_ms < plan.stage.ms);
     });
 
+    // Each attempt keeps its change only if the run still fails in the same way. A third of the
+    // runs is saved for the steps after the first pass over the failures.
     search.attempt_stage(|stage| stage.lasting_cut = None);
     search.attempt_stage(|stage| stage.slow_disks = None);
     search.drop_failures(RUNS / 3);

@@ -127,6 +127,8 @@ impl Outcome {
         lines.retain(|line| line.at <= end);
         let partition = self.partition_of_finding(&lines);
 
+        // Show the last few failures. Fill the screen with what was logged since the first of them,
+        // without repeats and without the lines about other partitions.
         let (mut failures, mut logged): (Vec<_>, Vec<_>) =
             lines.iter().partition(|line| line.is_failure);
         failures.drain(..failures.len().saturating_sub(FAILURE_LINES));

@@ -132,6 +132,7 @@ impl Plan {
             settings,
             has_quorum_disk: rng("folders").ratio(1, 2),
             more_folders: rng("log.dirs").one_of(&[0, 0, 1, 2]),
+            // This is `klog.quorum.strict`, under which a voter's disk may go back unnoticed.
             is_strict: seed % 2 == 1,
             work,
             slow_disks: has_slow_disks.then(|| dice("slow disks").slow_disks()),
@@ -169,6 +170,8 @@ fn enabled_kinds(seed: u64, names: &[String]) -> Result<Vec<Enabled>, String> {
     let mut enabled = Vec::new();
     for (name, weight, kind) in KINDS {
         let mut rng = stream(seed, name, 0);
+        // Slow disks, a lasting cut and a lost majority have fixed odds of their own. Only the
+        // other kinds count as ordinary.
         let is_drawn = match kind {
             Kind::SlowDisks | Kind::LastingCut([[Lane::Brokers]]) => rng.ratio(1, 8),
             _ if name == LOST_MAJORITY => rng.ratio(1, 8),
@@ -296,6 +299,7 @@ impl Dice {
                 Kind::Tampering(how) => self.tampering(how),
                 Kind::SlowDisks | Kind::LastingCut(_) => continue,
             };
+            // The failure's start waits for the first cue, and its end for the second.
             let cue = self.cue(cued_quarters);
             let last_cue = self.cue(cued_quarters);
             let for_ms = self.duration_ms();

@@ -150,6 +150,8 @@ impl World {
         let before = logs::read(&self.disk(machine_id));
         let result = change();
         let after = self.logs();
+        // Compare this disk's former logs with what all disks have now. A record whose last copy
+        // the change has destroyed may be lost without failing the run.
         lock(&self.copies).hit(self.now(), machine_id, &before, &after);
         result
     }
@@ -174,6 +176,7 @@ impl World {
         self.executor.spawn(&process.life, "main", task);
 
         loop {
+            // A step polls one task, and returns that task's process if it has ended.
             if let Some(life) = self.executor.step()? {
                 self.clear_away(&life);
                 // Machine 0 runs the simulator's own tasks, so a panic there is no broker's.

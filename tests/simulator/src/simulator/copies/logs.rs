@@ -90,7 +90,9 @@ fn segments(disk: &Disk, directory: &Path) -> Vec<Segment> {
     let mut segments: Vec<_> =
         files.iter().filter_map(|file| segment(disk, directory, file)).collect();
 
-    // A power loss can shorten a closed segment that is not flushed yet, which ends the log.
+    // A power loss can shorten a closed segment that is not flushed yet, which ends the log. A
+    // marker file shows that a segment is unflushed. In any other segment, a gap before the next
+    // one does not end the log.
     let is_cut_short = |pair: &[Segment]| {
         let is_unflushed = files.contains(&format!("{:020}.unflushed", pair[0].base));
         is_unflushed && pair[0].end() < pair[1].base

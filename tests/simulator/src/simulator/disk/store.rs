@@ -160,6 +160,8 @@ impl Content {
     /// Keeps a random part of the changes that were not flushed.
     fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) {
         self.evict();
+        // Each sector that was overwritten in place goes back to its old content in two cases of
+        // three.
         for (sector, old_sector) in std::mem::take(&mut self.overwritten) {
             if rng.ratio(2, 3) {
                 for (byte, old) in self.bytes.iter_mut().skip(sector).zip(old_sector) {
@@ -188,6 +190,7 @@ impl Content {
             3 | 4 => self.bytes.extend(kept),
             // A prefix has, and so has the file's new length.
             5 => self.bytes.extend(kept.iter().chain(&vec![0; lost])),
+            // Some sectors have, in any order.
             _ => self.append_with_holes(&unflushed, rng),
         }
         self.flush();

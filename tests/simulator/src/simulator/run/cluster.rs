@@ -252,6 +252,7 @@ impl Incarnation {
                 return Err(ServerError::Bug(damage.to_owned()));
             }
 
+            // The broker asks for a restart if that would replace a damaged log with a good copy.
             if process.must_restart() {
                 self.is_leaving.store(true, Relaxed);
             }
@@ -569,6 +570,9 @@ impl Cluster {
         let termination = incarnation.machine.life.termination.get();
         let exit = incarnation.exit.get().map(|exit| exit.as_ref().map_err(ToString::to_string));
 
+        // `exit` is what the broker returned, and `None` if a failure or a panic ended it first. A
+        // broker that exits by itself also has the termination `Crash`. A full disk excuses an exit
+        // only without a reserve, and corrupt data only if the files were changed from outside.
         let (count, how) = match (termination, exit) {
             (Some(Termination::PowerLoss), _) => (&mut counts.power_losses, "loses power"),
             (Some(Termination::Crash), None) => (&mut counts.kills, "is killed"),

@@ -103,6 +103,7 @@ impl Operator<'_> {
         let acknowledged = self.clients.counts().records_acknowledged;
         self.cluster.state().reach.has_acknowledged = acknowledged > 0;
         let result = self.clients.finish(self.run.patience).await;
+        // No temporary file, and no directory of a deleted or moved replica, may stay behind.
         self.await_no_complaint("leftover", || peace::leftover(self.cluster)).await;
         Some(result)
     }
@@ -242,6 +243,7 @@ impl Operator<'_> {
         let brokers = || cluster.brokers().filter(|broker| only.is_none_or(|only| only == *broker));
         self.set_busy(false);
         self.in_time("a topic cannot be created", guest.create(topic)).await?;
+        // From here on, these brokers may warn of a full disk and fall out of sync.
         peace.set_cause(Some(Cause::Full { only }));
         for broker in brokers() {
             cluster.world.disk(broker).room = Some(ROOM);

@@ -64,12 +64,14 @@ pub async fn inflict(cluster: &Cluster, clients: &Clients, failure: Failure, sta
     let Start { focus, brokers, time } = start;
     let host = &cluster.host;
 
-    // Disks are not replaced if that would take the metadata log from too many voters.
+    // Disks are not replaced if that would take the metadata log from too many voters. The brokers
+    // are then only killed. A replacement spares a metadata log that has a disk of its own.
     let keeps_quorum = cluster.stage.has_quorum_disk || cluster.keeps_quorum_without(&brokers);
     let what = match failure.what {
         What::ReplaceDisk if !keeps_quorum => Stop::Kill.into(),
         what => what,
     };
+    // A clock that is ahead makes retention delete early, which the clients must not report.
     if let What::StepClock { ms: ahead @ 1.. } = what {
         clients.clock_is_ahead(millis(ahead.unsigned_abs()));
     }

@@ -37,6 +37,7 @@ struct PartitionName {
 pub fn remedy(cluster: &Cluster, broker: MachineId, refusal: &str) -> bool {
     cluster.note(format!("b{broker} refuses to start: {refusal}"));
     if let Some((_, numbers)) = refusal.split_once("start with klog.lost.folders=") {
+        // A data folder is missing. Mount its disk if that still exists, and otherwise give it up.
         if !cluster.mount(broker) {
             cluster.note(format!("the operator gives up the folders {numbers} of b{broker}"));
             cluster.state().slot(broker).more_settings = format!("klog.lost.folders={numbers}\n");
@@ -94,6 +95,15 @@ async fn force_elections(cluster: &Cluster, clients: &Clients) {
         for (partition_id, controller) in topic.partition_ids().zip(&topic.partitions) {
             let (_, index) = partition_id;
             let name = format!("{}-{index}", topic.name);
+            // The controller is right to wait for an operator in five cases, which are in this
+            // order:
+            // 1. Two replicas have different records at one offset.
+            // 2. One has deleted all its records, so a longer log cannot be compared with it.
+            // 3. Such an empty log ends beyond another's records, and the metadata that would
+            //    explain the deletion is lost.
+            // 4. Every log ends at offset 0.
+            // 5. The logs may be outdated (rules EP5, EP6). That takes an earlier forced election,
+            //    or a lost record together with more epochs than the controller must remember.
             let needs_forced_election = |copies: &mut Copies| {
                 copies.diverge(partition_id)
                     || copies.cannot_be_compared(partition_id)
@@ -107,6 +117,8 @@ async fn force_elections(cluster: &Cluster, clients: &Clients) {
                 && waits_for_operator(cluster, &name)
                 && needs_forced_election(&mut lock(&cluster.world.copies))
             {
+                // The election may give up records. The clients match that loss by the topic's
+                // name.
                 lock(&cluster.world.copies).name(partition_id, &topic.name);
                 cluster.note(format!("the operator forces an election in {name}"));
                 clients.force_election(&topic.name, index).await;
@@ -173,6 +185,8 @@ fn is_beyond_repair(
     let unexplained_hole = damage.hole.filter(|_| cluster.state().has_lost_majority);
 
     let copies = lock(&cluster.world.copies);
+    // The log is beyond repair if its topic id cannot be read. The second test holds if a committed
+    // batch has no good copy left, or if no other replica need have the missing offset.
     !has_topic_id
         || copies.is_beyond_repair(partition_id, broker, damage.hole)
         || unexplained_hole
@@ -211,6 +225,7 @@ fn lasting_damage(cluster: &Cluster, broker: MachineId) -> BTreeMap<PartitionNam
     let journal = lock(&cluster.world.journal);
 
     let mut damaged = BTreeMap::new();
+    // An entry is from the current process if it is no older than that process's uptime.
     for entry in
         journal.iter().filter(|entry| entry.machine_id == broker && entry.at + uptime >= now)
     {

@@ -78,6 +78,8 @@ fn disturbance(speaker: MachineId, line: &Value, cause: Option<Cause>) -> Option
     if WORDS_OF_LOSS.iter().any(|words| message.contains(words)) {
         return Some("asks-for-a-loss");
     }
+    // The first arm that matches decides, and `None` means that the line is allowed. So a restart
+    // explains a new controller only if the old one restarts, and a fencing only of that broker.
     match (line["event"].as_str()?, cause) {
         (event, Some(Cause::Outage)) if EVENTS_OF_OUTAGE.contains(&event) => None,
         ("active-controller", Some(Cause::Restart { was_controller: true, .. })) => None,

@@ -103,6 +103,7 @@ async fn roll_back(
 
     let restore = async {
         for Snapshots { broker, whole, without_quorum, quorum_folder } in snapshots {
+            // Skip a broker whose disk another failure has replaced since the snapshot.
             if !cluster.world.disk(broker).has_folders_of(&whole) {
                 continue;
             }
@@ -214,6 +215,7 @@ impl Cluster {
             return;
         }
 
+        // The broker now counts as an empty voter, until it has started and copied the log.
         if hits_metadata_log {
             self.state().slot(broker).loses_quorum_log();
         }
@@ -321,6 +323,8 @@ impl Cluster {
             }
 
             if is_snapshot {
+                // This file says how far each log was acknowledged. Without it, the broker does not
+                // claim after a crash that it still has every record.
                 disk.remove(&folders[0].join(ACKNOWLEDGED_FILE));
             }
             if (is_snapshot || !self.stage.is_strict) && quorum_folder.starts_with(&folders[0]) {

@@ -131,6 +131,7 @@ impl Operator<'_> {
             }
             host.sleep(TICK).await;
         }
+        // Each partition with enough running replicas must accept a write and serve it.
         self.clients.serves(running, &[], SOON + lookups).await.ok()
     }
 

@@ -132,6 +132,8 @@ const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcomman
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
+    // `respell` turns other spellings of the arguments into those that clap expects. The two lists
+    // only arrange the commands in the help.
     let words = respell(&Args::command(), std::env::args_os());
     let args = match klog_check::help::parse::<Args>(&words, &COMMON, &FOR_MAINTAINERS) {
         Ok(args) => args,
@@ -144,6 +146,8 @@ pub fn main() -> ExitCode {
     };
     klog::storage::disk::raise_file_limit();
 
+    // `guard` catches panics. It returns a sentence for one that the user's input has caused, such
+    // as an epoch that overflows under a fault, and `None` for any other.
     ExitCode::from(match refusal::guard(|| run(&args)) {
         Ok(code) => code,
         Err(Some(sentence)) => {

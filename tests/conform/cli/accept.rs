@@ -102,6 +102,8 @@ pub fn run(args: &Args) -> u8 {
         Ok(runs) => runs,
         Err(what) => return super::complain(&what),
     };
+    // A log's first line shows whether a real broker process wrote it. Only the validator of
+    // simulated runs has controls.
     let (real, simulated): (Vec<_>, Vec<_>) =
         runs.into_iter().partition(|files| files.iter().any(|file| judge::is_brokers_log(file)));
     if args.controls
@@ -126,6 +128,7 @@ pub fn run(args: &Args) -> u8 {
     #[expect(clippy::cast_precision_loss, reason = "only for display")]
     let rate = document.events as f64 / document.seconds.max(0.01);
     document.events_per_second = rate as u64;
+    // This prints the text or the JSON document, and returns the exit code.
     verdict(&document).report(args.format, &describe(&document), &document)
 }
 
@@ -148,6 +151,8 @@ fn verdict(document: &Document) -> Verdict {
     let misses_change = controls.is_some_and(|controls| !controls.unexplained.is_empty());
     let failure = refusal.or(misses_change.then_some(UNEXPECTED));
 
+    // A check is vacuous, and does not pass, if no record was acknowledged: none could have been
+    // lost. `clusters` is empty unless a run of real processes was accepted.
     let why_vacuous = if document.clusters.is_empty() {
         "no record was acknowledged in these logs; simulate more --steps"
     } else {
@@ -279,6 +284,7 @@ fn validate_all(document: &mut Document, group: &[&Vec<PathBuf>]) {
             }
         };
 
+        // The validator borrows its model, so the following runs that can share it are taken here.
         let system = System::new(Protocol::plain(), run.bounds().clone());
         let mut validator = Validator::new(&system);
         validate_one(document, &mut validator, files, &run);

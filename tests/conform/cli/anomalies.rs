@@ -79,6 +79,8 @@ fn check_traces(args: &Args) -> Result<u8, String> {
         let trace = files::read(&path)?;
         let path = path.display();
         let steps = trace.steps.len();
+        // `model` has the anomalies under the trace's own rules, faults included. `code` has those
+        // of the real code, which takes the same steps without the faults.
         let TraceAnomalies { model, code } = match check_trace(&trace) {
             Ok(seen) => seen,
             Err(error) => {
@@ -134,6 +136,8 @@ fn check_traces(args: &Args) -> Result<u8, String> {
     text.push('\n');
     let document = json!({"schema": "klog-conform-anomalies/1", "traces": rows});
     let why = "no client writes a record in these traces; name one with a record";
+    // The highest exit code of a failure wins. Without a write no anomaly is possible, so the check
+    // is then vacuous, and does not pass either.
     Ok(Verdict::of(failures).vacuous_if(!has_write, why).report(args.format, &text, &document))
 }
 
@@ -174,6 +178,7 @@ fn search_faults(args: &Args) -> Result<u8, String> {
     for fault in faults {
         let search = FaultSearch::of(fault);
         let search = FaultSearch { scenario: scenario.unwrap_or(search.scenario), ..search };
+        // `--places` limits the states. A search that hits it without a result proves nothing.
         let (traces, is_cut_short) = search.run(&Class::ALL.map(|(class, _)| class), args.places);
         if is_cut_short && traces.is_empty() {
             undecided += 1;

@@ -159,6 +159,8 @@ fn reach(runs: &[&RunResult]) -> Reach {
 /// `--schedule`, because it must give the same verdict as the seed that it came from.
 fn verdict(args: &Args, runs: &[&RunResult]) -> Verdict {
     let reach = reach(runs);
+    // A simulated episode is itself a kind of failure, except for `everything`, which lets the seed
+    // choose more. A real episode is a series, so its schedule says which kinds it has.
     let requested = if args.simulated {
         args.episode.iter().map(String::as_str).filter(|name| *name != EVERYTHING).collect()
     } else if args.schedule.is_some() || !args.episode.is_empty() {
@@ -172,6 +174,8 @@ fn verdict(args: &Args, runs: &[&RunResult]) -> Verdict {
     };
 
     let findings = runs.iter().flat_map(|run| &run.report.findings);
+    // Any finding, such as a lost record or a stall, fails the command. Without one, `reaching`
+    // still requires an acknowledged record, and every requested kind of failure.
     Verdict::of(findings.map(|_| DIFFERS))
         .reaching(&reach, &requested, remedy)
         .vacuous_if(reach.tried.is_empty(), &format!("no failure happened; {remedy}"))
@@ -193,6 +197,8 @@ pub fn run(args: &Args) -> u8 {
     let started = Instant::now();
     let count = args.runs.unwrap_or(if plan.schedule.is_some() { 1 } else { DEFAULT_RUNS });
     let runs = plan.in_parallel("runs", count, |nth| {
+        // The brokers get no mutant flags, and every run's logs are validated against the model. A
+        // run has a `folder` only if it has failed, or with `--keep`.
         let run = plan.run(nth, &[], |_| true)?;
         if args.format == Format::Human && run.folder.is_some() {
             // Ignore a write error here: printing the summary will hit it again and report it.
@@ -231,6 +237,7 @@ impl<'a> Plan<'a> {
         let out = args.out.clone().unwrap_or_else(std::env::temp_dir);
         let canonical = create_writable(&out).and_then(|()| out.canonicalize());
         let canonical = canonical.map_err(|error| unwritable(&out, &error))?;
+        // The path goes into a broker's settings, where a comma or a line break would end it.
         if canonical.to_str().is_none_or(|path| path.contains([',', '\n', '\r'])) {
             let shown = canonical.to_string_lossy().escape_debug().to_string();
             return Err(format!("{shown}: not a valid `log.dirs` path; give another with --out"));
@@ -271,6 +278,8 @@ impl<'a> Plan<'a> {
         let slowdown = self.args.slowdown.unwrap_or(if IS_RELEASE { 1 } else { 3 });
         let options = Options { launcher, patience, slowdown };
 
+        // This starts the brokers, causes the failures, and checks what the clients saw. `judge`
+        // then adds a finding if the model does not allow the events that the brokers logged.
         let (mut report, reach) = chaos::run_with_reach(&schedule, folder.path(), &options)?;
         if is_judged(&report) {
             report.judge(folder.path());

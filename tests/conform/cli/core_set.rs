@@ -64,10 +64,13 @@ pub fn run(args: &Args) -> u8 {
 
     super::progress::status(format!("classifying the edges of {} scenarios", scenarios.len()));
     let threads = args.threads.count();
+    // `classes` counts the transitions of each class, and `paths` have a step of each. A fault that
+    // behaves correctly on all those paths gets a counterexample, under its own name.
     let CoreSet { classes, ways: paths, untold: counterexamples } =
         if scenarios.is_empty() { CoreSet::default() } else { core_set(&scenarios, threads) };
     let shipped_traces = if has_shipped { shipped::traces(threads) } else { Vec::new() };
 
+    // The files are `001.jsonl` and so on for the paths, and `klog-001.jsonl` for the walks.
     let shipped_traces =
         (1..).zip(shipped_traces).map(|(number, trace)| (format!("klog-{number:03}"), trace));
     let numbered = (1..).zip(&paths).map(|(number, path)| (format!("{number:03}"), path.trace()));
@@ -82,6 +85,7 @@ pub fn run(args: &Args) -> u8 {
     };
 
     let exit = if args.check && !changed.is_empty() { UNEXPECTED } else { 0 };
+    // `never` lists what no scenario reaches, such as one kind of step with a newer leader epoch.
     let (never, values) = uncovered_values(classes.keys());
     let document = Document {
         schema: "klog-conform-core/1",

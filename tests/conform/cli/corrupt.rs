@@ -99,6 +99,8 @@ pub fn run(args: &Args) -> u8 {
     let invalid = fields.invalid() + steps.invalid();
     let untrue_refused_percent = percent(fields.rejected() + steps.rejected(), invalid);
 
+    // `unnoticed` counts the changes that passed every check, by the field that was changed.
+    // `reason` says why such a change is harmless, and one without a reason fails the command.
     let mut accepted = Vec::new();
     for (((place, change), detection), times) in found.unnoticed {
         let reason = reason(&place, detection);
@@ -120,6 +122,7 @@ pub fn run(args: &Args) -> u8 {
         untrue_refused_percent,
         accepted,
     };
+    // If a trace is rejected as it is, so is every change to it, and the counts mean nothing.
     let why = "a trace is rejected even without a change; `conform replay` says why";
     Verdict::of((unexplained > 0).then_some(UNEXPECTED))
         .vacuous_if(traces.iter().any(is_rejected), why)
@@ -134,6 +137,10 @@ fn row(found: &Survey, name: &'static str, changes: &[Change]) -> Row {
     let count = |detection| -> u64 {
         changes.iter().filter_map(|change| found.counts.get(&(*change, detection))).sum()
     };
+    // The first three are the checks that reject a change: the parser, the replay, and the
+    // comparison of the header with the steps. An accepted trace is still valid (`True`), differs
+    // only in which stale messages it discards (`Doomed`) or by a stuttering step (`Idle`), or
+    // passed for any other reason (`Never`).
     let refused_when_read = count(Detection::Read);
     let refused_by_replay = count(Detection::Replayed);
     let refused_by_header = count(Detection::Claimed);

@@ -108,10 +108,13 @@ fn run_one(scenario: &Scenario, args: &Args) -> Result<(Run, Option<u8>), String
         DiskKind::Files => replay_paths::<FsDisk>,
     };
     let driven = drive_on_disk(&system, scenario.name, &paths, threads);
+    // `distinct` counts the different edges among the steps that ran. `difference` is the first
+    // path on which the code left the model. The replay stops there, so edges may stay uncovered.
     let CoverSummary { steps: executions, distinct: covered, took, difference } = driven;
 
     // An independent search counts the edges that the paths must have covered.
     let found = search(&system, None, &Limits { threads, ..Limits::default() }).figures;
+    // `actions` has the number of transitions for each kind of action.
     let edges = found.actions.iter().sum();
     if difference.is_none() && covered != edges {
         return Err(format!("{covered} of {edges} edges are covered; this is an internal error"));
@@ -148,7 +151,8 @@ fn run_one(scenario: &Scenario, args: &Args) -> Result<(Run, Option<u8>), String
 fn covering_paths(system: &System, threads: usize) -> (u64, Vec<Vec<Action>>) {
     let graph = Graph::explore(system, threads, |_, _, _| (), |()| ());
 
-    // One extra state stands for the target of every edge that leaves the graph.
+    // An edge whose target is beyond the scenario's bounds must be covered too. One extra state
+    // stands for all those targets. `span` is the range of a state's outgoing edges.
     let outside = graph.states() as u32;
     let mut ends = Vec::with_capacity(graph.edges().len());
     for state in 0..outside {

@@ -61,11 +61,15 @@ pub fn run(args: &Args) -> u8 {
 
         traces += 1;
         steps += trace.steps.len();
+        // The recovery of an empty log can lose nothing, so the check passes only if some trace has
+        // a record.
         let mut views = trace.steps.iter().flat_map(|step| step.brokers.values());
         if views.any(|view| !view.log.is_empty()) {
             has_record = true;
         }
 
+        // `check` replays the trace, and requires each recovered broker to be in a state that a
+        // crash can leave in the model.
         match check(&trace) {
             Ok(CrashPointCounts { moments, recoveries, nested }) => {
                 total.moments += moments;
@@ -74,6 +78,7 @@ pub fn run(args: &Args) -> u8 {
             }
             Err(error) => {
                 print_error(&format!("{}: {error}", path.display()));
+                // `Fault` means that the trace itself failed to replay.
                 let internal =
                     matches!(error, CrashPointError::Fault(_, AdapterError::Internal(_)));
                 failures.push(if internal { INTERNAL } else { DIFFERS });

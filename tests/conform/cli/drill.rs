@@ -237,6 +237,8 @@ fn find_drill(drills: &[Drill], typed: &str) -> Result<Drill, String> {
     let unknown =
         || format!("there is no drill `{}`; see `conform drill --list`", names::shown(typed));
     let fault = names::fault(typed).map_err(|_| unknown())?;
+    // Each of a drill's `causes` is a set of faults that together lose the record. This fault must
+    // do so alone. An optional step, such as a cut, is one that a driver need not offer.
     let cause = vec![fault.info().name.to_owned()];
     let explained = drills.iter().filter(|drill| drill.causes.contains(&cause));
     let simplest = explained
@@ -264,6 +266,8 @@ fn chosen_protocol(args: &Args) -> Result<Option<Protocol>, String> {
 
 /// Runs the scripts, up to `--jobs` at once, prints the report, and returns the exit code.
 fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
+    // This model only adds its prediction to each row, and decides how often to try again. What the
+    // clients saw decides the result.
     let protocol = chosen_protocol(args)?;
     // Every attempt starts a driver of its own, so this builds the command each time.
     let driver: Box<dyn Fn() -> Command + Sync> = match (&args.driver, args.built_in.system) {
@@ -298,6 +302,8 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
     let mut report = Report::new(args, &scripts, protocol.as_ref());
     report.system.clone_from(&greeting.system);
     report.left_out = left_out;
+    // `patience` is how long the driver may take to respond, and `pace` is how long the brokers run
+    // undisturbed after each step.
     let plan = Plan {
         driver: &*driver,
         greeting: &greeting,
@@ -315,6 +321,8 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
         let script = &scripts[index];
         let label = format!("drill {} of {} ({})", index + 1, scripts.len(), script.name());
         let progress = |what: &str| progress::status(format!("{label}, {what}"));
+        // `predict` takes the drill's steps in the model, and says whether that loses the record.
+        // Typed steps have no `drill`, and so no prediction.
         let prediction =
             script.drill().zip(protocol.as_ref()).map(|(drill, protocol)| predict(drill, protocol));
         let trial = plan.run(script, prediction, &progress)?;

@@ -139,6 +139,9 @@ fn scopes(args: &Args) -> Result<Vec<(&'static str, Scope)>, String> {
     };
     let mut scopes = Vec::new();
     for min_isr in min_isrs {
+        // One limit on all failures takes several searches: `Scope::any` returns one for each mode
+        // of the clock and each mix of retries and deletions. `excluded` names what none of them
+        // has.
         let cluster =
             Bounds { brokers, min_isr, records, acks: vec![Acks::All], ..Bounds::NOTHING };
         scopes.extend(Scope::any(total, &Scope::each_kind(&cluster, total), &Scope::CLOCKS));
@@ -171,6 +174,8 @@ pub fn run(args: &Args) -> u8 {
         let file = if scope.failures.is_some() { scope.name() } else { name.to_owned() };
         let label = format!("{file} ({number} of {scope_count})");
         let system = Arc::new(System::new(Protocol::klog_with(&faults), scope));
+        // Some faults let an epoch grow forever, and a walk would then never end. `is_endless`
+        // looks for that with a short search.
         let walked = if refusal::is_endless(&system.protocol, &system.scope()) {
             Ok(Walked::Endless)
         } else if args.failures.is_some() && !args.every_state {
@@ -180,6 +185,7 @@ pub fn run(args: &Args) -> u8 {
         };
 
         match walked {
+            // `complain` prints the error, and returns the exit code for a usage error.
             Ok(Walked::Endless) => {
                 failures.push(complain(&format!("{name}: {}", refusal::ENDLESS)));
             }
@@ -207,8 +213,9 @@ fn verdict(args: &Args, failures: Vec<u8>) -> Verdict {
     let unseen = "the fault changes no step within these bounds; allow more failures, or name \
                   another --scenario";
 
-    // A fault in the model alone must make it differ from the code. If no difference is among the
-    // failures, the fault was never exercised.
+    // A fault in the model alone must make it differ from the code. `vacuous_if` changes only a
+    // verdict that would pass, so it applies here if no difference was found: the fault was then
+    // never exercised.
     let must_differ = !args.fault.is_empty();
     #[cfg(feature = "mutants")]
     let must_differ = must_differ && !args.in_both;
@@ -260,6 +267,8 @@ fn all_edges(
         }
     })?;
 
+    // The code can be in several states for one state of the model, so `steps` may exceed the
+    // edges. `products` counts those pairs, and `cores` does so by the code's protocol state alone.
     let WalkSummary { edges: executed, steps, executions, states, cores, products, .. } = walked;
     let difference = walked.difference;
     let matches_search = executed == total && states == found.unique;
@@ -315,10 +324,12 @@ fn distinct_within(
     });
     let limits =
         Limits { threads: args.threads.count(), states: max_states, watch, ..Limits::default() };
+    // `paths` has a shortest path to each distinct step.
     let DistinctSteps { figures, paths, .. } = distinct_steps(system, &limits);
     if is_endless(&figures) {
         return Ok(Walked::Endless);
     }
+    // `bound` says why the search ended early. Without a limit on states, that is an error.
     if max_states.is_none()
         && let Some(bound) = figures.bound
     {

@@ -37,6 +37,9 @@ pub fn run(args: &Explore) -> u8 {
 fn serve(args: &Explore) -> Result<(), String> {
     let first = scenario(&args.scenario)?;
     let server = Server::bind(args.address)?;
+    // The library lists what the Explorer can run: the model's protocols, and the real code under
+    // the name `CODE`. In the first page's address, `of` is the scenario or the imported trace, and
+    // `with` is the side to compare it with.
     let library = WithCode::new(Models::new(first.name, first.bounds));
     let page = match &args.trace {
         Some(file) => format!("?of={}&with={CODE}", library.import(&files::read(file)?)?),

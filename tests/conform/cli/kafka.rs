@@ -202,6 +202,8 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
     for (path, trace) in traces {
         let shown = path.display().to_string();
         let failed = |what| Failure::Driver(format!("{shown}: {what}"));
+        // Its `verdict` has the first step in which Kafka differs from the trace, if any, and the
+        // fault or limit that explains it. Only an unexplained difference fails the command.
         let replayed = replay(trace, &mut kafka).map_err(failed)?;
         print_verdict(&shown, &replayed, out)?;
         print_observed(&replayed, out)?;
@@ -212,6 +214,8 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
         }
 
         // After a difference, the same steps were run again with `kafka-4.x` as the model.
+        // `corrupt` tests the comparison: it changes each field of a trace that Kafka matches, and
+        // counts the changes that then show as a difference.
         let last = replayed.under_kafka.as_deref().unwrap_or(&replayed);
         if args.corrupt && last.verdict.mismatch().is_none() {
             let (altered_here, detected_here) = corrupt(&last.trace, &last.run);
@@ -238,6 +242,7 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
     } else {
         None
     };
+    // A trace that differs in its first step has no agreeing step, but was compared all the same.
     let compared_nothing = folders.values().all(|totals| totals.steps + totals.differ == 0);
     let unaltered = "no field was altered, because Kafka matches no trace; name other traces";
     let verdict = super::Verdict::of(failure)
@@ -390,6 +395,8 @@ impl Totals {
     }
 }
 
+/// Replays the core set and random walks of `kafka-4.x` on Kafka. Fails if a difference is
+/// unexplained, or if Kafka has agreed in no step of some class that the core set has.
 fn walk(args: &WalkArgs, root: &Path, out: &mut impl Write) -> Result<u8, Failure> {
     let core_set = read_traces(&[root.join(CORE_SET)], root)?;
     let folder = args.out.as_deref();
@@ -489,6 +496,8 @@ impl Survey<'_> {
     /// Returns a description of the finding's cause, and a short trace that reproduces the finding
     /// on Kafka.
     fn explain(&mut self, finding: Finding, trace: &Trace) -> Result<(String, Trace), String> {
+        // `cause` minimizes the steps and the faults with which the model reaches the finding too.
+        // If it needs no fault, the correct protocol has the same problem.
         let Some(cause) = cause(finding, trace) else {
             return Ok(("not X1 to X8, and not in the model".to_owned(), trace.clone()));
         };

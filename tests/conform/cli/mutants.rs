@@ -46,6 +46,7 @@ enum Format {
 }
 
 pub fn run(args: &Args) -> u8 {
+    // A build with this feature has generated mutants in place of those of the faults.
     if cfg!(feature = "syntax") {
         return run_generated(args);
     }
@@ -73,6 +74,8 @@ pub fn run(args: &Args) -> u8 {
         faults.retain(|fault| named.contains(fault));
     }
     let bugs = if names_no_mutant { bugs(&corpus.committed) } else { Vec::new() };
+    // A verdict says where each check, from random traces to every edge, first fails with the
+    // mutant.
     let verdicts = kill::run(&faults, &corpus, threads, |verdict| {
         print_progress(args.format, &report::describe_verdict(verdict));
     });
@@ -81,7 +84,9 @@ pub fn run(args: &Args) -> u8 {
         Err(what) => return complain(&what),
     };
 
-    // The command fails if a result contradicts the lists of known survivors and exceptions.
+    // The command fails if a mutant survives, or a bug is not reproduced, without a listed reason,
+    // and also if a listed reason no longer applies. `inconsistencies` adds the faults that have
+    // neither a mutant nor a reason, and the mutants without a fault.
     let mut unexpected = report::unexpected(&verdicts, &bugs);
     unexpected.extend(inconsistencies());
     let exit = if unexpected.is_empty() { 0 } else { NO_REPLAY };

@@ -120,6 +120,7 @@ pub fn run(args: &Args) -> u8 {
         Err(what) => return complain(&what),
     };
     if let Some(command) = &args.exec {
+        // The user's own replica takes the place of klog's code.
         return exec::run(command, args.protocol.as_deref(), &found, args.format);
     }
 
@@ -138,6 +139,8 @@ pub fn run(args: &Args) -> u8 {
     };
 
     if args.format == Format::Human && !args.verbose {
+        // The brief text explains a few traces, or sums up many. Of many, only the earliest failure
+        // gets its report.
         let (text, reports) = text::brief(&replays, &verdict);
         let exit = verdict.report(args.format, &text, &document);
         for report in reports {
@@ -166,8 +169,8 @@ fn replay_file(path: &Path, only: Option<DiskKind>) -> Replayed {
     };
 
     let outcomes = replay_on_disks(&shown, &trace, only);
-    // Check the header only if every replay passed, because a failed replay gives the more useful
-    // error message.
+    // The header makes claims, such as that a property is violated, which the steps must bear out.
+    // Check it only if every replay passed, because a failed replay gives the more useful error.
     if !outcomes.iter().any(Outcome::has_failed)
         && let Err(what) = check_header(&trace)
     {
@@ -199,6 +202,8 @@ fn replay_one<D: Storage>(path: &str, trace: &Trace) -> Outcome {
         exit: 0,
         report: String::new(),
     };
+    // `Once` checks that a stale message has no effect only in the step that discards it. A trace
+    // that parts in the predicted step has passed.
     match replay::<D>(trace, StaleCheck::Once) {
         Ok(ReplaySummary { steps, parted, .. }) => Outcome {
             steps,

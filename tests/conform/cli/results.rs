@@ -78,6 +78,8 @@ fn update(args: &Args) -> Result<u8, String> {
     let mut exit = 0;
     let all_marks = marks(&read_page()?).map_err(in_page)?;
     for figure in select(args, &all_marks)? {
+        // The note below a figure says at which commit it was measured. `--check` must measure
+        // again, so it uses no output of an earlier run.
         let commit = Commit::checked_out(&args.page);
         let note = commit.as_ref().map(|commit| commit.note(figure)).unwrap_or_default();
         let finished = match commit {
@@ -90,6 +92,7 @@ fn update(args: &Args) -> Result<u8, String> {
         let mut page = read_page()?;
         let mut figure_marks = marks(&page).map_err(in_page)?;
         figure_marks.retain(|mark| mark.name == figure.name);
+        // A figure of `UNMARKED` has no place in the page, so it is only printed.
         if figure_marks.is_empty() {
             exit = exit_after_output(print_text(&figure.full(&values)), exit);
             continue;
@@ -166,6 +169,7 @@ fn select(args: &Args, marks: &[Mark]) -> Result<Vec<&'static Figure>, String> {
         return Err(format!("{path}: no mark to update; add the lines {OPEN}{name} --> and {END}"));
     }
 
+    // Timings and runs on real clusters differ each time, so `--check` cannot compare them.
     figures.retain(|figure| match figure.kind {
         Kind::Count => true,
         Kind::Long => args.long,

@@ -135,6 +135,7 @@ fn requested(args: &Args) -> Result<BTreeSet<&'static str>, String> {
     let base = match &args.scenario {
         Some(name) => {
             let scenario = super::scenario(name)?;
+            // This is false for `None`, a scenario without a budget for wrong disks.
             if scenario.scope().wrong_disks > Some(0) {
                 kinds.insert("wrong disks");
             }
@@ -205,6 +206,8 @@ fn validate(args: &Args, bounds: Vec<Bounds>) -> Result<u8, Failure> {
         clients: args.clients,
     };
     let started = Instant::now();
+    // This simulates each seed, and has the model follow its logs. `anomalies` are what consumers
+    // saw go wrong, such as a lost write, and `refused` are the runs that the model does not allow.
     let (tally, reach) =
         batch::run_with_reach(&batch).map_err(|error| Failure::internal(args.seed, &error))?;
     let seconds = started.elapsed().as_secs_f64();
@@ -264,6 +267,7 @@ fn compare_coverage(args: &Args, bounds: &[Bounds]) -> Result<u8, Failure> {
     let steps = args.steps * args.runs as usize / bounds.len();
     for (seed, bounds) in (args.seed..).zip(bounds) {
         let failed = |error| Failure::internal(seed, &error);
+        // `Chance` picks each step at random, and `Unseen` steers towards a class not yet covered.
         measure(bounds, Schedule::Chance, seed, steps, &mut random).map_err(failed)?;
         measure(bounds, Schedule::Unseen, seed, steps, &mut guided).map_err(failed)?;
     }

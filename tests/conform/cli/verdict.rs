@@ -38,6 +38,8 @@ impl Verdict {
         failures.into_iter().max().map_or(Self::Passed, Self::Failed)
     }
 
+    /// Notes that a part of the check has no result, if so. That outranks a vacuous verdict, but
+    /// not a failure.
     pub fn incomplete_if(self, condition: bool, why: &str) -> Self {
         match self {
             Self::Passed | Self::Vacuous(_) if condition => Self::Incomplete(why.to_owned()),
@@ -45,6 +47,8 @@ impl Verdict {
         }
     }
 
+    /// Withholds a pass if the check never reached its subject. Any other verdict stays, so the
+    /// first reason that applies is the one reported.
     pub fn vacuous_if(self, condition: bool, why: &str) -> Self {
         match self {
             Self::Passed if condition => Self::Vacuous(why.to_owned()),
@@ -54,6 +58,7 @@ impl Verdict {
 
     /// Requires that runs have acknowledged a record, and had each requested kind of failure.
     pub fn reaching(self, reach: &Reach, requested: &BTreeSet<&str>, remedy: &str) -> Self {
+        // These are the requested kinds that no run has tried.
         let missed = reach.missed(requested).join(", ");
         let no_record = format!("no record was acknowledged while failures could happen; {remedy}");
         let no_failure = format!("these requested failures never happened: {missed}; {remedy}");

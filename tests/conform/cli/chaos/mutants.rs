@@ -86,6 +86,8 @@ impl Verdict {
                 let found = report.findings.iter().map(|finding| finding.kind);
                 found.chain(verdict.kind()).all(|kind| kind > Kind::Unexplained)
             };
+            // This runs the next seed on brokers that have the mutant. It validates their logs
+            // against the model if `is_judged` says so, and lists the most serious finding first.
             let run = plan.run(verdict.runs, &["--mutant", name], is_judged)?;
             verdict.runs += 1;
 
@@ -179,6 +181,7 @@ fn report(args: &super::Args, judge: impl Fn(&[Fault]) -> Result<Vec<Verdict>, S
     let count = |kind| verdicts.iter().filter(|verdict| verdict.kind() == kind).count();
     // Some mutants cannot be detected in a running broker, so a test of all may miss some.
     let tests_all = args.mutants.mutants;
+    // A verdict without a kind of finding is a mutant that no run has detected.
     let undetected = count(None);
     let exit = if tests_all || undetected == 0 { 0 } else { NO_REPLAY };
 

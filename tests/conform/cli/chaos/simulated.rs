@@ -181,6 +181,7 @@ impl<'a> Simulation<'a> {
         first_failure: Option<Outcome>,
         seconds: f64,
     ) -> u8 {
+        // `total` adds up records and failures, and `tally` the clients' operations by name.
         let mut total = Counts::default();
         let mut tally = BTreeMap::<_, u64>::new();
         for run in &*runs {
@@ -203,6 +204,8 @@ impl<'a> Simulation<'a> {
         };
 
         let results: Vec<_> = runs.iter().map(|run| &run.result).collect();
+        // The runs pass if none has a finding, a record was acknowledged, and the failures that the
+        // user asked for have happened.
         let verdict = verdict(self.args, &results);
         let at_limits = runs_at_limits(runs);
         let pace = format!("{speed:.0} times as fast as real time on each core");
@@ -212,6 +215,10 @@ impl<'a> Simulation<'a> {
         text += &failures;
 
         // For each counter of `Survival`, the document has the number of runs in which it is not 0.
+        // `one_copy` counts near misses, and `forced_election` the operator's interventions. Each
+        // of the others counts a case that the checks excuse, such as records without any copy
+        // left, or deleted records that came back. docs/results.md reports them, so that a pass
+        // cannot rest on excuses unseen.
         let count = |counter| runs_with(runs, counter);
         let document = json!({
             "schema": "klog-conform-chaos/1",
@@ -298,6 +305,7 @@ impl<'a> Simulation<'a> {
         let mut commands = format!("again: {again}\n");
 
         progress::status(format!("shrinking seed {seed}"));
+        // A plan from `--schedule` is shown as the user gave it.
         if self.plan.is_none()
             && let Some(shrunk) = simulator::shrink(&outcome, self.patience())
         {

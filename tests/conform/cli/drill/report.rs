@@ -99,6 +99,8 @@ impl Row<'_> {
     /// there are suspects here. Otherwise returns why they are not.
     fn suspect(&self) -> Result<&Drill, String> {
         let record = self.trial.decisive();
+        // `missed` says where the cluster left the model's course, and `early` is a record that was
+        // acknowledged before the model would. After either, the loss may have another cause.
         if let Some(why) = &record.missed {
             return Err(format!("the drill was off course: {why}"));
         }
@@ -134,6 +136,8 @@ impl Row<'_> {
 
     /// Whether the system and its model both have a result, and the two differ.
     fn contradicts_model(&self) -> bool {
+        // An attempt that was off course tests no prediction. `NotSetUp` predicts that the drill
+        // does not reach its end, so either result contradicts that.
         self.trial.decisive().missed.is_none()
             && matches!(
                 (self.trial.outcome(), self.prediction),

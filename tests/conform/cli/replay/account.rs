@@ -93,6 +93,8 @@ fn describe(fault: &str) -> String {
 /// Describes what happens in the step where the implementation diverges as predicted, and what
 /// differs.
 pub fn divergence(trace: &Trace, step: usize) -> Vec<String> {
+    // Replay the trace once more, for the fields that differ in that step. The responses to clients
+    // are listed under node 0 as the controller's fields are, but a replica sends them.
     let replayed = replay_with_differences::<MemDisk>(trace, StaleCheck::Once);
     let mut differences = replayed.map(|(_, differences)| differences).unwrap_or_default();
     let is_controller = differences.first().is_some_and(|first| {
@@ -159,6 +161,8 @@ fn cause(trace: &Trace, step: usize) -> Option<Fault> {
     let mut faults = trace.header.faults.iter().filter_map(|name| Fault::by_name(name));
     faults.find(|&fault| {
         let system = System::new(Protocol::klog_with(&[fault]), trace);
+        // With this fault alone, the model must be able to take every step so far, and must first
+        // differ from the correct model in the last.
         let (_, disabled) = split_enabled(&system, &path);
         disabled.is_empty()
             && diverges_at(&system, &path).is_some_and(|divergence| divergence.step == step)
@@ -178,6 +182,7 @@ fn log_change(trace: &Trace, step: usize, difference: &NodeDifference) -> Option
     let mut earlier_steps = trace.steps[..step - 1].iter().rev();
     let last_change = earlier_steps.find_map(|earlier| earlier.brokers.get(node));
     let before = last_change.or(trace.start.brokers.get(node))?;
+    // The side that still has the earlier log has left it alone, so the other side changed it.
     let (who, other, changed) = match &before.log {
         log if *log == in_code => ("The trace", "replica.rs", in_trace),
         log if *log == in_trace => ("replica.rs", "the trace", in_code),

@@ -56,6 +56,8 @@ fn spelled(protocol: &Protocol) -> String {
 }
 
 fn verdict(summary: &Summary) -> Verdict {
+    // A `violation` means that the replica follows the chosen protocol, but that this protocol
+    // violates an invariant which the correct one keeps.
     let failure = if summary.difference.is_some() || summary.violation.is_some() {
         Some(DIFFERS)
     } else if steps(summary) == 0 {
@@ -64,6 +66,9 @@ fn verdict(summary: &Summary) -> Verdict {
         None
     };
 
+    // Agreement means little if the replica has declined the steps that matter, so the verdict is
+    // then *vacuous*. The map has each milestone of these traces, and whether the replica got
+    // there.
     let milestones = &summary.coverage.milestones;
     let mut verdict = Verdict::of(failure).vacuous_if(
         !milestones.contains_key(&Milestone::Replication),
@@ -113,13 +118,15 @@ fn answer(summary: &Summary, protocol: &Protocol, paths: &[PathBuf], verdict: &V
             let extent = format!("That explains the first difference in {explained} of them");
             wrap("", &format!("It has the known bug {}: {}. {extent}.", suspect.name, suspect.what))
         }
+        // Known bugs were tried only on top of the changes that `--protocol` has made.
         None if !protocol.is_correct() => {
             "No known bug explains that. Try it without --protocol.\n".to_owned()
         }
         None => "No known bug behaves the same.\n".to_owned(),
     };
 
-    // The model's suite finds no violation with such a fault, so it may be a choice of design.
+    // `hit` is `None` for a fault with which the model's searches find no violation. Such behaviour
+    // may be a choice of design, so say how to allow it.
     if let Some(suspect) = &summary.suspect
         && let Some(fault) = Fault::by_name(suspect.name)
         && fault.info().caught.hit().is_none()

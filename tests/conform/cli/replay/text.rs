@@ -83,12 +83,15 @@ fn account_of(replayed: &Replayed) -> String {
 
 /// Counts the traces by their result, and lists the first of `failures`.
 fn summary(replays: &[Replayed], failures: &[&Outcome]) -> String {
+    // A trace that has passed has the same outcome on each kind of disk, so its first one will do.
     let passed = replays.iter().filter(|replayed| replayed.failure().is_none());
     let first_outcomes = passed.map(|replayed| &replayed.outcomes[0]);
     let (diverging, agreeing): (Vec<_>, Vec<_>) =
         first_outcomes.partition(|outcome| outcome.parted.is_some());
     let steps: usize = agreeing.iter().map(|outcome| outcome.steps).sum();
     let traces = replays.iter().filter_map(|replayed| replayed.trace.as_ref());
+    // The safeguards are the rules that `klog serve` adds to `plain-isr`. The summary says how many
+    // traces do not test them. Those are also counted in the other rows.
     let without_safeguards = traces.filter(|trace| !trace.header.has_safeguards()).count();
 
     let mut text = String::new();

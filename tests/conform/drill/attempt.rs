@@ -58,12 +58,15 @@ impl Script {
 
     /// A timeout that outlasts each silence in which a broker must keep its session.
     fn session(&self, pace: Duration, greeting: &Greeting) -> Duration {
+        // `typed` is a timeout that the line sets itself. `silence` is the most steps for which a
+        // paused, cut or killed broker must keep its session.
         let (typed, silence) = match self {
             Self::Found(drill) => (None, drill.longest_silence()),
             Self::Typed(line) => (line.session, line.longest_silence()),
         };
         let shortest = Duration::from_millis(greeting.min_session_ms.into());
         let enough = match silence {
+            // No broker needs to keep its session, and the driver has said how short one may be.
             0 if !shortest.is_zero() => pace,
             _ => timing::session(silence, pace),
         };
@@ -107,6 +110,8 @@ pub fn attempt(
     progress("starting the cluster");
     let begun = begin(&mut operator, script, folder);
     let has_begun = begun.is_ok();
+    // `follow` takes the steps, and returns the order in which the brokers are to come back.
+    // `audit` then writes and reads, and puts what is gone into the record's `lost`.
     let ended = begun.and_then(|()| {
         let order = match script {
             Script::Found(drill) => course::follow(&mut operator, drill, setup.is_swapped)?,
@@ -128,6 +133,9 @@ pub fn attempt(
     record.steps.session = (session != implied).then_some(session);
 
     record.is_declined = matches!(ended, Err(Obstacle::Declined(_)));
+    // A loss counts even off course, but a kept record is evidence only on course, when `missed` is
+    // `None`. `Broken` is a driver that breaks its protocol, `Declined` a step that the system can
+    // never take, and `Missed` one that did not work this time.
     record.outcome = match ended {
         Ok(()) if !record.lost.is_empty() => Outcome::Lost,
         Ok(()) if record.missed.is_some() => Outcome::KeptOffCourse,
@@ -161,6 +169,7 @@ fn begin(operator: &mut Operator<'_>, script: &Script, folder: &Path) -> Result<
     audit::write(operator)?;
     operator.rest(Operation::Write)?;
     operator.add_news(&operator.seen.to_string());
+    // The model starts with a leader and a full ISR, so its drills need that too.
     if script.drill().is_some() && !operator.is_whole() {
         operator.leave_course(format!("in the new cluster, {}", operator.seen));
     }
@@ -179,6 +188,7 @@ fn begin(operator: &mut Operator<'_>, script: &Script, folder: &Path) -> Result<
     }
     operator.roles = Roles::new(initial);
 
+    // Dropping a tail takes what was not flushed, and must leave record 1.
     if script.needs().iter().any(|operation| matches!(operation, Operation::DropTail(_))) {
         operator.driver.ask(&Request::Flush)?;
     }
@@ -187,6 +197,8 @@ fn begin(operator: &mut Operator<'_>, script: &Script, folder: &Path) -> Result<
 
 /// Brings the brokers back, with the time for an election after each.
 fn recover(operator: &mut Operator<'_>, script: &Script, order: &[Node]) -> Result<(), Obstacle> {
+    // These undo the failures that still last: heals, resumes, a wait for the sessions of killed
+    // brokers to expire, and then starts.
     let mut operations = recovery(&operator.roles.done, order);
     operations.retain(|operation| !(script.ends_hurried() && *operation == Operation::Wait));
 
@@ -203,6 +215,7 @@ fn recover(operator: &mut Operator<'_>, script: &Script, order: &[Node]) -> Resu
         return Ok(());
     }
 
+    // A broker whose start has failed may have been unable to join alone, so it gets another try.
     for broker in operator.unstarted.clone() {
         operator.tell(&format!("kill b{broker}, and try its start again"));
         for request in [Request::Kill { broker }, Request::Start { broker }] {

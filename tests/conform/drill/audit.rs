@@ -46,7 +46,8 @@ pub fn audit(operator: &mut Operator<'_>) -> Result<(), Obstacle> {
         operator.add_news(&format!("it has {}", listed(&log)));
 
         promised.extend(operator.record.acknowledged.iter().chain(&log).cloned());
-        // The tries after the last one in the log may not be readable yet.
+        // Say that the log has `r3`, and `r3-2` was acknowledged too. The read has then only shown
+        // that the high watermark passed `r3`, so the later tries do not count as missing yet.
         let tries = (1..=WRITE_TRIES).rev().map(|tries| value(operator.writes, tries));
         let later: Vec<String> = tries.take_while(|value| !log.contains(value)).collect();
         let mut missing = promised.clone();
@@ -96,10 +97,13 @@ fn write_until<T>(
     operator: &mut Operator<'_>,
     then: impl Fn(&mut Operator<'_>, Duration) -> Result<Option<T>, Obstacle>,
 ) -> Result<T, Obstacle> {
-    // A faulty replica may never rejoin the ISR, and that must not hide a loss.
+    // Wait for a leader and a full ISR, but go on in any case: a faulty replica may never rejoin
+    // the ISR, and that must not hide a loss.
     operator.until(operator.pace * SYNC_PATIENCE, Operator::is_whole)?;
     let is_acknowledged = |now: &Operator<'_>| now.seen.acknowledged.contains(&now.writes);
     for tries in 1..=WRITE_TRIES {
+        // The first two tries get half of this sum, and the last gets four times it. `is_led` holds
+        // once there is a leader that is neither paused, cut off nor down.
         let patience = (operator.pace + operator.session / 8) * tries.max(2) / 4;
         if !operator.until(patience, Operator::is_led)? {
             continue;

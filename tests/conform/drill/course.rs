@@ -40,6 +40,8 @@ pub fn follow(
 
     for (index, step) in drill.steps.iter().enumerate() {
         let is_hurried = drill.steps.get(index + 1).is_some_and(|next| next.at_once);
+        // The real leader may no longer be the model's, so give it the part that led after the
+        // previous step.
         if !operator.is_on_course() {
             cast.follow_leader(operator, &drill.steps[index.saturating_sub(1)]);
         }
@@ -47,6 +49,8 @@ pub fn follow(
         let operation = step.operation.renamed(|part| cast.broker(part));
         let former_leader = operator.roles.leader;
         take(operator, operation, is_hurried)?;
+        // The next failure must follow this pause or kill before the others can react to it, so
+        // nothing is awaited or compared here.
         if is_hurried && operation.silences() {
             continue;
         }
@@ -55,10 +59,12 @@ pub fn follow(
             cast.await_step(operator, step)?;
         }
         if !is_hurried {
+            // Let the brokers run for one pace, so that followers can fetch or truncate.
             operator.rest(operation)?;
         }
 
-        // Note the first record that is acknowledged sooner than in the model.
+        // Note the first record that is acknowledged sooner than in the model, as in a system that
+        // commits by majority. The drill stays on course, but a loss may then have another cause.
         let is_due =
             |record: &u8| step.then.iter().any(|model| model.acknowledged.contains(record));
         let early = operator.seen.acknowledged.iter().copied().find(|record| !is_due(record));
@@ -68,6 +74,7 @@ pub fn follow(
         // situations, or if the driver has no status.
         if operator.is_on_course() && !(operator.look()? && cast.reaches(operator, step)) {
             let expected = cast.situation(operator, &step.then[0]);
+            // If the other follower was elected, the next attempt swaps the parts of the two.
             operator.record.elected_another =
                 has_elected_another(operator, &expected, former_leader);
             let why = difference(&operator.seen, &expected);
@@ -149,6 +156,7 @@ impl Cast {
                     .chain(&step.or)
                     .any(|model| cast.situation(now, model).leader == now.seen.leader)
             };
+            // Waiting is futile once a leader is elected whom none of the step's situations has.
             let is_settled = now.is_led() || now.isr.is_none();
             self.reaches(now, step) || (is_settled && !self.choices(now).iter().any(leads))
         };
@@ -158,6 +166,7 @@ impl Cast {
     /// Two followers that no step has told apart can still swap their parts.
     fn choices(&self, operator: &Operator<'_>) -> Vec<Self> {
         let first_leader = self.0[0];
+        // An operation spares the followers if renaming every broker to b1 leaves it as it is.
         let spares_followers = |done: &Operation| done.renamed(|_| first_leader) == *done;
         let mut choices = vec![self.clone()];
         if operator.roles.done.iter().all(spares_followers) {
@@ -176,12 +185,16 @@ impl Cast {
             situation
         };
         let is_dead = |leader| roles.is_down(leader);
+        // The real leader is gone if it is paused, cut off or down, unless it is the `incumbent`: a
+        // silent leader whose successor the drill has not waited for yet.
         let has_expired = |leader| !roles.is_heard(leader) && roles.incumbent != Some(leader);
         let seen_without_gone_leader = without_gone_leader(operator.seen.clone(), &has_expired);
 
         let fitting = step.then.iter().chain(&step.or).find_map(|model| {
             let fits = |cast: &Self| {
                 let expected = cast.situation(operator, model);
+                // `allows` needs the same leader and ISR, and at least the model's
+                // acknowledgements.
                 expected.allows(&operator.seen)
                     || without_gone_leader(expected, &is_dead).allows(&seen_without_gone_leader)
             };

@@ -95,6 +95,8 @@ impl Driver {
         let mut response: Response =
             self.pipe.ask(&json.to_string(), patience).map_err(Obstacle::Broken)?;
 
+        // The reasons are the driver's own text, so `reason` tidies them for the report.
+        // `no_effect` is no obstacle: the step was taken, but did not do what it is for.
         let op = json["op"].as_str().unwrap_or_default();
         response.no_effect = response.no_effect.as_deref().map(reason);
         match (&response.declined, &response.error) {

@@ -140,6 +140,7 @@ impl<'a> Operator<'a> {
 
         self.tell(&what);
         self.error = None;
+        // Record the step as one would type it, by role, so that `--steps` can repeat the attempt.
         self.record.steps.steps.push(Step { act: self.roles.act(operation), is_hurried });
         // `Ok(None)` is a step that had its effect, and `Ok(Some(..))` says why it had none.
         match self.operate(operation) {
@@ -150,13 +151,16 @@ impl<'a> Operator<'a> {
                     Operation::Heal(link) => Operation::Cut(link),
                     other => other,
                 };
+                // A write or a read names no broker. It went to the `meant_leader`, which is the
+                // incumbent if there is one, and otherwise the leader.
                 let broker = ineffective.broker().unwrap_or(self.roles.meant_leader());
                 self.note_idle(&format!(
                     "the {} had no effect on b{broker}: {why}",
                     ineffective.name()
                 ));
             }
-            // A leader without its peers may rightly refuse to be read.
+            // A leader that is replaced, cut off or without a majority may rightly refuse to be
+            // read, so that does not take the drill off course.
             Err(Obstacle::Missed(why))
                 if operation == Operation::Read && !self.is_meant_leader_sound() =>
             {
@@ -165,7 +169,9 @@ impl<'a> Operator<'a> {
             Err(Obstacle::Missed(why)) => {
                 self.note_error(&why);
                 self.leave_course(why);
-                // A broker may be unable to join by itself, and run all the same.
+                // Any failed step but a start counts as not taken. A broker may run although it
+                // could not join, for example while its peers are down. So it counts as started,
+                // and is noted for another try at the end of the drill.
                 let Operation::Start(broker) = operation else {
                     self.record.has_error = true;
                     return Ok(());
@@ -175,6 +181,7 @@ impl<'a> Operator<'a> {
             Err(obstacle) => return Err(obstacle),
         }
 
+        // Update who is paused, cut off or down, and who is the incumbent.
         self.roles.note(operation);
         self.await_reaction(operation, is_hurried)
     }
@@ -256,6 +263,9 @@ impl<'a> Operator<'a> {
                 let is_replaced = |now: &Self| now.seen.leader.is_some_and(|new| new != broker);
                 self.until(self.election_patience(), is_replaced)?;
             }
+            // A resume, start or heal may allow an election. Do not wait for one while another
+            // broker is silent but must keep its session, because that session could expire
+            // meanwhile.
             _ if operation.is_return() && !self.holds_a_session() => self.await_leader()?,
             _ => {}
         }
@@ -268,7 +278,8 @@ impl<'a> Operator<'a> {
         self.until(self.pace * 3, |now| now.seen.acknowledged.contains(&latest)).map(drop)
     }
 
-    /// Without an ISR, an expiry changes only who leads.
+    /// Carries out the step `wait`: lets the sessions of the silent brokers expire. In a system
+    /// without an ISR, an expiry changes only who leads, so the wait may end once that is settled.
     fn await_expiry(&mut self) -> Result<(), Obstacle> {
         let had_incumbent = self.roles.incumbent.take().is_some();
 
@@ -302,6 +313,8 @@ impl<'a> Operator<'a> {
     }
 
     fn election_patience(&self) -> Duration {
+        // This is the number of session timeouts that an election may take. A system that needs a
+        // majority elects nobody without one, so there is nothing to wait for.
         let timeouts = match (self.has_majority(), &self.isr) {
             // Raft waits for up to twice its election timeout.
             (true, None) => 2,
@@ -398,10 +411,13 @@ impl<'a> Operator<'a> {
         };
 
         match status.leader {
+            // A status with an ISR is the controller's view, and needs no correction.
             _ if status.isr.is_some() => status,
+            // Nobody names a leader, and the silent one has not been replaced, so it still leads.
             None if self.roles.incumbent == Some(self.roles.leader) => {
                 Status { leader: self.roles.incumbent, isr: self.isr.clone(), ..status }
             }
+            // A former leader that is cut off still names itself, although it has a successor.
             Some(broker) if is_deposed(broker) => Status { leader: None, ..status },
             _ => status,
         }

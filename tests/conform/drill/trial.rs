@@ -77,12 +77,17 @@ impl Trial {
         let Some(last) = self.records.last() else { return false };
         let attempts = usize::from(plan.attempts.unwrap_or(ATTEMPTS));
         let not_set_up = self.count(Outcome::NotSetUp);
+        // A step that the driver declines would be declined again.
         if last.is_declined || not_set_up >= attempts {
             return true;
         }
 
         // The model of this system can follow the drill to its end.
         let is_reachable = matches!(prediction, Some(Prediction::Kept | Prediction::Lost));
+        // The first arm that matches decides. A loss is repeated as often as the user asked, not
+        // counting the attempts that could not be set up. A drill that went off course is tried
+        // again if the model can follow it, if the driver failed at a step, or if the user gave
+        // `--attempts`.
         let wanted_attempts = match self.outcome() {
             Outcome::Lost => not_set_up + usize::from(plan.repeats),
             Outcome::NotSetUp => attempts,
@@ -105,6 +110,7 @@ impl Plan<'_> {
         prediction: Option<Prediction>,
         progress: &dyn Fn(&str),
     ) -> Result<Trial, String> {
+        // Start no cluster if the driver's greeting rules out one of the steps.
         let missed =
             script.needs().into_iter().find_map(|operation| self.greeting.refusal(operation));
         if missed.is_some() {

@@ -26,6 +26,7 @@ pub fn follow(operator: &mut Operator<'_>, line: &Line) -> Result<Vec<Node>, Obs
     for (index, step) in line.steps.iter().enumerate() {
         take(operator, *step, line.steps.get(index + 1).copied())?;
     }
+    // `remedies` are the operations that would undo the lasting failures, the oldest first.
     Ok(remedies(&operator.roles.done).into_iter().filter_map(Operation::broker).collect())
 }
 
@@ -35,6 +36,7 @@ fn take(operator: &mut Operator<'_>, step: Step, next: Option<Step>) -> Result<(
         operator.record.steps.steps.push(step);
         sleep(time);
         operator.look()?;
+        // A leader that was elected during the sleep takes over the role `leader`.
         operator.accept_successor();
         return Ok(());
     }
@@ -42,6 +44,8 @@ fn take(operator: &mut Operator<'_>, step: Step, next: Option<Step>) -> Result<(
     if lacks_leader(operator, step.act) {
         operator.await_leader()?;
     }
+    // Turn the role into brokers. There is no operation if the step makes sense for none of them,
+    // as with `resume follower` while none is paused.
     let mut operations = operator.roles.operations(step.act);
     if operations.is_empty() {
         operator.leave_course(format!("the step `{step}` fits no broker"));
@@ -65,6 +69,8 @@ fn take(operator: &mut Operator<'_>, step: Step, next: Option<Step>) -> Result<(
         operator.await_acknowledgement()?;
     }
 
+    // A controlled shutdown hands the leadership over if enough brokers are left to elect.
+    // `note_idle` takes the line off course, so that a kept record is no evidence.
     if let Operation::Stop(broker) = last
         && !step.is_hurried
         && operator.seen.leader == Some(broker)
@@ -145,6 +151,7 @@ fn unnoticed(operator: &Operator<'_>) -> Option<String> {
             return None;
         };
 
+        // Blame the broker's latest failure. Damage to its disk is not what silenced it.
         let on_broker = roles.done.iter().rev().filter(|done| done.broker() == Some(broker));
         let failure =
             on_broker.filter(|done| !done.damages_disk()).find_map(|done| done.failure())?;

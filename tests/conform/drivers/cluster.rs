@@ -242,6 +242,7 @@ impl<'a> Cluster<'a> {
         }
 
         self.client(CONTROLLER).create_topic(&self.replicas, min_isr)?;
+        // The first write must find every broker ready, so wait until each knows the leader.
         let has_leader = |metadata: super::wire::Metadata| metadata.leader.is_some();
         for broker in brokers {
             self.await_node(broker, |cluster| {
@@ -262,12 +263,15 @@ impl<'a> Cluster<'a> {
             Request::Write { broker, value } => {
                 let pending = self.client(broker).produce(&value)?;
                 let acknowledge = self.acknowledge.clone();
+                // The acknowledgement may come only after later steps, or never. A later `Status`
+                // reports it.
                 thread::spawn(move || pending.wait().map(|()| acknowledge.send(value)));
             }
             Request::Pause { broker } => self.signal(broker, Signal::STOP)?,
             Request::Resume { broker } => self.signal(broker, Signal::CONT)?,
             Request::Stop { broker } => {
                 self.signal(broker, Signal::TERM)?;
+                // A clean stop flushes the whole log, so there is no tail to drop.
                 self.flushed.remove(&broker);
             }
             Request::Kill { broker } => {
@@ -370,6 +374,7 @@ impl<'a> Cluster<'a> {
             return self.client(CONTROLLER).reorder(replicas);
         };
         let (_, isr) = self.leader_and_isr()?;
+        // A reassignment ends only once all replicas are in sync. Otherwise the new order must do.
         let can_complete = isr.len() == replicas.len();
         zookeeper.reorder(replicas)?;
         self.await_node(CONTROLLER, |_| {

@@ -14,6 +14,7 @@ const FILES: [(&str, &str); 3] = [
 
 /// Checks the JDK, builds the driver while the cache is locked, and returns its script.
 pub fn prepare() -> Result<PathBuf, String> {
+    // These are the JDK versions that Fluss runs on.
     java::find("Fluss", &(17..=21))?;
     let (folder, _lock) = java::cache("fluss")?;
     for (name, text) in FILES {

@@ -53,6 +53,8 @@ impl Release {
         };
         let typed = numbers(typed.trim_start_matches("kafka-")).unwrap_or_default();
 
+        // `3.9.0` is a full number in the series of `3.9.1`, and is taken as typed. `3.9` names
+        // only the series, and stands for the listed release.
         for release in RELEASES.iter().filter_map(|release| numbers(release)) {
             let series = &release[..release.len() - 1];
             let is_full_number = typed.len() == release.len() && typed.starts_with(series);
@@ -90,6 +92,7 @@ impl Kafka {
     /// Checks the JDK, and fetches the release unless it is cached. An error is one line.
     pub fn prepare(release: Release) -> Result<Self, String> {
         let number = release.number();
+        // Each range of releases has its artifact, named after the Scala version, and its JDKs.
         let (scala, jdks) = match &release {
             old if old.is_before([2, 4]) => ("kafka_2.11", 8..=8),
             middle if middle.is_before([3, 1]) => ("kafka_2.13", 8..=11),

@@ -56,6 +56,9 @@ impl Links {
             [Lane::Fetches, Lane::FetchResponses, Lane::QuorumRequests, Lane::QuorumResponses];
         for from in CONTROLLER..=BROKERS {
             for to in CONTROLLER..=BROKERS {
+                // A cut without a peer separates its broker from every other node. `HeldAfter(0)`
+                // lets no further write pass, but keeps the connection open, and `Open` delivers
+                // what was held.
                 let is_held = self.cuts.iter().any(|cut| cut.joins(from, to));
                 let flow = if is_held { Flow::HeldAfter(0) } else { Flow::Open };
                 for lane in lanes {

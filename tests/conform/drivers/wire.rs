@@ -291,6 +291,7 @@ impl Client {
             let request = header(FETCH, if self.is_legacy { 3 } else { 4 });
             let request = request.i32(consumer).i32(no_wait).i32(min_bytes).i32(max_bytes);
             let read_uncommitted: &[u8] = if self.is_legacy { &[] } else { &[0] };
+            // The log has no gaps, so the number of values so far is the next offset.
             let request = request.raw(read_uncommitted).partition().i64(values.len() as i64);
 
             let mut response = self.call(request.i32(max_bytes))?;

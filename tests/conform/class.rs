@@ -150,8 +150,9 @@ impl Class {
         sent: &[Envelope],
         answers: &[ClientResponse],
     ) -> Self {
-        // The views are the acting broker's state before and after the step. There are none if no
-        // broker acts.
+        // `nodes` gives the sender and the receiver of a delivery, and otherwise one node twice.
+        // The views are the acting broker's state before and after the step. There are none if the
+        // action names no node.
         let acting = action.nodes().map(|[_, acting]| acting);
         let views = acting.map(|broker| (before.view_of(broker), after.view_of(broker)));
         let receiver = views.map(|(old, _)| old);
@@ -164,6 +165,7 @@ impl Class {
             }
             _ => receiver.and_then(|view| view.role.epoch()),
         };
+        // A receiver without a role has no epoch, and every message then counts as newer.
         let epoch = delivery.epoch.map(|epoch| Some(epoch).cmp(&receiver_epoch));
         let response = response(action, &delivery, sent, answers);
 
@@ -429,6 +431,7 @@ fn position(leader: &BrokerView, offset: u8) -> Option<FetchPosition> {
 fn last_epoch(leader: &BrokerView, last: Option<u8>) -> LastEpoch {
     let Some(last) = last else { return LastEpoch::None };
     let newest = leader.epochs.last().map(|entry| entry.epoch);
+    // If the leader's log has no epoch, any epoch counts as larger.
     match Some(last).cmp(&newest) {
         Ordering::Equal => LastEpoch::Equal,
         Ordering::Greater => LastEpoch::Larger,
@@ -451,6 +454,7 @@ fn log(old: &BrokerView, new: &BrokerView) -> LogChange {
     }
 }
 
+/// Says what a step did to the controller's image. The first arm that matches decides.
 fn change(old: &Image, new: &Image) -> ControllerChange {
     if old == new {
         return ControllerChange::Nothing;
@@ -465,6 +469,8 @@ fn change(old: &Image, new: &Image) -> ControllerChange {
         _ if old.leader_epoch == new.leader_epoch && has_extra_member(old, new) => {
             ControllerChange::Leaves
         }
+        // The epoch and the ISR are the same, so what changed is, for example, a broker's session
+        // or the min ISR. In all later arms the leader epoch has changed.
         _ if old.leader_epoch == new.leader_epoch => ControllerChange::Registration,
         leader if leader == old.leader => ControllerChange::EpochBump,
         Some(leader) if old.isr.contains(&leader) => ControllerChange::Elected,

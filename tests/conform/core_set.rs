@@ -109,6 +109,7 @@ pub fn default_scenarios() -> Vec<Scenario> {
 
 /// Classifies every edge of these scenarios, and finds paths that cover every class.
 pub fn core_set(scenarios: &[Scenario], threads: usize) -> CoreSet {
+    // No step is avoided, and a class counts as near if it is found within this many edges.
     let options = WalkOptions { avoids: |_, _| false, max_explored: 120_000 };
     let set = core_set_of(&Protocol::plain(), scenarios, threads, options);
     CoreSet { untold: undetected_faults(&set.ways, threads), ..set }
@@ -137,6 +138,8 @@ pub(crate) fn core_set_of(
             counts[number] += 1;
             number as u32
         });
+        // The finder later searches this graph for paths. A step's cost in a replay is taken to be
+        // the number of brokers.
         finders.push(PathFinder::new(graph, scenario.bounds.brokers.into()));
     }
     let classes = uncovered.iter().map(|(class, number)| (*class, counts[*number])).collect();
@@ -205,8 +208,11 @@ fn guided_paths(
                 for class in uncovered.values() {
                     values[*class] = costs[*class];
                 }
+                // This is the path with the most value for its cost, if that reaches the threshold.
                 let Some(path) = finder.next_path(&mut values, threshold) else { break };
                 let prefix: Vec<Action> = path.iter().map(|edge| edge.action).collect();
+                // The walk takes that path, and goes on to nearby classes under the wider bounds.
+                // It removes what it covers from `uncovered`.
                 let steps = greedy_walk(&system, &prefix, options, uncovered);
                 paths.push(ClassifiedPath { bounds: system.bounds.clone(), steps });
             }
@@ -230,6 +236,7 @@ fn distinct_widened(scenarios: &[Scenario]) -> Vec<Bounds> {
 /// Returns bounds for the same cluster, with budgets far too large for an exhaustive search.
 pub(crate) fn widened(bounds: &Bounds) -> Bounds {
     let full = with_budgets(bounds, RECORDS, vec![Acks::Leader, Acks::All], |_| BUDGET);
+    // Some budgets cannot be spent in this cluster, such as clock jumps under the slow clock.
     let never: Vec<Budget> = full.never_spent().collect();
     let budget = |budget| if never.contains(&budget) { 0 } else { BUDGET };
     with_budgets(bounds, RECORDS, full.acks, budget)
@@ -307,6 +314,8 @@ fn undetected_faults(paths: &[ClassifiedPath], threads: usize) -> Vec<(String, T
             return None;
         }
         let diverges = |file: &TraceFile| file.trace.header.expect != Expect::Conform;
+        // `record` searches for the fault's counterexamples. A fault gets no trace if none is found
+        // from which the correct code would diverge.
         let trace = entry.record()?.into_iter().find(diverges)?.trace;
         Some((entry.name.clone(), up_to_divergence(entry, trace)))
     };

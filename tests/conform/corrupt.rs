@@ -215,6 +215,8 @@ pub fn detect(text: &str, original: &Trace) -> Option<Detection> {
         trace.header.fingerprint = trace.fingerprint();
     }
 
+    // A change that passes both checks is put to the model, if it touches the steps or the bounds.
+    // Any other, such as of a name in the header, is left for `reason` to explain.
     Some(if replay::<MemDisk>(&trace, StaleCheck::Once).is_err() {
         Detection::Replayed
     } else if check_header(&trace).is_err() {
@@ -263,6 +265,7 @@ fn check_against_model(trace: &Trace) -> Detection {
         if !shows_last_known_elr(trace) {
             controller.last_known_elr.clear();
         }
+        // As with the brokers, the step must list the controller if it changed, and may if not.
         if expected.controller.is_some() || step.controller.as_ref() == Some(&controller) {
             expected.controller = Some(controller);
         }

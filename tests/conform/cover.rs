@@ -40,7 +40,8 @@ impl Cover {
 /// Paths longer than `longest`, which is at least 1, are split. Each piece needs a prefix that
 /// leads to its split point, so the total then exceeds the minimum.
 pub fn cover(nodes: usize, edges: &[(u32, u32)], longest: usize) -> Cover {
-    // Each edge is taken once, and as many more times as the flow says.
+    // Each edge is taken once. `repeats` says how many more times, which is needed where several
+    // paths must share an edge to reach those behind it.
     let mut times = flow::repeats(nodes, edges);
     for times in &mut times {
         *times += 1;
@@ -70,6 +71,7 @@ fn euler_paths(nodes: usize, edges: &[(u32, u32)], times: &[u64]) -> Vec<Vec<u32
         restarts[to as usize] += times.cast_signed();
         restarts[from as usize] -= times.cast_signed();
     }
+    // Paths begin at node 0, so one that returns there can simply go on.
     restarts[0] = 0;
 
     // The stack holds the current walk, each node with the edge that led to it. When a node has no

@@ -80,6 +80,8 @@ impl fmt::Display for CrashPointError {
 
 /// Crashes every broker at every crash point of a trace of the correct protocol.
 pub fn check(trace: &Trace) -> Result<CrashPointCounts, CrashPointError> {
+    // The model must allow a crash in every state, even after the trace has used up its budgets.
+    // `klog_for` is the version of the correct rules that the trace was recorded under.
     let scope = Scope::from(trace).rebounded(with_one_more_crash(&trace.header.bounds));
     let system = System::new(Protocol::klog_for(trace), scope);
     let cluster = Cluster::for_trace(trace).map_err(|error| CrashPointError::Fault(0, error))?;
@@ -90,13 +92,17 @@ pub fn check(trace: &Trace) -> Result<CrashPointCounts, CrashPointError> {
     run.check_step(0, &before, &before)?;
     for step in &trace.steps {
         let failed_replay = |error| CrashPointError::Fault(step.step, error);
+        // The real cluster takes the step, delivers fetch responses within it as the trace says
+        // (`AsTold`), and drops the stale messages that the model drops.
         run.cluster.apply(step, IdleSource::AsTold).map_err(failed_replay)?;
         run.cluster.discard(&step.discarded).map_err(failed_replay)?;
         if let Action::AlterDisk { broker, .. } | Action::RollBack { broker, .. } = step.action {
-            // The broker is down, so these writes are not its own and it cannot crash in them.
+            // These steps change the disk of a broker that is down. The writes are not its own, and
+            // it cannot crash in them, so the disk states that they left are thrown away.
             run.cluster.take_snapshots(broker);
         }
 
+        // `row` is the model's state after the step.
         let after = system.step(&before, step.action).row;
         run.check_step(step.step, &before, &after)?;
         before = after;
@@ -141,6 +147,8 @@ impl Run<'_> {
                 continue;
             }
 
+            // The model's step is atomic, so a crash within it must look like one before or after
+            // it. Two kinds of step may also be found half done.
             let old = before.broker(broker);
             let new = after.broker(broker);
             let mut allowed = crash_states(self.system, before, broker);
@@ -283,6 +291,7 @@ impl RecoveryOracle<'_> {
                 let recovery =
                     self.check_recovery(crash, disk).map_err(|what| bad_recovery(crash, what))?;
 
+                // A recovery writes too. `moments` are the disk's states during it.
                 for during_recovery in &recovery.moments {
                     for second_crash in CrashKind::ALL {
                         let disk = second_crash.apply(during_recovery);

@@ -96,6 +96,7 @@ impl Side for CodeSide {
             }
             let controller = cluster.observe_controller()?;
             step.controller = Some(controller).filter(|now| *now != state.view.controller);
+            // `published_to` lists the brokers for which the controller has queued new metadata.
             step.sent = observed.sent;
             step.discarded.clone_from(&discarded);
             step.idle = observed.idle;
@@ -105,6 +106,7 @@ impl Side for CodeSide {
         };
 
         let mut step = run(&mut cluster).map_err(|fault| fault.to_string())?;
+        // The view's `ghost` has the history variables, among them the records ever committed.
         let view = state.view.after(&step);
         step.committed = view.ghost.committed_since(&state.view.ghost);
         Ok((LockstepState { row: outcome.row.row(), cluster, view }, step))
@@ -168,6 +170,8 @@ impl Library for WithCode {
     }
 
     fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String> {
+        // Two names stand for the real code: with all of klog's rules, and with only those of
+        // `plain-isr`. Each is paired with that model. Any other name is a model alone.
         let protocol = match rules {
             CODE => klog_protocol::KLOG,
             klog_check::explorer::PLAIN_CODE => klog_protocol::PLAIN,

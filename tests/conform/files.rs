@@ -33,6 +33,7 @@ pub fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
                 found.extend(traces_in(folder)?);
             }
         } else {
+            // This is the path itself, unless it names a missing folder whose traces are embedded.
             found.extend(embedded::embedded_or_itself(path));
         }
     }

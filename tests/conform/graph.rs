@@ -60,6 +60,9 @@ impl<M> Graph<M> {
         let mut edges = Vec::new();
         let mut ends = Vec::new();
 
+        // The threads `expand` their shares of one level. The closure below then gets the
+        // successors of each state in order, on one thread, which is why the numbering is always
+        // the same. `discover` gives a state its number, or returns `None` if it has one already.
         let expand = |found: &_, rows: Vec<_>| expand(&system.for_thread(), found, &rows, &label);
         Bfs::default().explore_on_threads(start, threads, expand, |successors, visit| {
             for Successor { action, fingerprint, label, row } in successors {
@@ -68,6 +71,7 @@ impl<M> Graph<M> {
                 {
                     visit.enqueue(number, row);
                 }
+                // A target beyond the bounds was never given a number.
                 let to = visit.found().number_of(&fingerprint).map_or(OUTSIDE, |to| to as u32);
                 edges.push(Edge { action, to, mark: to_mark(label) });
             }
@@ -117,6 +121,8 @@ fn expand<L>(
             let outcome = system.step(&before, action);
             let row = outcome.row.row();
             let fingerprint = system.space().fingerprint(&row);
+            // Keep the state only if it may have to be queued: no earlier level has it, it is
+            // within the bounds (`admits`), and this call has not returned it yet.
             let is_new = found.number_of(&fingerprint).is_none()
                 && system.admits(&row)
                 && queued.insert(fingerprint);

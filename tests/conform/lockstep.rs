@@ -268,6 +268,7 @@ pub(crate) fn walk_with<S: SystemUnderTest>(
         }
         on_expanded(expansion.tally, summary.edges);
 
+        // The search is breadth first, so the path to the first difference is a shortest one.
         if let Some(action) = expansion.differs {
             return Break(visit.path_with(action));
         }
@@ -317,6 +318,7 @@ fn expand<S: SystemUnderTest>(
         for &action in &actions {
             let outcome = system.step(&before, action);
             let mut sut = sut.clone();
+            // The clone takes the model's step, and compares itself with the model's `outcome`.
             let result = sut.step(system, &before, action, &outcome, &mut expansion.tally);
             if result == StepOutcome::NotSupported {
                 expansion.not_supported.push(action.kind());
@@ -395,6 +397,8 @@ pub(crate) fn agrees(
         }
     });
     let controller = cluster.controller_view();
+    // `check_consumers` asks the leaders what a consumer may read. `discard` checks that each
+    // message which the model drops as stale would have no effect on the code either.
     brokers_agree
         && controller.is_ok_and(|view| *view == *outcome.row.controller())
         && output_matches(outcome, &output)
@@ -442,6 +446,7 @@ fn difference_at(system: &System, path: &[Action]) -> Difference {
 /// Creates the cluster whose code has the rules of the version that this model is based on.
 pub(crate) fn cluster_for(system: &System) -> Result<Cluster<MemDisk>, AdapterError> {
     let wrong_disks = system.scope().wrong_disks.unwrap_or(0);
+    // `corrected` leaves out the model's faults, which the code must not have.
     let rule_set = system.protocol.corrected().rule_set();
     Cluster::with_elections(rule_set, &system.bounds, wrong_disks, system.scope().elections)
 }

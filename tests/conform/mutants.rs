@@ -56,6 +56,7 @@ pub fn inconsistencies() -> Vec<String> {
     let unknown = unknown.map(|name| format!("{name} is not a fault of the model"));
 
     let faults = Fault::all().iter().map(|fault| fault.info().name);
+    // The two are equal if a fault has both a reason and a mutant, or neither.
     let unaccounted = faults.filter(|name| has_reason(name) == NAMES.contains(name));
     let unaccounted = unaccounted.map(|name| {
         format!("{name} needs either a mutant in impl/mutated or a reason in NO_MUTANT, not both")

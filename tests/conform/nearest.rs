@@ -44,16 +44,21 @@ pub fn nearest(trace: &Trace, failing: usize) -> Option<NearestStep> {
     let mut state = system.initial();
     let mut enabled = Vec::new();
 
-    // The code takes the failing step too. The model stops before it.
+    // The code takes the failing step too. The model stops before it, so `enabled` ends up with the
+    // actions that were possible in its place.
     for step in trace.steps.iter().take(failing) {
         enabled.clear();
         system.enabled(&state, &mut enabled);
+        // The code may have left the trace, so the real follower decides (`AsFound`) whether a
+        // fetch response only makes it fetch again, and is delivered within this step.
         cluster.apply(step, IdleSource::AsFound).ok()?;
         if step.step < failing {
+            // Drop the messages that the model has dropped as stale.
             cluster.discard(&step.discarded).ok()?;
             if !enabled.contains(&step.action) {
                 return None;
             }
+            // `row` is the model's state after the step.
             state = system.step(&state, step.action).row;
         }
     }

@@ -178,7 +178,8 @@ pub(crate) fn check_under<B: Broker>(
     let figures = search(&system, None, &Limits { threads, ..Limits::default() }).figures;
 
     // Take every edge on the brokers too. `path` leads to the first difference, if there is one.
-    // The `fresh` brokers stay as they are, so that the diagnosis can start from them again.
+    // `started` returns a copy that has applied the first metadata. The `fresh` brokers stay as
+    // they are, so that the diagnosis can start from them again.
     let fresh = Brokers::new(bounds.brokers, make);
     let mut total_skipped = SkippedChecks::default();
     let (mut walked, path) = match fresh.started(&system) {
@@ -194,8 +195,9 @@ pub(crate) fn check_under<B: Broker>(
             fresh.difference_at(&system, &path).expect("a broker must be deterministic");
         walked.difference = Some(difference);
         let mistake = diagnosis::find_known_bug(&fresh, &system, &path, threads);
-        // A broker that acts on a stale message matches every faulty protocol that keeps the
-        // message in flight. So in that case, name a bug only if it matches on every edge.
+        // The other kind of difference is that a broker acts on a message which the model has
+        // dropped as stale. Along this path, such a broker matches every faulty protocol that
+        // merely keeps the message in flight. So name a bug then only if it matches on every edge.
         let fields_differ = matches!(walked.difference, Some(Difference { ref failure, .. })
             if matches!(failure.why, FailureKind::Differs(_)));
         Diagnosis {
@@ -208,6 +210,7 @@ pub(crate) fn check_under<B: Broker>(
     let with_count =
         |field: &&'static str| (*field, total_skipped.fields.get(field).copied().unwrap_or(0));
     let not_kept = B::NOT_KEPT.iter().map(with_count).collect();
+    // `actions` has the number of edges for each kind of action.
     let total = figures.actions.iter().sum();
     let consumers_unknown = total_skipped.consumers;
     CheckReport { walked, total, not_kept, consumers_unknown, found }

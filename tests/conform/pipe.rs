@@ -54,6 +54,8 @@ impl Pipe {
         scratch: Option<&Path>,
     ) -> Result<Self, String> {
         let refusal = |error| format!("{name} does not start: {error}; check its command");
+        // The program gets a process group of its own, so that its children can be killed with it.
+        // The watchdog gets another, so that a signal to our group does not end it too.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = Supervised::spawn(&mut command).map_err(refusal)?;
 

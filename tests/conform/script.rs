@@ -35,6 +35,7 @@ impl<'a> TraceBuilder<'a> {
             let outcome = self.system.step(&state, action);
             visit(&state, action, &outcome);
             let number = trace.steps.len() + 1;
+            // A step of a trace lists only the nodes that it changes. `row` is the state after it.
             trace.steps.push(step_of(self.system, number, &state, action, &outcome));
             state = outcome.row;
         }

@@ -289,6 +289,8 @@ impl<'a, N: Number, C: Copy + Ord> Checker<'a, N, C> {
                     let mut shown_by = vec![self.sent(value)];
                     found.push(Anomaly { class: Class::Unseen, shown_by: shown_by.clone() });
 
+                    // An unseen value may still be polled later. It is lost only if a consumer has
+                    // read as far as its offset without getting it.
                     let was_passed_over = highest_polled.is_some_and(|highest| offset <= highest);
                     if was_passed_over {
                         shown_by.extend(self.poll_of(|(polled_offset, _)| polled_offset >= offset));

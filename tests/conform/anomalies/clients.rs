@@ -89,6 +89,8 @@ impl Clients {
         world: &impl World,
         mut poll: impl FnMut(Node, u8) -> Result<PollResponse, E>,
     ) -> Result<(), E> {
+        // Stop recording for good once a loss is no longer a bug. The `ghost` has the history
+        // variables, and knows of unclean elections, wrong disks, and too many lost copies.
         let power_lost = matches!(step.action, Action::PowerLoss { .. });
         let lost_power_without_elr = power_lost && world.policy().elr == Elr::Off;
         if world.ghost().outside_claim() || lost_power_without_elr {
@@ -103,6 +105,8 @@ impl Clients {
             self.history.deleted = self.history.deleted.max(world.broker(broker).log_start);
         }
 
+        // The subscriber polls only a broker that leads in the controller's newest epoch. A fresh
+        // consumer polls any broker that believes it leads, even a deposed one.
         let leader = world.controller().image.leader.filter(|leader| world.leads_now(*leader));
         if let Some(leader) = leader {
             self.poll(Consumer::Subscriber, leader, &mut poll)?;
@@ -116,6 +120,8 @@ impl Clients {
     }
 
     fn produce(&mut self, Step { action, answers, produced }: Step<'_>) {
+        // A new value is the next after those appended, so a rejected one is sent again. Its
+        // outcome is unknown until a response comes, in this step or a later one.
         if let Action::Produce { .. } = action {
             self.history.sends.insert(self.produced + 1, Outcome::Unknown);
         }
@@ -167,6 +173,7 @@ pub fn model_history(system: &System, actions: &[Action]) -> Result<History, Str
         }
         let outcome = system.step(&state, *action);
         after_model_step(&mut clients, system, *action, &outcome);
+        // `row` is the model's state after the step.
         state = outcome.row;
     }
     Ok(clients.history)
@@ -210,6 +217,8 @@ pub fn code_history<D: Storage>(trace: &Trace, on_ready: impl FnOnce()) -> Resul
     on_ready();
 
     for step in &trace.steps {
+        // `AsTold` lets the trace say which fetch responses are delivered in the step that sends
+        // them. `discard` then drops the messages that the model has dropped as stale.
         let effects = cluster.apply(step, IdleSource::AsTold).and_then(|effects| {
             clients.record_step(&mut cluster, step.action, &effects.answers)?;
             cluster.discard(&step.discarded)
@@ -252,6 +261,8 @@ impl ClusterClients {
         if self.inner.is_outside_claim() {
             return Ok(());
         }
+        // Bring the view up to date. Its ghost state, which says whether a loss is expected,
+        // follows from the views before and after the step.
         let before = self.view.clone();
         for id in (1..=cluster.brokers()).filter(|id| cluster.may_have_changed(*id)) {
             self.view.brokers[usize::from(id) - 1] = broker_view(cluster, id)?;
@@ -355,6 +366,7 @@ pub fn check_trace(trace: &Trace) -> Result<TraceAnomalies, TraceError> {
         Purpose { scenario: &header.scenario, property: &header.property, verdict: "holds" };
     let corrected = record_corrected(&system, &actions, &purpose);
     let taken: Vec<Action> = corrected.steps.iter().map(|step| step.action).collect();
+    // `plain` is the protocol `plain-isr`, which has no faults. The trace gives the bounds.
     let correct = System::new(Protocol::plain(), trace);
     let expected = model_history(&correct, &taken).map_err(TraceError::NotPossible)?;
     let actual = compare(&expected, &corrected)?;

@@ -31,6 +31,7 @@ impl FaultSearch {
     /// Creates a search for this fault, using the scenario in which the suite detects it. For an
     /// undetected fault, uses the first scenario that the suite tries.
     pub fn of(fault: Fault) -> Self {
+        // `partner` is the second fault, if this one shows only together with another.
         let caught = fault.info().caught;
         let faults = [fault].into_iter().chain(caught.partner()).collect();
         Self { faults, scenario: caught.scenario() }
@@ -106,11 +107,14 @@ fn search(
             let mut clients = clients_before.clone();
             after_model_step(&mut clients, system, action, &outcome);
             let row = outcome.row.row();
+            // `discover` numbers a new state, and returns `None` for one that was seen before.
             let Some(number) = visit.discover(action, fingerprint_of(&row, &clients)) else {
                 continue;
             };
 
-            // Anomalies depend on the history alone.
+            // Anomalies depend on the history alone, so only a step that adds to it can show one.
+            // `check` returns the history's anomalies. The search is breadth first, so the first
+            // path to a class is a shortest one.
             if clients.history != clients_before.history {
                 for anomaly in check(&clients.history) {
                     if found.iter().all(|(class, _)| *class != anomaly.class) {

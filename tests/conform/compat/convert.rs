@@ -37,7 +37,8 @@ pub mod recorded {
         // The fingerprint covers the header. Renew it below, unless it was already stale.
         let has_valid_fingerprint = trace.header.fingerprint == trace.fingerprint();
 
-        // Which faults are implied depends only on the protocol's name.
+        // `recovery_faults` are the faults in how a version recovers from a crash, such as electing
+        // the last known leader. They depend only on the protocol's name, so the rest is filler.
         let version = Protocol { name: trace.header.protocol.clone(), ..Protocol::klog() };
         for implied in version.recovery_faults() {
             trace.header.faults.retain(|name| name != implied.info().name);

@@ -238,6 +238,8 @@ pub mod replay {
     /// Replays a trace with a closed driver. The result has the caller's own trace, rather than one
     /// that was converted there and back.
     pub fn replay(trace: Trace, driver: &mut impl Driver) -> Result<Replay, String> {
+        // Today's replay calls the driver with open traces, so `Opened` converts in both
+        // directions.
         let replay = today::replay(trace.to_open(), &mut Opened(driver))?;
         Ok(Replay { trace, ..released(&replay) })
     }

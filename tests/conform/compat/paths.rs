@@ -158,6 +158,7 @@ pub mod core_set {
 
     #[inline]
     pub fn core_set(scenarios: &[Scenario], threads: usize) -> CoreSet {
+        // Today's code does the work, and the rest converts its result to the release's terms.
         let set = today::core_set(&all_open(scenarios), threads);
 
         // Two of today's classes can be one class of the release, so add up their counts.

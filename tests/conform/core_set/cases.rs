@@ -31,6 +31,7 @@ pub type Case = (&'static str, u64);
 /// Returns the cases of one step.
 pub fn of_step<'a>(before: &State<'a>, action: Action, after: &Outcome<'a>) -> Vec<Case> {
     let mut step = Step { before, after: &after.row, action, cases: Vec::new() };
+    // Every step has one case for its kind and its effects, without the conditions behind them.
     step.note("class", Class::of_step(before, action, after).by_effects());
     step.at_controller();
 
@@ -46,6 +47,7 @@ pub fn of_step<'a>(before: &State<'a>, action: Action, after: &Outcome<'a>) -> V
         step.at_leader(broker);
     }
     match action {
+        // In this step an elected broker tells the controller where its log ends.
         Action::BeginEpoch { broker } => step.epoch_start(broker),
         Action::ElectByLogs => step.election_by_logs(),
         Action::ForceElection { to } => step.forced_election(to),
@@ -69,10 +71,14 @@ struct LogFacts {
     has_deleted: bool,
     /// How many later epochs start below its end, up to two.
     cut_by: usize,
+    /// A later epoch starts below its high watermark.
     is_cut_below_hw: bool,
+    /// Its last epoch is older than the epoch starts that the controller still has.
     is_outdated: bool,
     predates_unclean_election: bool,
+    /// It ends at offsets that were deleted, and written again after a loss.
     ends_among_reused_offsets: bool,
+    /// It starts above the offset that deletions may reach, or that offset is unknown.
     starts_above_deletable: bool,
 }
 
@@ -97,7 +103,11 @@ impl Step<'_, '_> {
     fn at_controller(&mut self) {
         let [old, new] = [self.before, self.after].map(|state| state.controller().clone());
         let kind = self.action.kind();
-        // Each part is a number, so that a change has a direction.
+        // Each part is a number, so that a change has a direction. The history says whether a
+        // replica may still have a log from before an unclean election (`has_forked`), whether
+        // records were committed since (`had_records`), and below which offsets records were
+        // deleted and written again (`reused`) or may be deleted (`deletable`). Its `horizon` says
+        // how far back the epoch starts reach, and which of them may be forgotten.
         let parts = |controller: &ControllerView| {
             let image = &controller.image;
             let history = image.history.unwrap_or_default();
@@ -130,7 +140,8 @@ impl Step<'_, '_> {
             }
         }
 
-        // A start that a replica outside the ISR keeps the controller from forgetting.
+        // Old epoch starts are forgotten only once every replica is in the ISR (rule EP4). While
+        // some wait for that, note whether the ISR is full, and whether it grows or shrinks.
         if new.image.history.is_some_and(|history| history.horizon.forgettable.is_some()) {
             let is_full = new.image.isr.len() == usize::from(new.image.replica_count());
             self.note("needed start", (is_full, new.image.isr.len().cmp(&old.image.isr.len())));
@@ -156,6 +167,8 @@ impl Step<'_, '_> {
         self.note("checkpoint", (kind, new.hw_checkpoint.cmp(&old.hw_checkpoint)));
         let grounds = |broker: &BrokerView| broker.objection.as_ref().map(std::mem::discriminant);
         self.note("objection", (kind, grounds(&old), grounds(&new)));
+        // The follower has obeyed a truncation below its high watermark, which rule W1 allows only
+        // outside the ISR and the ELR. `is_candidate` says whether it is in one of those.
         if new.hw < old.hw && matches!(self.action, Action::DeliverFetchAnswer { .. }) {
             self.note("obedience", (log, self.image().is_candidate(n)));
         }
@@ -166,6 +179,8 @@ impl Step<'_, '_> {
         let [old, new] = [self.before, self.after].map(|state| state.broker(n).clone());
         let Role::Leader { isr, followers, min_isr, pending, .. } = &new.role else { return };
         let mut members = followers.iter().filter(|follower| isr.contains(&follower.broker));
+        // Every follower in the ISR has the next record, yet it is not committed. So something else
+        // holds it back, such as the min ISR or a proposed ISR (`pending`).
         let is_replicated = new.hw < leo(&new) && members.all(|member| member.leo > Some(new.hw));
 
         if is_replicated || new.hw > old.hw {
@@ -202,6 +217,9 @@ impl Step<'_, '_> {
         let winner = self.after.controller().image.leader;
         let dispute = self.before.controller().dispute;
         let history = self.history();
+        // In a dispute, `accused` is the leader that was objected to, and `lacks` is a committed
+        // record that it is said to lack. A choice is pending from an unclean or forced election
+        // until its winner's epoch start is recorded.
         let lacks_record = dispute.map(|dispute| (dispute.lacks.is_some(), dispute.has_restarted));
         self.note("election", (winner.is_some(), lacks_record, history.is_choice_pending));
 

@@ -150,6 +150,7 @@ impl PathFinder {
     /// trace is its replay work: steps times brokers.
     pub fn lower_costs(&self, costs: &mut [u64]) {
         let mut steps = vec![u64::MAX; self.graph.states()];
+        // `steps[state]` is the length of a shortest path that ends with an edge from that state.
         steps[0] = 1;
         // States are numbered breadth first, so each depth is final when it is read.
         for state in 0..self.graph.states() {
@@ -212,6 +213,8 @@ impl PathFinder {
             }
             for edge_index in self.graph.span(state) {
                 let Edge { to, mark, .. } = self.graph.edges()[edge_index];
+                // A class adds its value only once to a path. The best path so far is remembered by
+                // its last edge, and the first one needs only to equal the threshold.
                 let mut path_value = here.value;
                 if values[mark as usize] > 0 && !self.path_covers(state, mark) {
                     path_value += values[mark as usize];
@@ -223,7 +226,8 @@ impl PathFinder {
                     }
                 }
 
-                // Of the shortest paths to a state, keep the most valuable.
+                // Of the shortest paths to a state, keep the most valuable. `OUTSIDE` has no entry,
+                // and an entry of an earlier search means that this one has not been there yet.
                 let Some(there) = self.visits.get_mut(to as usize) else { continue };
                 if there.search != search {
                     queue.push_back(to);

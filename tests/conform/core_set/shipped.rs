@@ -87,7 +87,8 @@ fn clusters() -> Vec<Scope> {
         let most = Scope::each_kind(&cluster, FAILURES);
         Scope::any(FAILURES, &most, &[cluster.clock]).remove(clients).with_elections(elections)
     };
-    // With few kinds of failure, a walk comes to the recovery sooner.
+    // With few kinds of failure, a walk comes sooner to the recovery, in which the controller
+    // elects a leader by comparing logs. `FAILURES` limits all kinds together.
     let recovering = |cluster: Bounds, elections| {
         let bounds = Bounds {
             moves: 6,
@@ -101,6 +102,8 @@ fn clusters() -> Vec<Scope> {
         Scope::new(bounds, Some(FAILURES)).with_elections(elections)
     };
 
+    // `cluster_of(3, 2)` has three brokers and min ISR 2. A *wrong disk* is one that has gone wrong
+    // without its broker noticing, and `with_wrong_disks` is the budget for that.
     let usual = Elections::USUAL;
     let unclean = Bounds { unclean: Unclean::Allowed, ..cluster_of(2, 1) };
     let delayed = Bounds { interleaving: Interleaving::Full, ..cluster_of(2, 2) };
@@ -144,6 +147,8 @@ fn explore(system: &System, cluster: usize) -> Vec<Path> {
             Some(case) => shortest[case].as_slice(),
             None => &[],
         };
+        // This repeats the steps of `start`, and then adds random ones, seeded by the walk's
+        // number.
         let steps = wander_on(system, start, walk as u64, (start.len() + STRETCH).min(LONGEST));
 
         for (index, cases) in cases_along(system, &steps).into_iter().enumerate() {

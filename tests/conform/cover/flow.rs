@@ -57,6 +57,9 @@ impl Network {
             network.edge_arcs.push(position);
         }
 
+        // Each edge is taken once anyway, so the flow has only the repeats. Any number of paths can
+        // start at node 0, which has the index 1. A path that arrives at a node with a surplus can
+        // go on from there, and a node with more outgoing edges needs further paths to arrive.
         network.add_arc(SOURCE, 1, 0, u64::MAX);
         for (node, surplus) in surpluses.into_iter().enumerate().skip(1) {
             if surplus > 0 {

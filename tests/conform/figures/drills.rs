@@ -79,7 +79,8 @@ pub fn observed(values: &Value) -> Option<&str> {
 /// Turns the reports, in the order of `SYSTEMS`, into the figure's values: a summary of each
 /// system, the table of losses, and the text of the stored CSV file.
 fn read(reports: &[Value]) -> Result<Value, String> {
-    // The exit code of a loss hides that of a driver that fails later.
+    // The exit code of a loss hides that of a driver that fails later, so look for drills that did
+    // not run. `entries` fails for an empty list.
     if let Some(report) = reports.iter().find(|report| entries(report, "unfinished").is_ok()) {
         return Err(format!("the driver of {} has failed", report["system"]));
     }
@@ -100,6 +101,8 @@ fn read(reports: &[Value]) -> Result<Value, String> {
 
         let losers = systems().filter_map(|(system, trials)| trials[index].loss_on(system));
         let losers = losers.collect::<Vec<_>>().join(", ");
+        // Drills have the same title if all brokers fail in them, and only the order of their
+        // return differs. They share a row of the table if the same systems lose a record.
         let title = klog_drill::title(drill).unwrap_or_default();
         match losses.iter_mut().find(|loss| loss.title == title && loss.systems == losers) {
             Some(loss) => loss.drills.push(drill),
@@ -115,7 +118,7 @@ fn read(reports: &[Value]) -> Result<Value, String> {
     Ok(json!({"count": drills.len(), "systems": systems, "losses": losses, "observed": observed}))
 }
 
-/// The orders of one outage share a row if the same systems lose a record in them.
+/// A row of the table of losses: drills with one title, and the systems that lose a record in them.
 struct Loss<'a> {
     title: &'a str,
     drills: Vec<&'a str>,
@@ -187,6 +190,7 @@ impl<'a> Trial<'a> {
             None | Some("either") => false,
             Some("lost") => self.losses == 0,
             Some("kept") => self.losses > 0 || self.outcome.id == "did-not-recover",
+            // The remaining prediction is that the drill cannot be set up.
             Some(_) => self.losses > 0 || self.outcome.id == "kept",
         }
     }

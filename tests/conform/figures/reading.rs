@@ -55,6 +55,7 @@ pub fn exhausted(documents: &[Value]) -> Result<Value, String> {
         if runs.iter().any(|run| run["verdict"] != "exhausted") {
             return Err("a search is bounded".to_owned());
         }
+        // `unreached` lists what the search was meant to reach, but did not.
         if runs.iter().any(|run| entries(run, "unreached").is_ok()) {
             return Err("a search is vacuous".to_owned());
         }

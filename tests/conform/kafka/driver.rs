@@ -118,6 +118,8 @@ impl Observation {
 /// within the same step.
 pub fn instruction(step: &Step) -> Value {
     let channel = |DiscardedMessage { connection, envelope }: &DiscardedMessage| {
+        // These are the Java driver's names for its queues. Only a request survives the break of
+        // its connection, and nobody can get the response to it.
         let kind = match connection {
             Connection::Broken => "ORPHANED_REQUEST",
             Connection::Open if Kind::of(&envelope.message).is_request() => "REQUEST",
@@ -126,6 +128,8 @@ pub fn instruction(step: &Step) -> Value {
         json!({"from": envelope.from, "to": envelope.to, "kind": kind})
     };
     let discarded: Vec<Value> = step.discarded.iter().map(channel).collect();
+    // `idle` is a follower whose fetch response only makes it fetch again, and `published_to` lists
+    // the brokers that may apply this step's metadata record by itself.
     let Step { action, idle, published_to, .. } = step;
     json!({"action": action, "idle": idle, "published_to": published_to, "discarded": discarded})
 }

@@ -60,6 +60,7 @@ impl Finding {
 fn is_stalled(state: &ClusterView, leader: Node, bounds: &Bounds) -> bool {
     let actor = NodeActor::new(Rules::correct(), bounds);
     let mut recomputed = state.broker(leader).clone();
+    // Recompute on a copy, as after an append. `waiting` has the delayed produces.
     maybe_advance_hw(&actor, leader, &mut recomputed, Trigger::Append);
     let newly_committed = state.hw(leader)..recomputed.hw;
     recomputed.waiting.iter().any(|produce| newly_committed.contains(&produce.offset))
@@ -116,7 +117,8 @@ pub fn cause(finding: Finding, trace: &Trace) -> Option<Cause> {
     let steps = path_to(finding, &kafka, &actions(trace))?;
     let steps = minimize(finding, &kafka, steps);
 
-    // The faults of recovery are never removed, so they are not candidates.
+    // The faults of recovery (`KAFKA_RECOVERY`) are how every Kafka release elects after crashes.
+    // They are never removed, so they are not candidates. The sort puts the faults of gaps first.
     let mut faults = kafka.protocol.keeping(|fault| !fault.is_of_recovery()).faults;
     faults.sort_by_key(|fault| gap_of(*fault).is_none());
     // Each fault is tried twice, since removing a later one may make an earlier one unnecessary.

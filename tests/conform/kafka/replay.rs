@@ -106,12 +106,16 @@ pub fn replay(trace: Trace, driver: &mut impl Driver) -> Result<Replay, String> 
     let under_kafka = if is_same { None } else { Some(Box::new(replay(kafka_trace, driver)?)) };
 
     let step = mismatch.step;
+    // The rerun leaves out a step that `kafka-4.x` does not enable, and then has another action at
+    // this number.
     let model_predicts_it = under_kafka.as_ref().is_some_and(|rerun| {
         let skips_step = action_of(&rerun.trace, step) != action_of(&trace, step);
         let matches_kafka = rerun.agreed() >= step;
         diverges_at(&trace, &rerun.trace) == Some(step) && (skips_step || matches_kafka)
     });
-    // `causes` returns `None` for an edited trace, so its difference stays unexplained.
+    // `causes` names the faults in which the trace's protocol and Kafka differ here. It returns
+    // `None` for an edited trace, whose difference stays unexplained. A limit is a known difference
+    // between Kafka and `kafka-4.x`, and is used only if no fault explains the step.
     let verdict = match (causes(&trace, step), limits::of(&trace, &run, &mismatch)) {
         (Some(faults), _) if model_predicts_it => Verdict::Differs(mismatch, faults),
         (Some(_), Some(limit)) => Verdict::NotApplicable(mismatch, limit),

@@ -74,7 +74,9 @@ pub fn classes(trace: &Trace) -> Vec<Class> {
 /// Every class of step that `kafka-4.x` reaches in the standard suite, with its number of edges,
 /// and a small set of traces that covers them all.
 pub fn core_set(threads: usize) -> (BTreeMap<Class, u64>, Vec<Trace>) {
-    // With twice as many edges, one trace meets a known limit of the model before its last step.
+    // The search avoids steps that may lead to a *limit*, a known difference between the model and
+    // Kafka, at which a replay ends. `max_explored` is how many edges it tries for the next class.
+    // With twice as many, one trace meets a limit before its last step.
     let options = WalkOptions { avoids: limits::may_reach_limit, max_explored: 60_000 };
     let set = core_set_of(&Protocol::kafka(), &default_scenarios(), threads, options);
     let traces = set.ways.iter().map(|path| {
@@ -103,6 +105,7 @@ pub fn walk(seed: u64) -> Trace {
     {
         let mut enabled = Vec::new();
         system.enabled(&state, &mut enabled);
+        // Avoid steps in which the model is known to differ from Kafka, since a replay ends there.
         enabled.retain(|action| !limits::is_skipped(&state, *action));
 
         // An action is listed once for each unit of its weight. Actions of the same kind at the
@@ -126,6 +129,8 @@ pub fn walk(seed: u64) -> Trace {
 
 /// Draws the bounds of a walk, starting from those of its scenario.
 fn walk_bounds(scenario: &Bounds, rng: &mut SplitMix64) -> Bounds {
+    // `widened` keeps the cluster, and gives a large budget to each kind of failure that it can
+    // have.
     let wide = widened(scenario);
     let is_allowed = Budget::ALL.map(|budget| {
         // The Kafka driver supports neither reassignments nor an idempotent producer.

@@ -144,6 +144,8 @@ fn worker(batch: &Batch, nth: usize) -> Result<(Tally, Reach), AdapterError> {
     let mut reach = Reach::default();
     let share = batch.bounds.iter().enumerate().skip(nth).step_by(batch.threads.max(1));
     for (index, bounds) in share {
+        // A real run delivers every message in a step of its own, so the model must merge no steps
+        // and discard no stale messages.
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
         let has_bounds = |seed: &u64| seed % batch.bounds.len() as u64 == index as u64;
         let mut seeds = batch.seeds.clone().filter(has_bounds).peekable();
@@ -199,6 +201,7 @@ fn validate_one(
     let run = parse_run(&run_name(seed), &logs).map_err(AdapterError::Internal)?;
     let mut reach = Reach::default();
     reach.has_acknowledged = run.has_acknowledged();
+    // The callback sees the steps that the model takes. One that spends a budget is a failure.
     let verdict = validator.validate(&run, &mut |_, action, _| {
         reach.tried.extend(Budget::spent_by(action).map(Budget::label));
     });
@@ -207,6 +210,7 @@ fn validate_one(
 
     let report = match verdict {
         Verdict::Allowed { searched, .. } => {
+            // `searched` counts the states tried after the first order of the events got stuck.
             if searched > 0 {
                 tally.reordered += 1;
             }

@@ -75,6 +75,7 @@ pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
         return Err("bounds are not plain data; report this".to_owned());
     };
     let known = names();
+    // Accept another spelling of a known name. An unknown one is reported once serde rejects it.
     let name = klog_terms::usage::spelled(name, known.iter().map(String::as_str)).unwrap_or(name);
     fields.insert(name.replace('-', "_"), json_value(name, value));
     let changed: Result<Bounds, _> = serde_json::from_value(Value::Object(fields));
@@ -86,6 +87,8 @@ pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
         }
     })?;
 
+    // The model has at most five brokers. The simulator has no steps for reassignments, or for the
+    // retries of an idempotent producer (`sends`).
     if !(1..=5).contains(&changed.brokers) || changed.min_isr == 0 || changed.acks.is_empty() {
         return Err(format!("`{flag}`: brokers must be 1 to 5, min_isr 1 or more, acks not empty"));
     }

@@ -214,15 +214,20 @@ impl EditableLogs {
             |index: usize| events.get(index).is_some_and(|other| ends_incarnation(other.data.took));
 
         match change {
+            // A broker applies several metadata records as one update, and may reach the same state
+            // without the last of them.
             Change::Field { field, .. } if field == "/took/records" => {
                 "fewer metadata records, which say the same to this broker"
             }
+            // One of the two events left the state as it was.
             Change::Swapped { .. } if has_same_state(event + 1) || has_same_state(event - 1) => {
                 "two events that show the same in either order"
             }
             Change::Dropped { .. } if event + 1 == events.len() => {
                 "the last event of a log: the run ended before it"
             }
+            // An exit is a crash, a power loss or a clean stop. The next one wipes out what the
+            // dropped event did, or the dropped event was itself a second exit in a row.
             Change::Dropped { .. }
                 if is_exit(event + 1) || is_exit(event) && is_exit(event - 1) =>
             {

@@ -64,6 +64,8 @@ pub fn measure(
     into: &mut Coverage,
 ) -> Result<(), AdapterError> {
     let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
+    // The simulated code recovers as Kafka does, and delivers each message in a step of its own.
+    // The model must do the same to stay in lockstep.
     let system = System::new(Protocol::former_klog(), bounds);
     let mut rng = SplitMix64::new(seed);
     let mut left = steps;
@@ -95,17 +97,22 @@ impl Explorer<'_, '_> {
                 plan = self.plan();
             }
             let enabled = self.run.enabled();
+            // The plan comes from the model. If the cluster does not offer its next action, drop
+            // the rest of it, and choose at random.
             let planned = plan.pop_front().filter(|action| enabled.contains(action));
             let chosen = planned.or_else(|| {
                 plan.clear();
                 self.run.choose(&enabled, self.rng, steps - taken)
             });
             let Some(action) = chosen else { return Ok(taken) };
+            // Epochs are stored in a byte, so a run ends before one can overflow.
             if self.run.is_at_epoch_limit() {
                 return Ok(taken);
             }
 
             self.coverage.steps += 1;
+            // `take` returns false for a step without an effect, such as a periodic task with
+            // nothing to do. The model has no such step, so it stays where it is.
             if self.run.take(action)? {
                 let class = self.class_of(action);
                 self.walk.go();
@@ -135,6 +142,7 @@ impl Explorer<'_, '_> {
                 path.push_back(action);
                 let class = self.class_of(action);
                 if !self.coverage.classes.contains(&class) {
+                    // Only a shorter walk can replace this one.
                     max_len = path.len() - 1;
                     shortest = path;
                     break;

@@ -536,6 +536,7 @@ impl Run {
             (0..=brokers).find(|&other| took.requires(other, brokers) && !has_logged(other));
         match absent {
             _ if duplicate => Some(Reason::Impossible("this shared event is logged twice".into())),
+            // A process that must log this event has not done so.
             Some(absent) => Some(Reason::Alone(absent)),
             None if took.requires(process, brokers) || has_observers(took) => None,
             None => Some(Reason::Impossible("this event belongs to other processes".into())),
@@ -578,6 +579,7 @@ fn budget_of(process: Node, took: EventKind, clock: Clock) -> Option<Budget> {
         EventKind::Heartbeat { says: HeartbeatKind::ShutsDown, .. } if process == CONTROLLER => {
             Budget::Shutdowns
         }
+        // Every broker logs a clock change, and broker 1 is charged for it.
         EventKind::ClockJump { .. } if process == 1 => Budget::ClockJumps,
         EventKind::ClockSetback { .. } if process == 1 => Budget::ClockSetbacks,
         EventKind::SessionExpired { .. } => Budget::Fences,

@@ -64,6 +64,8 @@ impl Simulation {
 
     fn create(bounds: &Bounds, run: Option<&str>) -> Result<Self, AdapterError> {
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
+        // The logs have no event for an election by logs, so the code runs at metadata version 1,
+        // which recovers as Kafka does. The 0 is the budget for wrong disks.
         let cluster = Cluster::under(RuleSet::plain_at(MetadataVersion::V1), &bounds, 0)?;
         let recorder = Recorder::for_cluster(&cluster, run, &bounds)?;
         let brokers = (1..=bounds.brokers).map(|id| cluster.observe(id));
@@ -133,6 +135,8 @@ impl Simulation {
     /// The enabled actions, in a fixed order.
     pub fn enabled(&self) -> Vec<Action> {
         let mut actions = Vec::new();
+        // Only the oldest message of a channel can be delivered. `old` is set while a deposed
+        // controller has not noticed its successor, and may still get requests.
         let next = self.cluster.in_flight_messages().filter(|message| message.is_next);
         for message in next.filter(|message| self.cluster.is_running(message.envelope.to)) {
             actions.push(delivery(&message));
@@ -147,6 +151,8 @@ impl Simulation {
             } else {
                 actions.push(Action::Restart { broker: id });
             }
+            // A machine can lose power after its process has crashed. A clean stop has flushed the
+            // log.
             let may_lose = is_up(broker) || broker.life == ProcessState::Crashed;
             if may_lose && self.has_budget(Budget::PowerLosses) {
                 // Any prefix of the log may survive.
@@ -253,6 +259,8 @@ impl Simulation {
                 actions.push(Action::Unfence { broker: id });
             }
             Session::Fenced => {}
+            // The session of a dead broker expires without a budget, since that is no further
+            // failure.
             _ if !up => actions.push(Action::Fence { broker: id }),
             state => {
                 if self.has_budget(Budget::Fences) {
@@ -333,6 +341,8 @@ impl Simulation {
     /// for a periodic task with nothing to do.
     pub fn take(&mut self, action: Action) -> Result<bool, AdapterError> {
         let delivered = self.delivered_by(action);
+        // Fetches to the dead broker are still queued. Keep only those that their senders would
+        // send again, which a follower with a new leader would not.
         if let Action::Restart { broker } = action {
             self.cluster.drop_abandoned_fetches(broker)?;
         }
@@ -415,6 +425,8 @@ impl Simulation {
 
         let kind = self.event_kind(action, delivered)?;
         if matches!(action, Action::Produce { .. }) {
+            // A response without an offset rejects the produce. A delayed produce has no response
+            // yet.
             let rejected = effects.answers.iter().any(|answer| answer.offset.is_none());
             if !rejected {
                 self.produced += 1;

@@ -133,6 +133,7 @@ impl<'a> Validator<'a> {
                 _ => progress.snapshots.search(self, run, progress.cursor.taken(), &mut searched),
             };
             match found {
+                // The search has left the model in the state that this order reaches.
                 Reordering::Further(further) => {
                     progress.cursor = further;
                     continue;
@@ -264,6 +265,7 @@ impl<'a> Validator<'a> {
         if !self.walk.is_enabled(action) {
             return Attempt::Later(Reason::NotEnabled, Some(action));
         }
+        // This may change when another broker's exit is taken, so the event can still come later.
         if let Some(why) = self.check_registration(run, *took) {
             return Attempt::Later(why, Some(action));
         }
@@ -382,6 +384,7 @@ impl<'a> Validator<'a> {
         if event < channel.gone || (is_response && event < channel.reset) {
             return Err(Reason::NotNext("it was lost with its connection".to_owned()));
         }
+        // A request that was sent before the break may still arrive, but can get no response.
         let broken = !is_response && event < channel.broken;
         let connection = if broken { Connection::Broken } else { Connection::Open };
 

@@ -73,6 +73,9 @@ fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
     let names = header.faults.iter().map(String::as_str);
     let mut active: Vec<&str> = names.filter(|name| NAMES.contains(name)).collect();
 
+    // `follow` requires the code to match the faulty trace in every step, and collects the
+    // properties that it violates. It turns the mutants on only after the cluster is set up,
+    // because a trace starts from a correct partition.
     let follow_with = |active: &[&str]| {
         let result = catch_panic(|| follow::<MemDisk>(trace, || drop(mutant::enable(active))));
         mutant::enable(&[]);
@@ -100,7 +103,8 @@ fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
 /// as the model.
 pub fn compare_histories(trace: &Trace) -> Result<(), String> {
     let system = system_of(trace)?;
-    // The adapter provides the former rules, which therefore need no mutants.
+    // Some of the model's faults only stand for the rules of an older metadata version, among them
+    // those that the trace's version implies. The code runs that version, so they need no mutants.
     let protocol = system.protocol.without_former_rules();
     let implied = Protocol::implied_by(trace);
     let names = switches(&protocol.keeping(|fault| !implied.contains(fault)).faults)?;
@@ -110,6 +114,7 @@ pub fn compare_histories(trace: &Trace) -> Result<(), String> {
     let activate = || drop(mutant::enable(&names));
     let actual = silence_panics(|| catch_panic(|| code_history::<MemDisk>(trace, activate)));
     mutant::enable(&[]);
+    // The outer error is a panic, and the inner one a step that the code could not take.
     if actual?? == expected { Ok(()) } else { Err("the client histories differ".to_owned()) }
 }
 

@@ -86,6 +86,7 @@ impl Corpus {
             _ if reasons::of_survivor(fault.info().name).is_some() => {
                 return Ok(self.graphs.clone());
             }
+            // No search of the model catches this fault, so take the first scenario that was tried.
             Detection::Never(tried, _) => tried.first().copied().unwrap_or(SCENARIOS[0]),
             caught => caught.scenario(),
         };
@@ -288,7 +289,9 @@ fn in_edges(graphs: &[Graph], threads: usize, counts: &mut StateCounts) -> Kill 
                 format!("step {}", difference.trace.steps.len())
             }
             Ok(Ok(walked)) => {
-                // No step differs, but the mutant may still reach another number of states.
+                // No step differs, but the mutant may keep state that no view shows. `cores` counts
+                // the pairs of a model state and the code's protocol state. It must be the same as
+                // for the unmutated code, which is walked once for each graph.
                 let correct =
                     || mutant::without(|| walk(system, threads)).map(|summary| summary.cores);
                 let known = counts.entry((name, system.protocol.name.clone()));
@@ -344,6 +347,8 @@ pub(super) fn first_difference(
         for &action in &actions {
             let outcome = system.step(&before, action);
             let row = outcome.row.row();
+            // Only an edge that leads to a new state within the bounds runs on the code. `agrees`
+            // takes it on the cluster, and compares everything observable with the model.
             if system.admits(&row)
                 && let Some(number) = visit.discover((), system.space().fingerprint(&row))
             {

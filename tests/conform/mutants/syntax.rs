@@ -68,6 +68,8 @@ fn outcome(traces: &[&NamedTrace], graphs: &[Graph], threads: usize) -> Outcome 
     }
 
     for (name, system) in graphs {
+        // `walk` compares the code with the model on every edge. The second check tries steps that
+        // the model disables, such as deleting uncommitted records, which must have no effect.
         let walked = catch_panic(|| walk(system, threads));
         let agrees_on_enabled = matches!(&walked, Ok(Ok(walked)) if walked.difference.is_none());
         let agrees_on_disabled =
@@ -132,6 +134,7 @@ pub fn markdown(changes: &[Change]) -> String {
     let mut text = format!("{HEAD}\n**{}.**\n\n{REASONS}\n", summary(changes));
     let mut functions: BTreeMap<&str, Vec<&Change>> = BTreeMap::new();
     for change in changes.iter().filter(|change| !matches!(change.fate, Outcome::Trace(_))) {
+        // A name looks like `replica/isr.rs::observe: returns nothing early`.
         let function = change.name.split(": ").next().unwrap_or_default();
         functions.entry(function).or_default().push(change);
     }

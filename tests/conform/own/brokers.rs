@@ -132,6 +132,7 @@ impl<B: Broker> Brokers<B> {
         outcome: &Outcome<'_>,
         skipped: &mut SkippedChecks,
     ) -> Result<(), Disagreement> {
+        // One `Output` collects what all brokers send. `dispatch` sets its sender each time.
         let mut output = Output::of(CONTROLLER);
         for (to, input) in
             inputs(&system.bounds, before, action, &outcome.row).ok_or(NotSupported)?
@@ -210,6 +211,7 @@ impl<B: Broker> Brokers<B> {
             return Ok(());
         }
         let responses = self.dry_run(&message.envelope)?;
+        // The response arrives only over an open connection, and if the fetch's sender still runs.
         let is_delivered = message.connection == Connection::Open && row.is_reachable(from);
         match &responses[..] {
             [] => Ok(()),
@@ -373,6 +375,8 @@ fn inputs<'a>(
             deliver(CONTROLLER, to, Connection::Open, Kind::AlterPartitionAnswer)
         }
         Known::ApplyMetadata { broker, records } => {
+            // The broker applies its next `records` metadata records at once, so it gets only the
+            // last image.
             let newest = network::unread(before, broker).nth(usize::from(records) - 1)?;
             to_one(broker, Input::Metadata(network::image_of(newest)))
         }

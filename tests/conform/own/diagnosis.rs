@@ -72,6 +72,8 @@ pub fn find_known_bug<B: Broker>(
     let mut best = None;
     for (name, what, protocol) in known_bugs(&correct.protocol) {
         let system = Arc::new(System::new(protocol, correct.bounds.clone()));
+        // The one path is a cheap test that rules out most bugs. The others get a walk over every
+        // edge.
         let agreement = agreement_along(fresh, &system, path);
         if agreement == Agreement::Differs {
             continue;
@@ -95,6 +97,8 @@ pub fn find_known_bug<B: Broker>(
 
 /// The candidates, each with name and description: single faults, then older Kafka versions.
 pub fn known_bugs(klog: &Protocol) -> impl Iterator<Item = (&'static str, String, Protocol)> {
+    // A fault that lets epochs grow without bound is left out, because its walk would not end.
+    // `LADDER` lists the versions, and ends with klog itself, which has no faults.
     let faults = Fault::all().iter().filter(|fault| !fault.info().is_unbounded).map(|fault| {
         let info = fault.info();
         let what = format!("{} ({})", info.sentence, info.report);
@@ -155,6 +159,8 @@ fn find_violation<B: Broker>(
         _ => (2, path.len()),
     });
 
+    // Take each path on the brokers, and evaluate the property on their own states, not the
+    // model's. A path counts only if they follow it to its end.
     paths.into_iter().find_map(|(property, path)| {
         let mut world = ObservedWorld::initial(system, &fresh.started(system).ok()?);
         let last = fresh.replay_path(system, path, |brokers, action, outcome| {

@@ -57,6 +57,8 @@ fn of_last_step(
     outcome: &Outcome<'_>,
 ) -> Option<Milestone> {
     let views = |broker| (before.broker(broker), outcome.row.broker(broker));
+    // A record that only the leader has can be committed with an ISR of one, which would show
+    // nothing about replication.
     let is_replicated = |leader: &BrokerView, offset: u8| {
         let Some(record) = leader.log.get(usize::from(offset)) else { return false };
         let has_it = |broker: &u8| before.broker(*broker).log.contains(record);

@@ -164,6 +164,8 @@ impl Program {
     /// Completes the kept fields to a whole view.
     fn view(&mut self, me: Node, reported: &Value) -> Result<BrokerView, String> {
         let mut view = json!(new_view(me));
+        // Start from a new broker's view, with filler values for the reported role. The loop below
+        // overwrites the kept fields, and the others are never compared.
         if self.keeps.iter().any(|field| field.starts_with("role.")) {
             view["role"] = match reported["role"]["is"].as_str() {
                 Some("leader") => json!({"is": "leader", "epoch": 0, "epoch_start": 0, "isr": [],
@@ -219,6 +221,8 @@ impl Broker for Remote {
             return Err(NotSupported);
         }
 
+        // `NotSupported` is the only error that the trait has. The caller finds the real reason in
+        // the program's `error` or `declined`.
         self.requests.push(request_for(self.me, input).into());
         let response = program.ask(self.me, &self.requests);
         let response = response.map_err(|error| program.fail(error))?;

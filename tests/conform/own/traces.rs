@@ -131,6 +131,7 @@ pub fn replay_all(
     });
     let replays = replays.collect::<Result<Vec<_>, _>>()?;
 
+    // Look for a known bug that explains the differences, with the earliest difference first.
     let mut differing: Vec<usize> = (0..traces.len()).collect();
     differing.retain(|index| replays[*index].ending == Ending::Differs);
     differing.sort_by_key(|index| replays[*index].steps);
@@ -167,6 +168,8 @@ fn violation(
     }
     let mut found = Vec::new();
     for (index, (trace, replayed)) in traces.iter().zip(replays).enumerate() {
+        // Some traces have so many failures that even the correct protocol violates a property.
+        // Only a further violation is the chosen protocol's doing.
         let usual = violated(&Protocol::plain(), trace, trace.steps.len());
         for property in violated(protocol, trace, replayed.steps) {
             if !usual.contains(&property) {
@@ -174,6 +177,7 @@ fn violation(
             }
         }
     }
+    // `false` sorts first, so a lost record wins.
     found.into_iter().min_by_key(|(_, property)| *property != Property::CommittedSurvives)
 }
 
@@ -288,8 +292,8 @@ fn suspect(
     let mut best = None;
     // A bug must explain more than this, which starts just below a quarter of the sample.
     let mut most = sample.len().saturating_sub(1) / 4;
-    // A replica that only lacks the expected change has no bug, although some release agrees with
-    // it.
+    // The user's protocol may have a change that the replica simply lacks. Some old release may
+    // then agree with the replica too, so a bug must explain more than the unchanged protocol does.
     if !expected.is_correct() {
         most = most.max(explained(&Protocol::plain(), &sample)?.len());
     }

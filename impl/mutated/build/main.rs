@@ -25,6 +25,7 @@ const CRATES: [(&str, &str, &str); 3] = [
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build");
+    // This keeps the bugs out of any program that is installed or shipped.
     if std::env::var("PROFILE")? == "release" {
         return fail("the feature `mutants` adds deliberate bugs: build it without --release");
     }
@@ -46,6 +47,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
 
+    // This changes the texts in place. A mutant's position in `names` is the number of its switch.
     let names = match mutate(&mut texts) {
         Ok(names) => names,
         Err(message) => return fail(&message),

@@ -113,6 +113,7 @@ impl Mutator<'_> {
                 Stmt::Expr(expression, end) => {
                     let original = expression.clone();
                     self.expression(expression);
+                    // `end` is the semicolon. An expression without one may be the block's value.
                     if end.is_some() && is_removable(&original) {
                         let on = self.on(&format!("without `{}`", display(&original)));
                         let current = expression.clone();
@@ -130,6 +131,9 @@ impl Mutator<'_> {
     fn expression(&mut self, expression: &mut Expr) {
         let original = expression.clone();
         self.subexpressions(expression);
+        // Each mutant is a description and a replacement. A chain with a `let` gets none, because a
+        // `let` is allowed only directly in a condition, and not inside the parentheses of a
+        // switch.
         let others: Vec<(String, Expr)> = match &original {
             Expr::Binary(binary) if !has_let(&original) => {
                 let other = |op: &BinOp| {
@@ -143,6 +147,7 @@ impl Mutator<'_> {
                 operators(&binary.op).iter().map(other).collect()
             }
             Expr::Unary(unary) if matches!(unary.op, UnOp::Not(_)) => {
+                // A second `!` cancels the first.
                 vec![(format!("`{}` without `!`", display(&original)), parse_quote!(!#original))]
             }
             _ => return,

@@ -63,6 +63,7 @@ fn render(text: &str, from: usize, upto: usize, sites: &[Site<'_>], names: &[&st
     let mut position = from;
     let mut remaining = sites;
     while let Some((outer, following)) = remaining.split_first() {
+        // The sites are sorted, so those inside `outer` come right after it.
         let nested_count = following.iter().take_while(|site| site.from < outer.upto).count();
         let (nested, later) = following.split_at(nested_count);
         let was = render(text, outer.from, outer.upto, nested, names);
@@ -79,10 +80,12 @@ fn render(text: &str, from: usize, upto: usize, sites: &[Site<'_>], names: &[&st
 fn switched(change: &Change, was: &str, names: &[&str]) -> String {
     let number = names.iter().position(|name| *name == change.mutant);
     let on = format!("crate::mutant::on({})", number.expect("every name is in the list"));
+    // A replacement with a placeholder tests the switch itself, so it is inserted as it is.
     if change.becomes.contains(WAS) || change.becomes.contains(ON) {
         return change.becomes.replace(ON, &on).replace(WAS, was);
     }
     let choice = format!("if {on} {{ {} }} else {{ {was} }}", change.becomes);
+    // An expression gets parentheses, because it may be an operand of the code around it.
     let is_statement = change.was.ends_with([';', '}']);
     if is_statement { choice } else { format!("({choice})") }
 }

@@ -42,6 +42,8 @@ pub fn on(number: usize) -> bool {
 
 /// Enables exactly these mutants. Returns the names that are unknown.
 pub fn enable<'a>(names: &[&'a str]) -> Vec<&'a str> {
+    // Mutant `n` is bit `n % 64` of word `n / 64`. Every word is stored, which turns the others
+    // off.
     let mut words = [0; WORDS];
     let mut unknown = Vec::new();
     for name in names {

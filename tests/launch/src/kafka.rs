@@ -92,6 +92,7 @@ fn jars(release: Option<&str>, profile: Option<&str>) -> Result<Vec<PathBuf>, St
     }
 
     let mut fetch = maven::command(&checkout().join(PROJECT), "dependency:build-classpath");
+    // This turns off the default profile `internals`, whose further jars no stock release has.
     fetch.arg("-P-internals").args(profile.map(|profile| format!("-P{profile}")));
     fetch.args(release.map(|release| format!("-Dkafka.version={release}")));
     fetch.arg(format!("-Dmdep.outputFile={}", list.display()));

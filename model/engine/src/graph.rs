@@ -407,7 +407,7 @@ impl Graph {
                 state += 1;
             }
             level = next;
-            if level.ends.is_empty() {
+            if level.ends.is_empty() && !diverged {
                 break;
             }
         }

@@ -159,6 +159,19 @@ fn the_graph_has_every_state_action_and_mark() {
 }
 
 #[test]
+fn a_space_that_has_lost_all_successors_cannot_regenerate_the_states() {
+    let has_successors = |space: &ExplicitSpace| states(space).len() > space.initial.len();
+    let mut space = spaces().find(has_successors).expect("a space");
+    let (_, graph) = explore(&space);
+
+    for state in &mut space.states {
+        state.actions.clear();
+    }
+    let error = graph.for_each_state(&space, |_, _| {}).expect_err("states are missing");
+    assert_eq!(error.step, 1);
+}
+
+#[test]
 fn an_unselected_tally_marks_nothing() {
     let space = ExplicitSpace::random(3, 8);
     let options = Options { goals: !(1 << RED), ..Options::default() };

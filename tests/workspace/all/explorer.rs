@@ -465,6 +465,17 @@ fn each_loss_has_a_link(query: &str) {
     assert_eq!(explorer.get("/?of=config.9").0, NOT_FOUND);
 }
 
+/// Partition 0 has no leader, and is listed first. The verdict is about partition 1.
+#[test]
+fn the_loss_to_watch_is_that_of_the_partition_that_decides_the_verdict() {
+    let text = "Topic: t ReplicationFactor: 3 Configs: min.insync.replicas=2\n\
+                Topic: t Partition: 0 Replicas: 1,2,3 Leader: none Isr: Elr: 2\n\
+                Topic: t Partition: 1 Replicas: 1 Leader: 1 Isr: 1 Elr:\n";
+    let encoded = text.replace('=', "%3D").replace(' ', "+").replace('\n', "%0A");
+    let page = Explorer::start("check").body(&format!("/config?text={encoded}"));
+    assert!(page.contains("Watch the smallest loss"), "{page}");
+}
+
 #[test]
 fn a_configuration_is_judged_under_the_chosen_version() {
     let explorer = Explorer::start("check");

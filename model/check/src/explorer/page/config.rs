@@ -48,7 +48,7 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
     });
 
     let version = &protocol.name;
-    let worst = &groups[0];
+    let worst = overview::least_safe(&groups);
     let is_one_topic = overview::topics(&groups) < 2;
     let settings = worst.group.settings;
     let scope = format!("Scope: one record and up to {}", counted(failures.into(), "failure"));

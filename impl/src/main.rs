@@ -7,7 +7,7 @@
 //! | 2 | an argument or setting is invalid, a log is unreadable, or a broker rejected the request |
 //! | 69 | no broker responded |
 //! | 70 | a check in the demo failed, or a broker hit a bug |
-//! | 74 | a disk failed, or standard output could not be written |
+//! | 74 | a disk failed, a thread could not start, or standard output could not be written |
 
 /// What only the program has, and not the library.
 mod program {

@@ -60,9 +60,8 @@ pub enum RecoveryError {
 /// `accepts_loss` is set, the cluster continues from that metadata. Each partition's leader is then
 /// elected by comparing the replicas' logs.
 ///
-/// Every voter must run, unless a bare majority waits after a reboot. `settings` are those of any
-/// broker. This function reaches the machine only through `host`, for its tasks, timers and
-/// connections.
+/// Every voter must run. `settings` are those of any broker. This function reaches the machine only
+/// through `host`, for its tasks, timers and connections.
 pub async fn recover_quorum(
     settings: &Settings,
     host: Arc<dyn Host>,

@@ -48,7 +48,7 @@ pub enum Message {
         records: Vec<Record>,
         diverging: Option<EpochStart>,
     },
-    /// An OffsetForLeaderEpoch request, which a follower of Kafka before 2.7 sends before it
+    /// An OffsetForLeaderEpoch request, which a follower of Kafka before 2.8 sends before it
     /// fetches (KIP-101). It asks for the leader's end offset of `asked`, the latest epoch in the
     /// follower's log. `epoch` is the follower's current leader epoch (KIP-320).
     EpochEnd { epoch: u8, asked: u8 },

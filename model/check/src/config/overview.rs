@@ -42,8 +42,8 @@ pub struct Judged {
     pub summary: Option<Summary>,
 }
 
-/// Analyses each group of partitions, and sorts the groups worst first: by `Group::condition`, then
-/// by whether they need a change, and then by how few failures can lose a record.
+/// Searches each group of partitions under the rules of `release`, works out what to change, and
+/// sorts the groups worst first.
 pub fn judge(
     groups: Vec<Group>,
     release: &Protocol,
@@ -54,6 +54,7 @@ pub fn judge(
         .iter()
         .filter_map(|group| Some((group.inheriting_topic.clone()?, group.settings)))
         .collect();
+    // With a single group, the advice need not say which partitions it is for.
     let is_alone = groups.len() == 1;
 
     let mut results = Vec::new();
@@ -61,29 +62,42 @@ pub fn judge(
         let protocol = release.clone().with_faults(&group.faults);
         let analysis = group.is_searched().then(|| analyse(group.settings, protocol.clone()));
         let summary = analysis.as_ref().map(|analysis| {
-            // The settings that the user must edit in order to change a key for this group.
-            let names = |key| group.names(key, analysis.need() == Need::Change);
-            let inheriting = if group.inheriting_topic.is_some() { &inheriting[..] } else { &[] };
-            let Group { pins, outages, lagging, .. } = &group;
-            let context = Context { names: &names, pins, is_alone, inheriting, outages, lagging };
+            // The summary says what to change, in the words of the user's files. A change that is
+            // needed, and not merely possible, also names the settings of Kafka's internal topics.
+            let is_needed = analysis.need() == Need::Change;
+            let context = Context {
+                names: &|key| group.names(key, is_needed),
+                // Versions in the files that withhold a fix of the release.
+                pins: &group.pins,
+                is_alone,
+                inheriting: if group.inheriting_topic.is_some() { &inheriting } else { &[] },
+                // Partitions that do not serve now, and brokers that are out of sync now.
+                outages: &group.outages,
+                lagging: &group.lagging,
+            };
             Summary::of(analysis, &context)
         });
         results.push(Judged { group, protocol, analysis, summary });
     }
 
-    // Each part of the key has its worst value first. A group that was not searched has no `need`,
-    // which sorts before any.
     results.sort_by_cached_key(|judged| {
+        // An ordinary loss needs none of Kafka's races. The first is the likeliest.
         let likeliest_loss = match judged.ordinary_losses().first() {
             Some(row) => (row.failures.size(), row.failures.rarity()),
             None => (usize::MAX, 0),
         };
         (
+            // Partitions that cannot serve come before those that are online.
             judged.group.condition,
+            // Next come those that were not searched, and then those that need a change.
             judged.need(),
+            // Then those that survive fewer failures than a topic should.
             !judged.falls_short(),
+            // The fewer and the more common the failures of a loss, the worse.
             likeliest_loss,
+            // The same, counting the losses that need a race too.
             judged.fewest_failures().unwrap_or(usize::MAX),
+            // The more ways to lose a record with that few failures, the worse.
             Reverse(judged.smallest_losses().count()),
         )
     });

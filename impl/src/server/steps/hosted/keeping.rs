@@ -1,12 +1,14 @@
 //! Decides which records a replica must copy to a stray directory before it truncates them.
 //!
-//! The high watermark can understate what is committed: it lags on a follower, and falls back to
-//! the last checkpoint after a crash. The decision therefore also considers unclean elections.
+//! Records that may be committed, and on no other replica, are *set aside*. The high watermark can
+//! understate what is committed: it lags on a follower, and falls back to the last checkpoint after
+//! a crash. The decision therefore also considers unclean elections.
 //!
-//! Any other truncation may be stale: its leader may have been deposed, and a later one may have
-//! committed the records (docs/recovery.md). Those get a *provisional* copy.
+//! Records that merely diverge from the leader's get a *provisional* copy, because their truncation
+//! may be stale: that leader may have been deposed, and a later one may have committed the records
+//! (docs/recovery.md).
 //!
-//! A stray directory lies beside the log, and no replica serves it. A copy that is *set aside*
+//! A stray directory lies beside the log, and no replica serves it. A copy that is set aside
 //! stays there, and the operator is warned. A provisional copy is deleted silently once it is
 //! obsolete. It is set aside too if an unclean election comes first.
 
@@ -54,6 +56,9 @@ impl Keeping {
     /// aside if this log may be the last copy of committed records, or if an assigned replica
     /// truncates below its high watermark. `hw` is the high watermark before the step, and `after`
     /// is the replica's state after the step.
+    ///
+    /// Usually the log will end at `from`. But a follower that starts over drops its whole log:
+    /// `from` is then the old log start, and the log will end at the new one, `after.leo()`.
     pub(super) fn copy_truncated<D: Disk>(
         self,
         name: &TopicPartition,
@@ -64,7 +69,8 @@ impl Keeping {
     ) -> Result<Option<Kept>, LogError> {
         if from > log.start() {
             // Validate the batches around `from`, because a corrupt base offset would shift the
-            // truncation point and drop committed records.
+            // truncation point and drop committed records. `check` also reads the batches that
+            // border on its range, so an empty range is enough.
             log.check(from..from)?;
         }
 

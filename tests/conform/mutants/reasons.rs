@@ -47,6 +47,10 @@ const SURVIVORS: &[(&str, &str)] = &[
          than any scenario has",
     ),
     (
+        "forgotten-epoch-start",
+        "only its stored traces kill it: no scenario forgets an epoch start or forces an election",
+    ),
+    (
         "elr-cleared-without-leader",
         "only its stored trace kills it: no scenario changes the min ISR while there is no leader",
     ),

@@ -192,16 +192,29 @@ impl<D: Disk> Log<D> {
             self.disk.remove(&name)?;
         }
 
+        // At most that snapshot is left, and it will be all that remains of the old segments.
+        for snapshot in &self.companions {
+            self.disk.sync_file(snapshot)?;
+        }
+
         // Once another segment follows, a torn tail would count as damage.
         self.close_now()?;
         self.flush_inherited()?;
+        // The truncation of an intent is complete by now. The next recovery would apply it to the
+        // new segment too.
+        if checkpoint::remove_if_there(&mut self.disk, checkpoint::INTENT_FILE)? {
+            self.disk.sync_dir()?;
+        }
+
         self.segments.push(Segment::create(&mut self.disk, start)?);
         self.disk.sync_dir()?;
         self.leo = start;
         self.flushed = start;
 
-        // If a crash leaves some of the old segments behind, the log start hides them.
+        // If a crash leaves some of the old segments behind, the log start hides them. So its file
+        // may go only once they are gone for good.
         self.remove_below(start)?;
+        self.disk.sync_dir()?;
         self.store_epochs(&[])?;
         self.note_restart(start)?;
         Ok(self.disk.sync_dir()?)

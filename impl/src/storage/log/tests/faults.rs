@@ -9,7 +9,7 @@ use super::{
     contents, open, produced, put, replicated, values,
 };
 use crate::storage::disk::{AfterFault, Fault, FaultOn, FaultyDisk, Survival};
-use crate::storage::log::checkpoint::{EPOCHS_FILE, INTENT_FILE, START_FILE};
+use crate::storage::log::checkpoint::{self, EPOCHS_FILE, INTENT_FILE, Intent, START_FILE};
 
 /// Six batches of one record in three segments, in epochs 0 and 1, all flushed.
 fn six() -> Log<FaultyDisk<MemDisk>> {
@@ -175,6 +175,46 @@ fn advancing_the_log_start_is_atomic_at_every_failure_point() {
         },
     );
     assert!(calls > 3, "{calls} calls");
+}
+
+/// A log of one segment ends at offset 1, and its stored log start is 2. A power loss can leave
+/// that, and so can an interrupted truncation within a batch that straddles the log start.
+#[test]
+fn a_log_that_ends_below_its_start_keeps_that_start_at_every_failure_point_of_its_recovery() {
+    const START: Offset = Offset(2);
+    let disk_with = |intent: Option<Intent>| {
+        let (mut log, _) = open(MemDisk::new(), SMALL);
+        put(&mut log, 0, &[0]);
+        log.flush().unwrap();
+
+        let mut disk = log.into_disk();
+        checkpoint::write_offset(&mut disk, START_FILE, START).unwrap();
+        // Without entries to remove, the recovery does not write this file, or flush its directory.
+        checkpoint::write_epochs(&mut disk, &[]).unwrap();
+        if let Some(intent) = intent {
+            checkpoint::write_intent(&mut disk, intent).unwrap();
+        }
+        disk
+    };
+
+    for intent in [None, Some(Intent::To(Offset(1)))] {
+        for after in 0.. {
+            let mut faulty = FaultyDisk::new(disk_with(intent));
+            faulty.arm(fault(FaultOn::Change, after, 0));
+            if Log::open(&mut faulty, SMALL).is_ok() {
+                assert!(after > 5, "{after} calls");
+                break;
+            }
+
+            for crash in crashes() {
+                let mut disk = faulty.inner().clone();
+                disk.power_loss(|file| crash.survives(file.name));
+                let (log, _) = open(disk, SMALL);
+                let bounds = (log.start(), log.leo());
+                assert_eq!(bounds, (START, START), "{intent:?}, call {after}, {crash:?}");
+            }
+        }
+    }
 }
 
 #[test]

@@ -173,6 +173,8 @@ struct Partition {
     replicas: Vec<MachineId>,
     /// The metadata log index of that assignment.
     assignment_index: u64,
+    /// True from the partition's deletion until it has a leader again, after a lost majority.
+    was_deleted: bool,
     /// The topic's name, which is empty until a failure hits the partition.
     topic: String,
     /// The epochs of the records that each broker has appended.
@@ -252,18 +254,14 @@ impl Copies {
                 Line::Created { index, shows, .. } | Line::Decided(Decision { index, shows, .. }),
             ) if *index >= partition.assignment_index => {
                 let replicas = shows.image.partition.replicas.iter().map(|id| id.0 as MachineId);
-                let was_deleted = partition.replicas.is_empty() && partition.end > 0;
-                partition.assign(*index, replicas.collect(), partition_id, &disks);
-                if was_deleted {
-                    let loss = partition.recount_after_revival(now, partition_id, &disks());
-                    lock(&self.losses).extend(loss);
-                }
+                partition.assign(*index, replicas.collect(), partition_id, disks);
             }
 
             // No assignment counts after the partition's deletion.
             Event::Line(Line::Deleted { .. }) => {
                 partition.assignment_index = u64::MAX;
                 partition.replicas = Vec::new();
+                partition.was_deleted = true;
             }
 
             // A broker has recovered its log from disk.
@@ -296,6 +294,11 @@ impl Copies {
                 let start = step.log.start.0;
                 let new_epoch = partition.follow_step(broker, step);
                 if let Some(epoch) = new_epoch {
+                    if partition.was_deleted && !partition.replicas.is_empty() {
+                        let loss = partition.recount_after_revival(now, partition_id, &disks());
+                        lock(&self.losses).extend(loss);
+                    }
+
                     let log = start..step.log.leo.0;
                     let verdict =
                         partition.admit_leader(now, partition_id, broker, epoch, log, &self.losses);
@@ -400,14 +403,15 @@ impl Copies {
         })
     }
 
-    /// Whether one replica has deleted all its records, while a shorter log still has some. After a
-    /// lost majority, nothing shows that the emptied log continues the other (rule W7).
+    /// Whether a log that has deleted all its records is longer than every log that has some. After
+    /// a lost majority, nothing shows that the emptied log continues those (rule W7).
     pub fn has_emptied_log_beyond_records(&self, partition_id: PartitionId) -> bool {
         let Some(partition) = self.partitions.get(&partition_id) else { return false };
         let logs = partition.offsets_of_logs();
 
-        let mut emptied_logs = logs.iter().filter(|log| log.is_empty());
-        emptied_logs.any(|emptied| logs.iter().any(|log| !log.is_empty() && log.end < emptied.end))
+        let with_records = logs.iter().filter(|log| !log.is_empty());
+        let Some(end_of_records) = with_records.map(|log| log.end).max() else { return false };
+        logs.iter().any(|log| log.is_empty() && log.end > end_of_records)
     }
 
     /// Whether every replica has opened an empty log.
@@ -556,8 +560,9 @@ impl Partition {
         self.replicas.iter().filter_map(offsets).collect()
     }
 
-    /// Counts the copies of a deleted partition that a lost majority has brought back. Nothing was
-    /// counted meanwhile, although brokers removed their logs and failures hit the remaining ones.
+    /// Counts the copies of a deleted partition that a lost majority has brought back, as it gets
+    /// its first leader. Nothing was counted meanwhile, although brokers removed their logs and
+    /// failures hit the remaining ones.
     fn recount_after_revival(
         &mut self,
         now: Duration,
@@ -567,7 +572,10 @@ impl Partition {
         let key = log_key(partition_id);
         let log_of = |broker: &MachineId| disks[usize::from(*broker)].get(&key);
         let copies: Vec<_> = self.replicas.iter().filter_map(log_of).collect();
+        self.was_deleted = false;
 
+        // The clients need the topic's name to match the loss to their records.
+        self.topic.clone_from(&copies.first()?.topic);
         let surviving_end = copies.iter().map(|log| self.matching_end(log)).max().unwrap_or(0);
         if surviving_end == self.end {
             return None;

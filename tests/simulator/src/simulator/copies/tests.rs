@@ -322,9 +322,10 @@ fn a_deleted_partition_that_is_back_must_have_what_its_replicas_still_have() {
     let required = |logs: [&str; 3]| {
         let mut partition =
             after_failure("1133", ["1133"; 4]).partitions.remove(&PARTITION_ID).unwrap();
+        partition.topic.clear();
         let disks = ["", logs[0], logs[1], logs[2], "1133"].map(disk);
         let loss = partition.recount_after_revival(Duration::ZERO, PARTITION_ID, &disks);
-        assert_eq!(loss.is_some(), partition.end < 4);
+        assert_eq!(loss.is_some_and(|loss| loss.topic == "t0"), partition.end < 4);
         partition.end
     };
     assert_eq!(required(["11", "", "113"]), 3);
@@ -332,18 +333,18 @@ fn a_deleted_partition_that_is_back_must_have_what_its_replicas_still_have() {
 }
 
 #[test]
-fn an_emptied_log_is_beyond_records_only_if_a_shorter_log_has_some() {
-    // Broker 1 has deleted everything below offset 9. A case has the offsets of broker 2's log.
-    let is_beyond = |other: Range<u64>| {
+fn an_emptied_log_is_beyond_records_only_if_every_log_with_records_is_shorter() {
+    // Broker 1 has deleted everything below offset 9. A case has the offsets of the other two logs.
+    let is_beyond = |[second, third]: [Range<u64>; 2]| {
         let partition = Partition {
-            replicas: vec![1, 2],
-            starts: [(1, 9), (2, other.start)].into(),
-            ends: [(1, 9), (2, other.end)].into(),
+            replicas: vec![1, 2, 3],
+            starts: [(1, 9), (2, second.start), (3, third.start)].into(),
+            ends: [(1, 9), (2, second.end), (3, third.end)].into(),
             ..Partition::default()
         };
         let copies = Copies { partitions: [(PARTITION_ID, partition)].into(), ..Copies::default() };
         copies.has_emptied_log_beyond_records(PARTITION_ID)
     };
-    assert!(is_beyond(0..3));
-    assert_eq!([3..3, 0..9].map(is_beyond), [false; 2]);
+    assert!(is_beyond([0..3, 0..0]));
+    assert_eq!([[3..3, 0..0], [0..3, 0..9], [0..3, 9..12]].map(is_beyond), [false; 3]);
 }

@@ -221,6 +221,13 @@ fn common_leaves(one: &impl Sample, other: &impl Sample) -> Leaves {
     &of_one & &of_other
 }
 
+/// The structs of the APIs between brokers have exactly the fields of their default version.
+fn has_every_field(api: ApiId, version: i16) -> bool {
+    use ApiId::{AlterPartition, Fetch, ListOffsets, OffsetForLeaderEpoch, Produce};
+    [Produce, Fetch, ListOffsets, OffsetForLeaderEpoch, AlterPartition].contains(&api)
+        && version == api.version()
+}
+
 /// Extracts the leaves from the oracle's `Debug` output. A line without a field name belongs to the
 /// field before it.
 fn oracle_leaves(shown: &str) -> Leaves {
@@ -301,7 +308,8 @@ macro_rules! cases {
                 let Ok((_, RequestBody::$api(read))) = RequestBody::decode(&frame) else {
                     panic!("version {version} of {sent:?}")
                 };
-                let read = common_leaves(&sent, &read);
+                assert!(read == sent || !has_every_field(api, version), "{sent:?}");
+                let read =  common_leaves(&sent, &read);
                 let round_trip = |frame: &[u8], version| {
                     let (header, request) = RequestBody::decode(frame).unwrap();
                     let Header { correlation_id: id, client_id, .. } = header;
@@ -320,7 +328,8 @@ macro_rules! cases {
                 let mut frame = Vec::new();
                 encode_versioned_response(&mut frame, version, ID, &sent);
                 let (_, read) = decode_versioned_response::<$response>(&frame, version).unwrap();
-                let read = common_leaves(&sent, &read);
+                assert!(read == sent || !has_every_field(api, version), "{sent:?}");
+                let read =  common_leaves(&sent, &read);
                 let round_trip = |frame: &[u8], version| {
                     let (id, response) =
                         decode_versioned_response::<$response>(frame, version).unwrap();

@@ -54,6 +54,8 @@
 //! | `os.rs` | the host in production |
 //! | `lock.rs` | locks that survive a panic |
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
 mod admission;
 mod answer;
 mod asking;

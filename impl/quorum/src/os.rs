@@ -1,5 +1,7 @@
 //! The host that a voter runs on in production: one thread for tokio, and one for the disk.
 
+#![expect(clippy::disallowed_methods, reason = "this is the host of a real voter")]
+
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice, Write as _};
 use std::net::Shutdown;

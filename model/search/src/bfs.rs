@@ -57,6 +57,7 @@ impl<K: Ord, A: Copy> Bfs<K, A> {
     /// Like [`Self::explore`], but does the costly work in parallel. Each thread calls `expand` on
     /// its share of a level, to compute one `T` per state. The visitor receives these values in
     /// order. `expand` may stop early, after a value at which the visitor will break.
+    #[expect(clippy::disallowed_methods, reason = "the visitor gets the results in order")]
     pub fn explore_on_threads<S: Send, T: Send, R>(
         &mut self,
         start: (K, S),

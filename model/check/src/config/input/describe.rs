@@ -115,17 +115,31 @@ pub fn topic(sources: &mut Sources, line: &str, place: &str) -> Result<Scope, St
     Ok(Scope::Topic(name.to_owned()))
 }
 
-/// Warns of each topic that lists some of its partitions, but not all.
+/// Warns of each topic whose list of partitions is cut off.
 pub fn check_counts(sources: &mut Sources) {
-    sources.warnings.extend(sources.topics.values().filter_map(warning_of_missing_partitions));
+    let partitions = sources.topics.values().flat_map(|topic| &topic.partitions);
+    let files_with_partitions = partitions.map(|partition| file_of(&partition.place)).collect();
+
+    for topic in sources.topics.values() {
+        sources.warnings.extend(warning_of_missing_partitions(topic, &files_with_partitions));
+    }
 }
 
-fn warning_of_missing_partitions(topic: &Topic) -> Option<String> {
+fn file_of(place: &str) -> &str {
+    place.rsplit_once(':').map_or(place, |(file, _line)| file)
+}
+
+fn warning_of_missing_partitions(
+    topic: &Topic,
+    files_with_partitions: &BTreeSet<&str>,
+) -> Option<String> {
     let Stated { value: Ok(heading), place } = topic.heading.as_ref()? else { return None };
     let total = first_number(heading, "PartitionCount:").ok().flatten()? as usize;
 
+    // With `--topics-with-overrides` the tool prints headings alone, but then for every topic.
     let listed = topic.partitions.len();
-    let is_cut = (1..total).contains(&listed);
+    let should_list_all = listed > 0 || files_with_partitions.contains(file_of(place));
+    let is_cut = should_list_all && listed < total;
     is_cut.then(|| format!("{place}: only {listed} of {total} partitions follow; {REMEDY}"))
 }
 

@@ -373,6 +373,20 @@ fn the_value_that_takes_effect_counts_in_either_order_of_the_files() {
 }
 
 #[test]
+fn a_listing_that_ends_after_a_heading_gets_a_warning() {
+    let heading = |topic| format!("Topic: {topic} PartitionCount: 1 ReplicationFactor: 3\n");
+    let whole_topic = heading("a") + "Topic: a Partition: 0 Replicas: 1,2,3 Isr: 1,2,3\n";
+
+    let cut = plan_of(&(whole_topic.clone() + &heading("b")));
+    assert!(cut.warnings.first().unwrap().starts_with("file: line 3: only 0 of 1 partitions"));
+
+    // A file of headings alone is whole, even beside a file that has partitions.
+    let files = [file("whole", &whole_topic), file("headings", &(heading("b") + &heading("c")))];
+    let warnings = plan(&read(&files).unwrap(), &Flags::default()).unwrap().warnings;
+    assert!(warnings.is_empty(), "{warnings:?}");
+}
+
+#[test]
 fn a_hint_at_a_less_safe_cluster_is_heeded() {
     let described = |elr| {
         let heading = "Topic: a PartitionCount: 2 Configs: min.insync.replicas=2";

@@ -52,6 +52,12 @@ fn lines_come_back_from_a_topic_of_each_codec() {
     client.run("topic alter orders --partitions 10");
     client.pipe("produce orders --key-separator :", "abc:a:b\n");
     assert_eq!(client.run("consume orders --partition 7 --key-separator \\t"), "abc\ta:b\n");
+
+    // A bad line holds back the good line before it, and the error says so.
+    let refused = client.try_pipe("produce orders --key-separator :", "abc:c\nno key\n");
+    let expected = "klog: line 2 lacks the separator; give it a key; no line is stored\n";
+    assert_eq!(String::from_utf8_lossy(&refused.stderr), expected);
+    assert_eq!(client.run("consume orders --partition 7"), "a:b\n");
     broker.shut_down().unwrap();
 }
 

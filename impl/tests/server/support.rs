@@ -244,18 +244,19 @@ impl Client {
     /// Runs a `klog` command against the broker with this input, and returns its output. The
     /// command must succeed.
     pub fn pipe(&self, command: &str, input: &str) -> String {
+        let output = self.try_pipe(command, input);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Like [`Self::pipe`], but the command may fail.
+    pub fn try_pipe(&self, command: &str, input: &str) -> std::process::Output {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(input.as_bytes()).unwrap();
         io::Seek::rewind(&mut file).unwrap();
 
         let line = format!("{command} --bootstrap-server {}", self.address());
-        let output = Command::new(env!("CARGO_BIN_EXE_klog"))
-            .args(line.split(' '))
-            .stdin(file)
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
+        Command::new(env!("CARGO_BIN_EXE_klog")).args(line.split(' ')).stdin(file).output().unwrap()
     }
 
     /// Like [`Self::pipe`], without input.

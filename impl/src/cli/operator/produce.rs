@@ -61,8 +61,14 @@ impl Arguments {
     pub fn run(&self, input: impl Read) -> Result<String, OperatorError> {
         let topic = self.name.required("produce")?;
         let input = BufReader::with_capacity(CHUNK_BYTES, input);
+        let leaders = Leaders::of(&self.access, topic, Use::Write)?;
+        let partitions = leaders.partitions(self.partition)?;
+
+        // Any broker can give out a producer id, so the first partition's leader is asked.
+        let producer = Producer::new(leaders, partitions[0])?;
+
         let mut in_flight = 0..0;
-        if let Err(error) = self.send_all(topic, input, &mut in_flight) {
+        if let Err(error) = self.send_all(producer, &partitions, input, &mut in_flight) {
             return Err(with_progress(error, in_flight));
         }
 
@@ -76,16 +82,11 @@ impl Arguments {
     #[expect(clippy::disallowed_methods, reason = "a record has a timestamp")]
     fn send_all(
         &self,
-        topic: &str,
+        mut producer: Producer<'_>,
+        partitions: &[i32],
         mut input: BufReader<impl Read>,
         in_flight: &mut Range<usize>,
     ) -> Result<(), OperatorError> {
-        let leaders = Leaders::of(&self.access, topic, Use::Write)?;
-        let partitions = leaders.partitions(self.partition)?;
-
-        // Any broker can give out a producer id, so the first partition's leader is asked.
-        let mut producer = Producer::new(leaders, partitions[0])?;
-
         // Lines without a key go to the next partition with each chunk. Starting at the producer id
         // spreads short runs of the command over the partitions too.
         for turn in producer.id as usize.. {
@@ -131,19 +132,21 @@ impl Arguments {
     }
 }
 
-/// Adds to an error how many lines are stored, if any line was sent.
+/// Adds to an error how many lines are stored. A bad line also holds back the lines before it in
+/// its chunk, so its number does not tell.
 fn with_progress(error: OperatorError, in_flight: Range<usize>) -> OperatorError {
     let Range { start: stored, end: sent } = in_flight;
-    if sent == 0 {
-        return error;
-    }
+    let progress = if sent == 0 {
+        "no line is stored".to_owned()
+    } else if stored == sent {
+        format!("the first {stored} lines are stored")
+    } else {
+        format!("the first {stored} lines are stored, and some up to line {sent} may be")
+    };
 
-    let more =
-        if stored < sent { format!(", and some up to line {sent} may be") } else { String::new() };
-    let extend = |why| format!("{why}; the first {stored} lines are stored{more}");
     match error {
-        OperatorError::Refused(why) => OperatorError::Refused(extend(why)),
-        OperatorError::Unavailable(why) => OperatorError::Unavailable(extend(why)),
+        OperatorError::Refused(why) => OperatorError::Refused(format!("{why}; {progress}")),
+        OperatorError::Unavailable(why) => OperatorError::Unavailable(format!("{why}; {progress}")),
     }
 }
 

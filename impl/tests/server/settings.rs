@@ -83,6 +83,9 @@ klog: s: controller.quorum.voters is missing; add it, with a value like 1@localh
         klog(dir.path(), &["cluster", "--port", "0", "--set", "num.partitions=0"]);
     let expected = "klog: --set num.partitions=0: write a whole number from 1 to 10000\n";
     assert_eq!((code, &*said), (EXIT_USAGE, expected));
+
+    let (_, _, said) = klog(dir.path(), &["cluster", "--port", "0", "--set", "acks=all"]);
+    assert_eq!(said, "klog: --set acks=all: klog has no such setting; leave it out\n");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1, "nothing was created");
 }
 
@@ -138,6 +141,7 @@ fn settings_that_do_not_fit_each_other_are_refused() {
         ("node.id=2", "node.id=3", "s:5: controller.quorum.voters: this node.id is missing"),
         ("b2.example:9092", "0.0.0.0:9092", "s:4: advertised.listeners: clients need a host"),
         ("PLAINTEXT://b2", "OUTSIDE://b2", "s:4: advertised.listeners: no listener is named"),
+        ("b2.example:9092", "b2:0", "s:4: advertised.listeners=PLAINTEXT://b2:0: klog does not"),
         ("PLAINTEXT://:", "INSIDE://:", "s:3: listeners: a listener has no protocol"),
         ("PLAINTEXT://", "SSL://", "s: listener.security.protocol.map: the quorum's port"),
         (

@@ -188,6 +188,11 @@ impl fmt::Display for Endpoint {
 
 /// Parses a list of `NAME://HOST:PORT`.
 pub(super) fn listeners(text: &str) -> Result<Vec<(String, Endpoint)>, String> {
+    // Kafka takes port 0 to mean any free port.
+    if list(text).any(|item| item.ends_with(":0")) {
+        return Err("klog does not choose a port; write one from 1 to 65535".to_owned());
+    }
+
     let parse_item = |item: &str| {
         let (name, endpoint) = item.split_once("://")?;
         let is_legal = name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));

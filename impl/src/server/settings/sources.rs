@@ -16,7 +16,7 @@ const MAX_SHOWN_CHARS: usize = 8000;
 
 /// An unparsed setting, with its source for error messages.
 struct Entry {
-    /// A file and a line, an environment variable's name, or `--override`.
+    /// A file and a line, an environment variable's name, or a flag such as `--override`.
     place: String,
     name: String,
     value: String,
@@ -148,7 +148,7 @@ impl Sources {
                 }
                 // This error does not quote the line, because its "name" may be a piece of a
                 // password.
-                Err(_) if may_be_part_of_secret(name) => errors.push(format!(
+                Err(_) if may_be_part_of_secret(entry) => errors.push(format!(
                     "{place}: this is not a setting; write NAME=VALUE, and `\\` before a line break"
                 )),
                 Err(why) => errors.push(format!("{place}: {}", complaint(name, value, &why))),
@@ -308,11 +308,15 @@ fn in_ms(setting: &TopicSetting, name: &str, value: &str) -> Result<String, Stri
     }
 }
 
-/// Whether `name` may be part of a secret, and so must not appear in error messages. The parser
-/// mistakes a secret for a name if the secret spans lines, or if the `=` before it is missing.
-fn may_be_part_of_secret(name: &str) -> bool {
-    let is_plain = |c: char| c.is_ascii_alphabetic() || "._-".contains(c);
-    let is_odd =
-        name.starts_with("sasl.password") || !name.contains('.') || !name.chars().all(is_plain);
+/// Whether an entry's name may be part of a secret, and so must not appear in error messages. The
+/// parser mistakes a secret for a name if the secret spans lines, or if the `=` before it is
+/// missing.
+fn may_be_part_of_secret(Entry { place, name, .. }: &Entry) -> bool {
+    // The value of a flag is parsed by itself, so it continues no earlier line.
+    let is_of_flag = place.starts_with("--");
+    let may_continue_line = !is_of_flag && !name.contains('.');
+
+    let is_plain = name.chars().all(|c| c.is_ascii_alphabetic() || "._-".contains(c));
+    let is_odd = may_continue_line || !is_plain || name.starts_with("sasl.password");
     is_odd && row(name).is_none() && of_listener(name).is_none()
 }

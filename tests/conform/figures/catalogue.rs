@@ -433,7 +433,7 @@ pub const FIGURES: &[Figure] = &[
                    | a leader claimed records that no disk had | {/0/runs_with_claimed_tail} |\n\
                    | logs that may be outdated waited for the operator \
                    | {/0/runs_with_outdated_logs} |\n\
-                   | an altered log had the gaps of another compacted log \
+                   | an altered log was allowed the gaps of a compacted copy \
                    | {/0/runs_with_inherited_compaction} |\n\
                    | an altered log regained its first records \
                    | {/0/runs_with_regained_front} |\n\

@@ -161,12 +161,25 @@ impl Scope {
         if self.failures.is_none() {
             return self.bounds.clone();
         }
+        let spent = |kind| {
+            path.iter().filter(|action| Budget::spent_by(**action) == Some(kind)).count() as u8
+        };
+
+        // A snapshot is offered only if a step could remove records from the log. So one of the
+        // budgets that allow such a step must remain, even if the path spends none of them.
+        let removals = [Budget::Deletions, Budget::Reassignments];
+        let has_snapshot = path.iter().any(|action| matches!(action, Action::Snapshot { .. }));
+        let kept_for_snapshot = if has_snapshot && removals.map(spent) == [0, 0] {
+            removals.into_iter().find(|kind| self.bounds.budget(*kind) > 0)
+        } else {
+            None
+        };
+
         self.bounds.with_budgets(|kind| {
-            let spent = path.iter().filter(|action| Budget::spent_by(**action) == Some(kind));
             // A budget of zero would select other producers.
             let selects_producers = self.bounds.sends > 0 && self.reserved().contains(&kind);
-            let count = spent.count() as u8;
-            if selects_producers { count.max(1) } else { count }
+            let must_remain = selects_producers || kept_for_snapshot == Some(kind);
+            if must_remain { spent(kind).max(1) } else { spent(kind) }
         })
     }
 }
@@ -194,4 +207,28 @@ pub fn never_together(scopes: &[Scope]) -> Vec<[Budget; 2]> {
         }
     }
     pairs
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_protocol::Protocol;
+    use klog_terms::Acks;
+
+    use super::*;
+    use crate::record::split_enabled;
+    use crate::system::System;
+
+    #[test]
+    fn the_bounds_for_a_path_still_offer_its_snapshot() {
+        let cluster = Bounds { brokers: 2, records: 1, acks: vec![Acks::All], ..Bounds::NOTHING };
+        let bounds = Bounds { crashes: 1, deletions: 2, ..cluster };
+        let searched = Scope::new(bounds, Some(3)).with_wrong_disks(Some(1));
+        let write = Action::Produce { broker: 1, acks: Acks::All };
+        let path = [write, Action::Snapshot { broker: 1 }];
+
+        let narrowed = searched.rebounded(searched.bounds_for(&path));
+        let (_, skipped) = split_enabled(&System::new(Protocol::klog(), narrowed), &path);
+        assert_eq!(skipped, []);
+        assert_eq!(searched.bounds_for(&[write]).deletions, 0);
+    }
 }

@@ -199,6 +199,7 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
         "begin-epoch",
         "snapshot",
         "roll-back",
+        "force-election",
     ];
     assert_eq!(missing, [&["truncate", "reassign", "send"][..], &only_in_klog].concat());
 }

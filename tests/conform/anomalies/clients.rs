@@ -1,6 +1,7 @@
 //! The producers and consumers that record a history, from the model or the implementation.
 //!
-//! Producers send the values 1, 2, 3, ... in order. After every step:
+//! A producer sends the values 1, 2, 3, ... in order. If an idempotent producer has those, a second
+//! producer may send the value after them at any time. After every step:
 //!
 //! - The *subscriber* polls the leader named by the controller, once that broker leads in that
 //!   epoch. It keeps its position across leader changes.
@@ -35,7 +36,7 @@ use klog_terms::action::Node;
 use klog_terms::bounds::{Bounds, Elr};
 use klog_terms::{Acks, Action, BrokerView, ClientResponse, ClusterView, Trace, World};
 
-use super::checker::{Anomaly, Consumer, History, Outcome, Record, check};
+use super::checker::{Anomaly, Class, Consumer, History, Operation, Outcome, Record, check};
 
 /// Kafka's `OFFSET_OUT_OF_RANGE`.
 const OUT_OF_RANGE: i16 = 1;
@@ -70,12 +71,20 @@ pub struct Clients {
     pub history: History,
     /// The next offset that each consumer polls.
     positions: BTreeMap<Consumer, u8>,
-    /// The number of values appended before the current step.
+    /// How many of the lowest values belong to the idempotent producer.
+    idempotent_values: u8,
+    /// The number of other values appended before the current step.
     produced: u8,
     is_outside_claim: bool,
 }
 
 impl Clients {
+    /// The clients of a run with these bounds, before its first step.
+    pub(crate) fn within(bounds: &Bounds) -> Self {
+        let idempotent_values = if bounds.sends > 0 { bounds.records } else { 0 };
+        Self { idempotent_values, ..Self::default() }
+    }
+
     /// Whether recording has stopped because data loss is now expected, as after an unclean
     /// election.
     pub fn is_outside_claim(&self) -> bool {
@@ -123,7 +132,7 @@ impl Clients {
         // A new value is the next after those appended, so a rejected one is sent again. Its
         // outcome is unknown until a response comes, in this step or a later one.
         if let Action::Produce { .. } = action {
-            self.history.sends.insert(self.produced + 1, Outcome::Unknown);
+            self.history.sends.insert(self.idempotent_values + self.produced + 1, Outcome::Unknown);
         }
         self.produced = produced;
         // An acks=1 response does not promise that the record survives.
@@ -160,9 +169,28 @@ impl Clients {
     }
 }
 
+/// Returns the anomalies in the history of a run with these bounds.
+pub(crate) fn check_within(history: &History, bounds: &Bounds) -> Vec<Anomaly> {
+    let mut anomalies = check(history);
+    if !bounds.has_two_producers() {
+        return anomalies;
+    }
+
+    // Kafka keeps the order of each producer's records, but not the order between producers.
+    let is_of_second_producer = |operation: &Operation| match operation {
+        Operation::Send(value, _) => *value > bounds.records,
+        Operation::Poll(..) => false,
+    };
+    anomalies.retain(|anomaly| {
+        anomaly.class != Class::NonmonotonicSend
+            || !anomaly.shown_by.iter().any(is_of_second_producer)
+    });
+    anomalies
+}
+
 /// The client history of a path of the model. An error names the step that is not enabled.
 pub fn model_history(system: &System, actions: &[Action]) -> Result<History, String> {
-    let mut clients = Clients::default();
+    let mut clients = Clients::within(&system.bounds);
     let mut state: State<'_> = system.initial();
     let mut enabled = Vec::new();
     for (number, action) in (1..).zip(actions) {
@@ -247,7 +275,7 @@ impl ClusterClients {
         let brokers = (1..=cluster.brokers()).map(|id| broker_view(cluster, id));
         let brokers = brokers.collect::<Result<_, _>>()?;
         let view = ClusterView::new(brokers, cluster.observe_controller()?, bounds.policy());
-        Ok(Self { inner: Clients::default(), view, polled_steps: 0 })
+        Ok(Self { inner: Clients::within(bounds), view, polled_steps: 0 })
     }
 
     /// Records the cluster's last step and polls, unless the failures so far make data loss
@@ -352,12 +380,13 @@ pub fn check_trace(trace: &Trace) -> Result<TraceAnomalies, TraceError> {
     let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
     let system = system_of(trace).map_err(TraceError::UnknownRule)?;
     let recorded = model_history(&system, &actions).map_err(TraceError::NotPossible)?;
+    let model = check_within(&recorded, &header.bounds);
 
     // Test `header.faults`, not `header.expect`. A trace with a fault can still expect conformance,
     // if the fault changes only what consumers can read, which traces do not record.
     if header.faults.is_empty() {
         let actual = compare(&recorded, trace)?;
-        return Ok(TraceAnomalies { model: check(&recorded), code: check(&actual) });
+        return Ok(TraceAnomalies { model, code: check_within(&actual, &header.bounds) });
     }
 
     // The code does not have the trace's faults, so compare it with the correct model, on those of
@@ -370,7 +399,7 @@ pub fn check_trace(trace: &Trace) -> Result<TraceAnomalies, TraceError> {
     let correct = System::new(Protocol::plain(), trace);
     let expected = model_history(&correct, &taken).map_err(TraceError::NotPossible)?;
     let actual = compare(&expected, &corrected)?;
-    Ok(TraceAnomalies { model: check(&recorded), code: check(&actual) })
+    Ok(TraceAnomalies { model, code: check_within(&actual, &header.bounds) })
 }
 
 /// The model that recorded this trace. An error names a rule that this program does not know.

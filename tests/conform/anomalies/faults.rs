@@ -15,8 +15,8 @@ use klog_search::scenario;
 use klog_search::system::System;
 use klog_terms::{Action, Trace};
 
-use super::checker::{Class, check};
-use super::clients::{Clients, after_model_step};
+use super::checker::Class;
+use super::clients::{Clients, after_model_step, check_within};
 
 /// A fault and the scenario in which to search for its anomalies.
 #[derive(Clone, Debug)]
@@ -88,7 +88,7 @@ fn search(
     let fingerprint_of =
         |row: &[u32], clients: &Clients| fingerprint(&(system.space().fingerprint(row), clients));
     let row = system.initial().row();
-    let clients = Clients::default();
+    let clients = Clients::within(&system.bounds);
     let start = (fingerprint_of(&row, &clients), (1, row, clients));
 
     Bfs::default().explore(start, |(depth, row, clients_before), visit| {
@@ -113,10 +113,9 @@ fn search(
             };
 
             // Anomalies depend on the history alone, so only a step that adds to it can show one.
-            // `check` returns the history's anomalies. The search is breadth first, so the first
-            // path to a class is a shortest one.
+            // The search is breadth first, so the first path to a class is a shortest one.
             if clients.history != clients_before.history {
-                for anomaly in check(&clients.history) {
+                for anomaly in check_within(&clients.history, &system.bounds) {
                     if found.iter().all(|(class, _)| *class != anomaly.class) {
                         found.push((anomaly.class, visit.path_with(action)));
                     }

@@ -20,7 +20,8 @@ use klog_terms::trace::fnv1a;
 use super::logs::{Logs, parse_run};
 use super::simulator::Simulation;
 use super::validator::{Validator, Verdict};
-use crate::anomalies::checker::{Anomaly, check};
+use crate::anomalies::checker::Anomaly;
+use crate::anomalies::clients::check_within;
 
 /// A validator is replaced once it has cached this many node states, to bound memory.
 pub const MAX_CACHED_STATES: usize = 200_000;
@@ -176,7 +177,8 @@ fn simulate_with_clients(
     if let Some(clients) = run.clients() {
         tally.looked += clients.polled_steps();
         tally.acknowledged += clients.history().acknowledged().count();
-        tally.anomalies.extend(check(clients.history()).into_iter().map(|found| (seed, found)));
+        let anomalies = check_within(clients.history(), bounds);
+        tally.anomalies.extend(anomalies.into_iter().map(|found| (seed, found)));
     }
     Ok((run.finish(), taken))
 }

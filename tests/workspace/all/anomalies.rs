@@ -14,7 +14,10 @@ use klog_harness::anomalies::clients::{TraceAnomalies, check_trace, code_history
 use klog_harness::anomalies::faults::{FaultSearch, why_never};
 use klog_harness::log_validation::batch::Batch;
 use klog_harness::log_validation::{batch, bounds};
+use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
+use klog_search::record::{Purpose, record};
+use klog_search::system::System;
 use klog_terms::bounds::Bounds;
 use klog_terms::{Acks, Action, Trace};
 use tempfile::TempDir;
@@ -127,6 +130,21 @@ fn clients_of_model_and_code_see_the_same() {
     }
     // Most traces end at the violation of a property, before any client can notice.
     assert!(with_anomaly > 0, "no trace shows the clients of the model an anomaly");
+}
+
+#[test]
+fn two_producers_may_write_in_any_order() {
+    let bounds =
+        Bounds { records: 2, sends: 2, deletions: 1, acks: vec![Acks::All], ..Bounds::NOTHING };
+    let system = System::new(Protocol::plain(), Bounds { brokers: 1, min_isr: 1, ..bounds });
+
+    // The second producer's value is 3. It is written before the idempotent producer's value 1.
+    let path =
+        [Action::Produce { broker: 1, acks: Acks::All }, Action::Send { broker: 1, value: 1 }];
+    let purpose = Purpose { scenario: "script", property: "committed-survives", verdict: "holds" };
+    let TraceAnomalies { model, code } = check_trace(&record(&system, &path, &purpose)).unwrap();
+    assert_eq!(model, []);
+    assert_eq!(code, []);
 }
 
 #[test]

@@ -14,9 +14,9 @@ use klog_protocol::Protocol;
 use klog_replay::replay::{StaleCheck, replay, shows_last_known_elr};
 use klog_search::record::step_of;
 use klog_search::system::System;
-use klog_search::system::state::StateExt as _;
+use klog_search::system::state::{State, StateExt as _};
 use klog_terms::trace::Start;
-use klog_terms::{Header, Step, Trace, check_header};
+use klog_terms::{Action, Header, ProcessState, Step, Trace, check_header};
 use serde_json::Value;
 
 /// A kind of corruption.
@@ -221,11 +221,17 @@ pub fn detect(text: &str, original: &Trace) -> Option<Detection> {
         Detection::Replayed
     } else if check_header(&trace).is_err() {
         Detection::Claimed
-    } else if trace.steps != original.steps || trace.header.bounds != original.header.bounds {
+    } else if trace.steps != original.steps || !have_same_bounds(&trace.header, &original.header) {
         check_against_model(&trace)
     } else {
         Detection::Never
     })
+}
+
+fn have_same_bounds(one: &Header, other: &Header) -> bool {
+    one.bounds == other.bounds
+        && one.wrong_disks == other.wrong_disks
+        && one.elections == other.elections
 }
 
 /// Says why a corrupted trace was not detected, by running the correct model on it.
@@ -237,9 +243,9 @@ fn check_against_model(trace: &Trace) -> Detection {
     for step in &trace.steps {
         enabled.clear();
         system.enabled(&state, &mut enabled);
-        if !enabled.contains(&step.action) {
+        if !enabled.contains(&step.action) && !is_early_snapshot(step.action, &state) {
             // The model omits a step that changes nothing, so such a step is harmless.
-            if has_effect(step) {
+            if has_effect(step, &state) {
                 return Detection::Never;
             }
             verdict = Detection::Idle;
@@ -278,10 +284,18 @@ fn check_against_model(trace: &Trace) -> Detection {
     verdict
 }
 
-fn has_effect(step: &Step) -> bool {
+/// Whether this is the first snapshot of a running broker's disk. That can be taken at any time,
+/// although a search offers it only once the broker could remove a record.
+fn is_early_snapshot(action: Action, before: &State<'_>) -> bool {
+    let Action::Snapshot { broker } = action else { return false };
+    let view = before.broker(broker);
+    view.life == ProcessState::Up && view.snapshot.is_none()
+}
+
+fn has_effect(step: &Step, before: &State<'_>) -> bool {
     let Step { brokers, controller, sent, answers, committed, .. } = step;
-    !brokers.is_empty()
-        || controller.is_some()
+    brokers.iter().any(|(broker, view)| view != before.broker(*broker))
+        || controller.as_ref().is_some_and(|view| view != before.controller())
         || !sent.is_empty()
         || !answers.is_empty()
         || !committed.is_empty()
@@ -381,7 +395,7 @@ fn parses_as_line(number: usize, text: &str) -> bool {
 /// Why a corruption goes undetected; `None` if that is unexplained.
 pub fn reason(location: &str, detection: Detection) -> Option<&'static str> {
     match (location, detection) {
-        (_, Detection::True) if location.starts_with("header.bounds") => {
+        (_, Detection::True) if location.starts_with("header.") => {
             Some("still valid: these bounds allow the same steps")
         }
         (_, Detection::True) => {

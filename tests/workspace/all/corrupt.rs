@@ -208,16 +208,20 @@ fn a_start_with_anything_else_is_refused_before_any_step() {
 }
 
 /// `conform corrupt` covers all of `traces/core`. This test covers five of the shortest traces
-/// there. A *survey* makes every single change to a trace, and notes how each was detected.
+/// there, and the three shortest with a snapshot of a disk. A *survey* makes every single change to
+/// a trace, and notes how each was detected.
 #[test]
 #[ignore = "slow"]
 fn whatever_is_accepted_has_a_reason() {
-    let mut core: Vec<NamedTrace> = committed();
-    core.retain(|named| named.trace.header.scenario == core_set::NAME);
-    core.sort_by_key(|named| named.trace.steps.len());
+    let mut traces: Vec<NamedTrace> = conforming().collect();
+    traces.sort_by_key(|named| named.trace.steps.len());
+    let plain = traces.iter().filter(|named| named.trace.header.scenario == core_set::NAME);
+    let is_snapshot = |step: &Step| matches!(step.action, Action::Snapshot { .. });
+    let with_snapshot = traces.iter().filter(|named| named.trace.steps.iter().any(is_snapshot));
+
     let mut refused = 0;
     let mut total = 0;
-    for NamedTrace { name, trace } in core.iter().take(5) {
+    for NamedTrace { name, trace } in plain.take(5).chain(with_snapshot.take(3)) {
         let found = survey(trace);
         for ((_, noticed), count) in found.counts {
             total += count;

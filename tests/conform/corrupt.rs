@@ -195,7 +195,8 @@ pub enum Detection {
     Claimed,
     /// Undetected, and rightly so: the result is another valid behavior of the model.
     True,
-    /// Undetected: the trace differs from the model only in which stale messages are discarded.
+    /// Undetected: the trace differs from the model in which stale messages are discarded, or it
+    /// delays an idle response.
     Doomed,
     /// Undetected: the trace differs from the model only by a stuttering step.
     Idle,
@@ -253,6 +254,12 @@ fn check_against_model(trace: &Trace) -> Detection {
         }
 
         let outcome = system.step(&state, step.action);
+        // The model has delivered an idle response at once, but the trace leaves it in flight. The
+        // code may do so, and the model cannot follow the trace from here.
+        if outcome.idle.is_some() && step.idle.is_none() {
+            return verdict.max(Detection::Doomed);
+        }
+
         // Build the step that the model would record, and allow for what a trace may vary.
         let mut expected = step_of(&system, step.step, &state, step.action, &outcome);
         if expected.discarded != step.discarded {
@@ -402,7 +409,12 @@ pub fn reason(location: &str, detection: Detection) -> Option<&'static str> {
             Some("still valid: the model can take these steps with the same results")
         }
         (_, Detection::Idle) => Some("a stuttering step, which the model omits"),
-        (_, Detection::Doomed) => Some("differs only in whether a stale message stays in flight"),
+        (_, Detection::Doomed) => {
+            Some("differs in whether a stale or idle message stays in flight")
+        }
+        ("header.bounds.acks.*", _) => {
+            Some("the model deletes beside an idempotent producer only if all use acks=all")
+        }
         ("header.protocol" | "header.scenario", _) => Some("a name that no step depends on"),
         ("start.in_flight.*", _) => Some("messages on different channels are unordered"),
         _ => None,

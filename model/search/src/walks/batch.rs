@@ -174,7 +174,8 @@ impl<'a> Batch<'a> {
         // Either go to the landmark, or follow a variation of the path to it.
         if landmark.trail.path.len() > 3 && self.random.one_in(2) {
             let path = landmark.trail.path.clone();
-            let variation = self.random.pick(&[Self::vary, Self::splice]);
+            let variations = [Self::vary, Self::splice];
+            let variation = self.random.pick(&variations);
             variation(self, &path)?;
         } else {
             self.cursor.go_to(&landmark.state);

@@ -676,11 +676,14 @@ impl Partition {
         let key = log_key(partition_id);
         let copies =
             self.replicas.iter().filter_map(|broker| disks[usize::from(*broker)].get(&key));
-        let matching_end = copies.map(|log| self.matching_end(log)).max().unwrap_or(0);
 
-        if matching_end < self.end && loss.offsets.contains(&matching_end) {
+        // The broker may have rolled a segment at the end that it claims, which is no copy either.
+        let ends = copies.map(|log| self.matching_end(log).min(log.end_of_batches()));
+        let surviving_end = ends.max().unwrap_or(0);
+
+        if surviving_end < self.end && loss.offsets.contains(&surviving_end) {
             self.destroyed
-                .insert(Span { base: matching_end, next: self.end.min(loss.offsets.end) });
+                .insert(Span { base: surviving_end, next: self.end.min(loss.offsets.end) });
             self.claimed_tails += 1;
         }
     }

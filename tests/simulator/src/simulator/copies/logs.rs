@@ -47,6 +47,12 @@ impl Log {
         self.segments.last().map_or(0, Segment::end)
     }
 
+    /// Like [`Self::end`], but without the empty segments that follow the first.
+    pub fn end_of_batches(&self) -> u64 {
+        let last = self.segments.iter().rfind(|segment| !segment.batches.is_empty());
+        last.or(self.segments.first()).map_or(0, Segment::end)
+    }
+
     pub fn good_batches(&self) -> impl Iterator<Item = &BatchHeader> {
         let batches = self.segments.iter().flat_map(|segment| &segment.batches);
         batches.filter(|batch| !batch.is_rotten).map(|batch| &batch.header)

@@ -121,21 +121,32 @@ fn a_batch_that_was_damaged_before_its_commit_is_no_copy() {
 #[test]
 fn a_destroyed_tail_that_a_leader_claims_is_excused_only_while_no_disk_has_it() {
     // A failure leaves broker 1 with the log `left`. It then leads with a high watermark of 4,
-    // while its disk has `now`. The result is the first offset that counts as destroyed.
-    let excused = |left, now| {
+    // while its disk has `now`, and perhaps an empty segment at offset 4. The result is the first
+    // offset that counts as destroyed.
+    let excused = |left, now, has_rolled| {
         let mut copies = after_failure("1133", [left, "11", "", ""]);
         let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
         partition.commit(1, Epoch(4), 4);
-        let disks = || ["", now, "11", "", ""].map(disk).into();
+        let disks = || {
+            let mut disks = ["", now, "11", "", ""].map(disk);
+            if has_rolled {
+                let log = disks[1].values_mut().next().unwrap();
+                log.segments.push(Segment { base: 4, batches: Vec::new() });
+            }
+            disks.into()
+        };
         partition.recount_lost_tail(PARTITION_ID, &lock(&copies.losses), disks);
         let destroyed = partition.first_destroyed();
         assert_eq!(copies.survival().claimed_tails, u64::from(destroyed.is_some()));
         destroyed
     };
-    assert_eq!(excused("113", "113"), Some(3));
-    assert_eq!(excused("113", "1133"), None);
-    assert_eq!(excused("113", "11"), None, "no failure has destroyed offset 2");
-    assert_eq!(excused("1133", "113"), None);
+    for has_rolled in [false, true] {
+        assert_eq!(excused("113", "113", has_rolled), Some(3));
+        assert_eq!(excused("113", "1133", has_rolled), None);
+        assert_eq!(excused("113", "----", has_rolled), None, "it is deleted, not destroyed");
+        assert_eq!(excused("113", "11", has_rolled), None, "no failure has destroyed offset 2");
+        assert_eq!(excused("1133", "113", has_rolled), None);
+    }
 }
 
 #[test]

@@ -124,8 +124,8 @@ fn every_case_of_a_regression_fails_only_without_its_fix() {
 #[ignore = "slow"]
 fn random_plans_find_every_former_fault() {
     let _switches = reserve_switches();
-    for Regression { fault, likely_seed, episode, .. } in REGRESSIONS {
-        let episodes = [(*episode).to_owned()];
+    for Regression { fault, likely_seed, episodes, .. } in REGRESSIONS {
+        let episodes: Vec<_> = episodes.iter().map(|&episode| episode.to_owned()).collect();
         let passes = |seed| simulate(&Plan::of_seed(seed, &episodes).expect("a plan")).is_ok();
         let Some(likely_seed) = likely_seed else { continue };
         remove_fix(fault);
@@ -136,11 +136,12 @@ fn random_plans_find_every_former_fault() {
     }
 }
 
-/// A forgotten start cuts a log within a batch, and the ISR never fills. That takes both faults.
+/// A forgotten start cuts a log within a batch, and the ISR never fills. That takes both faults,
+/// and only about one seed in 10,000 meets it.
 #[test]
 #[ignore = "slow"]
 fn random_plans_find_the_stall_of_an_old_cluster() {
-    const LIKELY_SEED: u64 = 132;
+    const LIKELY_SEED: u64 = 9163;
     let _switches = reserve_switches();
     let stalls = |seed, faults: &[&str]| {
         assert!(mutant::enable(faults).is_empty());
@@ -154,7 +155,7 @@ fn random_plans_find_the_stall_of_an_old_cluster() {
         stalls(seed, &["forgotten-epoch-start", "log-ends-in-a-gap"])
             && !stalls(seed, &["forgotten-epoch-start"])
     };
-    let seed = [LIKELY_SEED].into_iter().chain(0..2000).find(takes_both).expect("a seed");
+    let seed = [LIKELY_SEED].into_iter().chain(0..30_000).find(takes_both).expect("a seed");
     println!("seed {seed}");
 }
 

@@ -416,6 +416,9 @@ pub fn reason(location: &str, detection: Detection) -> Option<&'static str> {
             Some("the model deletes beside an idempotent producer only if all use acks=all")
         }
         ("header.protocol" | "header.scenario", _) => Some("a name that no step depends on"),
+        _ if location.starts_with("header.skipped") => {
+            Some("a note on another protocol's actions, which are not replayed")
+        }
         ("start.in_flight.*", _) => Some("messages on different channels are unordered"),
         _ => None,
     }

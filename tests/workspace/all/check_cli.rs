@@ -211,8 +211,10 @@ fn colour_is_for_people_alone_and_can_be_refused() {
 #[test]
 #[ignore = "slow"]
 fn search_progress_is_printed_on_standard_error_alone() {
-    // This scenario is too large for any machine to finish in two seconds.
-    let long = ["run", "--scenario", "deep-all", "--max-seconds", "2", "--show-progress"];
+    // This scenario is too large for any machine to finish in two seconds. Naming the engine leaves
+    // out the walks, which can take all of that time on a busy machine.
+    let long = "run --scenario deep-all --engine levelwise --max-seconds 2 --show-progress";
+    let long: Vec<&str> = long.split(' ').collect();
     let (code, out, err) = check(&[&long[..], &["json"]].concat());
     assert_eq!(code, Some(exit::INCOMPLETE), "{err}");
     assert!(out.starts_with("deep-all under klog\n") && !out.contains("per_second"), "{out}");

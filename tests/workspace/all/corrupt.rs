@@ -237,6 +237,23 @@ fn whatever_is_accepted_has_a_reason() {
     assert!(total > 1_000 && refused * 100 >= total * 95, "{refused} of {total}");
 }
 
+/// A corrected trace lists the faulty protocol's actions that it has skipped. No replay reads them.
+#[test]
+fn a_changed_action_is_excused_if_it_was_skipped_and_not_if_it_was_taken() {
+    let corrected = conforming().filter(|named| !named.trace.header.skipped.is_empty());
+    let shortest = corrected.min_by_key(|named| named.trace.steps.len()).expect("a trace");
+
+    let accepted = survey(&shortest.trace).unnoticed;
+    assert!(accepted.keys().any(|((place, _), _)| place == "header.skipped"));
+    for ((place, change), noticed) in accepted.into_keys() {
+        assert!(reason(&place, noticed).is_some(), "{place} {}", change.name());
+    }
+
+    for place in ["step.action.broker", "header.steps", "header.expect"] {
+        assert_eq!(reason(place, Detection::Never), None, "{place}");
+    }
+}
+
 /// `conform corrupt` skips traces that are expected to diverge. It must fail if it skips every
 /// trace, because success would suggest that all corruptions were detected.
 #[test]

@@ -68,6 +68,8 @@ pub struct Settings {
     pub auto_create_topics: bool,
     /// `log.retention.check.interval.ms`.
     pub retention_interval: Duration,
+    /// `producer.id.expiration.ms`: how long a partition remembers a producer after its last batch.
+    pub producer_expiration: Duration,
     /// `num.io.threads`: the number of tasks among which the broker's partitions are divided.
     pub shards: usize,
     /// `replica.lag.time.max.ms`.
@@ -299,6 +301,7 @@ impl Default for Draft {
             replication_factor: 1,
             auto_create_topics: true,
             retention_interval: ms(300_000),
+            producer_expiration: ms(86_400_000),
             shards: (cores / 2).clamp(1, 8),
             lag_max: ms(30_000),
             fetch_wait: ms(500),

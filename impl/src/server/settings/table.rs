@@ -146,6 +146,7 @@ pub(super) const SETTINGS: &[(&str, Treatment)] = &[
     ),
     ("metadata.log.dir", set!(metadata_dir = |text| folder(text).map(Some))),
     ("log.retention.check.interval.ms", set!(settings.retention_interval = pause)),
+    ("producer.id.expiration.ms", set!(settings.producer_expiration = ms(1))),
     ("log.cleaner.backoff.ms", set!(settings.cleaner_backoff = pause)),
     (
         "log.cleaner.dedupe.buffer.size",

@@ -1,4 +1,5 @@
-//! Which crate may depend on which. Model and implementation may share vocabulary, but no logic.
+//! Which crate may depend on which. Model and implementation may share vocabulary and the reader of
+//! settings, but no logic of the protocol.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -10,11 +11,15 @@ use crate::support::{files, metadata, read, root};
 /// The workspace members (and `stateright`) that each member may depend on, by kind of dependency.
 /// Only the crates in tests/ depend on both the model and the implementation.
 const ALLOWED: &[(&str, Kind, &[&str])] = &[
-    ("klog", Kind::Normal, &["klog-core", "klog-host", "klog-quorum"]),
+    ("klog", Kind::Normal, &["klog-core", "klog-host", "klog-quorum", "klog-settings"]),
     ("klog", Kind::Dev, &["klog-launch"]),
     ("klog-core", Kind::Normal, &[]),
     ("klog-host", Kind::Normal, &[]),
-    ("klog-mutated", Kind::Normal, &["klog", "klog-core", "klog-host", "klog-quorum"]),
+    (
+        "klog-mutated",
+        Kind::Normal,
+        &["klog", "klog-core", "klog-host", "klog-quorum", "klog-settings"],
+    ),
     ("klog-quorum", Kind::Normal, &["klog-host"]),
     ("klog-quorum", Kind::Dev, &["stateright"]),
     ("klog-model", Kind::Normal, &["klog-protocol", "klog-search", "klog-studies"]),
@@ -29,6 +34,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
             "klog-proof",
             "klog-protocol",
             "klog-search",
+            "klog-settings",
             "klog-show",
             "klog-studies",
             "klog-terms",
@@ -115,6 +121,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
     ),
     ("klog-programs", Kind::Normal, &["klog", "klog-check", "klog-conform"]),
     ("klog-launch", Kind::Normal, &[]),
+    ("klog-settings", Kind::Normal, &[]),
     ("klog-replay", Kind::Normal, &["klog", "klog-mutated", "klog-protocol", "klog-terms"]),
     (
         "klog-sim",
@@ -135,7 +142,8 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
 ];
 
 /// The only external crates that `klog-terms` may depend on.
-const EXTERNAL_CRATES_OF_TERMS: &[&str] = &["schemars", "serde", "serde_json", "thiserror"];
+const EXTERNAL_CRATES_OF_TERMS: &[&str] =
+    &["encoding_rs", "schemars", "serde", "serde_json", "thiserror"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {

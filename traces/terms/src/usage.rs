@@ -1,5 +1,6 @@
 //! Helpers that the command-line programs share: lenient parsing of input, and one-line errors.
 
+use std::char::REPLACEMENT_CHARACTER;
 use std::io::{self, ErrorKind, Write as _};
 
 /// Finds the known name that matches `typed`, ignoring letter case and any `-`, `_` or space
@@ -16,35 +17,21 @@ fn letters(name: &str) -> impl Iterator<Item = char> {
     name.trim().char_indices().filter(counts).map(|(_, c)| c.to_ascii_lowercase())
 }
 
-/// Decodes a UTF-8 or UTF-16 file. Removes the byte order mark and trailing white space, and ends
-/// each line with `\n`. The error is the number of the first line that is not valid text.
+/// Decodes a file in UTF-8, or in UTF-16 with a byte order mark. Removes trailing white space, and
+/// ends each line with `\n`. The error is the number of the first line that is not valid text.
 pub fn plain_text(bytes: &[u8]) -> Result<String, usize> {
-    // UTF-16 shows by its byte order mark, or by the zero byte of a first letter in ASCII.
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => &utf16(bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => &utf16(bytes, u16::from_be_bytes)?,
-        _ => str::from_utf8(bytes)
-            .map_err(|e| bytes[..e.valid_up_to()].split(|byte| *byte == b'\n').count())?,
-    };
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed {
+        let valid_lines = text.lines().take_while(|line| !line.contains(REPLACEMENT_CHARACTER));
+        return Err(valid_lines.count() + 1);
+    }
 
-    let text = text.trim_start_matches('\u{feff}').trim_end();
     // A file without any line feed may end its lines with carriage returns alone.
+    let text = text.trim_end();
     let lines = text.split_terminator(if text.contains('\n') { '\n' } else { '\r' });
     let mut plain = String::with_capacity(text.len() + 1);
     plain.extend(lines.flat_map(|line| [line.trim_end(), "\n"]));
     Ok(plain)
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, usize> {
-    const LONE_SURROGATE: u16 = 0xd800;
-
-    // An odd byte at the end becomes a unit that cannot be decoded.
-    let units = bytes.chunks(2).map(|pair| pair.try_into().map_or(LONE_SURROGATE, unit));
-    let mut text = String::new();
-    for decoded in char::decode_utf16(units) {
-        text.push(decoded.map_err(|_| text.split('\n').count())?);
-    }
-    Ok(text)
 }
 
 /// Condenses clap's error output to one line: the error, its tips, and which `--help` to read.
@@ -91,7 +78,7 @@ const LIBRARY_MESSAGES: [(&str, &str); 7] = [
 /// Rewords every error of the operating system or the standard library in a message.
 ///
 /// It works on text, because such errors arrive inside the messages of many libraries. The program
-/// `klog` shares no crate with this one, and has the same words in impl/src/program/wording.rs.
+/// `klog` does not depend on this crate, and has the same words in impl/src/program/wording.rs.
 #[doc(hidden)]
 pub fn in_plain_words(message: &str) -> String {
     let mut plain = message.to_owned();

@@ -41,6 +41,11 @@ fn produce_at(client: &mut Client, timestamps: &[i64]) {
 
 /// Sends ListOffsets for partition 0, and returns the offset that it finds for this timestamp.
 fn offset_at(connection: &mut Connection, timestamp: i64) -> Option<u64> {
+    list_offset(connection, timestamp).ok().flatten()
+}
+
+/// Like [`offset_at`], but tells an error from a lookup that finds nothing.
+fn list_offset(connection: &mut Connection, timestamp: i64) -> Result<Option<u64>, ErrorCode> {
     let partitions =
         vec![wire::ListPartition { partition: 0, current_leader_epoch: None, timestamp }];
     let request = wire::ListOffsetsRequest {
@@ -48,8 +53,9 @@ fn offset_at(connection: &mut Connection, timestamp: i64) -> Option<u64> {
         isolation_level: wire::IsolationLevel::ReadUncommitted,
         topics: vec![wire::ListTopic { name: TOPIC, partitions }],
     };
-    let response: wire::ListOffsetsResponse<'_> = connection.call(7, &request).unwrap();
-    response.topics[0].partitions[0].offset.map(|offset| offset.0)
+    let response: wire::ListOffsetsResponse<'_> = connection.call(11, &request).unwrap();
+    let part = &response.topics[0].partitions[0];
+    if part.error == ErrorCode::None { Ok(part.offset.map(|it| it.0)) } else { Err(part.error) }
 }
 
 /// Deletes the records of partition 0 below `offset`, and returns the new low watermark.
@@ -115,6 +121,18 @@ fn a_lookup_finds_the_first_record_that_is_not_older_also_after_a_restart() {
     let (second, client) = broker(dir.path(), &settings, sync_file);
     check(&mut client.connection(), 5);
     second.shut_down().unwrap();
+}
+
+#[test]
+fn no_offset_is_in_tiered_storage() {
+    let dir = tempdir().unwrap();
+    let (broker, mut client) = broker(dir.path(), "", sync_file);
+    client.produce(0, "local").unwrap();
+
+    // These ask for the earliest local, the latest tiered and the earliest pending offset.
+    let found = [-4, -5, -6, -7].map(|timestamp| list_offset(&mut client.connection(), timestamp));
+    assert_eq!(found, [Ok(Some(0)), Ok(None), Ok(None), Err(ErrorCode::InvalidRequest)]);
+    broker.shut_down().unwrap();
 }
 
 #[test]

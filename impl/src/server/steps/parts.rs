@@ -94,6 +94,8 @@ pub enum Lookup {
     Offset(Option<Epoch>, OffsetSpec),
     /// The first offset whose timestamp is at least this one.
     Time(Option<Epoch>, i64),
+    /// An offset that only a log with tiered storage has.
+    Tiered(Option<Epoch>),
     /// The end offset of the epoch in the second field, for OffsetForLeaderEpoch.
     EpochEnd(Option<Epoch>, Epoch),
     /// The leader's LEO, for a follower that asks for the latest offset. If the follower got the

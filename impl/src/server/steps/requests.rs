@@ -25,6 +25,11 @@ use crate::witness::PartitionId;
 /// The ListOffsets timestamp that asks for the log start without tiered storage (KIP-405).
 const EARLIEST_LOCAL_TIMESTAMP: i64 = -4;
 
+/// The ListOffsets timestamps that ask for the last offset in tiered storage (KIP-1005), and for
+/// the first that has yet to be copied there (KIP-1023).
+const LATEST_TIERED_TIMESTAMP: i64 = -5;
+const EARLIEST_PENDING_UPLOAD_TIMESTAMP: i64 = -6;
+
 /// A ListOffsets timestamp that only klog has. A replica uses it to ask how far another replica has
 /// compacted, and sends its partition epoch in the leader epoch field.
 pub const COMPACTED_TIMESTAMP: i64 = -1000;
@@ -344,6 +349,7 @@ fn offset_lookup(partition: &wire::ListPartition, replica_id: Option<BrokerId>) 
         (wire::EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP, _) => {
             Lookup::Offset(epoch, OffsetSpec::Earliest)
         }
+        (LATEST_TIERED_TIMESTAMP | EARLIEST_PENDING_UPLOAD_TIMESTAMP, _) => Lookup::Tiered(epoch),
         // Here the epoch field carries a partition epoch, and the request is invalid without one.
         (COMPACTED_TIMESTAMP, Some(_)) => Lookup::Compacted(PartitionEpoch(epoch?.0)),
         (ms @ (wire::MAX_TIMESTAMP | 0..), _) => Lookup::Time(epoch, ms),

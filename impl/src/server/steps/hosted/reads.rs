@@ -233,6 +233,10 @@ impl<D: Disk> Hosted<D> {
                 }
             }
             Lookup::LogEnd => log_end,
+            // No record is in tiered storage or on its way there, so the leader finds no offset.
+            Lookup::Tiered(epoch) => {
+                self.ask_core(list_offset(epoch, OffsetSpec::Earliest), round).error.into()
+            }
             // A broker asks this before a reassignment removes another replica. This one then
             // flushes at the end of the round, before the outcome is sent.
             Lookup::FlushedEnd => {

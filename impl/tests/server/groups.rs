@@ -166,3 +166,93 @@ fn the_log_of_offsets_stays_short_and_keeps_the_latest_of_each() {
     assert_eq!([committed(&address, "idle"), committed(&address, "busy")], [7, next - 1]);
     second.shut_down().unwrap();
 }
+
+/// Sends each request that shows the state of group `g` without changing it, and returns the errors.
+/// An offset that is returned must be `current`.
+fn errors_of_reads(address: &str, current: i64) -> Vec<ErrorCode> {
+    let fetch = |version| {
+        let topics = Some(vec![wire::OffsetFetchTopic { name: TOPIC, partitions: vec![0] }]);
+        let group_id = "g";
+        let group = wire::OffsetFetchGroup {
+            group_id,
+            member_id: None,
+            member_epoch: -1,
+            topics: topics.clone(),
+        };
+        let request = wire::OffsetFetchRequest {
+            group_id,
+            topics,
+            groups: vec![group],
+            require_stable: false,
+        };
+        let mut connection = Connection::open(address, PATIENCE).unwrap();
+        let mut response: wire::OffsetFetchResponse<'_> =
+            connection.call(version, &request).unwrap();
+        let (error, topics) = match response.groups.pop() {
+            Some(group) => (group.error, group.topics),
+            None => (response.error, response.topics),
+        };
+        let Some(part) = topics.first().map(|topic| &topic.partitions[0]) else { return error };
+        assert!(part.error != ErrorCode::None || part.offset == current, "{part:?}");
+        part.error
+    };
+    let describe = || {
+        let request =
+            wire::DescribeGroupsRequest { groups: vec!["g"], include_authorized_operations: false };
+        let mut connection = Connection::open(address, PATIENCE).unwrap();
+        let response: wire::DescribeGroupsResponse<'_> = connection.call(5, &request).unwrap();
+        response.groups[0].error
+    };
+    let list = || {
+        let request = wire::ListGroupsRequest { states_filter: vec![], types_filter: vec![] };
+        let mut connection = Connection::open(address, PATIENCE).unwrap();
+        let response: wire::ListGroupsResponse<'_> = connection.call(4, &request).unwrap();
+        // A broker that knows of its successor has no group to list.
+        if response.groups.is_empty() { ErrorCode::NotCoordinator } else { response.error }
+    };
+
+    thread::scope(|scope| {
+        let mut reads = vec![scope.spawn(describe), scope.spawn(list)];
+        let versions = wire::ApiId::OffsetFetch.versions();
+        reads.extend(versions.map(|version| scope.spawn(move || fetch(version))));
+        reads.into_iter().map(|read| read.join().unwrap()).collect()
+    })
+}
+
+#[test]
+fn a_deposed_coordinator_shows_nothing_of_its_groups() {
+    let dir = tempdir().unwrap();
+    let settings = [
+        "offsets.topic.num.partitions=1",
+        "broker.session.timeout.ms=3000",
+        "broker.heartbeat.interval.ms=200",
+        // A read that waited for the followers' delayed fetches would time out.
+        "replica.fetch.wait.max.ms=6000",
+    ];
+    let (cluster, mut brokers) = start(dir.path(), &settings);
+    let address = eventually("a coordinator", || coordinator(&brokers[0].address, "g"));
+    let old = brokers.remove(brokers.iter().position(|broker| broker.address == address).unwrap());
+    eventually("it takes a commit", || commit(&mut connect(&address, "g")?, "g", 5..6));
+
+    // A healthy coordinator responds, and writes nothing for that.
+    let log = dir.path().join(format!("klog-data/broker-1/__consumer_offsets-0/{:020}.log", 0));
+    let bytes = std::fs::read(&log).unwrap();
+    assert!(errors_of_reads(&address, 5).iter().all(|error| *error == ErrorCode::None));
+    assert_eq!(std::fs::read(&log).unwrap(), bytes);
+
+    // Its successor takes a commit while it is paused. It wakes, and hears from nobody.
+    suspend(old.pid);
+    eventually("a successor takes a commit", || {
+        let successor = coordinator(&brokers[0].address, "g").filter(|new| *new != address)?;
+        commit(&mut Connection::open(&successor, PATIENCE).ok()?, "g", 9..10)
+    });
+    brokers.iter().for_each(|broker| suspend(broker.pid));
+    signal(old.pid, Signal::CONT);
+    let errors = errors_of_reads(&address, 9);
+    brokers.iter().for_each(|broker| signal(broker.pid, Signal::CONT));
+
+    let retriable = [ErrorCode::CoordinatorNotAvailable, ErrorCode::NotCoordinator];
+    assert!(errors.iter().all(|error| retriable.contains(error)), "{errors:?}");
+    assert_eq!(committed(&address, "g"), 9);
+    cluster.interrupt();
+}

@@ -5,6 +5,11 @@
 //! acknowledged. If a produce fails or the leader epoch ends, the state is discarded and pending
 //! requests get NOT_COORDINATOR.
 //!
+//! A coordinator may have been replaced without knowing it, and its state is then stale. An
+//! acknowledged write rules that out. The replies of a step that writes nothing wait for a
+//! [`RollCall`] of the ISR instead. Only a heartbeat does not, because it reads no offset and no
+//! assignment, and a member must not lose its session over a slow follower.
+//!
 //! `Hosted` is one replica on this broker, with its log and its pending requests. A *round* is one
 //! pass of the task that serves this partition's shard, a subset of the broker's partitions. It has
 //! the current time, and collects the outputs in `round.out`. A `Step` has the records and the
@@ -13,7 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use super::hosted::{Hosted, Producer};
+use super::hosted::{Hosted, Producer, RollCall};
 use super::parts::{Output, ProduceOptions, Round};
 use crate::groups::{Call, Config, Groups, Outcome, Step};
 use crate::replica::io::RequestId;
@@ -24,7 +29,7 @@ use crate::storage::log::batch::{self, NewRecord};
 use crate::types::{Epoch, ErrorCode, Offset};
 use crate::wire::offsets_log::Entry;
 
-/// Kafka's `offsets.commit.timeout.ms`.
+/// Kafka's `offsets.commit.timeout.ms`. A roll call may take as long.
 const TIMEOUT_MS: i32 = 5000;
 
 /// A batch gets no more records once it reaches this size.
@@ -46,6 +51,15 @@ struct Unacknowledged {
     /// The produces of the step that have no outcome yet.
     produces: Vec<RequestId>,
     replies: Vec<(RequestId, Outcome)>,
+    /// What the replies must wait for afterwards.
+    confirmation: Option<Confirmation>,
+}
+
+/// The roll call which shows that the groups were current in a step, and when to give up on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Confirmation {
+    roll_call: RollCall,
+    deadline_ms: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -57,6 +71,8 @@ pub struct Coordinator {
     calls: BTreeSet<u64>,
     /// The steps whose replies have not been sent, oldest first.
     steps: VecDeque<Unacknowledged>,
+    /// The replies that wait only for their roll calls, oldest first.
+    unconfirmed: VecDeque<(Confirmation, RequestId, Outcome)>,
 }
 
 /// Loads the groups from a log incrementally, one part per round.
@@ -134,7 +150,13 @@ impl Loader {
         // The nonce keeps this coordinator's member ids apart from those of its predecessors.
         let nonce = format!("{epoch}.{now_ms:x}");
         let groups = Groups::restore(config, nonce, now_ms, entries);
-        Some(Coordinator { epoch, groups, calls: BTreeSet::new(), steps: VecDeque::new() })
+        Some(Coordinator {
+            epoch,
+            groups,
+            calls: BTreeSet::new(),
+            steps: VecDeque::new(),
+            unconfirmed: VecDeque::new(),
+        })
     }
 }
 
@@ -149,8 +171,9 @@ impl Coordinator {
     ) {
         let mut step = empty_step(round);
         self.calls.insert(number);
+        let must_be_current = !matches!(question.call, Call::Heartbeat(_));
         self.groups.call(RequestId(number), &question.group, question.call, &mut step);
-        self.write(hosted, step, round);
+        self.write(hosted, step, must_be_current, round);
     }
 
     /// Runs the groups' timers.
@@ -162,11 +185,18 @@ impl Coordinator {
     ) {
         let mut step = empty_step(round);
         self.groups.tick(|topic| metadata.has_deleted(topic), &mut step);
-        self.write(hosted, step, round);
+        let must_be_current = true;
+        self.write(hosted, step, must_be_current, round);
     }
 
     /// Produces a step's records, and queues its replies behind them.
-    fn write<D: Disk>(&mut self, hosted: &mut Hosted<D>, step: Step, round: &mut Round<'_>) {
+    fn write<D: Disk>(
+        &mut self,
+        hosted: &mut Hosted<D>,
+        step: Step,
+        must_be_current: bool,
+        round: &mut Round<'_>,
+    ) {
         let options = ProduceOptions { acks: -1, timeout_ms: TIMEOUT_MS };
         let mut produces = Vec::new();
         let mut records = Vec::new();
@@ -187,14 +217,25 @@ impl Coordinator {
             }
         }
 
-        if !produces.is_empty() || !step.replies.is_empty() {
-            self.steps.push_back(Unacknowledged { produces, replies: step.replies });
+        if produces.is_empty() && step.replies.is_empty() {
+            return;
         }
+
+        let confirmation = (must_be_current && produces.is_empty()).then(|| Confirmation {
+            roll_call: hosted.begin_roll_call(),
+            deadline_ms: round.now_ms + i64::from(TIMEOUT_MS),
+        });
+        self.steps.push_back(Unacknowledged { produces, replies: step.replies, confirmation });
     }
 
     /// Processes the outcomes of the coordinator's writes, and sends the replies that waited for
     /// them. Returns false if a write has failed, because the groups may then differ from the log.
-    pub fn release(&mut self, written: &[(RequestId, ErrorCode)], round: &mut Round<'_>) -> bool {
+    pub fn release<D: Disk>(
+        &mut self,
+        hosted: &Hosted<D>,
+        written: &[(RequestId, ErrorCode)],
+        round: &mut Round<'_>,
+    ) -> bool {
         for (request, error) in written {
             // No step matches if the produce was sent by an earlier coordinator.
             let step = self.steps.iter_mut().find(|step| step.produces.contains(request));
@@ -205,16 +246,42 @@ impl Coordinator {
             step.produces.retain(|produce| produce != request);
         }
 
-        // Replies go out in the order of the steps. Even a step that wrote nothing waits for the
+        // Steps are acknowledged in their order. Even a step that wrote nothing waits for the
         // earlier ones, because its reply may show what they changed.
         let acknowledged = self.steps.iter().take_while(|step| step.produces.is_empty()).count();
-        let replies = self.steps.drain(..acknowledged).flat_map(|step| step.replies);
-        for (RequestId(number), reply) in replies {
-            if self.calls.remove(&number) {
-                round.out.push(Output::Reply(number, Box::new(reply)));
+        for step in self.steps.drain(..acknowledged).collect::<Vec<_>>() {
+            for (request, reply) in step.replies {
+                match step.confirmation {
+                    Some(confirmation) => {
+                        self.unconfirmed.push_back((confirmation, request, reply))
+                    }
+                    None => self.reply(request, reply, round),
+                }
             }
         }
+        self.release_confirmed(hosted, round);
         true
+    }
+
+    /// Sends the replies whose roll calls are complete. After its deadline, a request gets an error
+    /// on which clients look for the coordinator again.
+    fn release_confirmed<D: Disk>(&mut self, hosted: &Hosted<D>, round: &mut Round<'_>) {
+        while let Some((confirmation, request, reply)) = self.unconfirmed.pop_front() {
+            if hosted.has_led_at(confirmation.roll_call, self.epoch) {
+                self.reply(request, reply, round);
+            } else if confirmation.deadline_ms <= round.now_ms {
+                self.reply(request, Err(ErrorCode::CoordinatorNotAvailable), round);
+            } else {
+                self.unconfirmed.push_front((confirmation, request, reply));
+                return;
+            }
+        }
+    }
+
+    fn reply(&mut self, RequestId(number): RequestId, reply: Outcome, round: &mut Round<'_>) {
+        if self.calls.remove(&number) {
+            round.out.push(Output::Reply(number, Box::new(reply)));
+        }
     }
 
     /// Discards the groups, and fails every pending request with NOT_COORDINATOR.

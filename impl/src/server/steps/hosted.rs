@@ -13,6 +13,7 @@
 //! |---|---|
 //! | `reads.rs` | fetches and lookups |
 //! | `deletion.rs` | DeleteRecords and retention |
+//! | `roll_call.rs` | checks that no successor leads |
 //! | `upkeep.rs` | flushes, rolls and compaction |
 //! | `keeping.rs` | sets records aside before a truncation |
 //! | `room.rs` | turns records away while the disk is full |
@@ -21,6 +22,7 @@
 mod deletion;
 mod keeping;
 mod reads;
+mod roll_call;
 mod room;
 mod summary;
 #[cfg(test)]
@@ -30,6 +32,7 @@ mod upkeep;
 pub use deletion::unexplained_start;
 pub use keeping::Keeping;
 pub use reads::FetchLimit;
+pub use roll_call::RollCall;
 pub use room::Standing;
 
 use std::collections::BTreeMap;
@@ -118,6 +121,7 @@ pub struct Hosted<D> {
     planned: Option<deletion::Planned>,
     /// The log start in each follower's last fetch.
     follower_starts: BTreeMap<BrokerId, FollowerStart>,
+    roll_calls: roll_call::RollCalls,
     /// The fetch backoff. It doubles with each consecutive fetch that makes no progress.
     backoff_ms: i64,
     backed_off: Option<BackedOffFetch>,
@@ -165,6 +169,7 @@ impl<D: Disk> Hosted<D> {
             deletions: Vec::new(),
             planned: None,
             follower_starts: BTreeMap::new(),
+            roll_calls: roll_call::RollCalls::default(),
             backoff_ms: 0,
             backed_off: None,
             turned_away_in: None,
@@ -206,6 +211,7 @@ impl<D: Disk> Hosted<D> {
             deletions: self.deletions.clone(),
             planned: self.planned,
             follower_starts: self.follower_starts.clone(),
+            roll_calls: self.roll_calls.clone(),
             backoff_ms: self.backoff_ms,
             backed_off: self.backed_off,
             turned_away_in: self.turned_away_in,

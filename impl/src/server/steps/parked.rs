@@ -122,7 +122,8 @@ impl Fetches {
             return;
         };
 
-        let (request, part) = hosted.fetch(wanted, fetch.limit(position, 0), round);
+        let (request, part) =
+            hosted.fetch(ticket.connection, wanted, fetch.limit(position, 0), round);
         let bytes = part.records.len();
         fetch.put(position, part, 0);
         if fetch.is_over(round.now_ms) {
@@ -139,12 +140,13 @@ impl Fetches {
     }
 
     /// Rereads a partition's parked fetches if their epoch or read limit has changed (rule F8).
-    /// Only those that must wait longer stay parked.
+    /// Only those that must wait longer stay parked. A roll call ends the wait of the followers.
     pub fn reread<D: Disk>(&mut self, id: PartitionId, hosted: &mut Hosted<D>, round: &Round<'_>) {
         let Some(waiting) = self.parked.get_mut(&id) else { return };
         waiting.retain_mut(|parked| {
             let read_state = hosted.epoch_and_read_limit(&parked.wanted);
-            if parked.read_state == read_state {
+            let is_called = hosted.awaits_next_after(&parked.wanted);
+            if parked.read_state == read_state && !is_called {
                 return true;
             }
             parked.read_state = read_state;
@@ -162,6 +164,7 @@ impl Fetches {
             let part = hosted.reread(parked.request, parked.wanted, limit, round);
             let previous_bytes = std::mem::replace(&mut parked.bytes, part.records.len());
             fetch.put(parked.position, part, previous_bytes);
+            fetch.is_urgent |= is_called;
             self.changed.insert(parked.ticket.connection);
             !fetch.is_over(round.now_ms)
         });

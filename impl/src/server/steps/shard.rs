@@ -452,7 +452,7 @@ impl<D: Disk> Shard<D> {
             // its state may differ from the log, so it is dropped and loaded again.
             let written = std::mem::take(&mut hosted.written);
             let Some(coordinator) = self.coordinators.get_mut(&id) else { continue };
-            let has_failed_write = !coordinator.release(&written, round);
+            let has_failed_write = !coordinator.release(hosted, &written, round);
             if has_failed_write && let Some(coordinator) = self.coordinators.remove(&id) {
                 coordinator.resign(round);
             }

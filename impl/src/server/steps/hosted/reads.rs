@@ -43,9 +43,11 @@ struct Records {
 impl<D: Disk> Hosted<D> {
     // ---- Fetch ----
 
-    /// Handles a new fetch. Returns the request id that was assigned to the fetch, and the result.
+    /// Handles a fetch that has arrived on the connection with this number. Returns the request id
+    /// that was assigned to the fetch, and the result.
     pub fn fetch(
         &mut self,
+        connection: u64,
         fetch: FetchRequest,
         limit: FetchLimit,
         round: &Round<'_>,
@@ -58,6 +60,7 @@ impl<D: Disk> Hosted<D> {
         {
             let start = FollowerStart { epoch: fetch.current_epoch, log_start: fetch.log_start };
             self.follower_starts.insert(follower, start);
+            self.roll_calls.note(follower, connection, fetch.current_epoch);
         }
 
         self.step(ReplicaInput::fetch(round.now_ms, request, fetch), round);

@@ -5,8 +5,6 @@
 //! *judge* checks the responses of all clients. A request's method returns the response's error
 //! code, or `None` if there is no valid response.
 
-use std::time::Duration;
-
 use klog::types::ErrorCode;
 use klog::wire::{self, ApiId};
 
@@ -86,34 +84,25 @@ impl Client {
         Some(error)
     }
 
-    /// Fetches and checks a group's committed offsets.
-    ///
-    /// A deposed coordinator may return stale offsets. To rule that out, this function first
-    /// commits offsets for a memberless group with the same coordinator, and checks those too.
+    /// Fetches and checks a group's committed offsets. Then commits offsets for a memberless group
+    /// with the same coordinator, and checks those too.
     pub async fn audit(&mut self, broker: u8, group: usize) -> Option<ErrorCode> {
-        let as_of = self.scene.host.now();
         // A workload has at most 6 groups, and groups `n` and `n + 6` share a coordinator.
         let memberless = group_name(group + 6);
 
-        // If this commit succeeds, the broker was still the coordinator after `as_of`.
-        let mut error = self.commit(broker, &memberless, NO_GENERATION, "").await?;
-        for group_id in [&group_name(group), &memberless] {
-            if error != ErrorCode::None {
-                break;
-            }
-            error = self.fetch_offsets(broker, group_id, as_of).await?;
+        let mut error = self.fetch_offsets(broker, &group_name(group)).await?;
+        if error == ErrorCode::None {
+            error = self.commit(broker, &memberless, NO_GENERATION, "").await?;
+        }
+        if error == ErrorCode::None {
+            error = self.fetch_offsets(broker, &memberless).await?;
         }
         Some(error)
     }
 
-    /// Fetches a group's offsets in the first topic, and shows them to the judge. The broker must
-    /// have been the coordinator at some time after `as_of`.
-    async fn fetch_offsets(
-        &mut self,
-        broker: u8,
-        group_id: &str,
-        as_of: Duration,
-    ) -> Option<ErrorCode> {
+    /// Fetches a group's offsets in the first topic, and shows them to the judge.
+    async fn fetch_offsets(&mut self, broker: u8, group_id: &str) -> Option<ErrorCode> {
+        let as_of = self.scene.host.now();
         let name = Place::name(0);
         let mut places = self.scene.places.clone();
         places.retain(|place| place.topic == 0);

@@ -125,8 +125,7 @@ impl Judge {
         }
     }
 
-    /// Checks a fetched offset (−1 for none). The caller must ensure that the responding broker was
-    /// the coordinator at some time after `as_of`.
+    /// Checks a fetched offset (−1 for none), whose request was sent at `as_of`.
     pub fn check_fetched_offset(
         &mut self,
         group: &str,
@@ -159,8 +158,7 @@ impl Judge {
         };
         let overwriting = commits.iter().enumerate().rev().find_map(|(newer, commit)| {
             let when = commit.acknowledged?;
-            // The broker need not know a commit that was acknowledged after `as_of`, because it may
-            // have been deposed by then.
+            // The broker need not know a commit that was acknowledged after `as_of`.
             let must_be_visible =
                 is_of_this_partition(commit) && !commit.is_destroyed && when < as_of;
             (must_be_visible && follows_fetched(commit)).then_some((newer, when))

@@ -7,8 +7,7 @@
 use std::collections::BTreeMap;
 
 use klog_core::controller::{
-    CheckInput, Controller, ControllerInput, Elr, FlushReport, KEPT_STARTS, LogReport,
-    RecoveryInput,
+    CheckInput, Controller, ControllerInput, Elr, FlushReport, LogReport, RecoveryInput,
 };
 use klog_core::replica::io::{
     BatchShape, FetchRequest, FetchResponse, LogShape, ReplicaEffect, ReplicaInput, RequestId,
@@ -147,13 +146,7 @@ impl Cluster {
 fn main() {
     let ids @ [b1, b2, b3] = [1, 2, 3].map(BrokerId);
 
-    // These options turn on klog's newest rules: elections that compare logs, replicas that check
-    // their leader, and a record of where each leader epoch starts.
-    let controller = Controller::new(ids.into(), MIN_ISR, Elr::On)
-        .with_recovery_by_logs()
-        .with_safeguards()
-        .with_kept_starts(KEPT_STARTS)
-        .with_nothing_deleted();
+    let controller = Controller::new(ids.into(), MIN_ISR, Elr::On);
     let running = ids.map(|id| (id, Broker::start(id, &controller))).into();
     let mut cluster = Cluster { controller, running };
     cluster.publish_metadata();

@@ -52,7 +52,9 @@ pub enum Elr {
     /// A replica that leaves the ISR stays eligible to lead if the remaining ISR is under min ISR
     /// (rules Z1, Z2).
     On,
-    /// There is no ELR. Instead, the last member of an ISR is never removed (rule BR7).
+    /// There is no ELR. Instead, the last member of an ISR is never removed (rule BR7), and leads
+    /// again whatever it has lost. Elections by logs, objections and epoch starts need the ELR, so
+    /// no metadata version has them without it.
     Off,
 }
 
@@ -207,9 +209,28 @@ impl Controller {
     /// Creates the controller of a new partition. The replicas get broker epochs 1, 2, ..., and are
     /// all active and in the ISR. The first replica leads epoch 0.
     ///
+    /// With [`Elr::On`] it has the rules of `klog serve`. The caller must give each replica its
+    /// [`Self::notice`], and pass the replicas' reports to [`Self::check`], [`Self::recover`] and
+    /// [`Self::confirm_flush`], as `examples/failover.rs` does.
+    ///
     /// # Panics
     /// If `replicas` is empty or has duplicates, or `min_isr` is 0.
     pub fn new(replicas: Vec<BrokerId>, min_isr: u32, elr: Elr) -> Self {
+        Self::at_version_1(replicas, min_isr, elr)
+            .with_kept_starts(KEPT_STARTS)
+            .with_nothing_deleted()
+    }
+
+    /// Like [`Self::new`], but with the rules of metadata version 1, for replaying an old history.
+    /// They need no reports, and can lose a committed record of which a copy survives.
+    ///
+    /// [`Self::with_recovery_by_logs`], [`Self::with_safeguards`], [`Self::with_epoch_starts`] and
+    /// [`Self::with_kept_starts`] upgrade it to versions 2 to 5. Each includes the versions before
+    /// it and none goes back, so the order of the calls does not matter.
+    ///
+    /// # Panics
+    /// If `replicas` is empty or has duplicates, or `min_isr` is 0.
+    pub fn at_version_1(replicas: Vec<BrokerId>, min_isr: u32, elr: Elr) -> Self {
         assert!(min_isr >= 1, "min ISR must be at least 1");
         let isr: BTreeSet<BrokerId> = replicas.iter().copied().collect();
         assert_eq!(isr.len(), replicas.len(), "duplicate replica in {replicas:?}");
@@ -250,13 +271,15 @@ impl Controller {
         self
     }
 
-    /// Enables the rules of metadata version 3: a replica is dropped only after the remaining ones
+    /// Enables the rules up to metadata version 3: a replica is dropped only after the others
     /// have flushed (rules J11, J12), replicas learn of unclean elections (rule T11), an
     /// election doubts emptied logs (rule Y9), and replicas check each other (rules W1 to W8). The
     /// caller must give each replica its [`Self::notice`], and pass its reports to
     /// [`Self::confirm_flush`] and [`Self::check`].
     #[must_use]
     pub fn with_safeguards(mut self) -> Self {
+        self = self.with_recovery_by_logs();
+
         // Any earlier election may have been unclean.
         let history = History { unclean_epoch: self.partition.leader_epoch, ..History::default() };
         self.safeguards.get_or_insert(Safeguards { history, ..Safeguards::default() });

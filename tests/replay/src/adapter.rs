@@ -442,7 +442,7 @@ fn initial_controller(rule_set: RuleSet, bounds: &Bounds, elections: Elections) 
         bounds::Unclean::Allowed => UncleanElection::Allowed,
     };
     let mut controller =
-        Controller::new(ids, bounds.min_isr.into(), elr).with_unclean_election(unclean);
+        Controller::at_version_1(ids, bounds.min_isr.into(), elr).with_unclean_election(unclean);
 
     if rule_set.metadata >= MetadataVersion::V2 {
         controller = controller.with_recovery_by_logs();
@@ -451,9 +451,9 @@ fn initial_controller(rule_set: RuleSet, bounds: &Bounds, elections: Elections) 
     // not this rule set has objections and epoch starts.
     if rule_set.metadata >= MetadataVersion::V3 {
         controller = controller.with_safeguards();
-    }
-    if rule_set.has_safeguards() {
-        controller = controller.with_nothing_deleted();
+        if rule_set.has_safeguards() {
+            controller = controller.with_nothing_deleted();
+        }
     }
     if rule_set.has_epoch_starts() {
         controller = controller.with_epoch_starts();

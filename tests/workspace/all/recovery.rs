@@ -178,7 +178,8 @@ fn no_reassignment_takes_a_last_copy_and_none_is_excused() {
 /// highest id was the last leader.
 fn waiting(brokers: i32, min_isr: u32) -> Controller {
     let ids: Vec<_> = (1..=brokers).map(BrokerId).collect();
-    let mut controller = Controller::new(ids.clone(), min_isr, Elr::On).with_recovery_by_logs();
+    let mut controller =
+        Controller::at_version_1(ids.clone(), min_isr, Elr::On).with_recovery_by_logs();
     for &broker in &ids {
         controller.step(ControllerInput::SessionExpired { broker }, &mut Vec::new());
     }

@@ -110,10 +110,11 @@ impl CheckInput {
 }
 
 impl Controller {
-    /// Declares that no record of the partition has been deleted, as is true of a new one. This has
-    /// no effect without [`Self::with_safeguards`].
+    /// Declares that no record of the partition has been deleted, as is true of a new one. Only the
+    /// safeguards keep track of deletions, so this includes [`Self::with_safeguards`].
     #[must_use]
     pub fn with_nothing_deleted(mut self) -> Self {
+        self = self.with_safeguards();
         if let Some(history) = self.history_mut() {
             history.deletable = Some(Offset(0));
         }

@@ -9,9 +9,11 @@ impl Controller {
     /// Creates a controller without replicas, which only keeps the broker registry. Each
     /// partition's controller has its own copy of the registry. The copies agree because every
     /// input about a broker goes to all controllers.
+    ///
+    /// It is at metadata version 1, where every metadata log begins, and so are its partitions.
     #[doc(hidden)]
     pub fn registry() -> Self {
-        let mut registry = Self::new(vec![BrokerId(0)], 1, Elr::On);
+        let mut registry = Self::at_version_1(vec![BrokerId(0)], 1, Elr::On);
         registry.brokers.clear();
         registry.last_epoch = BrokerEpoch(0);
         let partition = &mut registry.partition;

@@ -151,11 +151,13 @@ impl EpochStarts {
 }
 
 impl Controller {
-    /// Enables the rules of metadata version 4: from the next leader epoch on, a broker leads only
-    /// once [`Self::check`] has recorded where its epoch starts (rules EP1 to EP3). This has no
-    /// effect without [`Self::with_recovery_by_logs`] and [`Self::with_safeguards`].
+    /// Enables the rules up to metadata version 4: from the next leader epoch on, a broker leads
+    /// only once [`Self::check`] has recorded where its epoch starts (rules EP1 to EP3). That
+    /// version can forget a start that a replica needs, which [`Self::with_kept_starts`] fixes.
     #[must_use]
     pub fn with_epoch_starts(mut self) -> Self {
+        self = self.with_safeguards();
+
         let begun = self.partition.leader_epoch;
         let reused = self.deletable().filter(|_| self.has_forked()).unwrap_or_default();
         if let Some(history) = self.history_mut() {
@@ -164,7 +166,7 @@ impl Controller {
         self
     }
 
-    /// Enables the rules of metadata version 5 as well as [`Self::with_epoch_starts`]. Beyond the
+    /// Enables the rules up to metadata version 5, or changes how many starts they keep. Beyond the
     /// last `kept` starts, the controller forgets only those that no replica needs, and it elects
     /// no log by itself that is older than what it remembers (rules EP4 to EP6). The rules are safe
     /// for any number; `klog serve` keeps 32.
@@ -178,7 +180,7 @@ impl Controller {
             if starts.entries.len() >= KEPT_STARTS.get().into() {
                 horizon.oldest = starts.entries[0].0;
             }
-            known.get_or_insert(horizon);
+            known.get_or_insert(horizon).kept = kept;
         }
         controller
     }

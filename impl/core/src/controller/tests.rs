@@ -13,7 +13,7 @@ fn ids(of: &[i32]) -> BTreeSet<BrokerId> {
 /// Brokers 1 to 3 with the broker epochs 1 to 3, all active and in the ISR. Broker 1 leads, and the
 /// leader epoch and the partition epoch are 0.
 fn three(min_isr: u32, elr: Elr) -> Controller {
-    Controller::new([1, 2, 3].map(BrokerId).to_vec(), min_isr, elr)
+    Controller::at_version_1([1, 2, 3].map(BrokerId).to_vec(), min_isr, elr)
 }
 
 fn step(controller: &mut Controller, input: ControllerInput) -> Vec<ControllerEffect> {
@@ -565,7 +565,7 @@ fn a_registration_is_rejected_while_the_previous_session_lasts() {
 fn no_broker_epoch_is_assigned_twice() {
     let mut max_registrations = 0;
     for order in 0..4_u32.pow(6) {
-        let mut controller = Controller::new([1, 2].map(BrokerId).to_vec(), 1, Elr::On);
+        let mut controller = Controller::at_version_1([1, 2].map(BrokerId).to_vec(), 1, Elr::On);
         let mut newest = controller.brokers().values().map(|b| b.epoch).max().unwrap();
         let mut given = 0;
         for turn in 0..6 {
@@ -791,7 +791,8 @@ fn no_sequence_of_events_breaks_a_controller() {
     let modes = [(Elr::On, 1), (Elr::On, 2), (Elr::Off, 1), (Elr::Off, 2)];
     let policies = [UncleanElection::Forbidden, UncleanElection::Allowed];
     for ((elr, min_isr), unclean) in modes.into_iter().flat_map(|m| policies.map(|p| (m, p))) {
-        let first = Controller::new(brokers.to_vec(), min_isr, elr).with_unclean_election(unclean);
+        let first =
+            Controller::at_version_1(brokers.to_vec(), min_isr, elr).with_unclean_election(unclean);
         let mut states = BTreeMap::from([(0, vec![first])]);
         for depth in 0..4 {
             let mut next: Vec<Controller> = vec![];
@@ -877,7 +878,7 @@ fn assert_transition(
 
 /// A partition with its only replica on broker 1, and two spare brokers, 2 and 3.
 fn with_spares() -> Controller {
-    let mut controller = Controller::new(vec![BrokerId(1)], 2, Elr::On);
+    let mut controller = Controller::at_version_1(vec![BrokerId(1)], 2, Elr::On);
     for id in [2, 3] {
         register(&mut controller, id, None);
         unfence(&mut controller, id);
@@ -940,4 +941,63 @@ fn an_added_leader_outlasts_a_replacement_but_not_a_cancellation() {
     controller.reassign(None, &mut vec![]).unwrap();
     assert_eq!(shape(&controller), (Some(1), 2, 5, vec![1], vec![]));
     assert_eq!(controller.partition().replicas, [BrokerId(1)]);
+}
+
+#[test]
+fn the_upgrades_give_the_newest_rules_in_any_order() {
+    let upgrades: [fn(Controller) -> Controller; 5] = [
+        Controller::with_recovery_by_logs,
+        Controller::with_safeguards,
+        Controller::with_epoch_starts,
+        |controller| controller.with_kept_starts(KEPT_STARTS),
+        Controller::with_nothing_deleted,
+    ];
+    let newest = Controller::new([1, 2, 3].map(BrokerId).to_vec(), 2, Elr::On);
+
+    // Each upgrade has an effect by itself, and none suffices.
+    for upgrade in upgrades {
+        let upgraded = upgrade(three(2, Elr::On));
+        assert_ne!(upgraded, three(2, Elr::On));
+        assert_ne!(upgraded, newest);
+        assert_eq!(upgrade(newest.clone()), newest);
+    }
+
+    // The digits of `order` choose the next of the remaining upgrades.
+    for mut order in 0..120 {
+        let mut remaining = upgrades.to_vec();
+        let mut controller = three(2, Elr::On);
+        for count in (1..=upgrades.len()).rev() {
+            controller = remaining.remove(order % count)(controller);
+            order /= count;
+        }
+        assert_eq!(controller, newest);
+    }
+}
+
+#[test]
+fn a_new_controller_keeps_as_many_starts_as_it_is_told() {
+    let controller = Controller::new(vec![BrokerId(1)], 1, Elr::On);
+    let kept = |controller: &Controller| controller.horizon().unwrap().kept.get();
+    assert_eq!(kept(&controller), 32);
+    assert_eq!(kept(&controller.with_kept_starts(4.try_into().unwrap())), 4);
+}
+
+#[test]
+fn only_version_1_elects_the_last_leader_after_it_may_have_lost_records() {
+    let leader_after_outage = |mut controller: Controller| {
+        for broker in [3, 2, 1].map(BrokerId) {
+            step(&mut controller, ControllerInput::SessionExpired { broker });
+        }
+        for broker in [1, 2, 3].map(BrokerId) {
+            step(&mut controller, ControllerInput::Register { broker, clean_shutdown: None });
+        }
+        let broker = BrokerId(1);
+        let epoch = controller.brokers()[&broker].epoch;
+        step(&mut controller, ControllerInput::Unfence { broker, epoch });
+        controller.partition().leader
+    };
+
+    let newest = Controller::new([1, 2, 3].map(BrokerId).to_vec(), 2, Elr::On);
+    assert_eq!(leader_after_outage(newest), None);
+    assert_eq!(leader_after_outage(three(2, Elr::On)), Some(BrokerId(1)));
 }

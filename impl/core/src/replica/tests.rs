@@ -97,7 +97,11 @@ impl World {
     }
 
     pub fn with_elr(brokers: i32, min_isr: u32, elr: Elr) -> Self {
-        Self::with_controller(Controller::new((1..=brokers).map(BrokerId).collect(), min_isr, elr))
+        Self::with_controller(Controller::at_version_1(
+            (1..=brokers).map(BrokerId).collect(),
+            min_isr,
+            elr,
+        ))
     }
 
     pub fn with_controller(controller: Controller) -> Self {

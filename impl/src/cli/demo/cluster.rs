@@ -80,7 +80,7 @@ impl Cluster {
         now_ms: i64,
     ) -> Result<Self, DemoError> {
         let replicas = brokers.iter().map(|id| BrokerId(*id)).collect();
-        let controller = Controller::new(replicas, min_isr, Elr::On);
+        let controller = Controller::at_version_1(replicas, min_isr, Elr::On);
         let mut cluster = Self {
             root: root.to_owned(),
             now_ms,

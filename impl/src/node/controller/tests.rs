@@ -23,7 +23,7 @@ fn node() -> ControllerNode {
     let replicas = vec![BrokerId(1), BrokerId(2)];
     let min_isr = 1;
     let partition = 0;
-    ControllerNode::new(Controller::new(replicas, min_isr, Elr::On), TOPIC, partition)
+    ControllerNode::new(Controller::at_version_1(replicas, min_isr, Elr::On), TOPIC, partition)
 }
 
 /// Proposes these brokers as the ISR of a partition, in its first leader epoch and partition epoch.

@@ -100,8 +100,13 @@ impl Metadata {
         }
     }
 
-    /// Notes that no record of these new partitions has been deleted.
+    /// Notes that no record of these new partitions has been deleted, if the cluster is at metadata
+    /// version 3.
     pub(super) fn note_created(&mut self, ids: impl IntoIterator<Item = PartitionId>) {
+        if self.version < 3 {
+            return;
+        }
+
         for id in ids {
             let controller = self.controller_mut(id).expect("it exists");
             *controller = controller.clone().with_nothing_deleted();

@@ -716,7 +716,7 @@ mod tests {
             |whole| whole.must_follow = Some((ID, Epoch(0))),
         ];
         for plant in errors {
-            let mut whole = Controller::new(vec![ID], 1, Elr::On).whole();
+            let mut whole = Controller::at_version_1(vec![ID], 1, Elr::On).whole();
             whole.sessions.insert(ID, 0);
             assert!(check_unshown(&whole).is_ok());
             plant(&mut whole);

@@ -117,7 +117,7 @@ impl Shell {
     pub fn new() -> Self {
         let mut shell = Self {
             logs: Vec::new(),
-            controller: Controller::new(BROKERS.to_vec(), 2, Elr::On),
+            controller: Controller::at_version_1(BROKERS.to_vec(), 2, Elr::On),
             brokers: BTreeMap::new(),
             now_ms: START_MS,
             count: 0,

@@ -32,7 +32,7 @@ struct Tail {
 
 /// Broker 1 leads three replicas in epoch 2.
 fn three() -> Controller {
-    let mut controller = Controller::new([1, 2, 3].map(BrokerId).to_vec(), 2, Elr::On)
+    let mut controller = Controller::at_version_1([1, 2, 3].map(BrokerId).to_vec(), 2, Elr::On)
         .with_recovery_by_logs()
         .with_safeguards()
         .with_nothing_deleted();

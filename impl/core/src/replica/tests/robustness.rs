@@ -355,7 +355,8 @@ enum Exit {
 
 impl History {
     fn new(Setting { brokers, min_isr, elr, unclean }: Setting) -> Self {
-        let controller = Controller::new((1..=brokers).map(BrokerId).collect(), min_isr, elr);
+        let controller =
+            Controller::at_version_1((1..=brokers).map(BrokerId).collect(), min_isr, elr);
         let world = World::with_controller(controller.with_unclean_election(unclean));
         let applied = (1..=brokers).map(|id| (id, 0)).collect();
         // Durability is guaranteed only while fewer than min ISR brokers lose records to a power

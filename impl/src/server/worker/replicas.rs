@@ -6,6 +6,8 @@
 //! that tells whether its log may be the last copy of committed records. Such a log is *set aside*
 //! in a stray directory instead of being deleted.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use klog_host::Room;
@@ -47,13 +49,17 @@ impl Worker {
             return Ok(());
         }
 
-        if old.topics().any(|topic| new.topic(topic.id).is_none()) {
+        let dropped = old.topics().filter(|topic| new.topic(topic.id).is_none());
+        let freed_names: BTreeSet<_> = dropped.map(|topic| topic.name.to_lowercase()).collect();
+        if !freed_names.is_empty() {
             self.drop_missing_topics(&new, round).await?;
         }
         for topic in new.topics() {
             // A topic that has not changed is still the same allocation.
             let before = old.topic(topic.id);
-            if before.is_none_or(|before| !Arc::ptr_eq(before, topic)) {
+            let has_changed = before.is_none_or(|before| !Arc::ptr_eq(before, topic));
+            let is_freed = freed_names.contains(&topic.name.to_lowercase());
+            if has_changed || is_freed {
                 self.apply_topic(before, topic, round).await?;
             }
         }
@@ -195,6 +201,9 @@ impl Worker {
         // Open the replica. A round creates only a few logs, so a new one may have to wait.
         let is_new = is_assigned && self.shard.get(id).is_none();
         if is_new {
+            if !self.has_log(id, topic) && self.is_directory_taken(topic, index) {
+                return Ok(());
+            }
             if !self.has_log(id, topic) && !self.admit_creation(id, round) {
                 self.uncreated.insert(id);
                 return Ok(());
@@ -250,6 +259,29 @@ impl Worker {
         if let Some(previous) = previous {
             shared.log_partition_change(topic, index, previous, controller);
         }
+    }
+
+    /// Whether the file system ignores case, and has given the partition's directory to a topic with
+    /// a similar name. The replica then stays offline until that topic is deleted.
+    fn is_directory_taken(&self, topic: &Topic, index: i32) -> bool {
+        let name = &topic.name;
+        let is_similar =
+            |other: &&Arc<Topic>| other.name != *name && other.name.eq_ignore_ascii_case(name);
+        let shared = &self.common.shared;
+        let files = shared.host.files();
+        let exists = |folder: &PathBuf| files.exists(&folder.join(format!("{name}-{index}")));
+        if !shared.settings.log_dirs.iter().any(exists) {
+            return false;
+        }
+        let Some(other) = self.metadata.topics().find(is_similar) else { return false };
+
+        let message = format!(
+            "{name}-{index} is offline, because this file system ignores case and topic {} has its \
+             directory; delete one of the two topics",
+            other.name
+        );
+        shared.warn_seldom("name-collision", json!({"topic": name, "partition": index}), &message);
+        true
     }
 
     /// Returns whether this round may create the partition's log, and if so, counts the creation.

@@ -13,7 +13,9 @@ use klog_host::{Limit, race};
 use serde_json::json;
 
 use super::error::ServerError;
-use super::metadata::{Command, CommandV2, CommandV3, CommandV4, CommandV5, LATEST_VERSION};
+use super::metadata::{
+    Command, CommandV2, CommandV3, CommandV4, CommandV5, CommandV6, LATEST_VERSION,
+};
 use super::session::{NO_MAJORITY, TICK, check_quorum, foreign_cluster, insist, random};
 use super::shared::Shared;
 use crate::controller::KEPT_STARTS;
@@ -86,6 +88,9 @@ async fn raise_version(shared: &Shared) -> Result<(), ServerError> {
     if is_due(5) {
         insist(shared, &begin_version_5()).await?.ok();
     }
+    if is_due(6) {
+        insist(shared, &CommandV6::Begin).await?.ok();
+    }
     Ok(())
 }
 
@@ -150,6 +155,7 @@ async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
             2 if supported >= 3 => _ = shared.propose(&CommandV3::Begin).await,
             3 if supported >= 4 => _ = shared.propose(&CommandV4::Begin).await,
             4 if supported >= 5 => _ = shared.propose(&begin_version_5()).await,
+            5 if supported >= 6 => _ = shared.propose(&CommandV6::Begin).await,
             _ => {}
         }
     }

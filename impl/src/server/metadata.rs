@@ -22,6 +22,7 @@ mod v2;
 mod v3;
 mod v4;
 mod v5;
+mod v6;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -36,6 +37,8 @@ pub(crate) use self::v2::CommandV2;
 pub(crate) use self::v3::{CheckInputs, CommandV3};
 pub(crate) use self::v4::CommandV4;
 pub(crate) use self::v5::{CommandV5, Replicas};
+use self::v6::MinIsr;
+pub(crate) use self::v6::{CommandV6, DEFAULT_MIN_ISR, MIN_ISR};
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
 use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{
@@ -430,7 +433,8 @@ impl Metadata {
                 return Ok(Reply::Altered(proposals.into_iter().map(alter).collect()));
             }
             Command::CreateTopic { name, placement, config } => {
-                return self.create_topic(&name, placement, config, witness);
+                let min_isr = MinIsr::Fixed(config.min_isr);
+                return self.create_topic(&name, placement, config, min_isr, witness);
             }
             Command::AddPartitions { topic, from, placement } => {
                 self.add_partitions(topic, from, placement, witness)?;
@@ -654,6 +658,7 @@ impl Metadata {
         name: &str,
         placement: Placement,
         config: TopicConfig,
+        min_isr: MinIsr,
         witness: Option<&Witness>,
     ) -> Result<Reply, Refusal> {
         if name == "__cluster_metadata" {
@@ -670,7 +675,7 @@ impl Metadata {
 
         let id = self.topic_id();
         let name = Arc::<str>::from(name);
-        let partitions = self.new_partitions((id, 0), placement, config, witness)?;
+        let partitions = self.new_partitions((id, 0), placement, config, min_isr, witness)?;
         self.names.insert(name.clone(), id);
         // A producer from before the deletion of a topic with this name may continue its sequence
         // here. Producer ids rise with the serial number, so this id covers all such producers.
@@ -795,7 +800,9 @@ impl Metadata {
         if count != from {
             return refuse(ErrorCode::InvalidPartitions, format!("it has {count} partitions now"));
         }
-        let added = self.new_partitions((id, count as i32), placement, config, witness)?;
+
+        let min_isr = self.min_isr_of(&self.topics[&id]);
+        let added = self.new_partitions((id, count as i32), placement, config, min_isr, witness)?;
         self.topic_mut(id)?.partitions.extend(added);
         let created = self.enable_rules(id, count, witness);
         self.note_created(created);
@@ -808,11 +815,13 @@ impl Metadata {
         (topic, first): PartitionId,
         placement: Placement,
         config: TopicConfig,
+        min_isr: MinIsr,
         witness: Option<&Witness>,
     ) -> Result<Vec<Controller>, Refusal> {
         let mut partitions = Vec::new();
         for replicas in self.place(placement)? {
-            let Some(controller) = self.registry.new_partition(replicas, config.min_isr) else {
+            let min_isr = min_isr.with_replicas(replicas.len());
+            let Some(controller) = self.registry.new_partition(replicas, min_isr) else {
                 let message = "no replica of a partition is on a running broker";
                 return refuse(ErrorCode::InvalidReplicaAssignment, message);
             };

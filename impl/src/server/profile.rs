@@ -99,7 +99,7 @@ fn disagreements(metadata: &Metadata) -> Vec<String> {
         // `agreed` has the defaults from the brokers' files that are in effect. Without an entry
         // there, the built-in default applies.
         let [_, agreed] = metadata.defaults();
-        let value = agreed.get(setting.name).map_or(setting.default, String::as_str);
+        let value = metadata.value_in(agreed, setting);
         warnings.push(format!(
             "{broker_setting} is {examples}; {value} is in effect until all brokers agree"
         ));

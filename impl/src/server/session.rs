@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::error::ServerError;
-use super::metadata::{Command, CommandV2, Metadata, Refusal, Reply, Versioned};
+use super::metadata::{Command, CommandV2, CommandV6, Metadata, Refusal, Reply, Versioned};
 use super::shared::{Mail, Shared};
 use super::worker::Proposals;
 use crate::replica::io::{AlterPartitionResponse, BrokerState};
@@ -227,9 +227,11 @@ pub async fn await_active(shared: &Shared, epoch: BrokerEpoch) -> Result<(), Ser
     Ok(())
 }
 
-/// Starts the tasks that expire sessions and rebalance leaders while this broker leads the quorum.
+/// Starts the tasks that expire sessions, fit min ISR and rebalance leaders while this broker leads
+/// the quorum.
 pub fn start_leaders_duties(shared: &Arc<Shared>) -> Result<(), ServerError> {
     shared.spawn("sessions", expire_sessions(shared.clone()))?;
+    shared.spawn("min-isr", fit_min_isr(shared.clone()))?;
     if shared.settings.rebalances {
         shared.spawn("leaders", rebalance(shared.clone()))?;
     }
@@ -273,6 +275,26 @@ async fn fence_silent(shared: &Shared) {
         // proposal.
         return;
     }
+}
+
+/// On the quorum's leader, changes a partition's default min ISR once a reassignment has taken it
+/// from one replica to several, or back.
+async fn fit_min_isr(shared: Arc<Shared>) -> Result<(), ServerError> {
+    let mut checked_index = 0;
+    while shared.runs_after(TICK * 5).await {
+        let metadata = shared.metadata();
+        let is_active_controller = shared.quorum.heard().is_some();
+        if !is_active_controller || metadata.index == checked_index {
+            continue;
+        }
+
+        if metadata.has_unfitting_min_isr() {
+            shared.propose(&CommandV6::FitMinIsr).await.ok();
+        } else {
+            checked_index = metadata.index;
+        }
+    }
+    Ok(())
 }
 
 async fn rebalance(shared: Arc<Shared>) -> Result<(), ServerError> {

@@ -63,7 +63,7 @@ pub struct Settings {
     pub(crate) max_note_bytes: usize,
     /// `num.partitions`.
     pub partitions: i32,
-    /// `default.replication.factor`.
+    /// `default.replication.factor`. Its default is lowered in a smaller cluster.
     pub replication_factor: i16,
     pub auto_create_topics: bool,
     /// `log.retention.check.interval.ms`.
@@ -227,15 +227,22 @@ impl Settings {
         self.defaults.clone().into_iter().chain(changed).collect()
     }
 
-    /// Returns the replication factor of `__consumer_offsets`, given how many brokers have
-    /// registered. Only the default is lowered to the size of the cluster.
-    pub(crate) fn offsets_replicas(&self, registered: usize) -> i16 {
-        // `given` has the settings that the operator has written.
-        if self.wording.given.contains_key("offsets.topic.replication.factor") {
-            return self.offsets_replication_factor;
+    /// Returns the replication factor of a topic that asks for none, in a cluster of this size.
+    pub(crate) fn default_replicas(&self, brokers: usize) -> i16 {
+        self.lowered("default.replication.factor", self.replication_factor, brokers)
+    }
+
+    /// Returns the replication factor of `__consumer_offsets` in a cluster of this size.
+    pub(crate) fn offsets_replicas(&self, brokers: usize) -> i16 {
+        self.lowered("offsets.topic.replication.factor", self.offsets_replication_factor, brokers)
+    }
+
+    /// Lowers a replication factor to the number of brokers, unless the operator has written it.
+    fn lowered(&self, setting: &str, factor: i16, brokers: usize) -> i16 {
+        if self.wording.given.contains_key(setting) {
+            return factor;
         }
-        let brokers = registered.max(self.voters.len());
-        self.offsets_replication_factor.min(brokers.try_into().unwrap_or(i16::MAX))
+        factor.min(brokers.try_into().unwrap_or(i16::MAX))
     }
 
     /// Returns the listeners that clients are expected to use. The inter-broker listener is assumed
@@ -276,8 +283,8 @@ const GROUPS: groups::Config = groups::Config {
 };
 
 impl Default for Draft {
-    /// Kafka's defaults, except for the threads, the quorum's timeout, the limits on clients, and
-    /// the partitions and segments of `__consumer_offsets`.
+    /// Kafka's defaults, except for the threads, the quorum's timeout, the limits on clients, the
+    /// replication factor, and the partitions and segments of `__consumer_offsets`.
     #[expect(clippy::disallowed_methods, reason = "a default depends on the cores")]
     fn default() -> Self {
         let ms = Duration::from_millis;
@@ -298,7 +305,7 @@ impl Default for Draft {
             deletes_topics: true,
             max_note_bytes: 4096,
             partitions: 1,
-            replication_factor: 1,
+            replication_factor: 3,
             auto_create_topics: true,
             retention_interval: ms(300_000),
             producer_expiration: ms(86_400_000),

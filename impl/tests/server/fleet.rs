@@ -9,6 +9,7 @@ use std::{fs, thread};
 
 use klog::client::Connection;
 use klog::storage::log::batch::{self, NewRecord};
+use klog::types::ErrorCode;
 use klog::wire;
 use klog_host::os::ReservedPort;
 use serde_json::Value;
@@ -180,6 +181,11 @@ pub struct Load {
 /// Produces one record to partition 0. Returns its offset, or `None` if this broker fails to
 /// acknowledge it.
 fn produce(address: &str, value: &str) -> Option<u64> {
+    try_produce(address, value)?.ok()
+}
+
+/// Like [`produce`], but has the broker's error. Returns `None` if the broker does not respond.
+pub fn try_produce(address: &str, value: &str) -> Option<Result<u64, ErrorCode>> {
     let record = NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() };
     let batch = batch::build(&[record]).unwrap();
     let partitions = vec![wire::ProducePartition { partition: 0, records: Some(&batch) }];
@@ -189,7 +195,11 @@ fn produce(address: &str, value: &str) -> Option<u64> {
 
     let mut connection = Connection::open(address, PATIENCE).ok()?;
     let response: wire::ProduceResponse<'_> = connection.call(PRODUCE_VERSION, &request).ok()?;
-    Some(response.topics[0].partitions[0].base_offset?.0)
+    let produced = &response.topics[0].partitions[0];
+    match produced.base_offset {
+        Some(offset) if produced.error == ErrorCode::None => Some(Ok(offset.0)),
+        _ => Some(Err(produced.error)),
+    }
 }
 
 impl Load {

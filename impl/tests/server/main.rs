@@ -4,6 +4,7 @@ mod cluster;
 mod compaction;
 mod crashes;
 mod damage;
+mod defaults;
 mod fleet;
 mod groups;
 mod hostile;

@@ -16,10 +16,10 @@ use crate::fleet::{CURRENT, Fleet, Load};
 use crate::support::{EXIT_USAGE, PATIENCE, broker, eventually, klog, reserved_address};
 
 #[test]
-fn a_new_cluster_is_at_version_5_when_it_serves() {
+fn a_new_cluster_is_at_version_6_when_it_serves() {
     let dir = tempfile::tempdir().unwrap();
     let (broker, _) = broker(dir.path(), "", sync_file);
-    assert_eq!(broker.metadata().version(), 5);
+    assert_eq!(broker.metadata().version(), 6);
     broker.shut_down().unwrap();
 }
 
@@ -48,6 +48,12 @@ fn a_cluster_at_version_3_is_upgraded_one_broker_at_a_time() {
 #[ignore = "it builds a release from git's history"]
 fn a_cluster_at_version_4_is_upgraded_one_broker_at_a_time() {
     upgrade_one_broker_at_a_time("8ba2680", "metadata version 5");
+}
+
+#[test]
+#[ignore = "it builds a release from git's history"]
+fn a_cluster_at_version_5_is_upgraded_one_broker_at_a_time() {
+    upgrade_one_broker_at_a_time("20e97c47", "metadata version 6");
 }
 
 /// Upgrades a cluster from the release at `commit`, and downgrades one broker on the way. In the
@@ -149,7 +155,7 @@ impl StateMachine for Later {
     }
 
     fn version(&self) -> u32 {
-        5
+        6
     }
 
     fn fork(&self, _: &[(u64, &[u8])], _: u64) -> io::Result<Vec<u8>> {
@@ -166,16 +172,17 @@ impl StateMachine for Later {
 }
 
 /// A metadata command of a version that this release does not know.
-const OF_VERSION_6: &str = r#"{"metadata-version-6":"begin"}"#;
+const OF_VERSION_7: &str = r#"{"metadata-version-7":"begin"}"#;
 
-/// Starts a member of the fleet's quorum in this process, which claims to support version 6.
-fn later_release(fleet: &Fleet, id: u64) -> Quorum {
+/// Starts a member of the fleet's quorum in this process, which claims to support version 7. It
+/// never registers as a broker.
+pub fn later_release(fleet: &Fleet, id: u64) -> Quorum {
     let address = |id: u64| fleet.addresses[&id][1].clone();
     let config = Config {
         id,
         voters: fleet.voters.iter().map(|&id| (id, address(id))).collect(),
         cluster: None,
-        version: 6,
+        version: 7,
         listen: address(id),
         address: address(id),
         folder: fleet.dir.path().join("later"),
@@ -190,7 +197,7 @@ fn later_release(fleet: &Fleet, id: u64) -> Quorum {
 fn a_command_that_cannot_be_applied_is_not_appended() {
     let fleet = Fleet::started(CURRENT);
     let observer = later_release(&fleet, 4);
-    for command in [OF_VERSION_6, r#"{"metadata-version-2":"other"}"#, "\"other\"", "{"] {
+    for command in [OF_VERSION_7, r#"{"metadata-version-2":"other"}"#, "\"other\"", "{"] {
         let why = block_on(observer.propose(command.into(), PATIENCE)).unwrap_err().0;
         assert!(why.contains("has refused the command"), "{why}");
     }
@@ -202,13 +209,13 @@ fn a_broker_that_meets_a_later_version_stops_alone() {
     let mut fleet = Fleet::new(CURRENT);
     fleet.voters = vec![1];
     let voter = later_release(&fleet, 1);
-    block_on(voter.propose(OF_VERSION_6.into(), PATIENCE)).unwrap();
+    block_on(voter.propose(OF_VERSION_7.into(), PATIENCE)).unwrap();
 
     // A broker of this release exits when it reads that command, and the voter goes on.
     let (code, _, error) = klog(fleet.dir.path(), &["serve", "--config", &fleet.configure(2)]);
     assert!(
-        code == EXIT_USAGE && error.contains("applies up to 5; upgrade this broker"),
+        code == EXIT_USAGE && error.contains("applies up to 6; upgrade this broker"),
         "{error}"
     );
-    block_on(voter.propose(OF_VERSION_6.into(), PATIENCE)).unwrap();
+    block_on(voter.propose(OF_VERSION_7.into(), PATIENCE)).unwrap();
 }

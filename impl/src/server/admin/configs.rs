@@ -12,9 +12,12 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::topics::reject_offsets_topic;
+use super::topics::{cluster_size, reject_offsets_topic};
 use super::{Changes, Outcome, error_and_message, find_topic};
-use crate::server::metadata::{Command, CommandV2, Edit, Edits, Metadata, Reply, Topic, refuse};
+use crate::controller::Controller;
+use crate::server::metadata::{
+    Command, CommandV2, DEFAULT_MIN_ISR, Edit, Edits, MIN_ISR, Metadata, Reply, Topic, refuse,
+};
 use crate::server::requester::Requester;
 use crate::server::settings::{Kind, TopicConfig, TopicSetting, Values, complaint, is_ignored};
 use crate::server::shared::Shared;
@@ -128,7 +131,13 @@ impl<'a> Setting<'a> {
 pub fn topic_settings(metadata: &Metadata, topic: &Topic) -> Vec<Setting<'static>> {
     let overrides = metadata.own_values(topic);
     let [dynamic_defaults, static_defaults] = metadata.defaults();
-    let layers = [&overrides, dynamic_defaults, static_defaults];
+    let mut static_defaults = static_defaults.clone();
+    let is_min_isr_set = overrides.contains_key(MIN_ISR) || dynamic_defaults.contains_key(MIN_ISR);
+    let needs_copies = |controller: &Controller| controller.partition().min_isr > 1;
+    if !is_min_isr_set && topic.partitions.iter().any(needs_copies) {
+        add_default_min_isr(&mut static_defaults);
+    }
+    let layers = [&overrides, dynamic_defaults, &static_defaults];
 
     let mut settings: Vec<_> = TopicSetting::all()
         .filter_map(|(setting, broker_name)| {
@@ -137,6 +146,12 @@ pub fn topic_settings(metadata: &Metadata, topic: &Topic) -> Vec<Setting<'static
         .collect();
     settings.sort_by_key(|setting| setting.name);
     settings
+}
+
+/// Adds klog's default min ISR to the static defaults, unless they have a value. Tools do not show
+/// a built-in default, and their readers would assume Kafka's, which is 1.
+fn add_default_min_isr(static_defaults: &mut Values) {
+    static_defaults.entry(MIN_ISR.to_owned()).or_insert_with(|| DEFAULT_MIN_ISR.to_string());
 }
 
 /// Returns the topic defaults for a broker whose static defaults are `file`.
@@ -157,10 +172,12 @@ fn broker_settings(shared: &Shared) -> Vec<Setting<'_>> {
     let given = &settings.wording.given;
     let voters: Vec<_> =
         shared.quorum.voters().iter().map(|(id, address)| format!("{id}@{address}")).collect();
+    let metadata = shared.metadata();
+    let replicas = settings.default_replicas(cluster_size(shared, &metadata));
     let always_listed = [
         ("auto.create.topics.enable", settings.auto_create_topics.to_string()),
         ("controller.quorum.voters", voters.join(",")),
-        ("default.replication.factor", settings.replication_factor.to_string()),
+        ("default.replication.factor", replicas.to_string()),
         ("delete.topic.enable", settings.deletes_topics.to_string()),
         ("num.partitions", settings.partitions.to_string()),
     ];
@@ -174,7 +191,12 @@ fn broker_settings(shared: &Shared) -> Vec<Setting<'_>> {
         let synonyms = vec![Synonym { name, value, source }];
         by_name.insert(name, Setting { name, kind, is_read_only: true, synonyms });
     }
-    for setting in default_settings(&shared.metadata(), &settings.defaults()) {
+
+    let mut static_defaults = settings.defaults();
+    if metadata.version() >= 6 && replicas > 1 {
+        add_default_min_isr(&mut static_defaults);
+    }
+    for setting in default_settings(&metadata, &static_defaults) {
         by_name.insert(setting.name, setting);
     }
     by_name.into_values().collect()

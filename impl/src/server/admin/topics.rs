@@ -4,25 +4,50 @@
 //! that copy, and then has the quorum commit it. A `Requester` has the request's version and
 //! listener, and encodes the response frame.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::configs::{SET, Setting, edit, log_ignored, topic_settings, with_copied_defaults};
 use super::{Changes, NO_ID, Outcome, broker_ids, error_and_message, find_topic};
-use crate::server::metadata::{Command, CommandV2, Edit, Edits, Placement, Reply, Topic, refuse};
+use crate::server::metadata::{
+    Command, CommandV2, Edit, Edits, Metadata, Placement, Reply, Topic, refuse,
+};
 use crate::server::requester::Requester;
 use crate::server::settings::{Settings, Values};
 use crate::server::shared::Shared;
 use crate::server::steps::parts::OFFSETS_TOPIC;
 use crate::storage::data::layout::is_topic;
-use crate::types::ErrorCode;
+use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, TopicId};
+
+/// How long a request for new topics waits for voters that have yet to register as brokers.
+const REGISTRATION: Duration = Duration::from_secs(5);
+
+/// Counts the brokers, including those that are down and the voters that have yet to register.
+pub fn cluster_size(shared: &Shared, metadata: &Metadata) -> usize {
+    let voters = shared.quorum.voters().into_keys().map(|id| BrokerId(id as i32));
+    let brokers: BTreeSet<_> = voters.chain(metadata.brokers().keys().copied()).collect();
+    brokers.len()
+}
+
+/// Whether a topic gets its default replicas only once another voter has registered. That happens
+/// in a new cluster, whose first broker serves a moment before the others.
+fn awaits_voter(shared: &Shared, metadata: &Metadata) -> bool {
+    let size = cluster_size(shared, metadata);
+    let replicas = shared.settings.default_replicas(size) as usize;
+    metadata.brokers().len() < replicas.min(size)
+}
 
 pub async fn create_topics(
     shared: &Shared,
     request: &wire::CreateTopicsRequest<'_>,
     requester: Requester<'_>,
 ) -> Vec<u8> {
+    if request.topics.iter().any(has_default_replicas) {
+        shared.await_metadata(REGISTRATION, |metadata| !awaits_voter(shared, metadata)).await;
+    }
+
     let mut changes = Changes::up_to_date(shared, request.validate_only).await;
     let mut outcomes = Vec::new();
     for topic in &request.topics {
@@ -62,7 +87,7 @@ async fn create_topic(
     reject_offsets_topic(topic.name)?;
     let edits = topic.configs.iter().map(|config| edit(config.name, SET, config.value));
     let edits = edits.collect::<Outcome<_>>()?;
-    let placement = placement(&changes.shared.settings, topic)?;
+    let placement = placement(changes, topic)?;
 
     // A request that only validates creates no topic, so it must not report the draft's id.
     let id = match create(changes, topic.name, placement, edits).await? {
@@ -87,6 +112,8 @@ async fn create(
     placement: Placement,
     edits: Edits,
 ) -> Outcome<Reply> {
+    reject_other_case(changes.draft()?, topic)?;
+
     let name = topic.to_owned();
     // From metadata version 2 on, a topic inherits the defaults. Before that, it copies them.
     let reply = if changes.may_inherit() {
@@ -101,14 +128,41 @@ async fn create(
     Ok(reply)
 }
 
+/// Rejects a new name that differs from another only in case. Some file systems, such as those of
+/// macOS, would give both topics the same directories.
+fn reject_other_case(metadata: &Metadata, name: &str) -> Outcome<()> {
+    if name == OFFSETS_TOPIC || metadata.topic_named(name).is_some() {
+        return Ok(());
+    }
+
+    let mut names = metadata.topics().map(|topic| &*topic.name).chain([OFFSETS_TOPIC]);
+    if let Some(other) = names.find(|other| other.eq_ignore_ascii_case(name)) {
+        let message = format!("it differs from {other} only in case; take another name");
+        return refuse(ErrorCode::InvalidTopicException, message);
+    }
+    Ok(())
+}
+
+fn has_default_replicas(topic: &wire::CreatableTopic<'_>) -> bool {
+    topic.assignments.is_empty() && topic.replication_factor == -1
+}
+
 /// Returns where a new topic's replicas go. A count of -1 in the request means the default.
-fn placement(settings: &Settings, topic: &wire::CreatableTopic<'_>) -> Outcome<Placement> {
+fn placement(changes: &Changes<'_>, topic: &wire::CreatableTopic<'_>) -> Outcome<Placement> {
+    let Changes { shared, draft, .. } = changes;
+    if has_default_replicas(topic) && awaits_voter(shared, draft) {
+        let message = "a voter that would get a replica has never registered; start it, or give a \
+                       replication factor";
+        return refuse(ErrorCode::InvalidReplicationFactor, message);
+    }
+
     let partitions = topic.num_partitions;
     let factor = topic.replication_factor;
     if topic.assignments.is_empty() {
+        let default_factor = shared.settings.default_replicas(cluster_size(shared, draft));
         return Ok(Placement::Spread {
-            partitions: if partitions == -1 { settings.partitions } else { partitions },
-            replication_factor: if factor == -1 { settings.replication_factor } else { factor },
+            partitions: if partitions == -1 { shared.settings.partitions } else { partitions },
+            replication_factor: if factor == -1 { default_factor } else { factor },
         });
     }
     if partitions != -1 || factor != -1 {
@@ -260,11 +314,15 @@ pub async fn create_on_first_use<'a>(
 
         let validate_only = false;
         let changes = changes.get_or_insert_with(|| Changes::new(shared, validate_only));
-        let (placement, edits) = defaults(&shared.settings, name, known.brokers().len());
+        let brokers = cluster_size(shared, &changes.draft);
+        let (placement, edits) = defaults(&shared.settings, name, brokers);
         let Err(refusal) = create(changes, name, placement, edits).await else { continue };
         let error = match refusal.error {
             // Clients retry after LEADER_NOT_AVAILABLE.
             ErrorCode::RequestTimedOut | ErrorCode::TopicAlreadyExists => {
+                ErrorCode::LeaderNotAvailable
+            }
+            ErrorCode::InvalidReplicationFactor if awaits_voter(shared, &changes.draft) => {
                 ErrorCode::LeaderNotAvailable
             }
             other => other,
@@ -274,21 +332,19 @@ pub async fn create_on_first_use<'a>(
     errors
 }
 
-/// Returns the placement and the settings of an auto-created topic. `brokers` is the number of
-/// registered brokers.
+/// Returns the placement and the settings of an auto-created topic. `brokers` is the size of the
+/// cluster.
 fn defaults(settings: &Settings, name: &str, brokers: usize) -> (Placement, Edits) {
     if name != OFFSETS_TOPIC {
         let placement = Placement::Spread {
             partitions: settings.partitions,
-            replication_factor: settings.replication_factor,
+            replication_factor: settings.default_replicas(brokers),
         };
         return (placement, Edits::new());
     }
 
     let placement = Placement::Spread {
         partitions: settings.offsets_partitions,
-        // This is `offsets.topic.replication.factor`, whose default is lowered in a smaller
-        // cluster.
         replication_factor: settings.offsets_replicas(brokers),
     };
     let edits = vec![

@@ -14,8 +14,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Metadata, Placement, Refusal, Reply, Topic, refuse};
-use crate::controller::ControllerInput;
+use super::{DEFAULT_MIN_ISR, MIN_ISR, Metadata, MinIsr, Placement, Refusal, Reply, Topic, refuse};
 use crate::server::settings::{
     Cleanup, Intake, Kind, TopicConfig, TopicSetting, Values, checked, resolve,
 };
@@ -58,6 +57,9 @@ pub(super) struct Configs {
     /// Each topic's overrides, and its effective limits on incoming records. Topics from metadata
     /// version 1 are absent, and inherit nothing.
     topics: BTreeMap<TopicId, Arc<(Values, Intake)>>,
+    /// The topics from before metadata version 6 that keep Kafka's default min ISR of 1.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    with_former_min_isr: BTreeSet<TopicId>,
 }
 
 impl Metadata {
@@ -93,10 +95,42 @@ impl Metadata {
     pub(crate) fn opinions(&self, setting: &TopicSetting) -> BTreeMap<&str, Vec<BrokerId>> {
         let mut brokers_by_value = BTreeMap::<_, Vec<_>>::new();
         for (broker, profile) in &self.configs.profiles {
-            let value = profile.defaults.get(setting.name).map_or(setting.default, String::as_str);
+            let value = self.value_in(&profile.defaults, setting);
             brokers_by_value.entry(value).or_default().push(*broker);
         }
         brokers_by_value
+    }
+
+    /// Returns what these static defaults say about `setting`.
+    pub(crate) fn value_in<'a>(&self, defaults: &'a Values, setting: &TopicSetting) -> &'a str {
+        match defaults.get(setting.name) {
+            Some(value) => value,
+            // The built-in default depends on the partition, so it equals no number.
+            None if setting.name == MIN_ISR && self.version >= 6 => "unset",
+            None => setting.default,
+        }
+    }
+
+    /// Returns how a topic's partitions get their min ISR.
+    pub(super) fn min_isr_of(&self, topic: &Topic) -> MinIsr {
+        match self.configs.topics.get(&topic.id).map(Arc::as_ref) {
+            Some((overrides, _)) if self.has_default_min_isr(topic.id, overrides) => {
+                MinIsr::ByReplicas
+            }
+            _ => MinIsr::Fixed(topic.config.min_isr),
+        }
+    }
+
+    /// Whether a topic with these overrides has the default min ISR of metadata version 6.
+    fn has_default_min_isr(&self, id: TopicId, overrides: &Values) -> bool {
+        self.version >= 6
+            && !self.is_min_isr_set(overrides)
+            && !self.configs.with_former_min_isr.contains(&id)
+    }
+
+    fn is_min_isr_set(&self, overrides: &Values) -> bool {
+        let layers = [overrides, &self.configs.dynamic, &self.configs.agreed];
+        layers.iter().any(|layer| layer.contains_key(MIN_ISR))
     }
 
     /// Returns `values` with the edits applied.
@@ -139,11 +173,27 @@ impl Metadata {
     }
 
     /// Returns the effective settings of a topic with these overrides.
-    fn resolved(&self, overrides: &Values) -> (TopicConfig, Intake) {
-        resolve(&[overrides, &self.configs.dynamic, &self.configs.agreed])
+    fn resolved(&self, id: TopicId, overrides: &Values) -> (TopicConfig, Intake) {
+        let (mut config, intake) =
+            resolve(&[overrides, &self.configs.dynamic, &self.configs.agreed]);
+        if self.has_default_min_isr(id, overrides) {
+            config.min_isr = DEFAULT_MIN_ISR;
+        }
+        (config, intake)
     }
 
     // ---- Commands ----
+
+    /// Lets the topics for which nothing sets min ISR keep the value that they have. With 2, one
+    /// that has two replicas would refuse acks=all during each restart.
+    pub(super) fn keep_former_min_isr(&mut self) {
+        for (id, stored) in self.configs.topics.clone() {
+            let (overrides, _) = &*stored;
+            if !self.is_min_isr_set(overrides) {
+                Arc::make_mut(&mut self.configs).with_former_min_isr.insert(id);
+            }
+        }
+    }
 
     /// Stores the settings that a broker has announced, and updates the defaults. `None` removes
     /// the settings of an unregistered broker.
@@ -229,11 +279,18 @@ impl Metadata {
             return refuse(ErrorCode::InvalidTopicException, message);
         }
 
+        // This is the id that the current command gives to the topic.
+        let id = self.topic_id();
         let overrides = self.edited(Values::new(), edits)?;
-        let (config, _) = self.resolved(&overrides);
-        let reply = self.create_topic(name, placement, config, witness)?;
-        // `topic_id` is the id that the current command has just given to the topic.
-        self.set_overrides(self.topic_id(), overrides, witness);
+        let (config, _) = self.resolved(id, &overrides);
+        let min_isr = if self.has_default_min_isr(id, &overrides) {
+            MinIsr::ByReplicas
+        } else {
+            MinIsr::Fixed(config.min_isr)
+        };
+
+        let reply = self.create_topic(name, placement, config, min_isr, witness)?;
+        self.set_overrides(id, overrides, witness);
         Ok(reply)
     }
 
@@ -251,27 +308,36 @@ impl Metadata {
     }
 
     pub(super) fn forget_values(&mut self, id: TopicId) {
-        Arc::make_mut(&mut self.configs).topics.remove(&id);
+        let configs = Arc::make_mut(&mut self.configs);
+        configs.topics.remove(&id);
+        configs.with_former_min_isr.remove(&id);
     }
 
     /// Stores a topic's overrides, and passes its effective settings to its controllers.
     fn set_overrides(&mut self, id: TopicId, overrides: Values, witness: Option<&Witness>) {
-        let (config, intake) = self.resolved(&overrides);
-        let before = self.topics[&id].config;
+        if self.is_min_isr_set(&overrides) {
+            Arc::make_mut(&mut self.configs).with_former_min_isr.remove(&id);
+        }
+
+        let (config, intake) = self.resolved(id, &overrides);
         // Do not store the overrides at metadata version 1. A snapshot from an older release would
         // lack them, so the brokers' copies of the metadata could diverge.
         if self.version >= 2 {
             Arc::make_mut(&mut self.configs).topics.insert(id, Arc::new((overrides, intake)));
         }
-        if config == before {
-            return;
-        }
 
-        // The effective settings have changed. The controllers need two of them: whether an
-        // election may be unclean, and min ISR.
+        if config != self.topics[&id].config {
+            self.set_config(id, config, witness);
+        }
+        self.fit_min_isr(id, witness);
+    }
+
+    /// Stores a topic's effective settings, and tells its controllers whether an election may be
+    /// unclean.
+    fn set_config(&mut self, id: TopicId, config: TopicConfig, witness: Option<&Witness>) {
         let index = self.index;
         let topic = self.topic_mut(id).expect("it has settings");
-        topic.config = config;
+        let before = std::mem::replace(&mut topic.config, config);
         for controller in &mut topic.partitions {
             *controller = controller.clone().with_unclean_election(config.unclean);
         }
@@ -282,12 +348,6 @@ impl Metadata {
         if becomes_compacted && let Some(witness) = witness {
             for partition in topic.partition_ids() {
                 witness.of(partition).compactable(index);
-            }
-        }
-        if config.min_isr != before.min_isr {
-            let input = ControllerInput::ChangeMinIsr { min_isr: config.min_isr };
-            for partition in topic.partition_ids() {
-                self.step(partition, &input, witness);
             }
         }
     }

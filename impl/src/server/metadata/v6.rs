@@ -1,0 +1,102 @@
+//! Metadata version 6, in which min ISR is 2 unless a setting says otherwise.
+//!
+//! A partition with a single replica has min ISR 1 by default, and keeps it during a reassignment.
+//! Otherwise it would refuse acks=all until a new replica has copied the whole log. The topics that
+//! had Kafka's default of 1 when the version began keep that, until a setting gives them a value.
+//!
+//! Each partition has its own `Controller`: the state machine in the metadata that decides its
+//! leader and ISR. The `witness`, if the broker has one, writes the process log: a record of every
+//! step, which `conform accept` checks against the model.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Metadata, Topic};
+use crate::controller::{Controller, ControllerInput};
+use crate::wire::TopicId;
+use crate::witness::Witness;
+
+/// The name of the topic setting.
+pub const MIN_ISR: &str = "min.insync.replicas";
+
+/// The min ISR of a partition with two replicas or more, if no setting gives one.
+pub const DEFAULT_MIN_ISR: u32 = 2;
+
+/// A command of metadata version 6. A proposer may retry one whose outcome is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CommandV6 {
+    /// Upgrades the cluster to metadata version 6.
+    Begin,
+    /// Gives each partition the default min ISR for the replicas that a reassignment has left it.
+    FitMinIsr,
+}
+
+/// How the partitions of a topic get their min ISR.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MinIsr {
+    Fixed(u32),
+    /// [`DEFAULT_MIN_ISR`], or the number of replicas if that is less.
+    ByReplicas,
+}
+
+impl MinIsr {
+    /// Returns the value for a partition with this many replicas.
+    pub fn with_replicas(self, replicas: usize) -> u32 {
+        match self {
+            Self::Fixed(min_isr) => min_isr,
+            Self::ByReplicas => DEFAULT_MIN_ISR.min(replicas as u32),
+        }
+    }
+
+    /// Returns the value that this partition should have. Replicas that a reassignment is still
+    /// adding do not count.
+    fn due_to(self, controller: &Controller) -> u32 {
+        let replicas = controller.partition().replicas.len();
+        self.with_replicas(replicas - controller.reassignment().adding.len())
+    }
+}
+
+impl Metadata {
+    pub(super) fn apply_v6(&mut self, command: CommandV6, witness: Option<&Witness>) {
+        match command {
+            CommandV6::Begin if self.version < 6 => {
+                self.version = 6;
+                self.keep_former_min_isr();
+            }
+            CommandV6::Begin => {}
+            CommandV6::FitMinIsr => {
+                for topic in self.topics.keys().copied().collect::<Vec<_>>() {
+                    self.fit_min_isr(topic, witness);
+                }
+            }
+        }
+    }
+
+    /// Whether [`CommandV6::FitMinIsr`] would change a partition.
+    pub(crate) fn has_unfitting_min_isr(&self) -> bool {
+        self.topics.values().any(|topic| !self.due_min_isrs(topic).is_empty())
+    }
+
+    /// Gives each partition of a topic the min ISR that the topic's settings ask for.
+    pub(super) fn fit_min_isr(&mut self, topic: TopicId, witness: Option<&Witness>) {
+        for (index, min_isr) in self.due_min_isrs(&self.topics[&topic]) {
+            self.step((topic, index), &ControllerInput::ChangeMinIsr { min_isr }, witness);
+        }
+    }
+
+    /// Returns the index and the right min ISR of each partition that has another.
+    fn due_min_isrs(&self, topic: &Topic) -> Vec<(i32, u32)> {
+        let rule = self.min_isr_of(topic);
+        let mut due = Vec::new();
+        for (index, controller) in (0..).zip(&topic.partitions) {
+            let min_isr = rule.due_to(controller);
+            if controller.partition().min_isr != min_isr {
+                due.push((index, min_isr));
+            }
+        }
+        due
+    }
+}
+
+#[cfg(test)]
+mod tests;

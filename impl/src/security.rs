@@ -1,17 +1,20 @@
 //! Connection security with Kafka's setting names: TLS through rustls, SASL/SCRAM through rsasl.
 //!
-//! This file has the settings. `stream.rs` is a socket with or without TLS, and [`scram`] has the
-//! users and both sides of a login.
+//! This file has the settings. `jaas.rs` reads a login in Kafka's form, `stream.rs` is a socket
+//! with or without TLS, and [`scram`] has the users and both sides of a login.
 
+mod jaas;
 pub mod scram;
+pub(crate) mod secrets;
 mod stream;
 
 pub(crate) use stream::Stream;
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use klog_settings::Secret;
+use klog_settings::properties::{Malformed, Property};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::pem::PemObject as _;
@@ -22,6 +25,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::properties;
 use scram::{Login, Mechanism};
+use secrets::{check_alone, unknown_name};
 
 /// Kafka's `security.protocol`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,20 +58,13 @@ pub(crate) enum ClientAuth {
 }
 
 /// The keystore, truststore and SASL login of a broker or a client.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Credentials {
     keystore: Option<PathBuf>,
     truststore: Option<PathBuf>,
     pub mechanism: Mechanism,
     pub username: Option<String>,
-    password: Option<String>,
-}
-
-/// Omits the password.
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials").field("username", &self.username).finish_non_exhaustive()
-    }
+    password: Option<Secret>,
 }
 
 /// A client's security settings. The default is PLAINTEXT.
@@ -75,6 +72,8 @@ impl fmt::Debug for Credentials {
 pub struct Dialer {
     pub(crate) tls: Option<Arc<ClientConfig>>,
     pub(crate) login: Option<Login>,
+    /// A note that lists what the client's file sets without effect.
+    pub(crate) ignored: Option<String>,
 }
 
 impl Credentials {
@@ -88,14 +87,14 @@ impl Credentials {
                 return Some(Err("klog reads only PEM; convert it with `openssl pkcs12`".into()));
             }
             "sasl.username" => self.username = Some(value.to_owned()),
-            "sasl.password" => self.password = Some(value.to_owned()),
-            "sasl.jaas.config" => {
-                self.username = jaas_option(value, "username");
-                self.password = jaas_option(value, "password");
-                if self.username.is_none() || self.password.is_none() {
-                    return Some(Err("write a username and a password, each in quotes".into()));
+            "sasl.password" => self.password = Some(value.into()),
+            "sasl.jaas.config" => match jaas::login(value) {
+                Ok((username, password)) => {
+                    self.username = Some(username);
+                    self.password = Some(password);
                 }
-            }
+                Err(why) => return Some(Err(why.to_owned())),
+            },
             _ => return None,
         }
         Some(Ok(()))
@@ -105,12 +104,12 @@ impl Credentials {
     pub fn dialer(&self, protocol: Protocol) -> Result<Dialer, String> {
         let tls = if protocol.has_tls { Some(self.client()?) } else { None };
         let login = if protocol.has_sasl { Some(self.login()?) } else { None };
-        Ok(Dialer { tls, login })
+        Ok(Dialer { tls, login, ignored: None })
     }
 
     fn login(&self) -> Result<Login, String> {
         match (&self.username, &self.password) {
-            (Some(user), Some(password)) => Login::new(self.mechanism, user, password),
+            (Some(user), Some(password)) => Login::new(self.mechanism, user, password.expose()),
             _ => Err("SASL needs a login; add sasl.username and sasl.password".to_owned()),
         }
     }
@@ -208,14 +207,6 @@ impl Credentials {
     }
 }
 
-/// Returns the value of an option in `sasl.jaas.config`, such as `username="alice"`.
-fn jaas_option(config: &str, name: &str) -> Option<String> {
-    let (_, rest) = config.split_once(&format!(" {name}="))?;
-    let quote = rest.chars().next().filter(|first| ['"', '\''].contains(first))?;
-    let (value, _) = rest[1..].split_once(quote)?;
-    Some(value.to_owned())
-}
-
 pub(crate) fn fingerprint(certificate: &[u8]) -> String {
     format!("{:x}", Sha256::digest(certificate))
 }
@@ -256,21 +247,42 @@ impl PemFile {
 }
 
 impl Dialer {
-    /// Reads a Kafka client's properties file, ignoring settings that are not about security.
+    /// Reads a Kafka client's properties file. Only the settings about security have an effect.
     pub fn read(file: &Path) -> Result<Self, String> {
+        let shown = file.display();
         let mut credentials = Credentials::default();
         let mut protocol = Protocol::default();
-        for (line, name, value) in properties::parse(&properties::read(file)?) {
-            let at_line = |why: String| format!("{}:{line}: {name}: {why}", file.display());
+        let mut ignored = Vec::new();
+
+        for property in klog_settings::properties::parse(&properties::read(file)?) {
+            let Property { line, name, value, swallowed } = property
+                .map_err(|Malformed { line }| format!("{shown}:{line}: {}", Malformed::MESSAGE))?;
+            let quoted = unknown_name(&name, &value);
+            let at_line = |why: String| match &quoted {
+                Some(name) => format!("{shown}:{line}: {name}: {why}"),
+                None => format!("{shown}:{line}: {why}"),
+            };
+            check_alone(&name, &value, swallowed).map_err(at_line)?;
+
+            let text = value.expose().trim();
             match &*name {
-                "security.protocol" => protocol = Protocol::parse(&value).map_err(at_line)?,
+                "security.protocol" => protocol = Protocol::parse(text).map_err(at_line)?,
                 "sasl.mechanism" => {
-                    credentials.mechanism = Mechanism::parse(&value).map_err(at_line)?;
+                    credentials.mechanism = Mechanism::parse(text).map_err(at_line)?;
                 }
-                // `set` gives `None` for a setting that is not about security.
-                _ => credentials.set(&name, &value).unwrap_or(Ok(())).map_err(at_line)?,
+                _ => match credentials.set(&name, text) {
+                    Some(outcome) => outcome.map_err(at_line)?,
+                    None => ignored.push(quoted.unwrap_or_else(|| format!("line {line}"))),
+                },
             }
         }
-        credentials.dialer(protocol).map_err(|why| format!("{}: {why}", file.display()))
+
+        let mut dialer = credentials.dialer(protocol).map_err(|why| format!("{shown}: {why}"))?;
+        if !ignored.is_empty() {
+            let names = ignored.join(", ");
+            dialer.ignored =
+                Some(format!("{shown}: these settings have no effect in klog: {names}"));
+        }
+        Ok(dialer)
     }
 }

@@ -8,6 +8,6 @@ mod port;
 mod thread;
 
 pub use descriptors::{Kept, file_limit, may_lend};
-pub use files::{OsFiles, sync_file};
+pub use files::{OsFiles, PRIVATE_DIRECTORY, PRIVATE_FILE, sync_file};
 pub use port::ReservedPort;
 pub use thread::{block_on, sleep_until};

@@ -11,7 +11,9 @@ pub mod produce;
 pub mod quorum;
 pub mod topic;
 
+use std::io::{self, Write as _};
 use std::path::PathBuf;
+use std::sync::Once;
 use std::time::Duration;
 
 use crate::client::{ClientError, Connection};
@@ -83,6 +85,11 @@ impl Access {
             Some(path) => Dialer::read(path).map_err(OperatorError::Refused)?,
             None => Dialer::default(),
         };
+        if let Some(note) = &dialer.ignored {
+            // A command may connect several times.
+            static NOTED: Once = Once::new();
+            NOTED.call_once(|| drop(writeln!(io::stderr(), "klog: note: {note}")));
+        }
 
         let mut failures = Vec::new();
         let mut remedy = "start one with `klog cluster`, or name it with --bootstrap-server";

@@ -9,6 +9,9 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, Error};
+use klog_settings::quoting::{HIDDEN, may_have_password};
+
+const SCRAM_USER: &str = "klog scram-user";
 
 /// A word of Kafka's tools that klog accepts.
 struct Respelling {
@@ -107,11 +110,20 @@ pub fn respell(program: &Command, mut words: Vec<OsString>) -> Vec<OsString> {
 /// Condenses clap's error to one line, with a hint if there is one.
 pub fn refusal(program: &Command, words: &[OsString], error: &Error) -> String {
     let path = Subcommand::of(program, words).path;
-    let printed = error.to_string();
+    let mut printed = error.to_string();
+
+    // Whatever `klog scram-user` does not expect is probably the password.
+    let kinds =
+        [ContextKind::InvalidValue, ContextKind::InvalidSubcommand, ContextKind::InvalidArg];
+    if let Some(quoted) = kinds.iter().find_map(|kind| error.get(*kind)).map(ToString::to_string)
+        && (may_have_password(words, &quoted) || path == SCRAM_USER && rejected(error).is_some())
+    {
+        printed = printed.replace(&format!("'{quoted}'"), &format!("'{HIDDEN}'"));
+    }
 
     let lines = printed.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
     let is_noise = |line: &str| {
-        line.is_empty() || line.starts_with("For more") || line.starts_with("tip: to pass '--")
+        line.is_empty() || line.starts_with("For more") || line.starts_with("tip: to pass '")
     };
     let mut parts: Vec<&str> = lines.filter(|line| !is_noise(line)).collect();
 
@@ -195,6 +207,7 @@ fn hint(path: &str, rejected: &str) -> Option<&'static str> {
         (None, "klog describe") if !is_flag || rejected == "--topic" => {
             Some("write brokers, groups, or `partitions TOPIC`")
         }
+        (None, SCRAM_USER) => Some("write the password to standard input"),
         (None, "klog serve") if !is_flag => Some("write --config FILE, or --override NAME=VALUE"),
         (None, "klog cluster") if rejected.contains('=') => Some("write --set NAME=VALUE"),
         (None, "klog topic create" | "klog topic alter") if rejected.contains(['=', '.']) => {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD as BASE64;
+use klog_settings::properties::{Malformed, Property};
 use rsasl::callback::{Context, Request, SessionCallback, SessionData};
 use rsasl::mechanisms::scram::properties::ScramStoredPassword;
 use rsasl::mechanisms::scram::tools::{derive_keys, hash_password};
@@ -115,12 +116,17 @@ impl Users {
         let text = properties::text(file).map_err(|why| format!("{why}; {REMEDY}"))?;
 
         let mut users = Self { secrets: Vec::new(), complaint: None };
-        for (line, user, secrets) in properties::parse(&text) {
+        for property in klog_settings::properties::parse(&text) {
+            let (line, user, secrets) = match property {
+                Ok(Property { line, name, value, .. }) => (line, name, value),
+                Err(Malformed { line }) => (line, String::new(), "".into()),
+            };
             // A user's last line wins, so appending a line changes the password.
             users.secrets.retain(|secret| secret.user != user);
 
+            let secrets = secrets.expose().split(',');
             let parsed: Option<Vec<_>> =
-                secrets.split(',').map(|secret| Secret::parse(&user, secret.trim())).collect();
+                secrets.map(|secret| Secret::parse(&user, secret.trim())).collect();
             if let Some(secrets) = parsed {
                 users.secrets.extend(secrets);
             } else if users.complaint.is_none() {
@@ -237,7 +243,9 @@ impl std::fmt::Debug for Login {
 impl Login {
     pub fn new(mechanism: Mechanism, user: &str, password: &str) -> Result<Self, String> {
         let config = SASLConfig::with_credentials(None, user.to_owned(), password.to_owned());
-        Ok(Self { mechanism, config: config.map_err(|error| error.to_string())? })
+        // The library's error may quote the password.
+        let config = config.map_err(|_| "SCRAM cannot use this login; write printable ASCII")?;
+        Ok(Self { mechanism, config })
     }
 
     /// Logs in, and authenticates the broker too. `exchange` sends a token and returns the

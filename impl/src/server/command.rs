@@ -2,7 +2,9 @@
 
 #![expect(clippy::disallowed_methods, reason = "it starts real processes and waits for them")]
 
-use std::collections::BTreeMap;
+mod privacy;
+mod stored;
+
 use std::fmt::Write as _;
 use std::io::{self, BufRead as _, BufReader, Write};
 use std::net::TcpListener;
@@ -15,11 +17,12 @@ use std::thread;
 use std::time::Duration;
 
 use klog_host::os::{ReservedPort, sync_file};
+use klog_settings::Secret;
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 
 use super::broker::Broker;
 use super::error::ServerError;
-use super::settings::{Settings, SettingsError, Sources};
+use super::settings::{Entry, Settings, SettingsError, Sources, synonyms};
 use super::threads::pause;
 use crate::properties;
 use crate::storage::disk::{Disk as _, FsDisk, raise_file_limit};
@@ -44,8 +47,8 @@ pub struct Serve {
     config: Option<PathBuf>,
     /// Override a setting. This takes precedence over environment variables such as KAFKA_LOG_DIRS,
     /// which take precedence over the file
-    #[arg(long = "override", value_name = "NAME=VALUE", value_parser = parse_override)]
-    overrides: Vec<(String, String)>,
+    #[arg(long = "override", value_name = "NAME=VALUE")]
+    overrides: Vec<Secret>,
     /// Shut down when standard input ends, so that no broker outlives `klog cluster`
     #[arg(long, hide = true)]
     supervised: bool,
@@ -57,16 +60,16 @@ pub struct Cluster {
     /// The number of brokers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// The folder for the brokers' settings and data; a later run reuses the data
+    /// The folder for the brokers' settings and data; a later run reuses both
     #[arg(long, default_value = "klog-data")]
     dir: PathBuf,
     /// The first broker's port. The other broker ports, the quorum ports and the metrics ports
     /// follow it; 0 picks free ports
     #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(..=65_000))]
     port: u16,
-    /// A setting for every broker, such as num.partitions=8
+    /// A setting for every broker, such as num.partitions=8; later runs on the same folder keep it
     #[arg(long, value_name = "NAME=VALUE")]
-    set: Vec<String>,
+    set: Vec<Secret>,
 }
 
 impl From<SettingsError> for ServerError {
@@ -100,11 +103,6 @@ fn print_now(out: &mut dyn Write, text: &str) {
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).ok();
 }
 
-fn parse_override(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
-    Ok((name.trim().to_owned(), value.trim().to_owned()))
-}
-
 /// Reads a broker's settings from its properties file and from the environment.
 pub(crate) fn sources(config: Option<&Path>, reads_environment: bool) -> Result<Sources, String> {
     let mut sources = Sources::default();
@@ -113,7 +111,7 @@ pub(crate) fn sources(config: Option<&Path>, reads_environment: bool) -> Result<
     }
     if reads_environment {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-        let environment = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+        let environment = std::env::vars_os().map(|(name, value)| (text(name), text(value).into()));
         sources.add_environment(environment.collect());
     }
     Ok(sources)
@@ -126,14 +124,17 @@ impl Serve {
         let sources = sources(self.config.as_deref(), reads_environment);
         let mut sources = sources.map_err(ServerError::Refused)?;
         for setting in &self.overrides {
-            sources.add_override(setting.clone());
+            sources.add_override(setting);
         }
         Ok(sources.settings()?)
     }
 
     /// Serves until a signal or a failure. It prints one line when the broker is active.
     pub fn run(&self, out: &mut dyn Write) -> Result<(), ServerError> {
-        let settings = self.settings()?;
+        let mut settings = self.settings()?;
+        let warnings = privacy::close_folders(&settings);
+        settings.wording.notes.extend(warnings);
+
         let stop = stop_flag()?;
         raise_file_limit();
         if self.supervised {
@@ -221,11 +222,20 @@ impl Cluster {
             refused(format!("a cluster is using {}", self.dir.display()), "name another --dir")
         })?;
 
+        let mut variables =
+            std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+        if variables.any(|name| name.starts_with("KAFKA_")) {
+            let note = "klog: note: KAFKA_ variables have no effect here; write --set NAME=VALUE\n";
+            print_now(&mut io::stderr(), note);
+        }
+
         let (started, startups) = mpsc::channel();
         let mut members = Vec::new();
         for (settings, text) in brokers {
-            let name = format!("broker-{}.properties", settings.node_id);
-            folder.replace(&name, text.as_bytes()).map_err(|error| ServerError::disk(&error))?;
+            let name = stored::file_name(settings.node_id);
+            folder
+                .replace(&name, text.expose().as_bytes())
+                .map_err(|error| ServerError::disk(&error))?;
             members.push(Member::start(settings, folder.path(&name), started.clone())?);
         }
         let mut result = self.supervise(&mut members, &startups, &stop, out);
@@ -263,7 +273,9 @@ impl Cluster {
                     }
                 }
                 Ok(false) => {
-                    return Err(refused("a broker could not start", "see its error above"));
+                    let dir = self.dir.display();
+                    let remedy = format!("see its error above, and its settings in {dir}");
+                    return Err(refused("a broker could not start", &remedy));
                 }
                 // The wait has timed out, so look for brokers that have exited.
                 Err(_) if still_starting == 0 => {
@@ -280,8 +292,8 @@ impl Cluster {
         &self,
         dir: &str,
         ports: &ClusterPorts,
-    ) -> Result<Vec<(Settings, String)>, ServerError> {
-        let common = self.common_settings()?;
+    ) -> Result<Vec<(Settings, Secret)>, ServerError> {
+        let arguments = self.arguments()?;
         let voters: Vec<_> =
             (1..).zip(&ports.quorum).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
 
@@ -300,43 +312,51 @@ impl Cluster {
                 format!("127.0.0.1:{}", ports.metrics[index]),
             ];
 
-            let mut text = "# `klog cluster` overwrites this file at each start.\n".to_owned();
-            for (name, value) in PER_BROKER_SETTINGS.iter().zip(&own_values).chain(&common) {
-                writeln!(text, "{name}={value}").ok();
-            }
-            let settings = Settings::parse("--set", &text).map_err(SettingsError::without_lines)?;
-            brokers.push((settings, text));
+            let own = PER_BROKER_SETTINGS.iter().zip(&own_values);
+            let own: Vec<_> = own.map(|(name, value)| Entry::new("--set", name, value)).collect();
+
+            let earlier = stored::earlier_settings(&self.dir, id, &own)?;
+            let entries = stored::merged([own, self.defaults(), earlier, arguments.clone()]);
+            let text = stored::text(&entries);
+            let settings = Sources::of_entries("--set", entries).settings();
+            let relabelled = |error: SettingsError| error.to_string().replace("--set: ", "--set ");
+            brokers
+                .push((settings.map_err(|error| ServerError::Refused(relabelled(error)))?, text));
         }
         Ok(brokers)
     }
 
-    /// Returns the settings that all brokers share, with values escaped for a properties file.
-    fn common_settings(&self) -> Result<BTreeMap<&str, String>, ServerError> {
-        let mut common = BTreeMap::from([
+    /// Returns the settings in which this cluster differs from `klog serve`.
+    fn defaults(&self) -> Vec<Entry> {
+        let defaults = [
             ("default.replication.factor", self.nodes.min(3).to_string()),
             ("group.initial.rebalance.delay.ms", "0".to_owned()),
             ("klog.log.partitions", "false".to_owned()),
             ("min.insync.replicas", self.nodes.min(2).to_string()),
-        ]);
+        ];
+        defaults.iter().map(|(name, value)| Entry::new("--set", name, value)).collect()
+    }
 
-        for setting in &self.set {
-            let Some((name, value)) = split_setting(setting) else {
-                return Err(refused(format!("--set {setting:?}"), "write NAME=VALUE"));
-            };
+    /// Returns the settings of `--set`.
+    fn arguments(&self) -> Result<Vec<Entry>, ServerError> {
+        let mut entries = Vec::new();
+        for argument in &self.set {
+            let entry = Entry::of_argument("--set", argument).map_err(ServerError::Refused)?;
+            let name = synonyms(&entry.name)[0];
             if PER_BROKER_SETTINGS.contains(&name) || name == "advertised.listeners" {
                 let what = format!("--set {name}: each broker needs its own value");
                 return Err(refused(what, "use `klog serve`"));
             }
-            common.insert(name, value.replace('\\', "\\\\"));
+            entries.push(entry);
         }
-        Ok(common)
+        Ok(entries)
     }
 
-    /// Checks `--dir`, and returns its absolute path, escaped for `log.dirs`.
+    /// Checks `--dir`, and returns its absolute path, for `log.dirs`.
     fn folder(&self) -> Result<String, ServerError> {
         // An earlier run has left one properties file for each broker, and there are at most 9. A
         // later run must have the same number, because the brokers are the quorum's voters.
-        let has_config = |id: &u16| self.dir.join(format!("broker-{id}.properties")).exists();
+        let has_config = |id: &u16| self.dir.join(stored::file_name(id)).exists();
         if let Some(nodes_before) = (1..=9).rfind(has_config)
             && nodes_before != self.nodes
         {
@@ -347,7 +367,7 @@ impl Cluster {
 
         let absolute = std::path::absolute(&self.dir).ok();
         match absolute.as_deref().and_then(Path::to_str) {
-            Some(dir) if !dir.contains([',', '\n', '\r']) => Ok(dir.replace('\\', "\\\\")),
+            Some(dir) if !dir.contains([',', '\n', '\r']) => Ok(dir.to_owned()),
             _ => Err(refused(
                 "--dir cannot be a value of log.dirs",
                 "use a UTF-8 path without commas or line breaks",
@@ -412,16 +432,6 @@ impl Cluster {
              Ctrl-C stops the cluster; its data stays in {dir}.\n"
         )
     }
-}
-
-/// Splits the value of `--set`. Returns `None` unless it makes exactly one line of a properties
-/// file, with a name that needs no escaping.
-fn split_setting(setting: &str) -> Option<(&str, &str)> {
-    let (name, value) = setting.split_once('=')?;
-    let name = name.trim();
-    let is_plain_name = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '.');
-    let is_one_line = !setting.contains(['\n', '\r']);
-    (is_plain_name && is_one_line).then_some((name, value))
 }
 
 impl Member {

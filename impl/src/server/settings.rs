@@ -12,7 +12,7 @@ mod topic;
 mod values;
 
 pub use listeners::{Endpoint, Listener};
-pub(crate) use sources::Sources;
+pub(crate) use sources::{Entry, Sources, synonyms};
 pub(crate) use table::{TopicSetting, is_ignored};
 pub use topic::{Cleanup, PER_MILLION, TopicConfig};
 pub(crate) use topic::{Intake, Values, checked, resolve};
@@ -141,17 +141,6 @@ pub(crate) struct LogStyle {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
 pub struct SettingsError(pub Vec<String>);
-
-impl SettingsError {
-    /// Replaces the file and line in each error with `--set`, for settings from the command line.
-    pub(super) fn without_lines(self) -> Self {
-        let relabel = |line: &String| {
-            let (_place, error) = line.split_once(": ")?;
-            Some(format!("--set {error}"))
-        };
-        Self(self.0.iter().filter_map(relabel).collect())
-    }
-}
 
 const WEEK_MS: u64 = 7 * 24 * 3_600_000;
 

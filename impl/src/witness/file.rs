@@ -8,8 +8,10 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use klog_host::os::{PRIVATE_DIRECTORY, PRIVATE_FILE};
 use serde::{Deserialize, Serialize};
 
 use super::event::{Event, header};
@@ -172,12 +174,17 @@ pub(super) struct LogFile {
 
 impl LogFile {
     pub fn create(folder: &Path, broker: BrokerId) -> io::Result<Self> {
-        fs::create_dir_all(folder)?;
+        fs::DirBuilder::new().recursive(true).mode(PRIVATE_DIRECTORY).create(folder)?;
         end_log(folder, broker, End::Crash)?;
         let incarnation = incarnations(folder, broker)? + 1;
         let path = folder.join(file_name(broker, incarnation));
 
-        let mut file = File::create_new(&path)?;
+        let mut file = File::options()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(PRIVATE_FILE)
+            .open(&path)?;
         file.lock()?;
 
         let mut text = Vec::new();

@@ -48,6 +48,24 @@ fn log_in(dir: &Path, address: &str, mechanism: &str, (user, password): (&str, &
 }
 
 #[test]
+fn a_password_may_have_a_quote() {
+    let temporary = tempdir().unwrap();
+    let dir = temporary.path();
+    let users = [("app", "first"), ("quoter", "ab\"cd")]
+        .map(|(user, password)| user_line(user, password).unwrap());
+    fs::write(dir.join("users"), users.join("\n")).unwrap();
+    let settings = settings(dir);
+    let address = settings.listeners[0].bound.to_string();
+    let broker = Broker::start(settings, sync_file).unwrap();
+
+    // The properties file and the login module each undo one level of escapes.
+    let as_quoter = |password| log_in(dir, &address, "SCRAM-SHA-256", ("quoter", password));
+    assert_eq!(as_quoter(r#"ab\\"cd"#), "");
+    assert!(as_quoter("ab").contains("the name or password was rejected"));
+    broker.shut_down().unwrap();
+}
+
+#[test]
 fn only_a_user_with_its_password_is_served() {
     let temporary = tempdir().unwrap();
     let dir = temporary.path();

@@ -37,9 +37,9 @@ fn a_file_as_people_save_it_reads_like_the_clean_one() {
     let copies: [Vec<u8>; 9] = [
         // UTF-8 with a byte order mark and Windows line ends.
         with_mark.clone().into(),
-        // UTF-16 in both byte orders, with and without the mark.
+        // UTF-16 in both byte orders.
         with_mark.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        CLEAN.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        with_mark.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         // Latin-1.
         CLEAN.chars().map(|c| c as u8).collect(),
         // Other line ends, blanks and separators.
@@ -60,6 +60,43 @@ fn a_file_as_people_save_it_reads_like_the_clean_one() {
     }
 }
 
+/// The crate `klog-settings` has the whole table of Java's readings.
+#[test]
+fn a_file_is_read_as_java_reads_it() {
+    let parse = |lines: &str| Settings::parse("s", &format!("{CLEAN}{lines}"));
+    for lines in [
+        "broker.rack=east\\ \nlog.retention.ms=-1",
+        "# C:\\users\rlog.retention.ms=-1",
+        "log.retention.m\\u0073\x0c-\\\n  1\\",
+    ] {
+        assert_eq!(parse(lines).unwrap().topic.retention_ms, None, "{lines}");
+    }
+    let users = parse("klog.sasl.users.file=a\\tb\\uD83D\\uDE00").unwrap().users_file;
+    assert_eq!(users, Some("a\tb😀".into()));
+
+    for (lines, expected) in [
+        ("\nmetadata.log.dir=C:\\users", "s:9: `\\u` needs the four hexadecimal digits"),
+        ("sasl.password=a\\\nlog.retention.ms=-1", "s:8: sasl.password: a backslash joins line 9"),
+        ("broker.rack=a log.retention.ms=-1", "s:8: broker.rack: its value has another setting"),
+    ] {
+        let said = parse(lines).unwrap_err().to_string();
+        assert!(said.starts_with(expected), "{said}");
+    }
+}
+
+#[test]
+fn a_client_says_which_of_its_settings_have_no_effect() {
+    let dir = tempdir().unwrap();
+    let (broker, client) = broker(dir.path(), "", sync_file);
+    std::fs::write(dir.path().join("c"), "security.protocol=PLAINTEXT\nlinger.ms=5\nacks=1")
+        .unwrap();
+
+    let list = ["topic", "list", "--command-config", "c", "--bootstrap-server", &client.address()];
+    let note = "klog: note: c: these settings have no effect in klog: linger.ms, line 3\n";
+    assert_eq!(klog(dir.path(), &list), (0, "orders\n".into(), note.into()));
+    broker.shut_down().unwrap();
+}
+
 #[test]
 fn each_wrong_setting_is_one_line() {
     let dir = tempdir().unwrap();
@@ -67,9 +104,9 @@ fn each_wrong_setting_is_one_line() {
                  num.partitions=1\nnum.partitions=2\nlog.dirs=data\n";
     std::fs::write(dir.path().join("s"), wrong).unwrap();
     let expected = "\
-klog: s:1: node.id=two: write a whole number from 0 to 2147483647
+klog: s:1: node.id: write a whole number from 0 to 2147483647
 klog: s:2: listeners=9092: write NAME://HOST:PORT, with commas between them
-klog: s:3: min.insync.replica=2: klog has no such setting; did you mean min.insync.replicas?
+klog: s:3: min.insync.replica: klog has no such setting; did you mean min.insync.replicas?
 klog: s:4: log.cleaner.enable=false: klog cannot disable the log cleaner; remove it \
 if that is acceptable
 klog: s: controller.quorum.voters is missing; add it, with a value like 1@localhost:9093
@@ -85,7 +122,7 @@ klog: s: controller.quorum.voters is missing; add it, with a value like 1@localh
     assert_eq!((code, &*said), (EXIT_USAGE, expected));
 
     let (_, _, said) = klog(dir.path(), &["cluster", "--port", "0", "--set", "acks=all"]);
-    assert_eq!(said, "klog: --set acks=all: klog has no such setting; leave it out\n");
+    assert_eq!(said, "klog: --set acks: klog has no such setting; leave it out\n");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1, "nothing was created");
 }
 
@@ -141,7 +178,7 @@ fn settings_that_do_not_fit_each_other_are_refused() {
         ("node.id=2", "node.id=3", "s:5: controller.quorum.voters: this node.id is missing"),
         ("b2.example:9092", "0.0.0.0:9092", "s:4: advertised.listeners: clients need a host"),
         ("PLAINTEXT://b2", "OUTSIDE://b2", "s:4: advertised.listeners: no listener is named"),
-        ("b2.example:9092", "b2:0", "s:4: advertised.listeners=PLAINTEXT://b2:0: klog does not"),
+        ("b2.example:9092", "b2:0", "s:4: advertised.listeners: klog does not"),
         ("PLAINTEXT://:", "INSIDE://:", "s:3: listeners: a listener has no protocol"),
         ("PLAINTEXT://", "SSL://", "s: listener.security.protocol.map: the quorum's port"),
         (
@@ -149,15 +186,15 @@ fn settings_that_do_not_fit_each_other_are_refused() {
             "broker.session.timeout.ms=3000",
             "s: broker.heartbeat.interval.ms: sessions",
         ),
-        ("/srv/b", "~/b", "s:6: log.dirs=/srv/ä,~/b: name a folder, without"),
-        ("/srv/b", "/srv/b # data", "s:6: log.dirs=/srv/ä,/srv/b # data: name a folder"),
+        ("/srv/b", "~/b", "s:6: log.dirs: name a folder, without"),
+        ("/srv/b", "/srv/b # data", "s:6: log.dirs: name a folder"),
         ("/srv/b", "/srv/ä/", "s:6: log.dirs: a folder is named twice"),
         (
             "voters=1@b1.example:9093,2@b2",
             "bootstrap.servers=b1",
             "s:5: controller.quorum.bootstrap.servers: klog needs voter ids",
         ),
-        ("2@b2", "1@b2", "s:5: controller.quorum.voters=1@"),
+        ("2@b2", "1@b2", "s:5: controller.quorum.voters: write ID@"),
     ] {
         let said = Settings::parse("s", &CLEAN.replace(from, to)).unwrap_err().0;
         assert!(said.len() == 1 && said[0].starts_with(expected), "{said:?}");
@@ -190,7 +227,8 @@ fn a_broker_starts_from_the_environment_and_says_once_what_has_no_effect() {
     let variables = format!(
         "KAFKA_NODE_ID=1 KAFKA_LISTENERS=PLAINTEXT://{port},CONTROLLER://{quorum} \
          KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={quorum} KAFKA_HEAP_OPTS=-Xmx1G \
-         KAFKA_TRANSACTION_STATE_LOG_MIN_ISR=1 KAFKA_LOG_ROLL_MS=1 KAFKA_CFG_LOG_RETENTION_MS=3"
+         KAFKA_TRANSACTION_STATE_LOG_MIN_ISR=1 KAFKA_LOG_ROLL_MS=1 KAFKA_CFG_LOG_RETENTION_MS=3 \
+         KAFKA_CFG_LOG_ROLL_MS=4"
     );
     let arguments: Vec<_> =
         variables.split(' ').chain([CURRENT, "serve", "--override=log.roll.ms=2"]).collect();
@@ -203,6 +241,7 @@ fn a_broker_starts_from_the_environment_and_says_once_what_has_no_effect() {
     let said = std::fs::read_to_string(dir.path().join("log")).unwrap();
     let line = "Z INFO klog: broker 1: these settings have no effect in klog: transaction.state.";
     assert_eq!(said.matches(line).count(), 1, "{said}");
+    assert!(said.contains("log.roll.ms replaces the value of KAFKA_CFG_LOG_ROLL_MS"), "{said}");
 }
 
 #[test]

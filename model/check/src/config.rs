@@ -29,6 +29,7 @@ pub mod orderly;
 pub mod outage;
 pub mod overview;
 mod proof;
+pub mod quoting;
 mod rejoining;
 mod release;
 mod row;

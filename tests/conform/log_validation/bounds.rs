@@ -68,7 +68,7 @@ pub fn all() -> Vec<Bounds> {
 pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
     let (name, value) = flag
         .split_once('=')
-        .ok_or_else(|| format!("`{flag}` is not NAME=VALUE; try crashes=3 or clock=exact"))?;
+        .ok_or_else(|| "--bound needs NAME=VALUE; try crashes=3 or clock=exact".to_owned())?;
 
     // The bound is replaced in the JSON form, so that serde checks its name and its type.
     let Ok(Value::Object(mut fields)) = serde_json::to_value(bounds) else {
@@ -83,7 +83,8 @@ pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
         if known.iter().any(|known| known == name) {
             format!("`{flag}`: {}; correct the value", klog_terms::json::problem(&error, ""))
         } else {
-            format!("`{flag}`: there is no such bound; the bounds are {}", known.join(", "))
+            // It may be one of Kafka's settings, with a password.
+            format!("--bound: there is no such bound; the bounds are {}", known.join(", "))
         }
     })?;
 

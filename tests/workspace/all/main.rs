@@ -54,6 +54,7 @@ mod replicas;
 mod results;
 mod retries;
 mod rule_sets;
+mod secrets;
 mod shipped;
 mod simulator;
 mod spellings;

@@ -1,13 +1,17 @@
 //! Reads and writes text as `java.util.Properties` does.
 //!
-//! The crate `java-properties` does the reading. Three of its readings differ from Java's, and are
-//! corrected here: it rejects a surrogate pair, it rejects a comment with `\u` as in `C:\users`,
-//! and it drops a last line that ends with a backslash.
+//! The crate `java-properties` does the reading. Some of its readings differ from Java's, so
+//! [`parse`] first respells those lines in a way on which the two agree.
+
+use std::collections::BTreeMap;
 
 use encoding_rs::UTF_8;
 use java_properties::{LineContent, PropertiesIter};
 
-use crate::{Secret, with_line_feeds};
+use crate::{Secret, quoting, with_line_feeds};
+
+/// What Java takes for white space.
+const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
 /// A name and its value, without their escapes.
 #[derive(Clone, PartialEq, Eq)]
@@ -19,6 +23,8 @@ pub struct Property {
     pub name: String,
     /// It keeps the white space at its end.
     pub value: Secret,
+    /// A line that looks like a setting of its own, but that a backslash has joined to this one.
+    pub swallowed: Option<usize>,
 }
 
 /// A property with a `\u` that stands for no character. Java refuses the whole file.
@@ -36,32 +42,78 @@ impl Malformed {
 
 /// Returns the properties in the order of their lines.
 pub fn parse(text: &str) -> Vec<Result<Property, Malformed>> {
-    let text = without_surrogates(&with_line_feeds(text)) + "\n";
-    let lines: Vec<&str> = text.trim_start_matches('\u{feff}').lines().collect();
+    let (text, swallowed) = respelled(text);
 
     let mut properties = Vec::new();
     for item in PropertiesIter::new_with_encoding(text.as_bytes(), UTF_8) {
-        match item {
-            Ok(item) => {
-                let line = item.line_number();
-                if let LineContent::KVPair(name, value) = item.consume_content() {
-                    properties.push(Ok(Property { line, name, value: value.into() }));
-                }
+        match item.map(|item| (item.line_number(), item.consume_content())) {
+            Ok((line, LineContent::KVPair(name, value))) => {
+                // The options of a login module look like settings, and have lines of their own.
+                let is_jaas = name.to_lowercase().contains("jaas");
+                let swallowed = swallowed.get(&line).copied().filter(|_| !is_jaas);
+                properties.push(Ok(Property { line, name, value: value.into(), swallowed }));
             }
+            Ok((_, LineContent::Comment(_))) => {}
             Err(error) => {
-                let line = error.line_number().unwrap_or(1);
-                if !is_comment(lines[line - 1]) {
-                    properties.push(Err(Malformed { line }));
-                }
+                properties.push(Err(Malformed { line: error.line_number().unwrap_or(1) }));
             }
         }
     }
     properties
 }
 
+/// Returns a text that the library reads as Java reads `text`, with the same line numbers. Also
+/// returns each swallowed line, by the first line of its property.
+fn respelled(text: &str) -> (String, BTreeMap<usize, usize>) {
+    let mut respelled = String::new();
+    let mut swallowed = BTreeMap::new();
+    // The first line of the property that the next line continues.
+    let mut open = None;
+
+    for (number, line) in (1..).zip(with_line_feeds(text).trim_start_matches('\u{feff}').lines()) {
+        let line = line.trim_start_matches(BLANKS);
+        match open {
+            // The library rejects `C:\users` in a comment, and finds no comment after a lone `\`.
+            None if is_comment(line) || line == "\\" => {
+                respelled.push('\n');
+                continue;
+            }
+            Some(first) if is_setting(line) => drop(swallowed.entry(first).or_insert(number)),
+            _ => {}
+        }
+
+        // The library skips more kinds of white space than Java, and rejects surrogate pairs.
+        if line.starts_with(char::is_whitespace) {
+            respelled.push('\\');
+        }
+        respelled += &without_surrogates(line);
+        respelled.push('\n');
+
+        open = continues(line).then(|| open.unwrap_or(number));
+    }
+    (respelled, swallowed)
+}
+
 /// Whether a line that continues no other is a comment.
 pub fn is_comment(line: &str) -> bool {
-    line.trim_start_matches([' ', '\t', '\x0c']).starts_with(['#', '!'])
+    line.trim_start_matches(BLANKS).starts_with(['#', '!'])
+}
+
+/// Whether the next line belongs to this one, which is no comment.
+pub fn continues(line: &str) -> bool {
+    let backslashes = line.len() - line.trim_end_matches('\\').len();
+    backslashes % 2 == 1
+}
+
+/// Whether a line has a name with dots, and then a value. `host.example:9092` has not.
+fn is_setting(line: &str) -> bool {
+    let rest = line.trim_start_matches(quoting::is_of_name);
+    let name = &line[..line.len() - rest.len()];
+
+    let follows_blank = rest.starts_with(BLANKS) || rest.starts_with(": ");
+    let has_value = rest.trim_start_matches(BLANKS).starts_with(|next| !",\\".contains(next));
+    let is_password = quoting::end_of_secret_name(name).is_some() && !rest.is_empty();
+    name.contains('.') && (rest.starts_with('=') || (follows_blank && has_value) || is_password)
 }
 
 /// Replaces each pair of escapes such as `\uD83D\uDE00` with its character.
@@ -149,7 +201,9 @@ mod tests {
         ("a\\\n  b \\\n = \\\n 1", &[("ab", "1")]),
         ("a=\\u00\\\n41", &[("a", "A")]),
         ("a=1\\", &[("a", "1")]),
+        ("a=1\\\n \u{a0}2", &[("a", "1\u{a0}2")]),
         // Comments.
+        ("\\\n# a\\\nb=1", &[("b", "1")]),
         ("# a\\\nb=1\n\t! c=2", &[("b", "1")]),
         ("# a\rb=1", &[("b", "1")]),
         ("# C:\\users\nb=1", &[("b", "1")]),
@@ -171,6 +225,18 @@ mod tests {
         let lines: Vec<_> = parse(text).into_iter().map(|item| Ok(item?.line)).collect();
         let malformed = |line| Err(Malformed { line });
         assert_eq!(lines, [Ok(2), malformed(5), malformed(6), malformed(8), Ok(9)]);
+    }
+
+    #[test]
+    fn a_swallowed_setting_is_found_and_a_continued_list_is_not() {
+        let swallowed = |text: &str| parse(text)[0].as_ref().unwrap().swallowed;
+        for line in ["b.c=1", "  b.c = 1", "b.c: 1", "b.c 1", "b.password:x"] {
+            assert_eq!(swallowed(&format!("a=\\\n1\\\n{line}")), Some(3), "{line}");
+        }
+        for line in ["b.example:9092", "b.Class \\", "b.Class , c.Class", "SSL://b.c:1", "MIIb=="] {
+            assert_eq!(swallowed(&format!("a=1,\\\n{line}")), None, "{line}");
+        }
+        assert_eq!(swallowed("sasl.jaas.config=Module required \\\n  oauth.client.id=a;"), None);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 pub const HIDDEN: &str = "...";
 
 /// The most characters that are quoted.
-const MAX_CHARS: usize = 80;
+const MAX_CHARS: usize = 249;
 
 /// The last words of the names of passwords and keys.
 const SECRET_WORDS: [&str; 9] = [
@@ -24,21 +24,29 @@ const SECRET_WORDS: [&str; 9] = [
     "keystore.key",
 ];
 
-fn is_of_name(character: char) -> bool {
+/// The flags that take a setting.
+const SETTING_FLAGS: [&str; 3] = ["--set", "--override", "--config"];
+
+pub(crate) fn is_of_name(character: char) -> bool {
     character.is_alphanumeric() || "._-".contains(character)
 }
 
-/// Returns the name with which a text begins, such as that of a topic or a field.
+/// Returns the name with which a text begins, such as that of a topic or a field. It may have a
+/// variable, as in `${ENV}-orders`.
 pub fn name(text: &str) -> String {
-    let end = text.find(|character| !is_of_name(character) && !"/[]".contains(character));
+    let end = text.find(|next: char| next.is_whitespace() || "=:,;#@\"'".contains(next));
     cut(text, end.unwrap_or(text.len()))
 }
 
 /// Like [`name`], for a setting. The name of a password ends with its last word, even if the `=`
 /// after it is missing.
 pub fn setting(text: &str) -> String {
+    cut(text, end_of_setting_name(text))
+}
+
+fn end_of_setting_name(text: &str) -> usize {
     let end = text.find(|character| !is_of_name(character)).unwrap_or(text.len());
-    cut(text, end_of_secret_name(&text[..end]).unwrap_or(end))
+    end_of_secret_name(&text[..end]).unwrap_or(end)
 }
 
 fn cut(text: &str, end: usize) -> String {
@@ -46,49 +54,60 @@ fn cut(text: &str, end: usize) -> String {
     if kept.len() < text.len() { kept + HIDDEN } else { kept }
 }
 
-/// Returns where the first name of a password in this text ends.
-pub fn end_of_secret_name(text: &str) -> Option<usize> {
+/// Returns where the first name of a password in this text ends. `secret.key` goes on after its
+/// word, and so does `secret.yaml`.
+pub(crate) fn end_of_secret_name(text: &str) -> Option<usize> {
     let text = text.to_ascii_lowercase();
-    SECRET_WORDS.iter().filter_map(|word| Some(text.find(word)? + word.len())).min()
+    let words = SECRET_WORDS.iter().flat_map(|word| text.match_indices(word));
+    let ends = words.map(|(start, word)| start + word.len());
+    ends.filter(|end| !text[*end..].starts_with(['.', '_', '/'])).min()
 }
 
-/// Returns a command line without its passwords, for a parser whose errors quote arguments.
+/// Whether `quoted`, which an error would quote from this command line, may have a password.
 ///
-/// A password follows its name, and lasts until the next flag, since it may have unquoted blanks.
-pub fn arguments(words: &[OsString]) -> Vec<OsString> {
-    let mut is_in_password = false;
+/// A password follows its name, or the name of any setting. It lasts until the next flag, since it
+/// may have blanks that the user has not put in quotes.
+pub fn may_have_password(words: &[OsString], quoted: &str) -> bool {
+    let mut is_in_value = false;
     let mut is_after_name = false;
+    let mut is_after_flag = false;
 
     // The first word is the program's path.
-    let mut quoted = words[..words.len().min(1)].to_vec();
     for word in words.iter().skip(1) {
-        let text = word.to_string_lossy();
-        let is_password = is_after_name || (is_in_password && !text.starts_with("--"));
-        let end = end_of_secret_name(&text);
-        is_in_password = is_password || end.is_some();
-        is_after_name = end.is_some_and(|end| ["", "=", ":"].contains(&text[end..].trim()));
+        let word = word.to_string_lossy();
+        let flag = word.split('=').next().filter(|flag| SETTING_FLAGS.contains(flag));
+        let start_of_value = if is_after_name || (is_in_value && !word.starts_with("--")) {
+            Some(0)
+        } else if is_after_flag {
+            Some(end_of_setting_name(&word))
+        } else {
+            let of_flag = flag.map(str::len).filter(|length| *length < word.len());
+            of_flag.into_iter().chain(end_of_secret_name(&word)).chain(start_of_login(&word)).min()
+        };
 
-        quoted.push(match end {
-            _ if is_password => HIDDEN.into(),
-            Some(end) if !is_after_name => format!("{}={HIDDEN}", &text[..end]).into(),
-            _ => without_login(&text).map_or_else(|| word.clone(), OsString::from),
-        });
+        let harmless = &word[..start_of_value.unwrap_or(word.len())];
+        if word.contains(quoted) && !harmless.contains(quoted) {
+            return true;
+        }
+
+        let rest = end_of_secret_name(&word).map(|end| word[end..].trim());
+        is_after_name = matches!(rest, Some("" | "=" | ":"));
+        is_after_flag = flag == Some(&word);
+        is_in_value = start_of_value.is_some();
     }
-    quoted
+    false
 }
 
-/// Hides the login in an address such as `alice:hunter2@host:9092`, if it has one.
-fn without_login(address: &str) -> Option<String> {
-    let (before, host) = address.rsplit_once('@')?;
-    let (user, _) = before.split_once(':')?;
-    Some(format!("{user}:{HIDDEN}@{host}"))
+/// Returns where the password begins in an address such as `alice:hunter2@host:9092`.
+fn start_of_login(address: &str) -> Option<usize> {
+    address.rsplit_once('@')?.0.find(':')
 }
 
 #[cfg(test)]
 mod tests {
     use std::ffi::OsString;
 
-    use super::{arguments, name, setting};
+    use super::{may_have_password, name, setting};
 
     #[test]
     fn only_a_name_is_quoted() {
@@ -101,15 +120,21 @@ mod tests {
     }
 
     #[test]
-    fn a_command_line_loses_its_passwords_and_nothing_else() {
-        for (typed, expected) in [
-            ("/secret/klog --set a.b=1 x", "/secret/klog --set a.b=1 x"),
-            ("klog --set sasl.password:x y --port z", "klog --set sasl.password=... ... --port z"),
-            ("klog --password --x --port z", "klog --password ... --port z"),
-            ("klog alice:x@y@host:1 1@host:1", "klog alice:...@host:1 1@host:1"),
+    fn the_passwords_of_a_command_line_are_told_from_its_other_words() {
+        // `X` stands for a password, and `Y` for any other text.
+        for line in [
+            "--set api.token=a X --port Y",
+            "--set=api.token=a X --Y",
+            "--set Y X",
+            "--port sasl.password:X --Y",
+            "--password --X --Y",
+            "alice:X@host:1 --voter Y@host:1",
+            "secret.yaml secret/Y --password=X",
         ] {
-            let words: Vec<OsString> = typed.split(' ').map(OsString::from).collect();
-            assert_eq!(arguments(&words).join(" ".as_ref()), expected);
+            let words = ["/secret-XY"].into_iter().chain(line.split(' '));
+            let words: Vec<OsString> = words.map(OsString::from).collect();
+            assert!(may_have_password(&words, "X"), "{line}");
+            assert!(!may_have_password(&words, "Y"), "{line}");
         }
     }
 }

@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::PRIVATE_DIRECTORY;
 use crate::Boot;
 
 pub fn current() -> Option<Boot> {
@@ -23,7 +24,7 @@ pub fn current() -> Option<Boot> {
 pub fn memory() -> Option<PathBuf> {
     let user = rustix::process::geteuid().as_raw();
     let path = PathBuf::from(format!("/dev/shm/klog-{user}"));
-    fs::DirBuilder::new().mode(0o700).create(&path).ok();
+    fs::DirBuilder::new().mode(PRIVATE_DIRECTORY).create(&path).ok();
 
     let found = fs::symlink_metadata(&path).ok()?;
     // These are the write bits of the group and of all other users.

@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,6 +17,12 @@ use super::boot;
 use super::descriptors::{OPEN, patiently};
 use super::lock::Lock;
 use crate::{Boot, Entry, File, Files, Held, Open, Stamp};
+
+/// The mode of each new file. Other users of the machine get nothing.
+pub const PRIVATE_FILE: u32 = 0o600;
+
+/// The mode of each new directory.
+pub const PRIVATE_DIRECTORY: u32 = 0o700;
 
 /// Flushes the bytes and the length of a file.
 pub fn sync_file(path: &Path) -> io::Result<()> {
@@ -46,6 +52,7 @@ impl Files for OsFiles {
         let mut options = fs::File::options();
         options.read(true).write(how == Open::InPlace).create_new(how == Open::Create);
         options.append(matches!(how, Open::Append | Open::Create));
+        options.mode(PRIVATE_FILE);
         let file = patiently(|| options.open(path))?;
         OPEN.fetch_add(1, Ordering::Relaxed);
         Ok(Arc::new(OsFile(file)))
@@ -82,7 +89,7 @@ impl Files for OsFiles {
     }
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)?;
+        fs::DirBuilder::new().recursive(true).mode(PRIVATE_DIRECTORY).create(path)?;
         // A temporary file shows that the directory can be written to.
         patiently(|| tempfile::tempfile_in(path)).map(drop)
     }

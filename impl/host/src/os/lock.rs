@@ -9,12 +9,14 @@
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
+
+use super::PRIVATE_FILE;
 
 /// Device and inode, which are the same under every path of a file.
 type FileId = (u64, u64);
@@ -43,7 +45,7 @@ impl Lock {
             return Err(io::ErrorKind::WouldBlock.into());
         }
 
-        let file = File::options().create(true).append(true).open(path)?;
+        let file = File::options().create(true).append(true).mode(PRIVATE_FILE).open(path)?;
         let id = id_of(&file.metadata()?);
         match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             // POSIX allows either error code.

@@ -6,20 +6,26 @@
 
 use std::collections::BTreeMap;
 
-use super::table::{SETTINGS, TopicSetting, Treatment, row};
-use super::values::{client_auth, complaint, is_secret, nearest, unknown};
-use super::{Conflict, Draft, Settings, SettingsError};
-use crate::properties;
+use klog_settings::properties::{self, Malformed, Property};
+use klog_settings::{Secret, quoting};
 
-/// The length to which a name or a value is cut in [`Wording::given`].
+use super::table::{SETTINGS, TopicSetting, Treatment, row};
+use super::values::{client_auth, complaint, nearest, unknown};
+use super::{Conflict, Draft, Settings, SettingsError};
+use crate::security::secrets::{check_alone, is_secret, unknown_name};
+
+/// The length to which a value is cut in [`Wording::given`].
 const MAX_SHOWN_CHARS: usize = 8000;
 
 /// An unparsed setting, with its source for error messages.
-struct Entry {
+#[derive(Clone)]
+pub struct Entry {
     /// A file and a line, an environment variable's name, or a flag such as `--override`.
-    place: String,
-    name: String,
-    value: String,
+    pub place: String,
+    pub name: String,
+    pub value: Secret,
+    /// A line of another setting that has become part of the value.
+    swallowed: Option<usize>,
 }
 
 /// The settings from all sources. If a name appears twice, the later value wins.
@@ -28,12 +34,14 @@ pub struct Sources {
     file: Option<String>,
     entries: Vec<Entry>,
     notes: Vec<String>,
+    /// The errors of the lines and arguments that make no entry.
+    errors: Vec<String>,
 }
 
 /// The settings as the operator wrote them. Equality of [`Settings`] ignores this.
 #[derive(Clone, Debug, Default, Eq)]
 pub struct Wording {
-    /// The configured names and values. A secret's value is `None`.
+    /// The configured names and values. A value that may be a secret is `None`.
     pub given: BTreeMap<String, Option<String>>,
     /// The notes to log once at startup.
     pub notes: Vec<String>,
@@ -45,24 +53,85 @@ impl PartialEq for Wording {
     }
 }
 
+impl Entry {
+    pub fn new(place: &str, name: &str, value: &str) -> Self {
+        let value = value.trim().into();
+        Self { place: place.to_owned(), name: name.to_owned(), value, swallowed: None }
+    }
+
+    /// Parses the `NAME=VALUE` that follows a flag.
+    pub fn of_argument(flag: &str, argument: &Secret) -> Result<Self, String> {
+        if let Some((name, value)) = argument.expose().split_once('=') {
+            return Ok(Self::new(flag, name.trim(), value));
+        }
+
+        // Without its `=`, the argument may be a password alone.
+        let name = quoting::setting(argument.expose());
+        Err(match name.trim_end_matches(quoting::HIDDEN) {
+            name if is_listed(name) => format!("{flag} {name}: write NAME=VALUE"),
+            _ => format!("{flag}: write NAME=VALUE"),
+        })
+    }
+
+    /// Returns the name as a message may quote it, unless it may be the rest of a password.
+    fn quoted_name(&self) -> Option<String> {
+        let Self { place, name, value, .. } = self;
+        let setting = of_listener(name).map_or(name.as_str(), |(_, setting)| setting);
+        // An argument or a variable continues no earlier line, so a word there is a name.
+        let is_word = name.chars().all(|c| c.is_ascii_lowercase()) && value.harmless() != Some("");
+        if is_listed(setting) || (is_word && !place.contains(':')) {
+            return Some(quoting::setting(name));
+        }
+        unknown_name(name, value)
+    }
+
+    /// Returns the value as DescribeConfigs reports it, once it has been accepted.
+    fn reported_value(&self) -> Option<String> {
+        let Self { name, value, .. } = self;
+        let setting = of_listener(name).map_or(name.as_str(), |(_, setting)| setting);
+        // Nobody knows what the settings of a plugin are for, nor has any parser seen the value.
+        let text = if is_listed(setting) { Some(value.expose()) } else { value.harmless() };
+        Some(text.filter(|_| !is_secret(name))?.chars().take(MAX_SHOWN_CHARS).collect())
+    }
+}
+
 impl Sources {
     /// Reads the text of a properties file. `file` names it in messages.
     pub fn of_file(file: &str, text: &str) -> Self {
         let mut sources = Self { file: Some(file.to_owned()), ..Self::default() };
         let mut line_by_name = BTreeMap::new();
-        for (line, name, value) in properties::parse(text) {
+        for property in properties::parse(text) {
+            let Property { line, name, value, swallowed } = match property {
+                Ok(property) => property,
+                Err(Malformed { line }) => {
+                    sources.errors.push(format!("{file}:{line}: {}", Malformed::MESSAGE));
+                    continue;
+                }
+            };
+
             let place = format!("{file}:{line}");
             if let Some(earlier) = line_by_name.insert(name.clone(), line) {
+                let name = quoting::setting(&name);
                 sources.notes.push(format!("{place}: {name} replaces the value in line {earlier}"));
             }
-            sources.entries.push(Entry { place, name, value });
+            sources.entries.push(Entry { place, name, value: value.trimmed(), swallowed });
         }
         sources
     }
 
+    /// Returns the entries in their order, or the errors of the lines that make none.
+    pub fn into_entries(self) -> Result<Vec<Entry>, SettingsError> {
+        if self.errors.is_empty() { Ok(self.entries) } else { Err(SettingsError(self.errors)) }
+    }
+
+    /// Takes these entries as if a file named `source` had them.
+    pub fn of_entries(source: &str, entries: Vec<Entry>) -> Self {
+        Self { file: Some(source.to_owned()), entries, ..Self::default() }
+    }
+
     /// Adds environment variables. As in Kafka's Docker image, `KAFKA_LOG_DIRS` is `log.dirs`, `__`
     /// is `_`, and `___` is `-`.
-    pub fn add_environment(&mut self, variables: BTreeMap<String, String>) {
+    pub fn add_environment(&mut self, variables: BTreeMap<String, Secret>) {
         let mut taken = Vec::new();
         let mut others = Vec::new();
         for (variable, value) in variables {
@@ -78,10 +147,10 @@ impl Sources {
             let is_known = row(&name).is_some() || of_listener(&name).is_some();
             let is_critical = name.contains("retention") || name.contains("client.auth");
             if is_known || suggestion(&name).is_some() || is_critical {
-                taken.push(name.clone());
-                self.entries.push(Entry { place: variable, name, value: value.trim().to_owned() });
+                taken.push(quoting::setting(&name));
+                self.add(Entry::new(&quoting::setting(&variable), &name, value.expose()));
             } else {
-                others.push(variable);
+                others.push(quoting::setting(&variable));
             }
         }
 
@@ -91,8 +160,26 @@ impl Sources {
         self.note("these variables name no setting:", &others);
     }
 
-    pub fn add_override(&mut self, (name, value): (String, String)) {
-        self.entries.push(Entry { place: "--override".to_owned(), name, value });
+    /// Adds the `NAME=VALUE` of an `--override`.
+    pub fn add_override(&mut self, argument: &Secret) {
+        match Entry::of_argument("--override", argument) {
+            Ok(entry) => self.add(entry),
+            Err(error) => self.errors.push(error),
+        }
+    }
+
+    /// Adds a variable or an argument, with a note if it replaces another of its kind.
+    fn add(&mut self, entry: Entry) {
+        let kind = |entry: &Entry| ["KAFKA_", "--"].map(|start| entry.place.starts_with(start));
+        if let Some(earlier) = self.entries.iter().rfind(|earlier| earlier.name == entry.name)
+            && earlier.value != entry.value
+            && kind(earlier) == kind(&entry)
+        {
+            let name = quoting::setting(&entry.name);
+            let Entry { place, .. } = &entry;
+            self.notes.push(format!("{place}: {name} replaces the value of {}", earlier.place));
+        }
+        self.entries.push(entry);
     }
 
     /// Adds a note that lists `names`, unless there are none.
@@ -104,30 +191,33 @@ impl Sources {
 
     /// Returns the entry that takes effect for `name`, which may be that of a synonym.
     fn entry(&self, name: &str) -> Option<&Entry> {
-        // Only in these two kinds of row are the names synonyms. Other rows list unrelated
-        // settings.
-        let synonyms = match row(name) {
-            Some((names, Treatment::Honoured(_) | Treatment::OfTopics(_))) => names,
-            _ => name,
-        };
         // The first synonym that is set wins, and of its entries the last one.
-        synonyms.split(' ').find_map(|name| self.entries.iter().rfind(|entry| entry.name == name))
+        synonyms(name)
+            .into_iter()
+            .find_map(|name| self.entries.iter().rfind(|entry| entry.name == name))
     }
 
     /// Validates all entries. Returns the settings, or one error for each that is wrong or missing.
     pub fn settings(mut self) -> Result<Settings, SettingsError> {
         if self.file.is_none() && self.entry("log.dirs").is_none() {
-            self.add_override(("log.dirs".to_owned(), "klog-logs".to_owned()));
+            self.entries.push(Entry::new("--override", "log.dirs", "klog-logs"));
             self.notes.push("log.dirs is not set, so the records are kept in ./klog-logs".into());
         }
 
         // Apply per-listener settings last, because they start as a copy of the broker's.
         self.entries.sort_by_key(|entry| of_listener(&entry.name).is_some());
         let mut draft = Draft::default();
-        let mut errors = Vec::new();
+        let mut errors = std::mem::take(&mut self.errors);
         let mut ignored = Vec::new();
         for entry in &self.entries {
-            let Entry { place, name, value } = entry;
+            let Entry { place, name, value, swallowed } = entry;
+            let quoted = entry.quoted_name();
+            if let Err(why) = check_alone(name, value, *swallowed) {
+                let name = quoted.map(|name| name + ": ").unwrap_or_default();
+                errors.push(format!("{place}: {name}{why}"));
+                continue;
+            }
+
             // Skip an entry that a later one or a preferred synonym overrides.
             if let Some(winner) = self.entry(name)
                 && !std::ptr::eq(winner, entry)
@@ -140,22 +230,27 @@ impl Sources {
                 continue;
             }
 
-            match draft.set(name, value) {
-                Ok(has_effect) => {
+            let is_known = row(name).is_some() || of_listener(name).is_some();
+            let outcome = if is_known { draft.set(name, value.expose()) } else { Ok(false) };
+            match (outcome, quoted) {
+                (Ok(has_effect), quoted) if is_known => {
                     if !has_effect {
-                        ignored.push(name.clone());
+                        ignored.push(quoted.clone().unwrap_or_else(|| place.clone()));
                     }
+                    let given = quoted.map(|name| (name, entry.reported_value()));
+                    draft.settings.wording.given.extend(given);
                 }
-                // This error does not quote the line, because its "name" may be a piece of a
-                // password.
-                Err(_) if may_be_part_of_secret(entry) => errors.push(format!(
+                (_, None) => errors.push(format!(
                     "{place}: this is not a setting; write NAME=VALUE, and `\\` before a line break"
                 )),
-                Err(why) => errors.push(format!("{place}: {}", complaint(name, value, &why))),
+                (Ok(_), Some(_)) => {
+                    errors.push(format!("{place}: {}", unknown(name, suggestion(name))));
+                }
+                (Err(why), Some(_)) => {
+                    let complaint = complaint(name, value.expose(), &why);
+                    errors.push(format!("{place}: {complaint}"));
+                }
             }
-
-            let shown_value = if is_secret(name) { None } else { Some(shortened(value)) };
-            draft.settings.wording.given.insert(shortened(name), shown_value);
         }
 
         let source = self.file.as_deref().unwrap_or("without --config");
@@ -184,8 +279,20 @@ impl Sources {
     }
 }
 
-fn shortened(text: &str) -> String {
-    text.chars().take(MAX_SHOWN_CHARS).collect()
+/// Returns all names of the setting that has this name, with the one that wins first.
+pub fn synonyms(name: &str) -> Vec<&str> {
+    // Only in these two kinds of row are the names synonyms. Other rows list unrelated settings.
+    match row(name) {
+        Some((names, Treatment::Honoured(_) | Treatment::OfTopics(_))) => {
+            names.split_whitespace().collect()
+        }
+        _ => vec![name],
+    }
+}
+
+/// Whether the table has this very name, and not merely a pattern that matches it.
+fn is_listed(name: &str) -> bool {
+    row(name).is_some_and(|(names, _)| names.split_whitespace().any(|listed| listed == name))
 }
 
 /// The settings that have no default, each with an example of a value.
@@ -203,7 +310,7 @@ impl Draft {
             return self.set_for_listener(listener, name, value);
         }
 
-        let Some((_, treatment)) = row(name) else { return Err(unknown(suggestion(name))) };
+        let Some((_, treatment)) = row(name) else { return Ok(false) };
         match treatment {
             Treatment::Honoured(set) => {
                 set(self, value)?;
@@ -306,17 +413,4 @@ fn in_ms(setting: &TopicSetting, name: &str, value: &str) -> Result<String, Stri
         Ok(count) => setting.check_default(&count.saturating_mul(unit).max(-1).to_string()),
         Err(_) => setting.check_default(value),
     }
-}
-
-/// Whether an entry's name may be part of a secret, and so must not appear in error messages. The
-/// parser mistakes a secret for a name if the secret spans lines, or if the `=` before it is
-/// missing.
-fn may_be_part_of_secret(Entry { place, name, .. }: &Entry) -> bool {
-    // The value of a flag is parsed by itself, so it continues no earlier line.
-    let is_of_flag = place.starts_with("--");
-    let may_continue_line = !is_of_flag && !name.contains('.');
-
-    let is_plain = name.chars().all(|c| c.is_ascii_alphabetic() || "._-".contains(c));
-    let is_odd = may_continue_line || !is_plain || name.starts_with("sasl.password");
-    is_odd && row(name).is_none() && of_listener(name).is_none()
 }

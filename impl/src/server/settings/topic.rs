@@ -177,7 +177,7 @@ pub fn checked(name: &str, value: &str) -> Result<String, String> {
         // The name may be that of the broker setting, or be misspelled.
         let known = TopicSetting::all().map(|(setting, _)| setting.name);
         let suggestion = TopicSetting::name_for(name).or_else(|| nearest(name, known));
-        return Err(complaint(name, value, &unknown(suggestion)));
+        return Err(unknown(name, suggestion));
     };
     setting.kind.check(value).map_err(|why| complaint(name, value, &why))
 }

@@ -7,7 +7,10 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use klog_settings::{Secret, quoting};
+
 use crate::security::ClientAuth;
+use crate::security::secrets::is_secret;
 
 /// The maximum of Kafka's `int` settings.
 pub const INT: u64 = i32::MAX as u64;
@@ -152,22 +155,14 @@ pub fn rack(text: &str) -> Result<Option<String>, String> {
     Ok(if rack.is_empty() { None } else { Some(rack) })
 }
 
-/// Whether a setting's value may be a secret, and so must not be shown.
-pub fn is_secret(name: &str) -> bool {
-    // This errs on the side of hiding, and `pas` also matches a misspelled `password`. The type of
-    // a keystore and the names of mechanisms are no secrets.
-    let fragments = ["pas", "jaas", "key", "sasl", "secret", ".config."];
-    let is_suspect = fragments.iter().any(|fragment| name.to_lowercase().contains(fragment));
-    let is_harmless = name.starts_with("ssl.keystore.t") || name.contains("mechanism");
-    is_suspect && !is_harmless
-}
-
-/// Formats an error about a setting. The user's text is shortened and escaped to fit one line, and
-/// secrets are hidden.
+/// Formats an error about a known setting. The value is quoted only if it cannot be a password.
 pub fn complaint(name: &str, value: &str, why: &str) -> String {
-    let show =
-        |text: &str| -> String { text.chars().take(80).flat_map(char::escape_debug).collect() };
-    format!("{}={}: {why}", show(name), show(if is_secret(name) { "..." } else { value }))
+    let value = Secret::from(value);
+    let quoted = quoting::setting(name);
+    match value.harmless().filter(|_| !is_secret(name)) {
+        Some(value) => format!("{quoted}={value}: {why}"),
+        None => format!("{quoted}: {why}"),
+    }
 }
 
 /// Returns the closest known name, if `name` looks like a typo of it.
@@ -179,10 +174,11 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
     (distance <= 2).then_some(closest)
 }
 
-/// Returns the error for an unknown setting.
-pub fn unknown(suggestion: Option<&str>) -> String {
+/// Returns the error for an unknown setting. It quotes no value, since any may be a password.
+pub fn unknown(name: &str, suggestion: Option<&str>) -> String {
+    let name = quoting::setting(name);
     match suggestion {
-        Some(name) => format!("klog has no such setting; did you mean {name}?"),
-        None => "klog has no such setting; leave it out".to_owned(),
+        Some(meant) => format!("{name}: klog has no such setting; did you mean {meant}?"),
+        None => format!("{name}: klog has no such setting; leave it out"),
     }
 }

@@ -280,8 +280,11 @@ fn read_properties(disk: &FsDisk, name: &str) -> Result<Option<Properties>, LogE
     }
 
     let mut properties = Properties::new();
-    for (line, key, value) in crate::properties::parse(&String::from_utf8_lossy(&bytes)) {
-        properties.insert(key, Property { line: line as u64, value });
+    for property in klog_settings::properties::parse(&klog_settings::decode(&bytes)) {
+        let property =
+            property.map_err(|wrong| malformed(disk, name, wrong.line as u64, "a property"))?;
+        let value = property.value.expose().trim().to_owned();
+        properties.insert(property.name, Property { line: property.line as u64, value });
     }
     Ok(Some(properties))
 }

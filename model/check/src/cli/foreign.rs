@@ -81,9 +81,7 @@ impl FileKind {
 
 /// Says what the file is and what to do with it, if it is Kafka's.
 pub fn of_kafka(bytes: &[u8]) -> Option<String> {
-    // Without its zeros, UTF-16 reads as ASCII.
-    let text: String =
-        bytes.iter().filter(|byte| **byte != 0).map(|byte| char::from(*byte)).collect();
+    let text = klog_settings::decode(bytes);
     if text.contains("klog-trace") {
         return None;
     }
@@ -133,7 +131,8 @@ mod tests {
     fn kafkas_files_are_named_and_their_worst_line_is_found() {
         let log = "[2026-03-01 10:00:01,000] INFO [Partition a-0 broker=1] Shrinking ISR\n\
                    2026-03-01 10:01:00 WARN Truncating a-0 to offset 1 below high watermark 2";
-        let wide: Vec<u8> = log.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let wide: Vec<u8> =
+            format!("\u{feff}{log}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         let dump = "| offset: 7 payload: {\"type\":\"PARTITION_CHANGE_RECORD\",\"data\":{}}";
         for (bytes, start, end) in [
             (log.as_bytes(), "a Kafka log", "Line 2 shows a truncation below the high watermark."),

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
+use klog_settings::Secret;
 use klog_terms::Acks;
 use serde::Serialize;
 
@@ -327,7 +328,7 @@ impl Resolver<'_> {
         }
 
         if let Some(Stated { value, place }) = self.of_cluster[&Key::Replicas].stated
-            && value.as_deref() == Ok("1")
+            && value.as_ref().map(Secret::expose) == Ok("1")
         {
             self.warnings.insert(format!(
                 "{place}: a topic that is created automatically gets one replica, and is not \
@@ -416,7 +417,7 @@ impl Resolver<'_> {
 
             // `apply` refuses a count above `MAX_REPLICAS`, which would stop the other topics too.
             let may_exceed = self.has_many_topics && !self.flags.values.contains_key(&key);
-            let count = stated.value.as_ref().ok().and_then(|text| text.parse().ok());
+            let count = stated.exposed().and_then(|text| text.parse().ok());
             match (key, count.filter(|count| may_exceed && *count > MAX_REPLICAS)) {
                 (Key::Replicas, Some(count)) => settings.replicas = count,
                 (Key::MinIsr, Some(count)) => settings.min_isr = count,

@@ -35,7 +35,6 @@ const MAX_HCL_MIB: usize = 2;
 pub const REMEDY: &str = "pass the running cluster's `kafka-topics --describe`, which is best, or \
                           the output of `helm template`, or flags such as --min.insync.replicas 2";
 
-#[derive(Debug)]
 pub struct File {
     pub name: String,
     pub text: String,
@@ -94,6 +93,9 @@ pub fn read(files: &[File]) -> Result<Sources, String> {
         // A folder of Kubernetes resources has files that do not concern Kafka.
         let has_resource = documents.iter().any(|document| document.at(&["kind"]).is_some());
         if sources.understood == understood_before && !has_resource {
+            if text.contains('\0') {
+                return Err(format!("{name}: this is not UTF-8 text; save it as that"));
+            }
             return Err(format!(
                 "{name}: it has no setting such as min.insync.replicas=2; {REMEDY}"
             ));
@@ -114,7 +116,7 @@ fn refusal(place: &str, kind: &str) -> String {
 
 /// Detects a file's format, by its content where possible, because standard input has no file name.
 fn syntax(file: &File) -> Syntax {
-    let lines = properties::logical_lines(&file.text, 1);
+    let lines = properties::first_lines(&file.text, 1);
     let lines: Vec<&str> = lines.iter().map(|(_, line)| line.as_str()).collect();
     let first = lines.first().map_or("", |line| line.trim());
     let (_, extension) = file.name.rsplit_once('.').unwrap_or_default();

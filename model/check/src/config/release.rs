@@ -9,6 +9,7 @@ use klog_protocol::fault::Fault;
 use klog_terms::Safeguards;
 
 use super::groups::{ASSUMED, Flags};
+use super::quoting::quoted;
 use super::settings::{Key, has_elr};
 use super::sources::{Features, Sources, Stated, safety};
 use super::versions::{self, Mode, Version, WITH_ELR_BY_DEFAULT, WITH_UNCLEAN_KRAFT};
@@ -42,7 +43,7 @@ impl Release {
         }
 
         // An unreadable release sorts first, so its error is reported.
-        let version_of = |release: &&Stated| release.value.as_deref().ok().and_then(version);
+        let version_of = |release: &&Stated| release.exposed().and_then(version);
         let Some(Stated { value, place }) = sources.releases.iter().min_by_key(version_of) else {
             // No file names a release. Assume the newest that the files could be for.
             let place = sign_of_kafka_3(sources, flags)
@@ -51,10 +52,15 @@ impl Release {
             return Ok(release_with(names::protocol(name)?, name, None, place));
         };
 
-        let name = shown(value.as_ref().map_err(|why| format!("{why}, or pass --protocol"))?);
+        let value = value.as_ref().map_err(|why| format!("{why}, or pass --protocol"))?;
+        let name = quoted(value.expose());
         // A rung is the name of the protocol that stands for a range of releases.
         let Some(protocol) = names::rung(&name).and_then(Protocol::by_name) else {
-            return Err(format!("{place}: no rules are known for Kafka `{name}`; pass --protocol"));
+            let release = match version(&name) {
+                Some(_) => format!("Kafka `{name}`"),
+                None => "this version of Kafka".to_owned(),
+            };
+            return Err(format!("{place}: no rules are known for {release}; pass --protocol"));
         };
         Ok(release_with(protocol, &name, version(&name), Some(format!("{place} (Kafka {name})"))))
     }

@@ -4,10 +4,11 @@ use std::fmt;
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
+use klog_settings::Secret;
 use klog_terms::Acks;
 use serde::{Serialize, Serializer};
 
-use crate::names::shown;
+use super::quoting::quoted_flag;
 
 pub const MAX_REPLICAS: u8 = 5;
 
@@ -180,9 +181,9 @@ impl Settings {
     /// Parses and sets one value. The error lists the valid values.
     pub fn set(&mut self, key: Key, typed: &str) -> Result<(), String> {
         let value = typed.trim().trim_matches(['"', '\'', ',']).to_lowercase();
-        let wrong = |expected: &str| {
-            let shown: String = typed.escape_debug().take(40).collect();
-            format!("{} is `{shown}`; expected {expected}", key.name())
+        let wrong = |expected: &str| match Secret::from(value.as_str()).harmless() {
+            Some(harmless) => format!("{} is `{harmless}`; expected {expected}", key.name()),
+            None => format!("{} is not valid; expected {expected}", key.name()),
         };
         let count = || {
             let count = value.parse().ok().filter(|n| (1..=MAX_REPLICAS).contains(n));
@@ -220,13 +221,13 @@ impl Settings {
         if is_count || zones.len() > MAX_REPLICAS.into() || !zones.iter().all(is_name) {
             return Err(format!(
                 "racks is `{}`; expected the zones of 1 to {MAX_REPLICAS} replicas, as in a,a,b,b",
-                shown(typed)
+                quoted_flag(typed)
             ));
         }
         if zones.len() != usize::from(self.replicas) {
             return Err(format!(
                 "racks is `{}`, but replication.factor is {}; name one zone for each replica",
-                shown(typed),
+                quoted_flag(typed),
                 self.replicas
             ));
         }
@@ -243,7 +244,10 @@ impl Settings {
             last => format!("none, or replicas from 2 to {last} as in 2,3"),
         };
         let wrong = || {
-            format!("out-of-sync is `{}`; replica 1 leads, so expected {expected}", shown(typed))
+            format!(
+                "out-of-sync is `{}`; replica 1 leads, so expected {expected}",
+                quoted_flag(typed)
+            )
         };
 
         self.out_of_sync = 0;
@@ -268,7 +272,7 @@ impl Settings {
             _ => {
                 return Err(format!(
                     "storage is `{}`; expected persistent or ephemeral",
-                    shown(typed)
+                    quoted_flag(typed)
                 ));
             }
         };

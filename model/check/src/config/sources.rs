@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use klog_settings::Secret;
 use klog_terms::Acks;
 
 use super::internal;
@@ -49,19 +50,24 @@ pub enum Rank {
 pub struct Stated {
     /// The value, or why it could not be read. The error is reported only if the value is needed,
     /// so a flag can override an unreadable value.
-    pub value: Result<String, String>,
+    pub value: Result<Secret, String>,
     pub place: String,
 }
 
 impl Stated {
     pub fn new(value: &str, place: &str) -> Self {
-        Self { value: Ok(value.to_owned()), place: place.to_owned() }
+        Self { value: Ok(value.into()), place: place.to_owned() }
+    }
+
+    /// Returns the value for a parser, if it could be read. It must not get into a message.
+    pub fn exposed(&self) -> Option<&str> {
+        self.value.as_ref().ok().map(Secret::expose)
     }
 
     pub fn apply(&self, key: Key, settings: &mut Settings) -> Result<(), String> {
         let value =
             self.value.as_ref().map_err(|why| format!("{why}, or pass --{}", key.name()))?;
-        settings.set(key, value).map_err(|error| format!("{}: {error}", self.place))
+        settings.set(key, value.expose()).map_err(|error| format!("{}: {error}", self.place))
     }
 }
 
@@ -226,7 +232,7 @@ impl Sources {
             return self.add_version(scope, name, stated);
         }
 
-        let is_off = stated.value.as_ref().is_ok_and(|value| value.eq_ignore_ascii_case("false"));
+        let is_off = stated.exposed().is_some_and(|value| value.eq_ignore_ascii_case("false"));
         if is_off && letters(name) == "autocreatetopicsenable" {
             self.creates_no_topics = true;
         }
@@ -239,7 +245,7 @@ impl Sources {
         }
 
         self.understood += 1;
-        let count = |stated: &Stated| stated.value.as_ref().ok()?.parse::<u32>().ok();
+        let count = |stated: &Stated| stated.exposed()?.parse::<u32>().ok();
         let known = self.internal.entry(topic).or_default();
         if known.get(&key).is_none_or(|other| count(&stated) < count(other)) {
             known.insert(key, stated);
@@ -359,8 +365,7 @@ impl Sources {
         let place = &rack.place;
 
         // A `$` belongs to a variable that has not been expanded.
-        let is_plain =
-            rack.value.as_ref().is_ok_and(|name| !name.is_empty() && !name.contains('$'));
+        let is_plain = rack.exposed().is_some_and(|name| !name.is_empty() && !name.contains('$'));
         let id = id.and_then(|id| id.parse().ok());
         let Some(id) = id.filter(|_| is_plain) else {
             self.warnings.insert(format!(

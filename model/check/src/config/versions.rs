@@ -11,7 +11,7 @@ use klog_protocol::fault::Fault;
 
 use super::settings::letters;
 use super::sources::{Scope, Stated};
-use crate::names::shown;
+use crate::config::quoting::quoted;
 
 const TOPIC_FORMAT: &str = "message.format.version";
 const BROKER_FORMAT: &str = "log.message.format.version";
@@ -46,7 +46,7 @@ const FIXES: [(&str, Version, Fault); 7] = [
 
 impl Version {
     pub fn of(stated: &Stated) -> Option<Self> {
-        let text = stated.value.as_ref().ok()?.trim().to_uppercase();
+        let text = stated.exposed()?.trim().to_uppercase();
         let (release, step) = match text.split_once("-IV") {
             Some((release, step)) => (release, step.parse().ok()?),
             None => (text.as_str(), u32::MAX),
@@ -90,7 +90,7 @@ impl Pin {
 
 impl fmt::Display for Pin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}", self.name, shown(self.stated.value.as_deref().unwrap_or_default()))
+        write!(f, "{}={}", self.name, quoted(self.stated.exposed().unwrap_or_default()))
     }
 }
 

@@ -122,6 +122,10 @@ fn of_syntax(message: &str, place: Place<'_>) -> String {
         _ if message.contains("escape") || message.contains("unicode") => {
             "a `\\u` is not followed by the code of a character".to_owned()
         }
+        // This is a file of another kind, whose first word may have a password.
+        _ if !place.before.contains(['{', '[']) && !word.is_empty() => {
+            "the text is not JSON, which begins with `{`".to_owned()
+        }
         _ if word.is_empty() => "a value is missing, or is of the wrong kind".to_owned(),
         // serde_json takes it for a syntax error if one of several names is expected.
         _ if serde_json::from_str::<Value>(&word).is_ok() => {
@@ -274,6 +278,7 @@ mod tests {
             ("{\"name\": \"a\",}", "JSON allows no comma before a closing bracket"),
             ("{\"name\": klog}", "`klog` is not JSON, where text needs double quotes"),
             ("{\"name\": three}", "`three` is not JSON, where text needs double quotes"),
+            ("sasl.password=x", "the text is not JSON, which begins with `{`"),
             ("{name: 1}", "the name of a field needs double quotes"),
             ("{'name': 1}", "JSON needs straight double quotes"),
             ("{“name”: 1}", "JSON needs straight double quotes"),

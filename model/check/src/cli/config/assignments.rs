@@ -4,16 +4,19 @@
 //! A `Key` names one of the six settings that every partition has, such as the min ISR. `spelled`
 //! looks a word up among names, and also accepts other spellings of them.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use klog_settings::properties;
+use klog_settings::quoting::{self, HIDDEN, may_have_password};
 use klog_terms::usage::spelled;
 
 use crate::cli::exit::UsageError;
 use crate::config::groups::{Flags, PROTOCOL};
 use crate::config::input::File;
 use crate::config::is_setting_of_brokers;
+use crate::config::quoting::{quoted_flag, quoted_setting};
 use crate::config::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE};
-use crate::names::shown;
 
 pub const PLACE: &str = "command line";
 
@@ -35,11 +38,14 @@ pub struct Rest<'a> {
     /// The settings for which there is no flag, as the lines of a broker's file.
     pub of_brokers: Option<File>,
     pub warnings: Vec<String>,
+    /// The arguments, as a command line.
+    words: Vec<OsString>,
 }
 
 /// Adds each `name=value` to the flags. A file of such a name is still read as a file.
 pub fn take<'a>(arguments: &'a [PathBuf], flags: &mut Flags<'a>) -> Result<Rest<'a>, UsageError> {
-    let mut rest = Rest::default();
+    let words = ["check".into()].into_iter().chain(arguments.iter().map(OsString::from));
+    let mut rest = Rest { words: words.collect(), ..Rest::default() };
     for argument in arguments {
         let is_assignment = |text: &&str| {
             text.split_once('=').is_some_and(|(name, _)| !name.is_empty() && !name.contains('/'))
@@ -49,6 +55,9 @@ pub fn take<'a>(arguments: &'a [PathBuf], flags: &mut Flags<'a>) -> Result<Rest<
                 for (name, value) in pairs(list) {
                     rest.assign(flags, name, value)?;
                 }
+            }
+            None if !argument.exists() && rest.may_have_password(&argument.to_string_lossy()) => {
+                return Err(no_such_file(HIDDEN));
             }
             None => rest.paths.push(argument),
         }
@@ -77,6 +86,10 @@ fn key(name: &str) -> Option<Key> {
 }
 
 impl<'a> Rest<'a> {
+    fn may_have_password(&self, text: &str) -> bool {
+        text != "-" && may_have_password(&self.words, text)
+    }
+
     /// Puts one `name=value` into the flag of that name. Fails if the flag has another value.
     fn assign(
         &mut self,
@@ -97,9 +110,9 @@ impl<'a> Rest<'a> {
         match earlier.filter(|earlier| *earlier != value) {
             Some(earlier) => Err(format!(
                 "{} is both `{}` and `{}`; give it once",
-                shown(name),
-                shown(earlier),
-                shown(value)
+                quoted_setting(name),
+                quoted_flag(earlier),
+                quoted_flag(value)
             )),
             None => Ok(()),
         }
@@ -107,11 +120,12 @@ impl<'a> Rest<'a> {
 
     /// Keeps a broker's setting, and warns of or refuses any other name.
     fn assign_without_flag(&mut self, name: &str, value: &str) -> Result<(), UsageError> {
-        let typed = shown(name);
+        // A password with a comma and a `=` looks like a further setting.
+        let typed = if self.may_have_password(name) { HIDDEN.into() } else { quoted_setting(name) };
         if is_setting_of_brokers(name) {
             let empty = || File { name: PLACE.to_owned(), text: String::new() };
             let text = &mut self.of_brokers.get_or_insert_with(empty).text;
-            text.extend([name, "=", value, "\n"]);
+            text.push_str(properties::line(name, &value.into()).expose());
         } else if name.starts_with("bootstrap") {
             return Err(never_connects(Some(value)));
         } else if let Some(meant) = Key::nearly(name) {
@@ -119,7 +133,7 @@ impl<'a> Rest<'a> {
         } else if let Some(flag) = spelled(name, ["failures", "max-states", "fail-on", "format"]) {
             return Err(format!(
                 "`{typed}` is no setting of Kafka; write --{flag} {}",
-                shown(value)
+                quoted_flag(value)
             ));
         } else if name.contains('.') {
             // A topic's settings are often pasted whole.
@@ -145,6 +159,11 @@ pub fn no_such_file(name: &str) -> UsageError {
     if is_address {
         return never_connects(Some(name));
     }
+    // This may be a setting without its `=`.
+    let first_word = quoting::name(name);
+    let is_setting = !name.contains('/') && first_word.trim_end_matches(HIDDEN).contains('.');
+    let name = if is_setting { &first_word } else { name };
+
     let remedy = match key(name) {
         Some(_) => format!("to give that setting, write {name}=VALUE without spaces"),
         None => format!("name one with Kafka's settings, or give a setting such as {EXAMPLE}"),

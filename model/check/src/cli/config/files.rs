@@ -9,8 +9,6 @@ use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
-use klog_terms::usage::plain_text;
-
 use super::assignments;
 use crate::cli::exit::UsageError;
 use crate::config::input::folder::{Relevance, Role, names_kafka, relevance, role};
@@ -197,9 +195,7 @@ fn read_file(path: &Path) -> Result<File, UsageError> {
         return Err(format!("{name}: the file is {MAX_MIB} MiB or more; describe fewer topics"));
     }
 
-    // Fall back to Latin-1, the encoding in which Java reads properties files.
-    let text = plain_text(&bytes).unwrap_or_else(|_| bytes.into_iter().map(char::from).collect());
-    Ok(File { name, text })
+    Ok(File { name, text: klog_settings::decode(&bytes) })
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> UsageError {

@@ -5,12 +5,14 @@
 //! YAML value with its place. What is skipped goes to `unread`, which warns if it mentions a
 //! setting that matters.
 
+use klog_settings::quoting::HIDDEN;
+
 use super::tree::{Node, Value};
 use super::unread;
 use crate::config::internal;
+use crate::config::quoting::quoted_setting;
 use crate::config::settings::Key;
 use crate::config::sources::{Sources, Stated};
-use crate::names::shown;
 
 pub const START: &str = "kafka-server-start";
 const OVERRIDE: &str = "--override";
@@ -124,7 +126,10 @@ fn setting(sources: &mut Sources, text: &str, node: &Node) -> Option<(String, St
         is_literal(name) && (is_literal(value) || !must_be_literal)
     };
     let Some((name, value)) = text.split_once('=').filter(is_readable) else {
-        let text = shown(text);
+        // A lone word may be a password, with or without its name.
+        let name = quoted_setting(text);
+        let is_name = name.strip_suffix(HIDDEN).is_some_and(|name| name.contains('.'));
+        let text = if is_name { &name } else { HIDDEN };
         sources.warn(format!("{place}: `{OVERRIDE} {text}` is not read; write a literal value"));
         return None;
     };

@@ -6,11 +6,13 @@
 //! whether a service runs a broker, and returns its settings by name. This file also counts the
 //! brokers, where a count of `None` means that it is not known.
 
+use klog_settings::Secret;
+
 use super::container::{Container, Named, holds_settings};
 use super::properties::is_controller;
 use super::tree::{MAX_DEPTH, Node, Value};
+use crate::config::quoting::quoted_setting;
 use crate::config::sources::{Sources, Stated};
-use crate::names::shown;
 
 const RENDER: &str = "use the output of `docker compose config`";
 
@@ -62,7 +64,7 @@ fn quorum_size(settings: &Named) -> usize {
         ["controller.quorum.voters", "controller.quorum.bootstrap.servers", "zookeeper.connect"];
     let lists = names.iter().filter_map(|name| settings.get(*name));
     let size = |list: &Stated| match &list.value {
-        Ok(hosts) => hosts.split(',').count(),
+        Ok(hosts) => hosts.expose().split(',').count(),
         // A list that cannot be read may name any number of hosts.
         Err(_) => usize::MAX,
     };
@@ -164,24 +166,25 @@ pub fn environment(node: &Node) -> Result<Vec<(String, Stated)>, String> {
 }
 
 fn variable(name: &str, value: Result<&str, String>, node: &Node) -> (String, Stated) {
-    let stated = Stated { value: value.map(str::to_owned), place: node.place.to_string() };
+    let stated = Stated { value: value.map(Secret::from), place: node.place.to_string() };
     (name.trim().to_owned(), substituted(stated))
 }
 
 /// Compose takes the value of such a variable from the shell, so it is unknown here.
 fn variable_without_value(name: &str, node: &Node) -> (String, Stated) {
-    let why = format!("{}: {} has no value here; write one", node.place, shown(name));
+    let why = format!("{}: {} has no value here; write one", node.place, quoted_setting(name));
     variable(name, Err(why), node)
 }
 
 /// Replaces the variables in a value with their defaults. A variable without one is an error.
 fn substituted(Stated { value, place }: Stated) -> Stated {
-    let Some(text) = value.as_ref().ok().filter(|text| text.contains('$')) else {
+    let Some(text) = value.as_ref().ok().map(Secret::expose).filter(|text| text.contains('$'))
+    else {
         return Stated { value, place };
     };
 
-    let unset = || format!("{place}: `{}` has no default; {RENDER}", shown(text));
-    let value = with_defaults(text).ok_or_else(unset);
+    let unset = || format!("{place}: a variable in this value has no default; {RENDER}");
+    let value = with_defaults(text).map(Secret::from).ok_or_else(unset);
     Stated { value, place: format!("{place}, a variable's default") }
 }
 

@@ -8,12 +8,14 @@
 
 use std::collections::BTreeMap;
 
+use klog_settings::quoting;
+
 use super::command::{self, Resolve, START};
 use super::tree::{Node, Place};
 use super::{properties, release, unread};
+use crate::config::quoting::quoted;
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated};
-use crate::names::shown;
 
 /// Settings that only a broker or a controller has.
 pub const OF_BROKERS: [&str; 10] = [
@@ -69,7 +71,7 @@ struct Image {
 impl Container<'_> {
     /// Adds what the container sets. Returns its settings if it runs a broker or a controller.
     pub fn read(&self, sources: &mut Sources) -> Result<Option<Named>, String> {
-        let image = self.image.as_ref().and_then(|reference| image(reference.value.as_ref().ok()?));
+        let image = self.image.as_ref().and_then(|reference| image(reference.exposed()?));
         let mut settings = self.settings(sources, image.as_ref());
 
         let mentions = |part| self.commands.iter().any(|command| command.mentions(part));
@@ -120,16 +122,16 @@ impl Container<'_> {
             // `key` is set for the few settings that the analysis varies. `acks` is a producer's,
             // so it counts in any container.
             if key == Some(Key::Acks) {
-                sources.add_named(&Scope::Producer(self.name.to_owned()), &variable, stated);
+                sources.add_named(&Scope::Producer(quoting::name(self.name)), &variable, stated);
             } else if variable == "KAFKA_CREATE_TOPICS" {
                 self.add_topics(sources, &stated);
             } else if key.is_some()
                 && let Some(expected) = missing_prefix
             {
-                sources.ignore(&stated.place, Some(&format!("{expected}{}", shown(unprefixed))));
+                sources.ignore(&stated.place, Some(&format!("{expected}{}", quoted(unprefixed))));
             } else if prefix.is_none() {
                 unread::pair(sources, &variable, &stated);
-            } else if stated.value.as_deref() != Ok("ignored") {
+            } else if stated.exposed() != Some("ignored") {
                 // By convention, `ignored` is the broker id of a service that uses a broker's image
                 // only to run a tool.
                 settings.insert(unprefixed.to_lowercase().replace('_', "."), stated);
@@ -139,14 +141,15 @@ impl Container<'_> {
     }
 
     /// Adds the topics that wurstmeister's image creates, as in `orders:8:3,audit:1:1:compact`.
-    fn add_topics(&self, sources: &mut Sources, Stated { value, place }: &Stated) {
-        let list = value.as_deref().unwrap_or("?");
+    fn add_topics(&self, sources: &mut Sources, stated: &Stated) {
+        let place = &stated.place;
+        let list = stated.exposed().unwrap_or("?");
         for item in list.split([',', ' ', '\n']).filter(|item| !item.is_empty()) {
             let fields: Vec<&str> = item.trim_matches(['"', '\'']).split(':').collect();
             let ([name, _, replicas] | [name, _, replicas, _]) = fields[..] else {
                 return self.warn_of_topics(sources, place);
             };
-            let scope = Scope::Topic(name.to_owned());
+            let scope = Scope::Topic(quoting::name(name));
             sources.add(&scope, Key::Replicas, Rank::FirstName, Stated::new(replicas, place));
         }
     }
@@ -161,7 +164,7 @@ impl Container<'_> {
     }
 
     fn warn_of_topics(&self, sources: &mut Sources, place: &str) {
-        let name = shown(self.name);
+        let name = quoted(self.name);
         sources.warn(format!(
             "{place}: the topics that {name} creates are not read; add kafka-topics --describe"
         ));
@@ -169,8 +172,9 @@ impl Container<'_> {
 }
 
 /// Adds the release that a broker's image has, or the reason why it is not known.
-pub fn add_release(sources: &mut Sources, Stated { value, place }: &Stated) {
-    let reference = value.as_deref().unwrap_or_default();
+pub fn add_release(sources: &mut Sources, stated: &Stated) {
+    let Stated { value, place } = stated;
+    let reference = stated.exposed().unwrap_or_default();
     let why = match image(reference).map(|image| image.release) {
         Some(Some(release)) => return sources.releases.push(Stated::new(&release, place)),
         _ if value.is_err() || reference.contains(['$', '{']) => {

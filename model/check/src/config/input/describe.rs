@@ -9,8 +9,8 @@
 use std::collections::BTreeSet;
 
 use crate::config::outage::{Claim, Successor};
+use crate::config::quoting::quoted;
 use crate::config::sources::{Partition, Scope, Sources, Stated, Topic};
-use crate::names::shown;
 
 const REMEDY: &str = "use the output of kafka-topics --describe as it was printed";
 
@@ -18,7 +18,9 @@ const ELR_LABELS: [&str; 2] = ["Elr:", "LastKnownElr:"];
 
 /// Whether this line of a Kafka tool's output introduces the settings of a topic or broker.
 pub fn is_heading(line: &str) -> bool {
-    let is_of_settings = line.starts_with("Configs for ") || line.contains(" configs for ");
+    // The words may also be in a value, or in the comment after one.
+    let before_value = line.split('=').next().unwrap_or(line);
+    let is_of_settings = line.starts_with("Configs for ") || before_value.contains(" configs for ");
     line.starts_with("Topic:") || is_of_settings || heading_of_klog(line).is_some()
 }
 
@@ -85,7 +87,7 @@ pub fn field<'a>(line: &'a str, label: &str) -> Option<Vec<&'a str>> {
 pub fn topic(sources: &mut Sources, line: &str, place: &str) -> Result<Scope, String> {
     let wrong = |what: String| format!("{place}: {what}; {REMEDY}");
     let first_word = line["Topic:".len()..].split_whitespace().next();
-    let Some(name) = first_word.filter(|word| !word.contains(':')) else {
+    let Some(name) = first_word.filter(|word| !word.contains([':', '='])) else {
         return Err(wrong("the topic has no name".to_owned()));
     };
 
@@ -104,12 +106,12 @@ pub fn topic(sources: &mut Sources, line: &str, place: &str) -> Result<Scope, St
             sources.warn(wrong("no `Isr:`, so a full ISR is assumed".to_owned()));
         }
     } else if let Some(other) = topic.heading.replace(Stated::new(line, place))
-        && other.value.as_deref() != Ok(line)
+        && other.exposed() != Some(line)
     {
         return Err(format!(
             "{place}: {} describes the topic {} differently; check one cluster at a time",
             other.place,
-            shown(name)
+            quoted(name)
         ));
     }
     Ok(Scope::Topic(name.to_owned()))
@@ -134,7 +136,7 @@ fn warning_of_missing_partitions(
     files_with_partitions: &BTreeSet<&str>,
 ) -> Option<String> {
     let Stated { value: Ok(heading), place } = topic.heading.as_ref()? else { return None };
-    let total = first_number(heading, "PartitionCount:").ok().flatten()? as usize;
+    let total = first_number(heading.expose(), "PartitionCount:").ok().flatten()? as usize;
 
     // With `--topics-with-overrides` the tool prints headings alone, but then for every topic.
     let listed = topic.partitions.len();
@@ -150,7 +152,7 @@ fn numbers(line: &str, label: &str) -> Result<Option<Vec<u32>>, String> {
     let mut numbers = Vec::new();
     for item in words.iter().flat_map(|word| word.split(',')).filter(|item| !item.is_empty()) {
         let Ok(number) = item.parse() else {
-            return Err(format!("`{label} {}` is not a number", shown(item)));
+            return Err(format!("`{label}` has something other than numbers"));
         };
         numbers.push(number);
     }

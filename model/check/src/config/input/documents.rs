@@ -9,9 +9,9 @@
 use super::kubernetes::{Resources, resources};
 use super::tree::{Node, Value};
 use super::{compose, properties, refusal, unread};
+use crate::config::quoting::quoted;
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources};
-use crate::names::shown;
 
 pub fn read(
     sources: &mut Sources,
@@ -47,7 +47,7 @@ pub fn read(
 /// Describes an unsupported document for an error message.
 fn kind(document: &Node) -> String {
     let Ok(map) = document.map() else { return "YAML or JSON that is not a map".to_owned() };
-    let keys: Vec<String> = map.keys().take(3).map(|key| format!("`{}`", shown(key))).collect();
+    let keys: Vec<String> = map.keys().take(3).map(|key| format!("`{}`", quoted(key))).collect();
     format!("YAML or JSON with {} at its top level", keys.join(", "))
 }
 
@@ -80,7 +80,7 @@ fn spring(sources: &mut Sources, path: &str, node: &Node) {
             for (name, child) in map {
                 // Spring also accepts the key of a map in brackets, as in `properties[acks]`.
                 let name = name.trim_start_matches('[').replace('[', ".").replace(']', "");
-                spring(sources, &format!("{path}{}.", shown(&name)), child);
+                spring(sources, &format!("{path}{}.", quoted(&name)), child);
             }
         }
         Value::Text(_) => unread::pair(sources, path, &node.stated()),

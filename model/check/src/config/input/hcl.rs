@@ -23,7 +23,7 @@ use hcl_edit::template::{Element, Strip, Template};
 
 use super::File;
 use super::tree::{Map, Node, Place, Value, check_limits};
-use crate::names::shown;
+use crate::config::quoting::quoted;
 pub use references::is_vpc_module;
 
 pub const ONE_DEFINITION: &str = "keep one definition, because override files are not merged";
@@ -71,7 +71,7 @@ fn syntax_error(File { name, text }: &File, error: &hcl_edit::parser::Error) -> 
     } else if text.matches('{').count() > text.matches('}').count() {
         "a `{` is not closed".to_owned()
     } else {
-        format!("at `{}`", shown(error.line().trim()))
+        format!("at column {}", error.location().column())
     };
 
     // The parser reports an unclosed string at the start of the enclosing attribute.
@@ -165,7 +165,7 @@ impl<'a> Module<'a> {
     ) -> Result<(), String> {
         if self.values.insert(name.to_owned(), (file, &attribute.value)).is_some() {
             let place = file.place(attribute);
-            return Err(format!("{place}: a second {}; {ONE_DEFINITION}", shown(name)));
+            return Err(format!("{place}: a second {}; {ONE_DEFINITION}", quoted(name)));
         }
         Ok(())
     }
@@ -308,11 +308,14 @@ impl Context<'_> {
             return Ok(node.clone());
         }
         let Some(&(file, expression)) = module.values.get(name) else {
-            let name = shown(name);
+            let name = quoted(name);
             return Err(if name.starts_with("var.") || name.starts_with("local.") {
                 format!("{place}: {name} has no value; name the .tf or .tfvars file that sets it")
-            } else {
+            } else if name.contains('.') {
                 unknown(place, &name)
+            } else {
+                // A lone word may be a password that lacks its quotes.
+                unknown(place, "a word without quotes")
             });
         };
 
@@ -401,7 +404,7 @@ impl Context<'_> {
     /// Evaluates a call of one of Terraform's functions.
     fn call(&self, call: &FuncCall, place: &Place) -> Result<Node, String> {
         let name = call.name.name.as_str();
-        let refused = || unknown(place, &format!("this call of {}()", shown(name)));
+        let refused = || unknown(place, &format!("this call of {}()", quoted(name)));
 
         // `can` catches errors too, so its argument must not count as a failure of an outer `try`.
         if name == "can" || call.args.expand_final() || !call.name.namespace.is_empty() {
@@ -599,9 +602,8 @@ fn set(items: &[Node]) -> Result<Value, String> {
 
 /// Reads a single value as a number or a boolean.
 pub fn parsed<T: std::str::FromStr>(node: &Node) -> Result<T, String> {
-    let text = node.text()?;
-    text.parse()
-        .map_err(|_| format!("{}: `{}` has the wrong type; correct it", node.place, shown(text)))
+    let wrong_type = |_| format!("{}: this value has the wrong type; correct it", node.place);
+    node.text()?.parse().map_err(wrong_type)
 }
 
 /// Returns the error for a construct that this evaluator does not support.

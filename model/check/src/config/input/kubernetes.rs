@@ -11,8 +11,8 @@ use super::operators::{CONFLUENT, Cluster, STRIMZI, add_acks};
 use super::stateful_set::{self, ConfigMaps, KeyRef};
 use super::tree::Node;
 use super::{properties, refusal, unread};
+use crate::config::quoting::quoted;
 use crate::config::sources::Sources;
-use crate::names::shown;
 
 /// What the resources of one file need to know of the other files.
 #[derive(Default)]
@@ -194,8 +194,8 @@ fn resembles_ours(kind: &str) -> bool {
 }
 
 fn refused(node: &Node) -> String {
-    let kind = shown(node.text_at(&["kind"]).unwrap_or("?"));
-    let api = shown(node.text_at(&["apiVersion"]).unwrap_or("Kubernetes"));
+    let kind = quoted(node.text_at(&["kind"]).unwrap_or("?"));
+    let api = quoted(node.text_at(&["apiVersion"]).unwrap_or("Kubernetes"));
     let what =
         if has_kind("StatefulSet", node) { ", in which no broker was recognised," } else { "" };
     refusal(&node.place.to_string(), &format!("this `{kind}` of {api}{what}"))

@@ -6,12 +6,14 @@
 
 use std::collections::BTreeMap;
 
+use klog_settings::quoting;
+
 use super::tree::{Node, Place};
 use super::{container, unread};
+use crate::config::quoting::quoted;
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Zones};
 use crate::config::versions::METADATA;
-use crate::names::shown;
 
 pub const STRIMZI: &str = "kafka.strimzi.io";
 pub const CONFLUENT: &str = "platform.confluent.io";
@@ -182,14 +184,14 @@ impl Cluster {
 
         let name = node.at(&["spec", fields.name]).or(node.at(&["metadata", "name"]));
         let missing = || format!("{place}: the KafkaTopic has no name; add metadata.name");
-        let name = name.ok_or_else(missing)?.text()?;
-        if let Some(first) = self.topics.insert(name.to_owned(), place.clone()) {
-            let name = shown(name);
+        let name = quoting::name(name.ok_or_else(missing)?.text()?);
+        if let Some(first) = self.topics.insert(name.clone(), place.clone()) {
+            let name = quoted(&name);
             return Err(format!("{place}: {first} has the topic {name} too; {ONE_CLUSTER}"));
         }
 
         self.add_label("topic", node)?;
-        let scope = Scope::Topic(name.to_owned());
+        let scope = Scope::Topic(name);
         sources.declare(&scope);
 
         let Some(spec) = node.at(&["spec"]) else { return Ok(()) };
@@ -230,8 +232,8 @@ impl Cluster {
         };
         Err(format!(
             "{place}: the {kind} belongs to {}, but the Kafka is {}; {ONE_CLUSTER}",
-            shown(other),
-            shown(kafka_name)
+            quoted(other),
+            quoted(kafka_name)
         ))
     }
 }
@@ -285,7 +287,7 @@ fn only_fields(node: &Node, known: &[&str]) -> Result<(), String> {
     Err(format!(
         "{}: the operator has no `{}` at this level; expected one of {}",
         field.place,
-        shown(name),
+        quoted(name),
         known.join(", ")
     ))
 }

@@ -7,12 +7,23 @@
 //! `Stated` is a value, or the reason why it cannot be read, with its *place*: the file and line to
 //! show.
 
+use std::collections::BTreeMap;
 use std::mem::replace;
+
+use klog_settings::properties::{self, Malformed, Property, is_comment};
+use klog_settings::quoting;
 
 use super::{describe, release, unread};
 use crate::config::settings::{Key, letters};
 use crate::config::sources::{Rank, Scope, Sources, Stated};
 use crate::config::{internal, versions};
+
+enum Line {
+    /// A heading or a row that one of Kafka's tools has printed.
+    OfTool(String),
+    /// A property as Java reads it.
+    Setting(Result<Property, Malformed>),
+}
 
 /// The settings under one heading, or those of a file that has none.
 struct Section {
@@ -28,41 +39,27 @@ struct Section {
 
 /// Reads a text that begins in line `first` of a file.
 pub fn read(sources: &mut Sources, file: &str, first: usize, text: &str) -> Result<(), String> {
-    let mut lines = logical_lines(text, first);
+    let mut lines = first_lines(text, first);
     describe::as_kafka_prints(&mut lines);
     sources.releases.extend(logged_release(file, &lines));
 
     let mut section = Section::new(Scope::All);
-    for (number, line) in lines {
-        let line = line.trim();
+    for (number, line) in classified(text, first, lines) {
         let place = format!("{file}: line {number}");
-        let word_after = |label| describe::field(line, label)?.first().copied();
-        let feature = || word_after("Feature:").zip(word_after("FinalizedVersionLevel:"));
-
-        // A line that begins a new section finishes the previous one.
-        let pairs = if line.starts_with("Topic:") {
-            let next = Section::new(describe::topic(sources, line, &place)?);
-            replace(&mut section, next).finish(sources, file)?;
-
-            let factor =
-                word_after("ReplicationFactor:").map(|count| (Key::Replicas.name(), count));
-            list(line, "Configs:").chain(factor).collect()
-        } else if let Some(name_and_level) = feature() {
-            replace(&mut section, Section::new(Scope::All)).finish(sources, file)?;
-            vec![name_and_level]
-        } else if describe::is_heading(line) {
-            replace(&mut section, Section::under_heading(line)).finish(sources, file)?;
-            list(line, " are").collect()
-        } else if line.contains("Partition:") && line.contains("Replicas:") {
-            return Err(format!(
-                "{place}: a partition's line must begin with `Topic:`; restore it"
-            ));
-        } else if describe::is_error(line) {
-            sources
-                .warn(format!("{place}: the tool failed, so its output may be cut; run it again"));
-            continue;
-        } else {
-            vec![pair(line)]
+        let pairs = match &line {
+            Line::OfTool(line) => section.read_tool_line(sources, file, line.trim(), &place)?,
+            Line::Setting(Ok(property)) => {
+                if let Some(line) = property.swallowed {
+                    let line = first + line - 1;
+                    sources
+                        .warn(format!("{place}: a backslash joins line {line} to it; remove that"));
+                }
+                vec![pair(property)]
+            }
+            Line::Setting(Err(_)) => {
+                sources.warn(format!("{place} is not read; {}", Malformed::MESSAGE));
+                continue;
+            }
         };
 
         for (name, value) in pairs {
@@ -72,6 +69,40 @@ pub fn read(sources: &mut Sources, file: &str, first: usize, text: &str) -> Resu
         }
     }
     section.finish(sources, file)
+}
+
+/// Returns the tools' lines among `lines`, and the properties in the rest of the text.
+fn classified(text: &str, first: usize, lines: Vec<(usize, String)>) -> BTreeMap<usize, Line> {
+    let of_tools = lines.into_iter().filter(|(_, line)| is_of_tool(line.trim()));
+    let mut lines: BTreeMap<_, _> =
+        of_tools.map(|(number, line)| (number, Line::OfTool(line))).collect();
+
+    let mut rest = String::new();
+    for (number, line) in (first..).zip(text.lines()) {
+        rest.extend([if lines.contains_key(&number) { "" } else { line }, "\n"]);
+    }
+    for property in properties::parse(&rest) {
+        let (Ok(Property { line, .. }) | Err(Malformed { line })) = property;
+        lines.insert(first + line - 1, Line::Setting(property));
+    }
+    lines
+}
+
+fn is_of_tool(line: &str) -> bool {
+    let is_partition = line.contains("Partition:") && line.contains("Replicas:");
+    describe::is_heading(line)
+        || describe::is_error(line)
+        || is_partition
+        || feature(line).is_some()
+}
+
+/// Returns the name and the level in a line of `kafka-features describe`.
+fn feature(line: &str) -> Option<(&str, &str)> {
+    word_after(line, "Feature:").zip(word_after(line, "FinalizedVersionLevel:"))
+}
+
+fn word_after<'a>(line: &'a str, label: &str) -> Option<&'a str> {
+    describe::field(line, label)?.first().copied()
 }
 
 /// Reads names and values as if they were the lines of a properties file.
@@ -86,17 +117,21 @@ pub fn add_node(
     file: &str,
     pairs: Vec<(String, Stated)>,
 ) -> Result<(), String> {
-    Section { pairs, container: Some(name.to_owned()), ..Section::new(Scope::All) }
+    Section { pairs, container: Some(quoting::name(name)), ..Section::new(Scope::All) }
         .finish(sources, file)
 }
 
 /// Returns the names and values of a properties file that begins in line `first`.
-pub fn pairs(file: &str, first: usize, text: &str) -> Vec<(String, Stated)> {
-    let stated = |(number, line): (usize, String)| {
-        let (name, value) = pair(line.trim());
-        (name.to_owned(), Stated::new(value, &format!("{file}: line {number}")))
-    };
-    logical_lines(text, first).into_iter().map(stated).collect()
+pub fn pairs(file: &str, first: usize, text: &str) -> Result<Vec<(String, Stated)>, String> {
+    let place = |line| format!("{file}: line {}", first + line - 1);
+    let mut pairs = Vec::new();
+    for property in properties::parse(text) {
+        let property =
+            property.map_err(|wrong| format!("{}: {}", place(wrong.line), Malformed::MESSAGE))?;
+        let (name, value) = pair(&property);
+        pairs.push((name.to_owned(), Stated::new(value, &place(property.line))));
+    }
+    Ok(pairs)
 }
 
 /// Returns the release that a broker has logged at its last start. A client logs its own release
@@ -123,7 +158,7 @@ fn release(version: &str) -> String {
 
 /// Whether `process.roles` has only this role. A broker logs the list in brackets.
 fn has_only(role: &str, roles: Option<&Stated>) -> bool {
-    let roles = roles.and_then(|stated| stated.value.as_deref().ok());
+    let roles = roles.and_then(Stated::exposed);
     roles.is_some_and(|roles| roles.trim_matches(['[', ']', ' ']) == role)
 }
 
@@ -138,15 +173,42 @@ impl Section {
 
     /// Begins the section that a heading such as `Dynamic configs for broker 1 are:` introduces.
     fn under_heading(line: &str) -> Self {
-        let name_after = |label| {
-            let name = describe::field(line, label)?.first().copied()?;
-            Some(name.trim_matches('\'').to_owned())
-        };
+        let name_after = |label| Some(quoting::name(word_after(line, label)?.trim_matches('\'')));
         let scope = name_after(" for topic ").map_or(Scope::All, Scope::Topic);
         Self {
             id: name_after(" for broker "),
             is_default: line.starts_with("Default"),
             ..Self::new(scope)
+        }
+    }
+
+    /// Returns the settings in a tool's line. A line that begins a new section finishes this one.
+    fn read_tool_line<'a>(
+        &mut self,
+        sources: &mut Sources,
+        file: &str,
+        line: &'a str,
+        place: &str,
+    ) -> Result<Vec<(&'a str, &'a str)>, String> {
+        if line.starts_with("Topic:") {
+            let next = Self::new(describe::topic(sources, line, place)?);
+            replace(self, next).finish(sources, file)?;
+
+            let factor = word_after(line, "ReplicationFactor:");
+            let factor = factor.map(|count| (Key::Replicas.name(), count));
+            Ok(list(line, "Configs:").chain(factor).collect())
+        } else if let Some(name_and_level) = feature(line) {
+            replace(self, Self::new(Scope::All)).finish(sources, file)?;
+            Ok(vec![name_and_level])
+        } else if describe::is_heading(line) {
+            replace(self, Self::under_heading(line)).finish(sources, file)?;
+            Ok(list(line, " are").collect())
+        } else if describe::is_error(line) {
+            let warning = "the tool failed, so its output may be cut; run it again";
+            sources.warn(format!("{place}: {warning}"));
+            Ok(Vec::new())
+        } else {
+            Err(format!("{place}: a partition's line must begin with `Topic:`; restore it"))
         }
     }
 
@@ -164,7 +226,7 @@ impl Section {
         let mut id = self.id.as_deref();
         for stated in values_of(&["nodeid", "brokerid"]) {
             // -1 is Kafka's default, and means that no id is set.
-            let Some(stated_id) = stated.value.as_deref().ok().filter(|id| *id != "-1") else {
+            let Some(stated_id) = stated.exposed().filter(|id| *id != "-1") else {
                 continue;
             };
             // With two ids, it would be unclear which broker has the rack.
@@ -200,7 +262,7 @@ impl Section {
         }
 
         let mut zookeeper_hosts = values_of(&["zookeeperconnect"]);
-        if let Some(hosts) = zookeeper_hosts.find(|hosts| hosts.value.as_deref() != Ok("")) {
+        if let Some(hosts) = zookeeper_hosts.find(|hosts| hosts.exposed() != Some("")) {
             sources.add_zookeeper(&hosts.place);
         }
         // With ZooKeeper, a broker logs an empty list of roles.
@@ -217,7 +279,7 @@ impl Section {
     /// Returns the scope of the one broker or controller that has these settings, if there is one.
     fn scope_of_node(&self, id: Option<&str>, roles: Option<&Stated>, file: &str) -> Option<Scope> {
         let kind = if is_controller(roles) { "controller" } else { "broker" };
-        let by_id = id.map(|id| format!("{kind} {id}"));
+        let by_id = id.map(|id| format!("{kind} {}", quoting::name(id)));
         let by_file = has_only(kind, roles).then(|| format!("the {kind} in {file}"));
         let name = self.container.clone().or(by_id).or(by_file)?;
         Some(if is_controller(roles) { Scope::Controller(name) } else { Scope::Broker(name) })
@@ -271,22 +333,18 @@ impl Section {
     }
 }
 
-/// Returns the numbered lines that are neither blank nor comments. A trailing backslash joins a
-/// line with the next.
-pub fn logical_lines(text: &str, first: usize) -> Vec<(usize, String)> {
-    let mut lines: Vec<(usize, String)> = Vec::new();
-    let mut continues = false;
-    for (number, line) in (first..).zip(text.lines().map(str::trim_end)) {
-        let content = line.trim_end_matches('\\');
-        match lines.last_mut() {
-            Some((_, previous)) if continues => previous.push_str(content.trim_start()),
-            _ if line.is_empty() || line.trim_start().starts_with(['#', '!']) => continue,
-            _ => lines.push((number, content.to_owned())),
+/// Returns the numbered lines by which a text shows what it is: those that are not blank, no
+/// comment, and continue no other.
+pub fn first_lines(text: &str, first: usize) -> Vec<(usize, String)> {
+    let mut lines = Vec::new();
+    let mut is_continued = false;
+    for (number, line) in (first..).zip(text.lines()) {
+        if !is_continued && (line.trim().is_empty() || is_comment(line)) {
+            continue;
         }
-
-        // A pair of backslashes stands for a literal one.
-        let backslashes = line.len() - content.len();
-        continues = backslashes % 2 == 1;
+        if !replace(&mut is_continued, properties::continues(line)) {
+            lines.push((number, line.trim_end().to_owned()));
+        }
     }
     lines
 }
@@ -297,15 +355,21 @@ fn list<'a>(line: &'a str, label: &str) -> impl Iterator<Item = (&'a str, &'a st
     rest.split(|c: char| c == ',' || c.is_whitespace()).filter_map(|item| item.split_once('='))
 }
 
-/// Splits a line into a name and a value. It may be an item of a YAML list, or a shell's `export`.
-fn pair(line: &str) -> (&str, &str) {
+/// Returns a property's name and value, without what other formats than Java's put around them.
+fn pair(property: &Property) -> (&str, &str) {
     let is_separator = |c: char| c == '=' || c == ':' || c.is_whitespace();
-    let line = line.trim_start_matches("- ").trim_start_matches("export ");
-    let (name, mut value) = line.split_once(is_separator).unwrap_or((line, ""));
+    let mut name = property.name.as_str();
+    let mut value = property.value.expose();
 
-    // The value ends at a comment or at `sensitive=`, after which `kafka-configs` lists the values
-    // that this one overrides.
-    for end in ["sensitive=", "#"] {
+    // The line may be an item of a YAML list, or a shell's `export`.
+    while matches!(name, "-" | "export") {
+        (name, value) = value.split_once(is_separator).unwrap_or((value, ""));
+    }
+
+    // `kafka-configs` lists the overridden values after `sensitive=`. Java has no comments after a
+    // value, and a rack is the one setting here that Kafka accepts with one.
+    let ends = if name == "broker.rack" { &["sensitive="][..] } else { &["sensitive=", "#"] };
+    for end in ends {
         if let Some((before, _)) = value.split_once(end) {
             value = before;
         }

@@ -14,8 +14,8 @@ use super::container::{
 };
 use super::tree::Node;
 use super::{properties, unread};
+use crate::config::quoting::quoted_setting;
 use crate::config::sources::{Sources, Stated};
-use crate::names::shown;
 
 /// The `ConfigMap`s of all files, by name.
 pub type ConfigMaps = BTreeMap<String, Node>;
@@ -129,7 +129,7 @@ fn with_variable(text: &str, variables: &[(String, Stated)]) -> Option<String> {
     let (before, rest) = text.split_once("$(")?;
     let (wanted, after) = rest.split_once(')')?;
     let (_, stated) = variables.iter().rfind(|(name, _)| name == wanted)?;
-    Some(format!("{before}{}{after}", stated.value.as_ref().ok()?))
+    Some(format!("{before}{}{after}", stated.exposed()?))
 }
 
 fn is_sidecar(container: &Node) -> bool {
@@ -154,7 +154,7 @@ impl StatefulSet<'_> {
         for data in self.volumes_of_config_maps().filter_map(|name| self.data(name.text().ok())) {
             for (_, file) in data.map()?.iter().filter(|(name, _)| name.ends_with(".properties")) {
                 // A block scalar starts on the line after its `|`.
-                let pairs = properties::pairs(&file.place.file, file.place.line + 1, file.text()?);
+                let pairs = properties::pairs(&file.place.file, file.place.line + 1, file.text()?)?;
                 if pairs.iter().any(|(name, _)| OF_BROKERS.contains(&name.as_str())) {
                     settings.extend(pairs);
                 }
@@ -182,13 +182,15 @@ impl StatefulSet<'_> {
             let mut stated = if let Some(value) = value {
                 value.stated()
             } else {
-                let why =
-                    format!("{place}: {} has no value in these files; write one", shown(name));
+                let why = format!(
+                    "{place}: {} has no value in these files; write one",
+                    quoted_setting(name)
+                );
                 Stated { value: Err(why), place: place.to_string() }
             };
             let literal = variable.text_at(&["value"]);
             if let Some(expanded) = literal.and_then(|text| with_variable(text, &variables)) {
-                stated.value = Ok(expanded);
+                stated.value = Ok(expanded.into());
             }
             variables.push((name.to_owned(), stated));
         }
@@ -240,7 +242,7 @@ impl StatefulSet<'_> {
 
         let stated = settings.get("log.dirs").or(settings.get("log.dir"));
         let folders = match stated {
-            Some(stated) => stated.value.as_deref().ok(),
+            Some(stated) => stated.exposed(),
             None => container.text_at(&["image"]).and_then(log_folder_of),
         };
         if folders.is_some_and(|list| list.split(',').all(is_on_persistent_volume)) {
@@ -258,7 +260,7 @@ impl StatefulSet<'_> {
             return;
         }
 
-        let roles = settings.get("process.roles").and_then(|roles| roles.value.as_deref().ok());
+        let roles = settings.get("process.roles").and_then(Stated::exposed);
         sources.add_ephemeral(
             &format!("{place}, no persistent volume has the logs"),
             roles.unwrap_or("broker"),

@@ -12,13 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hcl_edit::Span as _;
 use hcl_edit::structure::Block;
+use klog_settings::quoting;
 
 use super::hcl::{Context, Module, ONE_DEFINITION, is_vpc_module, label, parsed, unknown};
 use super::tree::{Map, Node, Place, Value};
 use super::{File, unread};
+use crate::config::quoting::quoted;
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated};
-use crate::names::shown;
 use crate::screen::listed;
 
 /// A provider's type of resource for a topic, and the names of its attributes.
@@ -109,7 +110,7 @@ pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
                 "module" | "variable" | "locals" | "terraform" | "provider" | "data" | "output"
                 | "moved" | "import" | "removed" | "check" | "ephemeral" | "action" => {}
                 other => {
-                    let kind = format!("a file with the block `{}`", shown(other));
+                    let kind = format!("a file with the block `{}`", quoted(other));
                     return Err(super::refusal(&place.to_string(), &kind));
                 }
             }
@@ -229,7 +230,7 @@ fn read_resource<'a>(
         resource if resource.ends_with("kafka_topic") || resource == "aws_msk_topic" => {
             let Some(topic_type) = TOPIC_TYPES.iter().find(|known| known.resource == resource)
             else {
-                return Err(format!("{place}: {} is not read; {DESCRIBE}", shown(resource)));
+                return Err(format!("{place}: {} is not read; {DESCRIBE}", quoted(resource)));
             };
 
             let instances = instances(context, block)?;
@@ -344,21 +345,23 @@ fn topic_name(
     topic_type: &TopicType,
     taken: &mut BTreeSet<String>,
 ) -> Result<String, String> {
-    let name = attribute_value(context, block, topic_type.name).map(|name| name.stated().value);
+    let name = attribute_value(context, block, topic_type.name);
     let place = context.file.place(block);
 
     let address = format!("{}.{}{suffix}", topic_type.resource, label(block, 1));
     if !taken.insert(address.clone()) {
-        return Err(format!("{place}: a second {}; {ONE_DEFINITION}", shown(&address)));
+        return Err(format!("{place}: a second {}; {ONE_DEFINITION}", quoted(&address)));
     }
 
-    let Some(Ok(name)) = name else { return Ok(address) };
+    let Some(Ok(name)) = name.map(|name| name.text().map(quoting::name)) else {
+        return Ok(address);
+    };
     if taken.insert(name.clone()) {
         return Ok(name);
     }
     sources.warnings.insert(format!(
         "{place}: a second topic is named {}; it is checked under its resource's address",
-        shown(&name)
+        quoted(&name)
     ));
     Ok(address)
 }

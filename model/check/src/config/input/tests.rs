@@ -57,6 +57,37 @@ fn assert_refused(text: &str, part: &str) {
     assert!(error.contains("; ") && !error.contains('\n'), "{error}");
 }
 
+/// The crate `klog-settings` has the whole table of Java's readings.
+#[test]
+fn properties_are_read_as_java_reads_them() {
+    const SAFE: &str = "node.id=1\ndefault.replication.factor=3\nmin.insync.replicas=2\n";
+    for (lines, is_unclean) in [
+        ("broker.rack=east\\ \nunclean.leader.election.enable=true", true),
+        ("# for the outage\runclean.leader.election.enable=true", true),
+        ("unclean.leader.election.enabl\\u0065=tru\\u0065", true),
+        ("# C:\\users\\\nunclean.leader.election.enable\x0ctrue\\", true),
+        ("unclean.leader.election.enable=true # configs for the outage", true),
+        ("a=b\\\\\nunclean.leader.\\\n  election.enable=true", true),
+        ("a=b\\\nunclean.leader.election.enable=true", false),
+    ] {
+        let text = klog_settings::decode(format!("{SAFE}{lines}").as_bytes());
+        assert_eq!(settings(&text, None, &[]).unwrap().unclean, is_unclean, "{lines:?}");
+
+        // The same lines in a Kubernetes resource.
+        let block = text.replace('\n', "\n    ");
+        let text = format!("kind: ConfigMap\ndata:\n  server.properties: |\n    {block}");
+        assert_eq!(settings(&text, None, &[]).unwrap().unclean, is_unclean, "{lines:?}");
+    }
+
+    for (lines, warning) in [
+        ("a=b\\\nlog.retention.ms=1", "file: line 4: a backslash joins line 5 to it"),
+        ("\nlog.dirs=C:\\users", "file: line 5 is not read; `\\u` needs"),
+    ] {
+        let warnings = plan_of(&format!("{SAFE}{lines}")).warnings;
+        assert!(warnings.iter().any(|said| said.starts_with(warning)), "{warnings:?}");
+    }
+}
+
 #[test]
 fn settings_are_read_as_kafka_and_its_tools_write_them() {
     let expected = Settings { replicas: 4, min_isr: 2, flushes: true, ..Settings::DEFAULT };

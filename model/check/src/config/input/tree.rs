@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
+use klog_settings::Secret;
+
 use crate::config::sources::Stated;
 
 pub const MAX_DEPTH: usize = 48;
@@ -136,7 +138,7 @@ impl Node {
     }
 
     pub fn stated(&self) -> Stated {
-        Stated { value: self.text().map(str::to_owned), place: self.place.to_string() }
+        Stated { value: self.text().map(Secret::from), place: self.place.to_string() }
     }
 
     /// Returns the error for a value that is not `what` was needed.

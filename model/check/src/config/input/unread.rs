@@ -28,8 +28,8 @@ pub fn text(sources: &mut Sources, place: &str, text: &str) {
 }
 
 /// An unreadable value counts as 0, so that an unknown `acks` gets a warning too.
-pub fn pair(sources: &mut Sources, name: &str, Stated { value, place }: &Stated) {
-    text(sources, place, &format!("{name} {}", value.as_deref().unwrap_or("0")));
+pub fn pair(sources: &mut Sources, name: &str, stated: &Stated) {
+    text(sources, &stated.place, &format!("{name} {}", stated.exposed().unwrap_or("0")));
 }
 
 pub fn node(sources: &mut Sources, node: &Node) {

@@ -8,7 +8,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
 use super::File;
 use super::tree::{Map, Node, Place, Value, check_limits};
-use crate::names::shown;
+use crate::config::quoting::quoted;
 
 const TEMPLATE: &str = "a template is not read; render it first, as with `helm template`";
 
@@ -140,7 +140,7 @@ fn remedy(text: &str, complaint: &str) -> &'static str {
 }
 
 fn tagged(place: &Place, tag: &Tag) -> String {
-    format!("{place}: !{} is not evaluated; write a value", shown(&tag.suffix))
+    format!("{place}: !{} is not evaluated; write a value", quoted(&tag.suffix))
 }
 
 /// Builds a map from alternating keys and values. In YAML a merge never replaces a key, but kubectl
@@ -172,7 +172,7 @@ fn map(items: &[Node], late_merge: &mut Option<String>) -> Result<Map, String> {
                 late_merge.get_or_insert(format!(
                     "{place}: kubectl lets this `<<` replace the `{}` above it, but YAML does not; \
                      put one `<<` first",
-                    shown(name)
+                    quoted(name)
                 ));
             }
 
@@ -181,7 +181,7 @@ fn map(items: &[Node], late_merge: &mut Option<String>) -> Result<Map, String> {
         } else if map.insert(name.to_owned(), value.clone()).is_some() {
             return Err(format!(
                 "{place}: `{}` appears twice; remove one, or put --- between documents",
-                shown(name)
+                quoted(name)
             ));
         }
     }

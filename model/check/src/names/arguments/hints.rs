@@ -11,6 +11,7 @@ use std::path::Path;
 use clap::builder::PossibleValue;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, Command, Error};
+use klog_settings::quoting::{HIDDEN, may_have_password};
 use klog_terms::usage::one_line;
 
 use super::guesses::{REPLICAS, is_report};
@@ -78,6 +79,18 @@ pub fn problem(program: &Command, words: &[OsString], error: &Error) -> String {
 
     let context = Context::of(program, words);
     let detail = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+
+    // The reason and the hint may quote the word too, so both are left out.
+    let kinds =
+        [ContextKind::InvalidValue, ContextKind::InvalidSubcommand, ContextKind::InvalidArg];
+    let word = kinds.map(detail).into_iter().find(|word| !word.is_empty());
+    if word.is_some_and(|word| may_have_password(words, &word)) {
+        return match error.get(ContextKind::InvalidValue).and(error.get(ContextKind::InvalidArg)) {
+            Some(flag) => format!("invalid value '{HIDDEN}' for '{flag}'"),
+            None => format!("unexpected argument '{HIDDEN}' found, which may have a password"),
+        };
+    }
+
     let hint = match error.kind() {
         ErrorKind::InvalidSubcommand => context.for_word(&detail(ContextKind::InvalidSubcommand)),
         ErrorKind::MissingRequiredArgument => context.for_missing(&detail(ContextKind::InvalidArg)),

@@ -15,7 +15,7 @@ use hcl_edit::structure::{Block, BlockLabel};
 
 use super::{Context, Parsed, parsed, unknown};
 use crate::config::input::tree::{Map, Node, Place, Value};
-use crate::names::shown;
+use crate::config::quoting::quoted;
 
 /// The sources of the registry's module for a VPC, which creates no topic.
 const VPC_SOURCES: [&str; 2] =
@@ -72,11 +72,11 @@ impl<'a> Context<'a> {
         };
         self.module.has_failed.set(had_failed);
 
-        let (node, remaining) = known.ok_or_else(|| unknown(place, &shown(&address)))?;
+        let (node, remaining) = known.ok_or_else(|| unknown(place, &quoted(&address)))?;
         self.follow(node, remaining, place)
     }
 
-    /// Names the variables on which an expression depends, each with its value if that is simple.
+    /// Names the variables on which an expression depends, each with its value if that is a switch.
     pub fn variables_behind(&self, expression: &Expression) -> Vec<String> {
         let mut names = BTreeSet::new();
         let mut to_visit = vec![expression];
@@ -95,8 +95,8 @@ impl<'a> Context<'a> {
             let (file, definition) = self.module.values[name];
             let value = self.within(file).eval(definition);
             match value.text() {
-                Ok(text) if !text.is_empty() => format!("{} = {}", shown(name), shown(text)),
-                _ => shown(name),
+                Ok(switch @ ("true" | "false" | "0")) => format!("{} = {switch}", quoted(name)),
+                _ => quoted(name),
             }
         };
         names.iter().filter(|name| name.starts_with("var.")).map(describe).collect()

@@ -6,8 +6,8 @@ use std::path::{self, PathBuf};
 
 use crate::config::input::File;
 use crate::config::input::hcl::Parsed;
+use crate::config::quoting::quoted;
 use crate::config::sources::Sources;
-use crate::names::shown;
 
 /// The order in which Terraform loads files of variables: `terraform.tfvars`, then the
 /// `.auto.tfvars` files by name, then the files that are given with `-var-file`.
@@ -102,7 +102,7 @@ fn check_declarations(sources: &mut Sources, files: &[Parsed]) {
         for attribute in file.body.attributes() {
             if !declared.contains(attribute.key.as_str()) {
                 let place = file.place(attribute);
-                let name = shown(attribute.key.as_str());
+                let name = quoted(attribute.key.as_str());
                 warnings.insert(format!(
                     "{place}: no given file declares `{name}`; check its spelling"
                 ));
@@ -111,7 +111,7 @@ fn check_declarations(sources: &mut Sources, files: &[Parsed]) {
     }
 
     for (name, place) in plain_names.iter().filter(|(name, _)| declared.contains(name.as_str())) {
-        let name = shown(name);
+        let name = quoted(name);
         warnings.insert(format!("{place} does not set var.{name}; only a .tfvars file does"));
     }
 }

@@ -49,7 +49,8 @@ pub fn read(
     }
 
     let brokers = block.body.get_attribute("number_of_broker_nodes");
-    let brokers = brokers.and_then(|count| context.eval(&count.value).stated().value.ok());
+    let brokers =
+        brokers.and_then(|count| context.eval(&count.value).text().ok().map(str::to_owned));
     sources.add_brokers("MSK", brokers.as_deref(), &place);
 
     let instance_type = of_brokers(block, "instance_type").map(|kind| context.eval(kind));
@@ -227,7 +228,8 @@ fn read_configuration(
 
 /// Returns the version without a suffix such as `.x.kraft`.
 fn release(node: &Node) -> Stated {
-    let Stated { value, place } = node.stated();
-    let value = value.map(|version| super::super::release::of_apache(&version).unwrap_or(version));
-    Stated { value, place }
+    match node.text().ok().and_then(super::super::release::of_apache) {
+        Some(release) => Stated::new(&release, &node.place.to_string()),
+        None => node.stated(),
+    }
 }

@@ -40,7 +40,7 @@ pub fn read(fields: &Fields) -> Result<(Plan, u8), String> {
         let given = Some(value.trim()).filter(|trimmed| !trimmed.is_empty());
         match name.as_str() {
             TEXT => {
-                let text = value.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+                let text = klog_settings::decode(value.as_bytes());
                 files.push(File { name: "the pasted file".to_owned(), text });
             }
             TOPIC => flags.topic = given,

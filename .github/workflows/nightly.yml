@@ -20,7 +20,7 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-          - workflow rustdoc api released packages
+          - workflow rustdoc released packages
           - brokers clients upgrade browser drivers tutorial
           - engine slow-config slow-model slow-code guides audit walks simulator results kafka
           - mutants planted former-faults
@@ -30,9 +30,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The stages `released` and `upgrade` build earlier releases.
+          # The stages `released` and `upgrade` read earlier releases.
           fetch-depth: 0
           persist-credentials: false
-      # .ci/api reads only one version of rustdoc's JSON.
       - run: rustup default 1.95.0
       - run: .ci/run ${{ matrix.stages }}

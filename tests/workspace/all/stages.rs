@@ -103,7 +103,7 @@ fn a_change_runs_the_stages_that_it_can_affect() {
         ("model/protocol/src/rules.rs", "kafka", "brokers"),
         ("traces/terms/src/compat.rs", "released", "engine"),
         ("model/engine/README.md", "rustdoc", "clippy"),
-        ("impl/src/main.rs", "packages", "released"),
+        ("impl/src/main.rs", "packages", "engine"),
         ("docs/checking.md", "guides", "clippy"),
     ] {
         let ran = after_an_edit_of(path);

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use klog_terms::checks::{Checks, Dispute, Grounds, History, Report, Snapshot};
 use klog_terms::message::Member;
 use klog_terms::view::{
     BrokerState, DelayedProduce, FollowerState, Outcome, PendingFlush, Proposal, Session,
@@ -151,7 +152,60 @@ fn broker(view: &BrokerView) -> Value {
         "flushes_appends": view.flushes_appends,
         "flushed": int(view.flushed),
         "doubts_log_start": view.doubts_log_start,
+        "checks": set(view.checks.map(checks)),
+        "objection": set(view.objection.map(grounds)),
+        "snapshot": set(view.snapshot.as_deref().map(snapshot)),
+        "late_report": set(view.late_report.as_deref().map(report)),
     })
+}
+
+fn checks(checks: Checks) -> Value {
+    json!({
+        "defends_from": optional(checks.defends_from),
+        "deletable": optional(checks.deletable),
+        "had_records": checks.had_records,
+        "awaits_start": checks.awaits_start,
+        "epoch_start": optional(checks.epoch_start),
+    })
+}
+
+fn grounds(grounds: Grounds) -> Value {
+    match grounds {
+        Grounds::Committed(end) => variant("Committed", pair(end.into())),
+        Grounds::LogStart(start) => variant("LogStart", int(start)),
+        Grounds::EmptyLog => variant("EmptyLog", json!({})),
+        _ => unreachable!("a new variant needs an arm here"),
+    }
+}
+
+fn snapshot(snapshot: &Snapshot) -> Value {
+    json!({
+        "log": records(&snapshot.log),
+        "log_start": int(snapshot.log_start),
+        "hw_checkpoint": int(snapshot.hw_checkpoint),
+    })
+}
+
+fn report(report: &Report) -> Value {
+    let (tag, value) = match *report {
+        Report::Objection { epoch, grounds: its_grounds } => {
+            ("Objection", json!({ "epoch": int(epoch), "grounds": grounds(its_grounds) }))
+        }
+        Report::LogEnd { epoch, last_epoch, leo, hw } => (
+            "LogEnd",
+            json!({
+                "epoch": int(epoch), "last_epoch": optional(last_epoch),
+                "leo": int(leo), "hw": int(hw),
+            }),
+        ),
+        Report::Records { epoch } => ("Records", json!({ "epoch": int(epoch) })),
+        Report::Log { epoch, ref log, hw } => {
+            let epochs = list(log.iter().copied().map(optional));
+            ("Log", json!({ "epoch": int(epoch), "log": epochs, "hw": int(hw) }))
+        }
+        _ => unreachable!("a new variant needs an arm here"),
+    };
+    variant(tag, value)
 }
 
 /// Encodes records, each as a tuple of epoch and value.
@@ -223,6 +277,34 @@ fn controller(view: &ControllerView) -> Value {
         "last_broker_epoch": int(view.last_broker_epoch),
         "old": set(view.old.as_ref().map(image)),
         "last_known_elr": set(view.last_known_elr.iter().copied().map(int)),
+        "dispute": set(view.dispute.map(dispute)),
+    })
+}
+
+fn dispute(dispute: Dispute) -> Value {
+    json!({
+        "accused": int(dispute.accused),
+        "epoch": int(dispute.epoch),
+        "has_restarted": dispute.has_restarted,
+        "lacks": set(dispute.lacks.map(|end| pair(end.into()))),
+    })
+}
+
+fn history(history: History) -> Value {
+    let horizon = history.horizon;
+    json!({
+        "unclean_epoch": int(history.unclean_epoch),
+        "has_forked": history.has_forked,
+        "deletable": optional(history.deletable),
+        "had_records": history.had_records,
+        "awaits_start": history.awaits_start,
+        "reused": int(history.reused),
+        "horizon": {
+            "oldest": int(horizon.oldest),
+            "chosen": optional(horizon.chosen),
+            "forgettable": optional(horizon.forgettable),
+        },
+        "is_choice_pending": history.is_choice_pending,
     })
 }
 
@@ -252,6 +334,8 @@ fn image(image: &Image) -> Value {
         "min_isr": int(*min_isr),
         "brokers": list(brokers.iter().copied().map(registration)),
         "had_unclean_election": image.had_unclean_election,
+        "history": set(image.history.map(history)),
+        "epoch_starts": list(image.epoch_starts.iter().map(|start| pair((*start).into()))),
     })
 }
 

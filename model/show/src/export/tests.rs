@@ -3,6 +3,7 @@
 //! A trace is a recorded run of the model, and `committed()` returns those that are checked in.
 //! Each `assert_` function checks that an export is well formed and has every step.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -198,6 +199,46 @@ fn itf_states_are_complete_and_of_one_type() {
             }
         }
     });
+}
+
+/// Collects the keys of all objects within a value.
+fn add_keys(value: &Value, keys: &mut BTreeSet<String>) {
+    match value {
+        Value::Object(fields) => {
+            keys.extend(fields.keys().cloned());
+            fields.values().for_each(|field| add_keys(field, keys));
+        }
+        Value::Array(items) => items.iter().for_each(|item| add_keys(item, keys)),
+        _ => {}
+    }
+}
+
+#[test]
+fn itf_states_have_every_field_of_a_trace() {
+    // A role and a report are variants, whose tag is no field. An image has its assignment inline.
+    let renamed = ["is", "assignment", "log-end", "log-start", "records"];
+    let mut all = BTreeSet::new();
+    for (name, trace) in committed() {
+        let mut in_trace = BTreeSet::new();
+        for step in &trace.steps {
+            let nodes = (Vec::from_iter(step.brokers.values()), &step.controller);
+            add_keys(&serde_json::json!(nodes), &mut in_trace);
+        }
+        in_trace.retain(|key| !renamed.contains(&key.as_str()));
+        // A trace whose fields have all been seen before adds nothing.
+        if in_trace.is_subset(&all) {
+            continue;
+        }
+
+        let mut in_export = BTreeSet::new();
+        add_keys(&serde_json::from_str(&exported(&trace, "itf")).expect("JSON"), &mut in_export);
+        let missing: Vec<_> = in_trace.difference(&in_export).collect();
+        assert!(missing.is_empty(), "{name}: {missing:?}");
+        all.extend(in_trace);
+    }
+    for field in ["checks", "objection", "snapshot", "late_report", "dispute", "epoch_starts"] {
+        assert!(all.contains(field), "no trace has {field}");
+    }
 }
 
 #[test]

@@ -726,12 +726,27 @@ faults! {
             "a loss takes more epochs than are kept, or two forced elections; see \
              traces/diverge/forgotten-epoch-start.jsonl");
         knows_horizon "false" = || false;
+
+    // Two faults of one rule, which a release has together.
+    JoinAtHwWhileFenced named "join-isr-at-hw-while-fenced" from "derived (E1)" breaks "E1"
+        "a leader adds a follower to the ISR at the high watermark, even if it knows it to be fenced"
+        caught By("power-loss", Violate(CandidatesComplete), 12);
+        joins "leo >= hw and broker_epoch = registered" =
+            |join, _| joins_while_fenced(Join { epoch_start: 0, ..join });
 }
 
 impl Fault {
     /// The fault with this name.
     pub fn by_name(name: &str) -> Option<Self> {
         Self::all().iter().copied().find(|fault| fault.info().name == name)
+    }
+
+    /// The faults of one rule that this one stands for together.
+    pub fn combines(self) -> &'static [Self] {
+        match self {
+            Self::JoinAtHwWhileFenced => &[Self::JoinWhileFenced, Self::JoinAtHwOnly],
+            _ => &[],
+        }
     }
 
     /// Whether a trace can show the fault. Traces do not record what a broker serves to consumers.

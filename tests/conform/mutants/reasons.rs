@@ -21,6 +21,10 @@ pub const NO_MUTANT: &[(&str, &str)] = &[
         "a replay does not run the code that compares boot ids; its adapter decides whether a \
          crashed broker is intact",
     ),
+    (
+        "join-isr-at-hw-while-fenced",
+        "it combines `join-isr-at-hw-only` and `join-isr-while-fenced`, each of which has a mutant",
+    ),
     ("trust-own-disk", "as for `crash-counts-as-power-loss`; the simulator runs that code"),
 ];
 

@@ -253,8 +253,8 @@ fn needed(system: &System, reproduces: &Test<'_>) -> Protocol {
 
     let mut faults = needed.faults.clone();
     // Try to remove the gaps of today's Kafka first. They then get the blame only if the remaining
-    // faults cannot cause the outcome.
-    faults.sort_by_key(|fault| gap(*fault).is_none());
+    // faults cannot cause the outcome. The same goes for a combination of two faults.
+    faults.sort_by_key(|fault| gap(*fault).is_none() && fault.combines().is_empty());
     for fault in faults {
         let mut fewer = needed.clone();
         fewer.faults.retain(|other| *other != fault);

@@ -122,7 +122,7 @@ pub(super) const HISTORY: &[Span] = &[
         fixed: Some("2.2"),
         source: "#5821 (KIP-380) makes the controller notice a broker that has bounced",
     },
-    // Follower progress and the ISR. Of two faults in the rule `joins`, the later one applies.
+    // Follower progress and the ISR.
     Span {
         fault: Fault::DivergingFetchCountsAsAck,
         since: "2.8",
@@ -152,6 +152,12 @@ pub(super) const HISTORY: &[Span] = &[
         since: "0.10",
         fixed: Some("2.0.1"),
         source: "#5557 (KAFKA-7128)",
+    },
+    Span {
+        fault: Fault::JoinAtHwWhileFenced,
+        since: "0.10",
+        fixed: Some("2.0.1"),
+        source: "these releases have both join-isr-while-fenced and join-isr-at-hw-only",
     },
     Span {
         fault: Fault::StaleBrokerEpochRejoins,

@@ -74,6 +74,23 @@ fn a_fault_ends_with_the_release_that_fixed_it() {
 }
 
 #[test]
+fn no_fault_of_a_release_takes_the_place_of_another() {
+    for release in RELEASES {
+        let faults = release.protocol().faults;
+        for &fault in &faults {
+            for (rule, line) in fault.info().lines {
+                let lines_of = |other: Fault| other.info().lines.iter();
+                let has_rule = |other: &&Fault| lines_of(**other).any(|(its, _)| its == rule);
+                let in_force = *faults.iter().rfind(has_rule).unwrap();
+
+                let is_same = lines_of(in_force).any(|its| *its == (*rule, *line));
+                assert!(is_same || in_force.combines().contains(&fault), "{release:?}: {fault:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_fault_begins_with_its_mechanism() {
     for (fault, last_without, first_with) in [
         (Fault::EpochLookupExact, "0.10.2", "0.11"),

@@ -22,7 +22,7 @@ mod path;
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::fmt;
+use std::{fmt, slice};
 
 use klog_terms::World;
 use klog_terms::action::Node;
@@ -100,6 +100,11 @@ impl Predicate {
     /// Evaluates the predicate in a state of a trace, a replay or the model.
     pub fn holds<W: World>(&self, world: &W) -> bool {
         self.expr.holds(world, None)
+    }
+
+    /// Whether the predicate reads this field of some broker, alone or as a part of its state.
+    pub fn reads_of_broker(&self, field: &str) -> bool {
+        self.expr.any(&|expr| expr.paths().any(|path| path.covers_broker_field(field)))
     }
 }
 
@@ -190,6 +195,45 @@ impl Expr {
                 operator.holds(&left.value(world, bound_broker), &right.value(world, bound_broker))
             }
         }
+    }
+}
+
+impl Expr {
+    /// The expressions that this one is directly made of.
+    fn parts(&self) -> &[Self] {
+        match self {
+            Self::Or(exprs) | Self::And(exprs) => exprs,
+            Self::Not(expr) | Self::Exists(expr) | Self::ForAll(expr) => slice::from_ref(expr),
+            Self::Holds(_) | Self::True(_) | Self::Compare(..) => &[],
+        }
+    }
+
+    /// The paths that this expression reads itself, and not through its parts.
+    fn paths(&self) -> impl Iterator<Item = &Path> {
+        let operands = match self {
+            Self::True(operand) => [Some(operand), None],
+            Self::Compare(left, _, right) => [Some(left), Some(right)],
+            _ => [None, None],
+        };
+        operands.into_iter().flatten().filter_map(|operand| match &**operand {
+            Operand::Path(path) => Some(path),
+            Operand::Value(_) => None,
+        })
+    }
+
+    /// Whether this expression, or any within it, passes the test.
+    fn any(&self, test: &dyn Fn(&Self) -> bool) -> bool {
+        test(self) || self.parts().iter().any(|part| part.any(test))
+    }
+
+    fn is_quantifier(&self) -> bool {
+        matches!(self, Self::Exists(_) | Self::ForAll(_))
+    }
+
+    /// Whether the expression reads the broker that the quantifier around it binds.
+    fn reads_bound_broker(&self) -> bool {
+        let is_read_by_part = || self.parts().iter().any(Self::reads_bound_broker);
+        self.paths().any(Path::is_of_bound_broker) || !self.is_quantifier() && is_read_by_part()
     }
 }
 

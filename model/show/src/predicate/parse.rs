@@ -250,12 +250,18 @@ impl<'t> Parser<'t> {
 
     /// Parses `broker: P` after `some` or `all`.
     fn quantifier_body(&mut self) -> Result<Expr, ParseError> {
+        let at = self.next_offset();
         self.expect(Token::Word("broker"), "expected `broker:`")?;
         self.expect(Token::Symbol(":"), "expected `:`")?;
         let outside = std::mem::replace(&mut self.quantified, true);
-        let expr = self.or();
+        let expr = self.or()?;
         self.quantified = outside;
-        expr
+
+        if expr.any(&Expr::is_quantifier) && !expr.reads_bound_broker() {
+            let message = "the inner quantifier hides this broker; name two, as in b1.hw > b2.hw";
+            return Err(self.error(at, message));
+        }
+        Ok(expr)
     }
 
     fn comparison(&mut self) -> Result<Expr, ParseError> {

@@ -173,6 +173,19 @@ impl Path {
         })
     }
 
+    /// Whether the path is a bare field, of the broker that a quantifier binds.
+    pub fn is_of_bound_broker(&self) -> bool {
+        matches!(self.root, Root::Broker(None))
+    }
+
+    /// Whether the path leads into this stored field of a broker, or is a broker's whole state.
+    pub fn covers_broker_field(&self, field: &str) -> bool {
+        let (Root::Broker(_), Accessor::Field { steps, .. }) = (self.root, &self.accessor) else {
+            return false;
+        };
+        steps.first().is_none_or(|step| matches!(step, Step::Field(name) if name == field))
+    }
+
     /// Returns the path's value in a state. `bound_broker` is the broker bound by the innermost
     /// quantifier.
     pub fn value<W: World>(&self, world: &W, bound_broker: Option<Node>) -> Value {

@@ -24,11 +24,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::account::blame::Blame;
-use crate::account::cause::{gap, violation_after};
+use crate::account::cause::gap;
 use crate::rule::forms::Form;
 use crate::rule::{IMPLIED, Line};
 use crate::subject;
-use crate::sweep::{Search, Stage, Sweep, ends_sweep, hits};
+use crate::sweep::{Search, Stage, Sweep, ends_sweep, hits, replays};
 
 /// The default limit of each search. No reduction applies to Kafka's rules.
 const MAX_STATES: u64 = 300_000;
@@ -295,7 +295,7 @@ impl Comparison<'_> {
 
     /// Whether the change replaces a rule of one of these faults.
     fn overrides_any(&self, faults: &[Fault]) -> bool {
-        let changed = changed_rules(&self.sweep.protocol);
+        let changed = self.sweep.protocol.changed_rules();
         rules_of(faults).any(|rule| changed.contains(&rule))
     }
 
@@ -356,12 +356,6 @@ fn culprits(row: &Row, system: &System) -> Vec<Fault> {
     harmful_faults().filter(|fault| needed.iter().any(|name| name == fault.info().name)).collect()
 }
 
-/// Whether the steps of a counterexample violate its invariant in this system too.
-fn replays(row: &Row, system: &System) -> bool {
-    let counterexample = Property::by_id(row.id).zip(row.path.as_ref());
-    counterexample.is_some_and(|(property, path)| violation_after(system, path, property).is_some())
-}
-
 fn is_stall(row: &Row) -> bool {
     row.kind == Kind::Progress.name()
 }
@@ -370,15 +364,10 @@ fn rules_of(faults: &[Fault]) -> impl Iterator<Item = &'static str> {
     faults.iter().flat_map(|fault| fault.info().lines).map(|(rule, _)| *rule)
 }
 
-fn changed_rules(protocol: &Protocol) -> Vec<&'static str> {
-    let kafka = Protocol::kafka();
-    protocol.keeping(|fault| !kafka.faults.contains(fault)).replaced_rules()
-}
-
 /// Closes faults with one-line rules, so that a command can repeat the search. The user's change
 /// stays in force.
 fn with_closed(protocol: &Protocol, closed: &[Fault]) -> Protocol {
-    let changed = changed_rules(protocol);
+    let changed = protocol.changed_rules();
     let mut protocol = protocol.clone();
     // The rule `IMPLIED` needs no line, because the line of `reached_log_start` sets it too.
     for rule in rules_of(closed).filter(|rule| !changed.contains(rule) && *rule != IMPLIED) {

@@ -16,6 +16,7 @@ mod compare;
 mod comparison;
 mod config;
 pub mod drill;
+mod find;
 mod inspect;
 mod list;
 mod mutants;
@@ -116,7 +117,7 @@ fn dispatch(args: Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
         Some(Command::Site(command)) => site::site(&command),
         Some(Command::Explain(command)) => inspect::explain(&command),
         Some(Command::Compare(command)) => compare::compare(&command),
-        Some(Command::Find(command)) => inspect::find(&command),
+        Some(Command::Find(command)) => find::find(&command),
         Some(Command::Completions { shell }) => {
             let mut text = Vec::new();
             clap_complete::generate(shell, &mut Args::command(), "check", &mut text);

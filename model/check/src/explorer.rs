@@ -19,7 +19,6 @@ pub mod page;
 pub mod query;
 pub mod search;
 pub mod serve;
-pub mod stock;
 pub mod verdict;
 pub mod within;
 

@@ -13,6 +13,7 @@ pub mod change;
 pub mod cli;
 pub mod config;
 pub mod explorer;
+pub mod given;
 pub mod help;
 mod large;
 pub mod names;

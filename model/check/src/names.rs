@@ -26,6 +26,7 @@ use klog_terms::bounds::Bounds;
 use klog_terms::usage::spelled;
 use klog_terms::{Acks, Trace};
 
+use crate::given;
 use crate::protocol_file::{ProtocolFile, Rule, SHIPPED};
 use crate::rule::{Line, replaces};
 
@@ -230,26 +231,38 @@ pub fn protocol(typed: &str) -> Result<Protocol, String> {
     with_parts(version(parts[0])?, &parts[1..])
 }
 
-/// Like [`protocol`], but the version may be a protocol file, whose path starts at `folder`.
+/// Like [`protocol`], but the version may be a protocol file, whose path starts at `folder`. Two
+/// faults of one rule are refused, whereas in a stored trace the later one applies.
 pub fn protocol_or_file(typed: &str, folder: &Path) -> Result<Protocol, String> {
     // A file's name may contain a `+`, so the text is not split if all of it names a file.
     let whole = folder.join(typed);
     let parts =
         if ProtocolFile::is_path(typed) && whole.is_file() { vec![typed] } else { parts(typed) };
-    if !ProtocolFile::is_path(parts[0]) {
-        return protocol(typed);
-    }
+    let version = if ProtocolFile::is_path(parts[0]) {
+        version_in_file(&folder.join(parts[0]))?
+    } else {
+        version(parts[0])?
+    };
 
-    let path = folder.join(parts[0]);
-    let text = ProtocolFile::read(&path)?;
+    let protocol = with_parts(version, &parts[1..])?;
+    given::require_every_fault(&protocol)?;
+    Ok(protocol)
+}
+
+fn version_in_file(path: &Path) -> Result<Protocol, String> {
+    let text = ProtocolFile::read(path)?;
     let described = ProtocolFile::parse(&text).and_then(|file| described_by(&file, &text));
-    let version = described.map_err(|error| format!("{}: {error}", path.display()))?;
-    with_parts(version, &parts[1..])
+    described.map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Refuses a change to `full-klog`, for a `tool` that knows only changes to `plain-isr`.
 pub fn require_plain_change(protocol: &Protocol, tool: &str) -> Result<(), String> {
     if protocol.rule_set().has_safeguards() && !protocol.is_correct() {
+        if let Some(rule) = protocol.changed_safeguard() {
+            return Err(format!(
+                "{tool} takes no change to the safeguard `{rule}`; use `check run`"
+            ));
+        }
         return Err(format!(
             "{tool} takes no change to {FULL_KLOG}; use --protocol {PLAIN}, or `check run`"
         ));
@@ -316,6 +329,7 @@ fn described_by(file: &ProtocolFile, text: &str) -> Result<Protocol, String> {
         let added = Line::parse(&entry.rule).and_then(|line| line.add_to(described));
         described = added.map_err(|error| locate(&entry.rule, error))?;
     }
+    given::require_every_fault(&described)?;
     Ok(described)
 }
 

@@ -11,6 +11,7 @@
 pub mod facts;
 pub mod forms;
 pub mod reading;
+pub mod reductions;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -393,22 +394,4 @@ static WAS_USED: AtomicBool = AtomicBool::new(false);
 /// Whether this process has ever used a one-line rule that has facts.
 pub(crate) fn any_was_used() -> bool {
     WAS_USED.load(Relaxed)
-}
-
-/// Returns a warning if the search skips steps that could matter once this rule is replaced. The
-/// search may then miss a counterexample, but any that it finds is real.
-pub fn caveat(name: &str) -> Option<&'static str> {
-    let name = names::plain_rule(name);
-    match name {
-        "version_is_current" | "validate_proposal" | "rejection_bumps_epoch" => {
-            Some("the search drops a proposal with a stale partition epoch on a broken connection")
-        }
-        "counts_as_progress" | "after_failed_fetch" => {
-            Some("the search drops a fenced fetch whose sender would ignore the response")
-        }
-        "bumps_leader_epoch" => Some(
-            "without --interleaving full, a follower gets only metadata with a new leader epoch",
-        ),
-        _ => None,
-    }
 }

@@ -9,6 +9,7 @@
 //! write. A *probe* is a second, small search that looks for those.
 
 use klog_protocol::Protocol;
+use klog_protocol::rules::Rules;
 use klog_search::failure::Failure;
 use klog_search::system::scope::Scope;
 use klog_search::{Engine, Files, Limits, Observer, scenario};
@@ -17,6 +18,7 @@ use klog_studies::text::{self, counted};
 use klog_terms::Acks;
 use klog_terms::bounds::{Bounds, Budget, Clock};
 use klog_terms::property::Property::{self, DataLoss, ReadDataLoss};
+use klog_terms::property::{Checked, Kind};
 use klog_terms::witness::Witness::{
     self, Acknowledged, AnsweredByAppend, LagOfOneRound, ReadToTheEnd,
 };
@@ -71,6 +73,10 @@ pub fn review(job: &Job, mut run: Report, limits: &Limits) -> Report {
     // a probe looks for them.
     let may_pass = run.exhausted() && run.violated().next().is_none();
     let probed = if may_pass && job.only.is_some() { Some(probe(job, limits)) } else { None };
+    // This process may have seen too few of the steps to know which rules are asked.
+    if may_pass && (run.resumed_levels > 0 || limits.engine == Engine::Timely) {
+        note_asked_rules(job, &mut run, limits);
+    }
     let searches = || [&run].into_iter().chain(&probed);
 
     let mut tried = Failure::allowed_in(&job.scope());
@@ -97,16 +103,8 @@ pub fn missing_flag(
     scope: &Scope,
 ) -> Option<&'static str> {
     let need = Need::of(property?)?;
-    let is_met = match need {
-        Need::AcksAll => needs_acks_all(&scope.bounds),
-        Need::Retries => scope.bounds.sends > 1,
-        Need::Safeguards | Need::SafeguardsAtWork => {
-            protocol.rule_set().facing(scope.wrong_disks).within(&scope.bounds).has_safeguards()
-        }
-        Need::WrongDisk => scope.wrong_disks > Some(0),
-        Need::ForcedElection => scope.elections.forced > 0,
-    };
-    (!is_met).then(|| need.flag())
+    let rule_set = protocol.rule_set().facing(scope.wrong_disks).within(&scope.bounds);
+    (!need.is_met(scope, rule_set.has_safeguards())).then(|| need.flag())
 }
 
 /// What a search must have for a property to say anything.
@@ -131,6 +129,16 @@ impl Need {
             Property::DisputeLosesNothing => Some(Self::WrongDisk),
             Property::ForcedChoiceStands => Some(Self::ForcedElection),
             _ => None,
+        }
+    }
+
+    fn is_met(self, scope: &Scope, has_safeguards: bool) -> bool {
+        match self {
+            Self::AcksAll => needs_acks_all(&scope.bounds),
+            Self::Retries => scope.bounds.sends > 1,
+            Self::Safeguards | Self::SafeguardsAtWork => has_safeguards,
+            Self::WrongDisk => scope.wrong_disks > Some(0),
+            Self::ForcedElection => scope.elections.forced > 0,
         }
     }
 
@@ -192,6 +200,9 @@ pub fn vacuity(run: &Report) -> Option<String> {
         let flag = Need::of(id).map(Need::flag);
         reasons.extend(flag.map(|flag| format!("{id} has nothing to check without {flag}")));
     }
+    for rule in unasked_rules(run) {
+        reasons.push(format!("the rule `{rule}` is never asked here"));
+    }
     if run.unreached.contains(&ANY_FAILURE) {
         reasons.push("no failure can happen here".into());
     }
@@ -205,6 +216,32 @@ pub fn vacuity(run: &Report) -> Option<String> {
         reasons.push("a disk goes wrong only after a crash, so add --crashes 1".into());
     }
     (!reasons.is_empty()).then(|| reasons.join("; "))
+}
+
+/// Returns the changed rules that make a run vacuous, because no search has asked them.
+pub fn unasked_rules(run: &Report) -> impl Iterator<Item = &'static str> {
+    run.unreached.iter().copied().filter(|name| Rules::info(name).is_some())
+}
+
+/// Returns the invariants that say something about a run, and that it has not checked.
+pub fn unchecked_invariants(run: &Report) -> Vec<&'static str> {
+    let Some(scope) = run.scope() else { return Vec::new() };
+    let is_checked = |property: Property| run.properties.iter().any(|row| row.id == property.id());
+    let has_safeguards = is_checked(Property::KnownCommittedKept);
+
+    let applies = |property: Property| match (property, property.checked()) {
+        // It can be asked for without the ELR too, and is then violated.
+        (Property::OneCopySuffices, _) => true,
+        // `one-copy-suffices` includes it.
+        (Property::NoStaleTruncation, _) => !is_checked(Property::OneCopySuffices),
+        // It holds trivially once a disk is wrong.
+        (Property::NoFalseAlarm, _) => false,
+        (_, Checked::If(applies)) => applies(&scope.bounds),
+        _ => Need::of(property.id()).is_none_or(|need| need.is_met(&scope, has_safeguards)),
+    };
+    let invariants = Property::all().iter().filter(|property| property.kind() == Kind::Always);
+    let unchecked = invariants.filter(|property| !is_checked(**property) && applies(**property));
+    unchecked.map(|property| property.id()).collect()
 }
 
 /// Names the failures that happened in the searches of one question, as in "with up to 2 crashes".
@@ -303,6 +340,27 @@ fn asks_for_a_write(job: &Job) -> bool {
 
 /// A search for one goal sees no witnesses. This one looks for all goals, as far as needed.
 fn probe(job: &Job, limits: &Limits) -> Report {
+    probe_until(job, limits, &|probed| is_conclusive(job, probed))
+}
+
+/// Searches from the start until each changed rule has been asked.
+fn note_asked_rules(job: &Job, run: &mut Report, limits: &Limits) {
+    let mut missing = job.protocol.changed_rules();
+    missing.retain(|rule| !run.asked.contains(rule));
+    if missing.is_empty() {
+        return;
+    }
+
+    let asks_all = |probed: &Report| missing.iter().all(|rule| probed.asked.contains(rule));
+    let probed = probe_until(job, limits, &asks_all);
+    run.asked.extend(&probed.asked);
+    if !probed.exhausted() && !asks_all(&probed) {
+        cut_short_by(run, probed);
+    }
+}
+
+/// Repeats a search for all goals with more and more states, until its report suffices.
+fn probe_until(job: &Job, limits: &Limits, suffices: &dyn Fn(&Report) -> bool) -> Report {
     let symmetry = job.symmetry && job.protocol.asymmetric_rule().is_none();
     let whole = Job::new(&job.scenario, job.protocol.clone(), job.scope()).symmetry(symmetry);
     let mut limits =
@@ -312,7 +370,7 @@ fn probe(job: &Job, limits: &Limits) -> Report {
     loop {
         limits.states = Some(states);
         let probed = report::run(&whole, &limits, &Files::default()).expect("only files can fail");
-        if is_conclusive(job, &probed) || probed.bounded_by != Some("states") {
+        if suffices(&probed) || probed.bounded_by != Some("states") {
             return probed;
         }
         states *= 8;

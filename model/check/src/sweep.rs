@@ -24,6 +24,7 @@ use klog_protocol::rules::{RuleInfo, Rules};
 use klog_protocol::{KLOG, PLAIN, Protocol};
 use klog_search::failure::Failure;
 use klog_search::scenario::{self, Scenario};
+use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::walks::{Sizes, Walks, meets_the_change};
 use klog_search::{Checks, Files, Goal, Limits, Observer};
@@ -31,12 +32,13 @@ use klog_studies::report::{self, Job, Outcome, Report, Row};
 use klog_studies::suite::{self, SuiteRun};
 use klog_studies::walks;
 use klog_terms::Acks;
-use klog_terms::bounds::Bounds;
+use klog_terms::bounds::{Bounds, Elr};
 use klog_terms::property::Kind;
 use klog_terms::property::Property;
 use klog_terms::property::Property::CommittedSurvives;
 use levelwise::ResumeError;
 
+use crate::account::cause::violation_after;
 use crate::subject;
 use crate::{question, refusal};
 
@@ -404,8 +406,14 @@ impl Sweep {
             return Ok(self.walk(scopes, protocols, limits));
         }
 
-        let job = self.job(stage, earlier);
-        let mut report = subject::review(&job, search(&job, limits)?, limits);
+        let mut job = self.job(stage, earlier);
+        let mut report = search(&job, limits)?;
+        if fails_for_lack_of_elr(&job, &report) {
+            job.bounds.power_losses = 0;
+            report = search(&job, limits)?;
+        }
+
+        let mut report = subject::review(&job, report, limits);
         expect_no_new_loss(&job, &mut report, limits);
         Ok(report)
     }
@@ -416,7 +424,8 @@ impl Sweep {
         of_rules.chain(self.protocol.faults.iter().copied()).flat_map(suite::of_fault).collect()
     }
 
-    pub(crate) fn job(&self, stage: &Stage, earlier: &[Report]) -> Job {
+    /// Returns the search of a stage, after these earlier ones.
+    pub fn job(&self, stage: &Stage, earlier: &[Report]) -> Job {
         // Progress checks are costly, so skip them once a violation has been found. The exception
         // is a scenario that catches a known liveness fault in one of the changed rules.
         let stalls =
@@ -448,6 +457,25 @@ impl Sweep {
         let gives_up_last_copy = changes_recovery && hits(run, Property::OneCopySuffices.id());
         ends_sweep(run) || gives_up_last_copy || (hits(run, goal) && !is_usual)
     }
+}
+
+/// Without the ELR, a power loss breaks the guarantee under any rules (KIP-966). Returns whether
+/// the run has such a violation, which says nothing about the change, and may hide one that does.
+fn fails_for_lack_of_elr(job: &Job, run: &Report) -> bool {
+    let base = unchanged(&job.protocol);
+    if job.bounds.elr == Elr::On || job.bounds.power_losses == 0 || !base.is_correct() {
+        return false;
+    }
+
+    let base = System::new(job.protocol.clone(), job.scope()).under(base);
+    let (shared, own): (Vec<&Row>, Vec<&Row>) = run.violated().partition(|row| replays(row, &base));
+    !shared.is_empty() && own.iter().all(|row| row.id != CommittedSurvives.id())
+}
+
+/// Whether the steps of a counterexample violate its invariant in this system too.
+pub(crate) fn replays(row: &Row, system: &System) -> bool {
+    let counterexample = Property::by_id(row.id).zip(row.path.as_ref());
+    counterexample.is_some_and(|(property, path)| violation_after(system, path, property).is_some())
 }
 
 /// Whether no search can follow this one, whatever it has found.

@@ -42,7 +42,7 @@ use klog_terms::{RuleSet, Safeguards};
 use crate::fault::Fault;
 pub use crate::former::{FORMER_RULES, KAFKA_RECOVERY};
 pub use crate::ladder::{FORMER, KAFKA, KAFKA_ALONE, LADDER, Version};
-use crate::rules::Rules;
+use crate::rules::{Asked, RuleInfo, Rules};
 
 /// A named set of rules.
 #[derive(Clone, Debug)]
@@ -61,6 +61,10 @@ pub struct Protocol {
     base: RuleSet,
     /// Whether a fault or a custom rule leaves the safeguards in force.
     keeps_safeguards: bool,
+    /// Whether the safeguards are off only because of a fault or a custom rule.
+    has_yielded_safeguards: bool,
+    /// See [`Self::noting`].
+    asked: Option<Arc<Asked>>,
 }
 
 /// A user-defined change to the rules, with its name; see [`Protocol::with_own`].
@@ -86,7 +90,8 @@ pub const ABOUT_FULL_KLOG: &str =
 
 impl Protocol {
     /// The rules that `klog serve` runs. A fault or a custom rule takes away the safeguards, which
-    /// could mask it, and so changes [`Self::plain`]. Use [`Self::full_klog`] to keep them.
+    /// could mask it, and so changes [`Self::plain`]. They stay if a change is to one of their own
+    /// rules, and in [`Self::full_klog`].
     pub fn klog() -> Self {
         Self {
             name: KLOG.into(),
@@ -95,6 +100,8 @@ impl Protocol {
             inherited: Vec::new(),
             base: RuleSet::KLOG,
             keeps_safeguards: false,
+            has_yielded_safeguards: false,
+            asked: None,
         }
     }
 
@@ -122,6 +129,7 @@ impl Protocol {
     #[must_use]
     pub fn with_safeguards(mut self, safeguards: Safeguards) -> Self {
         self.base.safeguards = safeguards;
+        self.has_yielded_safeguards = false;
         if safeguards == Safeguards::Always {
             self.keeps_safeguards = true;
         }
@@ -143,17 +151,25 @@ impl Protocol {
         self.with_safeguards(safeguards)
     }
 
-    /// The protocol to which a fault or a custom rule applies. The safeguards could mask the
-    /// change, so they are turned off unless the protocol is meant to keep them.
-    fn changeable(self) -> Self {
-        if self.keeps_safeguards { self } else { self.with_safeguards(Safeguards::Off) }
+    /// Decides whether the safeguards are in force after a change. They could mask it, so they are
+    /// turned off, unless the protocol is meant to keep them or the change is to one of them.
+    fn after_a_change(self) -> Self {
+        let is_klog = self.base.has_safeguards() || self.has_yielded_safeguards;
+        if self.keeps_safeguards || !is_klog {
+            return self;
+        }
+        if self.changed_safeguard().is_some() {
+            return Self { keeps_safeguards: true, ..self.with_safeguards(Safeguards::WithElr) };
+        }
+        Self { has_yielded_safeguards: true, ..self.with_safeguards(Safeguards::Off) }
     }
 
     /// Gives the protocol another label, which stands for all of its rules so far. The rules stay
     /// the same.
     #[must_use]
     pub fn named(self, name: &str) -> Self {
-        Self { name: name.into(), inherited: self.fault_names(), ..self }
+        let inherited = self.fault_names();
+        Self { name: name.into(), inherited, has_yielded_safeguards: false, ..self }
     }
 
     /// Adds these faults, skipping any that the protocol already has.
@@ -164,7 +180,7 @@ impl Protocol {
                 self.faults.push(*fault);
             }
         }
-        if faults.is_empty() { self } else { self.changeable() }
+        if faults.is_empty() { self } else { self.after_a_change() }
     }
 
     /// Returns the protocol without the faults that fail this test.
@@ -212,7 +228,7 @@ impl Protocol {
         replace: impl Fn(&mut Rules) + Send + Sync + 'static,
     ) -> Self {
         self.own.push(CustomRules { name, replace: Arc::new(replace) });
-        self.changeable()
+        self.after_a_change()
     }
 
     /// Returns the same rules as `plain-isr` plus changes, so that each change can be removed.
@@ -221,7 +237,8 @@ impl Protocol {
         Self { faults: self.faults.clone(), own: self.own.clone(), ..Self::plain() }
     }
 
-    fn inherits(&self, fault: Fault) -> bool {
+    /// Whether the protocol's name stands for this fault.
+    pub fn inherits(&self, fault: Fault) -> bool {
         self.inherited.iter().any(|name| name == fault.info().name)
     }
 
@@ -252,12 +269,32 @@ impl Protocol {
         for own in &self.own {
             (own.replace)(&mut rules);
         }
+        rules.asked.clone_from(&self.asked);
         rules
+    }
+
+    /// Returns the same protocol, whose rules note in `asked` that they were asked.
+    #[must_use]
+    pub fn noting(&self, asked: &Arc<Asked>) -> Self {
+        Self { asked: Some(Arc::clone(asked)), ..self.clone() }
     }
 
     /// Returns the names of the rules that the faults and custom rules replace.
     pub fn replaced_rules(&self) -> Vec<&'static str> {
         self.rules().replaced()
+    }
+
+    /// Like [`Self::replaced_rules`], for only what has been [added](Self::added).
+    pub fn changed_rules(&self) -> Vec<&'static str> {
+        let mut changes = self.keeping(|fault| !self.inherits(*fault));
+        changes.own.retain(|own| !self.inherited.contains(&own.name));
+        changes.replaced_rules()
+    }
+
+    /// Returns a [changed rule](Self::changed_rules) that only the safeguards ask.
+    pub fn changed_safeguard(&self) -> Option<&'static str> {
+        let mut changed = self.changed_rules().into_iter();
+        changed.find(|rule| Rules::info(rule).is_some_and(RuleInfo::is_safeguard))
     }
 
     /// Returns the names of the faults, then those of the custom rules as `own:NAME`.

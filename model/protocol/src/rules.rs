@@ -10,6 +10,7 @@
 //! a bug that this project has found in Kafka, and a *bug* (such as B70) is a publicly reported
 //! one.
 
+mod asked;
 pub mod controller;
 pub mod dispute;
 mod facts;
@@ -31,6 +32,7 @@ use klog_terms::{EpochStart, Record};
 
 use crate::mutants::{Mutations, mutants_of};
 
+pub use asked::Asked;
 pub use controller::{Candidate, IsrChange, ProposalFacts};
 pub use facts::{BrokerFacts, ControllerFacts};
 pub use follower::{DivergenceAction, LastResponse};
@@ -115,12 +117,21 @@ macro_rules! rules {
             )*
             /// See [`Self::declare`].
             declared: Vec<(&'static str, Knowledge)>,
+            /// See [`Protocol::noting`](crate::Protocol::noting).
+            pub(crate) asked: Option<Arc<Asked>>,
+        }
+
+        /// The position of each rule in the table.
+        #[expect(non_camel_case_types, reason = "the variants are the rules' names")]
+        enum Row {
+            $($name,)*
         }
 
         /// The one copy of each correct rule. Any other function counts as a replacement.
         static CORRECT: LazyLock<Rules> = LazyLock::new(|| Rules {
             $($name: Arc::new(|$($arg,)* $($(_: $more_of),+)?| $correct($($arg),*)),)*
             declared: Vec::new(),
+            asked: None,
         });
 
         impl Rules {
@@ -144,6 +155,9 @@ macro_rules! rules {
                 $(#[doc = $doc])+
                 #[inline]
                 pub fn $name(&self, $($arg: $of,)* $($($more: $more_of),+)?) -> $result {
+                    if let Some(asked) = &self.asked {
+                        asked.note(Row::$name as usize);
+                    }
                     (self.$name)($($arg,)* $($($more),+)?)
                 }
             )*
@@ -187,6 +201,11 @@ impl RuleInfo {
     /// Whether the rule is about replicas that may have lost records (rules Y1 to Y7).
     pub fn is_of_recovery(&self) -> bool {
         self.function.starts_with("recovery")
+    }
+
+    /// Whether the rule is a part of klog's safeguards, so that no other protocol asks it.
+    pub fn is_safeguard(&self) -> bool {
+        self.function.starts_with("dispute") || self.function.starts_with("starts")
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klog_protocol::Protocol;
-use klog_protocol::rules::Knowledge;
+use klog_protocol::rules::{Asked, Knowledge};
 use klog_terms::Elections;
 use klog_terms::acks::weak_acks;
 use klog_terms::bounds::Bounds;
@@ -304,15 +304,33 @@ pub fn twin_subject(
     }
 }
 
-/// Runs a job, and returns the goals to report with what was found. An audit uses another
-/// fingerprint seed, and does not memoize steps.
+/// What the search of a job has found.
+#[derive(Clone, Debug)]
+pub struct Findings {
+    /// The goals to report.
+    pub goals: Vec<Goal>,
+    /// The paths to those that were hit, and the figures.
+    pub found: SearchResult,
+    /// The rules that the search has asked. They are noted only if the job has changed one.
+    pub asked: Vec<&'static str>,
+}
+
+/// Runs a job. An audit uses another fingerprint seed, and does not memoize steps.
 pub fn search(
     job: &Job,
     limits: &Limits,
     files: &Files,
     is_audit: bool,
-) -> Result<(Vec<Goal>, SearchResult), ResumeError> {
+) -> Result<Findings, ResumeError> {
+    let asked = Arc::new(Asked::default());
+    let mut job = job.clone();
+    if !job.protocol.added().is_empty() {
+        job.protocol = job.protocol.noting(&asked);
+    }
     let system = Arc::new(job.system(is_audit));
+    // Setting up the system asks some rules, which is no part of the search.
+    asked.clear();
+
     let target = job.target();
     let mut goals = target.goals(&system);
 
@@ -359,7 +377,7 @@ pub fn search(
     for (_, path) in &mut found.paths {
         system.restore_records(path);
     }
-    Ok((goals, found))
+    Ok(Findings { goals, found, asked: asked.names() })
 }
 
 const ONE_COPY: Goal = Goal::Violate(Property::OneCopySuffices);

@@ -284,6 +284,9 @@ impl System {
         if property == Property::NoStaleTruncation {
             return self.space.system().names_stale_truncation;
         }
+        if property == Property::SeenSurvives {
+            return self.space.system().number(Goal::Violate(property)).is_some();
+        }
         match property.checked() {
             Checked::Everywhere => true,
             Checked::If(applies) => applies(&self.bounds),

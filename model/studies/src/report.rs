@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use crate::memory::peak_rss_bytes;
 pub use klog_search::Counts;
+use klog_search::job::Findings;
 pub use klog_search::job::{Expectation, Job, Method, RunBounds, Subject};
 use klog_search::system::Partition;
 use klog_search::system::scope::Scope;
@@ -151,8 +152,12 @@ pub struct Report {
     pub actions: Counts,
     /// The failures that happened in the search, named as in `actions`. `check` fills this in.
     pub tried: Vec<&'static str>,
-    /// What makes an exhausted search vacuous: `acknowledged` if no write succeeded, and each
-    /// requested failure that never happened, or `failure` if none did. `check` fills this in.
+    /// The rules that the search has asked, if the protocol has a change.
+    #[serde(skip)]
+    pub asked: Vec<&'static str>,
+    /// What makes an exhausted search vacuous: `acknowledged` if no write succeeded, each requested
+    /// failure that never happened, or `failure` if none did, and each changed rule that was never
+    /// asked. `check` fills this in.
     pub unreached: Vec<&'static str>,
     /// How often each guard rejected a request or step; empty if the engine does not count this.
     pub refused: Counts,
@@ -236,6 +241,7 @@ impl Report {
             properties,
             actions: counts(kinds, &figures.actions),
             tried: Vec::new(),
+            asked: Vec::new(),
             unreached: Vec::new(),
             refused: counts(guards, &figures.refused),
             boundary_cut: figures.left,
@@ -267,6 +273,15 @@ impl Report {
 
     fn lengths(&self) -> Vec<(&'static str, Option<usize>)> {
         self.properties.iter().map(|row| (row.id, row.steps)).collect()
+    }
+
+    /// Marks an exhausted search as bounded, so that no property is said to hold.
+    pub fn bound_by(&mut self, reason: &'static str) {
+        self.verdict = "bounded";
+        self.bounded_by = Some(reason);
+        for row in self.properties.iter_mut().filter(|row| row.result == Outcome::Holds) {
+            row.result = Outcome::NotFound;
+        }
     }
 
     /// Whether every state within the bounds was explored.
@@ -383,7 +398,7 @@ fn run_once(
     is_audit: bool,
 ) -> Result<Report, ResumeError> {
     let started = Instant::now();
-    let (goals, found) = job::search(job, limits, files, is_audit)?;
+    let Findings { goals, found, asked } = job::search(job, limits, files, is_audit)?;
     let properties = goals.into_iter().map(|goal| row(job, &found, goal)).collect();
     let counter_names = (Action::kinds(), &Partition::guard_names()[..]);
     // A search for all goals ends at one only if a violation has limited its number of states.
@@ -400,7 +415,7 @@ fn run_once(
         report.collision_probability = 0.0;
     }
     let SearchResult { outside_claim, exempt, .. } = found;
-    Ok(Report { outside_claim, exempt, symmetry: job.symmetry, ..report })
+    Ok(Report { outside_claim, exempt, asked, symmetry: job.symmetry, ..report })
 }
 
 fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {

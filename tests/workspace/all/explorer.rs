@@ -578,3 +578,24 @@ fn no_trace_blames_klog_and_a_loss_within_the_guarantee_blames_a_fault() {
     }
     assert!(by_rules > 10 && beyond > 3, "{by_rules} by rules, {beyond} beyond the guarantee");
 }
+
+#[test]
+fn a_printed_link_opens_with_its_bounds_in_any_explorer() {
+    let explorer = Explorer::start("check");
+    for (flags, brokers) in [
+        ("--brokers 3 --records 1 --moves 2 --min-isr 2", 3),
+        ("--scenario fast-failover --brokers 3 --records 1", 3),
+        ("--failures 1 --records 1", 2),
+    ] {
+        let line = format!("run --fault truncate-to-hw --verbose {flags}");
+        let said = run("check", &line.split(' ').collect::<Vec<_>>()).out;
+        let query = between(&said, "http://127.0.0.1:3000/", "\n");
+
+        let (status, text) = explorer.get(&format!("/trace{query}"));
+        assert_eq!(status, OK, "{flags}: {text}");
+        let trace = Trace::from_bytes(text.as_bytes()).expect("a trace");
+        assert_eq!(trace.header.bounds.brokers, brokers, "{flags}");
+        assert!(query.ends_with(&format!("&at={}", trace.steps.len())), "{flags}: {query}");
+        assert_eq!(trace.header.verdict, "violated", "{flags}");
+    }
+}

@@ -31,6 +31,7 @@ mod failures;
 mod first_screen;
 mod formats;
 mod free_play;
+mod given;
 mod guesses;
 mod help_pages;
 mod judge;

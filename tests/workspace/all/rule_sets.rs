@@ -30,7 +30,7 @@ fn counts(protocol: Protocol, scope: impl Into<Scope>) -> (u64, Vec<u64>) {
     // Some releases have infinitely many states.
     let limits = Limits { depth: Some(16), ..Limits::default() };
     let job = Job::new("", protocol, scope);
-    let (_, found) = search(&job, &limits, &Files::default(), false).unwrap();
+    let found = search(&job, &limits, &Files::default(), false).unwrap().found;
     (found.figures.unique, found.figures.actions)
 }
 
@@ -56,7 +56,7 @@ fn a_renamed_protocol_has_the_same_counts() {
 fn a_renamed_klog_keeps_its_safeguards_in_a_whole_scenario() {
     let states = |protocol| {
         let job = Job::new("elr", protocol, scenario::by_name("elr").unwrap().scope());
-        let (_, found) = search(&job, &Limits::default(), &Files::default(), false).unwrap();
+        let found = search(&job, &Limits::default(), &Files::default(), false).unwrap().found;
         found.figures.unique
     };
     assert_eq!(states(Protocol::klog().named("mine")), 85_479);

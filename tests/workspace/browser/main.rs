@@ -15,7 +15,6 @@ mod packages;
 mod playing;
 #[path = "../all/process.rs"]
 mod process;
-mod stock;
 mod tasks;
 
 use std::fs;

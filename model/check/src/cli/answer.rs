@@ -34,11 +34,11 @@ use super::verdict::{Criterion, Verdict, is_missing, is_named_scenario};
 use crate::account::blame::Blame;
 use crate::account::cause::{Cause, ending};
 use crate::account::{self, Account};
-use crate::names;
 use crate::rule::simplification;
 use crate::screen::listed;
-use crate::subject::{is_about_metadata, vacuity, with_failures};
+use crate::subject::{is_about_metadata, unchecked_invariants, vacuity, with_failures};
 use crate::sweep::new_loss;
+use crate::{given, names};
 
 /// How much a verdict says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,10 +123,12 @@ pub fn adds_no_loss(criterion: Criterion, run: &Report) -> bool {
 }
 
 fn no_new_loss(runs: &[Report]) -> Vec<String> {
-    vec![
+    let mut sentences = vec![
         format!("Your change adds no loss, and breaks no property {}.", with_failures(runs)),
         "Those failures go beyond the guarantee even without it; --verbose shows how.".to_owned(),
-    ]
+    ];
+    sentences.extend(left_unchecked(&runs[0]));
+    sentences
 }
 
 /// Whether the user has named a property. A search for one still reports the losses that it meets.
@@ -387,9 +389,17 @@ fn readable_loss(run: &Report, shown: &Row) -> Option<String> {
 fn result(runs: &[Report]) -> Option<String> {
     let weakest = runs.iter().min_by_key(|run| Verdict::of_search(run))?;
     match Verdict::of_search(weakest) {
-        Verdict::Passed => what_holds(runs),
+        Verdict::Passed => {
+            let sentences = [what_holds(runs)?].into_iter().chain(left_unchecked(weakest));
+            Some(sentences.collect::<Vec<_>>().join(" "))
+        }
         _ => Some(shortfall(weakest)),
     }
+}
+
+/// Says which properties a pass does not cover.
+fn left_unchecked(run: &Report) -> impl Iterator<Item = String> {
+    unchecked(run).into_iter().chain(unchecked_progress(run))
 }
 
 /// Says why a search does not [pass](Verdict::of_search).
@@ -412,11 +422,34 @@ pub fn shortfall(run: &Report) -> String {
         _ if !run.complete() && run.violated().next().is_some() => {
             format!("The search is {}.", text::verdict(run))
         }
+        _ if run.bounded_by == Some(given::MERGED_STEPS) => needs_full_interleaving(run),
         _ if !run.complete() => format!("No violation found so far: {}.", text::verdict(run)),
         Verdict::Error => "The audit FAILED, so this result cannot be trusted.".into(),
         // The search is complete, but a property depends on states beyond the bounds.
         _ => "No violation found, but some steps exceed the bounds.".into(),
     }
+}
+
+/// Gives the verdict of a search that is bounded by its merged steps.
+pub fn needs_full_interleaving(run: &Report) -> String {
+    let protocol = names::protocol(&text::protocol(run)).ok();
+    let why = protocol.as_ref().and_then(given::needs_full_interleaving).unwrap_or_default();
+    format!("No violation found so far. {why}")
+}
+
+/// Names the invariants that a search for all of them has left out.
+pub fn unchecked(run: &Report) -> Option<String> {
+    let names = unchecked_invariants(run);
+    let flag = if names.len() == 1 { "--property checks it" } else { "--property checks each" };
+    let is_said = !names.is_empty() && !asks_for_one_property(run);
+    is_said.then(|| format!("That leaves out {}; {flag}.", listed(&names)))
+}
+
+/// Says that a search for all invariants has not checked progress, if that is so.
+fn unchecked_progress(run: &Report) -> Option<String> {
+    let has_progress = run.properties.iter().any(|row| row.kind == Kind::Progress.name());
+    let is_said = run.scope().is_some() && !has_progress && !asks_for_one_property(run);
+    is_said.then(|| "Progress was not checked; --progress adds it.".to_owned())
 }
 
 /// Says what holds in searches that have passed, and under which failures.
@@ -448,7 +481,7 @@ fn what_holds(runs: &[Report]) -> Option<String> {
     if run.wrong_disks > Some(0) && properties.len() > 1 {
         return Some(format!(
             "Within these bounds the {} properties that apply to a wrong disk hold{failures}. The \
-             others were not checked, since they allow only for power losses.",
+             others allow only for power losses.",
             properties.len()
         ));
     }

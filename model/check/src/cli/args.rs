@@ -346,11 +346,7 @@ pub struct Find {
     .value_parser(UnknownArgumentValueParser::suggest_arg("--address")))]
 pub struct Explore {
     /// A trace file to open.
-    #[arg(conflicts_with = "stock")]
     pub trace: Option<PathBuf>,
-    /// Serve stateright's own Explorer instead.
-    #[arg(long)]
-    pub stock: bool,
     /// The IP address and port to listen on.
     #[arg(long, default_value = "127.0.0.1:3000")]
     pub address: std::net::SocketAddr,

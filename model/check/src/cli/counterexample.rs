@@ -27,6 +27,7 @@ use crate::explorer::link::StepCode;
 use crate::explorer::models::ModelSide;
 use crate::explorer::navigator::{CachingNavigator, Navigator as _, describe_recoverability};
 use crate::explorer::query::percent_encode;
+use crate::explorer::within;
 use crate::screen::{next_command, table_width, wrap};
 
 /// The most states to explore when looking for the step after which the partition cannot recover.
@@ -141,10 +142,12 @@ pub fn follow_up_commands(run: &Report, row: &Row) -> String {
     if run.wrong_disks.is_none() {
         let codes: String = path.iter().map(|action| StepCode::of(*action).to_string()).collect();
         let rules = percent_encode(&text::protocol(run));
+        // With its bounds, the link opens in any Explorer.
+        let within = within::encode(&scope.bounds_for(path).into());
         let _ = writeln!(
             text,
             "  open     {check} explore{flags}\n  and then \
-             http://127.0.0.1:3000/?of={}&rules={rules}&way={codes}&at={}",
+             http://127.0.0.1:3000/?of={}&rules={rules}&within={within}&way={codes}&at={}",
             scenario_of(run),
             path.len()
         );

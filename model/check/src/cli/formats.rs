@@ -211,8 +211,8 @@ pub enum Line<'a> {
         /// `exhausted` if every state within the budgets was explored, otherwise `bounded`.
         verdict: &'static str,
         /// What ended a bounded search: `depth`, `states`, `time`, `memory`, `interruption`,
-        /// `goal`, `violation`, `walks`, `panic`, `rules`, `disk` or `worker`. Null if it was
-        /// exhausted.
+        /// `goal`, `violation`, `walks`, `merged steps`, `panic`, `rules`, `disk` or `worker`. Null
+        /// if it was exhausted.
         bounded_by: Option<&'static str>,
         /// The verdict of this run.
         result: Verdict,

@@ -1,4 +1,4 @@
-//! The commands that examine one path: `show`, `export`, `explain`, `find`, `explore`.
+//! The commands that examine one path: `show`, `export`, `explain`, `explore`.
 //!
 //! A `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
 //! names a step. A `Narration` has a sentence for each step, and an *account* explains a loss in
@@ -9,23 +9,20 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_show::export::html::report;
 use klog_show::export::{self, Format};
 use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
 use klog_show::narrator::Narration;
-use klog_show::predicate::{ParseError, Predicate};
 use klog_show::sequence;
 use klog_show::table::table;
-use klog_studies::text::{self, counted, excluded, thousands, within};
+use klog_studies::text::{self, within};
 use klog_terms::Trace;
 use klog_terms::bounds::Bounds;
 use klog_terms::usage::print_error;
-use stateright::Model as _;
 
-use super::args::{Explain, Explore, Export, Find, Show, ShowAs};
+use super::args::{Explain, Explore, Export, Show, ShowAs};
 use super::exit::{self, CommandResult};
 use super::formats::colourize;
 use super::invocation::{Invocation, quoted};
@@ -34,16 +31,11 @@ use super::traces::{expand, read_trace};
 use crate::account;
 use crate::explorer::library::Library as _;
 use crate::explorer::link::StepCode;
-use crate::explorer::models::{
-    ModelSide, Models, navigator_for, protocol_spec, trace_protocol_spec,
-};
-use crate::explorer::navigator::{CachingNavigator, Navigator as _, describe_recoverability};
+use crate::explorer::models::{Models, navigator_for, protocol_spec, trace_protocol_spec};
+use crate::explorer::navigator::describe_recoverability;
 use crate::explorer::query::percent_encode;
-use crate::explorer::search::SearchResult;
 use crate::explorer::serve::Server;
-use crate::explorer::stock::StockModel;
 use crate::report::{Finding, annotate};
-use crate::rule::NEEDS_RUST;
 use crate::screen::{next_command, paragraphs, table_width, wrap};
 
 pub fn show(command: &Show) -> CommandResult {
@@ -137,59 +129,8 @@ pub fn explain(command: &Explain) -> CommandResult {
     Ok((exit::OK, colourize(parts.join("\n"))))
 }
 
-fn invalid_predicate(error: &ParseError) -> String {
-    if error.is_unknown_name() && error.suggestions.is_empty() {
-        return format!("invalid predicate: {}; {NEEDS_RUST}", error.message);
-    }
-    format!("invalid predicate:\n{error}")
-}
-
-pub fn find(command: &Find) -> CommandResult {
-    let text = &command.predicate;
-    let (scenario, protocol, bounds) = command.model.resolve()?;
-    let predicate =
-        Predicate::parse_among(text, bounds.brokers).map_err(|error| invalid_predicate(&error))?;
-    // `facing` turns on klog's safeguards against wrong disks, if the scenario has such disks.
-    let rules = protocol_spec(&protocol.facing(scenario.scope().wrong_disks));
-    let scopes = command.model.scopes(bounds);
-
-    let mut found = Vec::new();
-    let mut states = 0;
-    let mut is_bounded = false;
-    // Each scope may have a path, and only the shortest of all is shown.
-    for scope in &scopes {
-        let scope = scope.clone().with_wrong_disks(scenario.scope().wrong_disks);
-        let side = ModelSide::new(&rules, scenario.name, scope)?;
-        let navigator = CachingNavigator::new(side);
-        match navigator.find(&[], command.max_states, &|view| predicate.holds(view)) {
-            SearchResult::Path(path) => found.push((navigator, path)),
-            SearchResult::Exhausted(reachable) => states += reachable,
-            SearchResult::Bounded(explored) => {
-                states += explored;
-                is_bounded = true;
-            }
-        }
-    }
-
-    if let Some((navigator, path)) = found.iter().min_by_key(|(_, path)| path.len()) {
-        let length = counted(path.len() as u64, "steps");
-        let title = format!("{text}\n{length} of {} under {rules}", scenario.name);
-        let steps = steps(&navigator.narration(path, usize::MAX), command.verbose);
-        return Ok((exit::OK, colourize(format!("{title}\n\n{steps}"))));
-    }
-
-    let states = thousands(states as u64);
-    if is_bounded {
-        let said = format!("{text}: false in the first {states} states; raise --max-states\n");
-        return Ok((exit::INCOMPLETE, said));
-    }
-    // This names the combinations of failures that none of the scopes covers.
-    let excluded = excluded(&scopes).map(|sentence| wrap("", &sentence)).unwrap_or_default();
-    Ok((exit::NO_WITNESS, format!("{text}: false in all {states} reachable states\n{excluded}")))
-}
-
 /// Formats a path as a table and, if `verbose`, in the model's terms too.
-fn steps(narration: &Narration, verbose: bool) -> String {
+pub fn steps(narration: &Narration, verbose: bool) -> String {
     let mut parts = vec![table(narration, table_width())];
     if verbose {
         parts.push(klog_show::text::steps(narration));
@@ -212,17 +153,6 @@ pub fn explore(command: &Explore) -> CommandResult {
 
     let scope = scope_to_explore(&command.model, bounds);
     let server = Server::bind(command.address)?;
-    if command.stock {
-        let address = server.announce("")?;
-        // stateright binds the address itself and panics on failure. Our listener only checked that
-        // the address is free.
-        drop(server);
-        let model = StockModel(Arc::new(System::new(protocol, scope)));
-        let stock = std::thread::spawn(move || model.checker().serve(address));
-        stock.join().map_err(|_| format!("the Explorer on {address} ended"))?;
-        return Ok((exit::OK, String::new()));
-    }
-
     let models = Models::new(scenario.name, scope);
     // Choose the address to print: a story, an imported trace, the home page or the scenario.
     let page = match &command.trace {

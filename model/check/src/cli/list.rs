@@ -26,7 +26,6 @@ use super::exit::{self, CommandResult};
 use super::{comparison, traces};
 use crate::names;
 use crate::protocol_file::{FaultEntry, ProtocolFile, RuleEntry, SHIPPED};
-use crate::rule::caveat;
 use crate::rule::facts::{Definition, Gives};
 use crate::rule::forms::{Form, ONLY_IN_RUST};
 
@@ -284,7 +283,6 @@ fn rule(info: &RuleInfo) -> Entry {
         .with("gives", gives.trim_end_matches(": "))
         .with("correct", &format!("--rule '{name}: {}'", form.correct))
         .with("example", &format!("--rule '{name}: {}'", form.example))
-        .with("note", caveat(name).unwrap_or_default())
 }
 
 /// Lists the invariants, the progress properties, the witnesses, and then the other properties. A

@@ -18,13 +18,13 @@ use klog_search::failure::Failure;
 use klog_search::scenario::Scenario;
 use klog_search::system::scope::Scope;
 use klog_terms::bounds::{self, Bounds};
-use klog_terms::usage::print_error;
 use serde_json::Value;
 
 use super::exit::UsageError;
+use crate::given::{self, Replaced};
 use crate::names;
 use crate::protocol_file::ProtocolFile;
-use crate::rule::{Line, caveat};
+use crate::rule::Line;
 use crate::subject;
 
 pub use crate::sweep::DEFAULT_SCENARIO;
@@ -75,8 +75,8 @@ pub struct ModelArgs {
     pub scenario: Option<String>,
     /// klog, full-klog, plain-isr, a release such as kafka-3.9, or a protocol file.
     ///
-    /// A fault or a rule takes klog's safeguards away, because they could mask it. Use full-klog to
-    /// apply it to all of klog's rules.
+    /// A fault or a rule takes klog's safeguards away, because they could mask it, unless it is one
+    /// of them. Use full-klog to apply it to all of klog's rules.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL)]
     #[arg(help_heading = WHAT, display_order = 1)]
     pub protocol: String,
@@ -308,29 +308,7 @@ pub type Resolved = Result<(Scenario, Protocol, Bounds), UsageError>;
 impl ModelArgs {
     /// Looks up the scenario and the protocol, and applies the overrides.
     pub fn resolve(&self) -> Resolved {
-        let (scenario, protocol, bounds) = self.resolve_quietly()?;
-        for line in protocol.fault_names().iter().filter_map(|name| names::line_of(name)) {
-            let rule = Line::parse(line)?.rule();
-            if let Some(caveat) = caveat(rule) {
-                print_error(&format!("check: note: whatever `{rule}` says, {caveat}"));
-            }
-        }
-        Ok((scenario, protocol, bounds))
-    }
-
-    /// Like [`Self::resolve`], without the notes on standard error.
-    pub fn resolve_quietly(&self) -> Resolved {
-        let mut protocol = names::protocol_or_file(&self.protocol, &self.folder)?;
-        // A `--rule` replaces the line that a protocol file has for the same rule.
-        let of_file = if self.has_protocol_file() { protocol.added() } else { Vec::new() };
-        for name in &self.faults {
-            protocol = names::with_fault(protocol, name)?;
-        }
-        for line in &self.rules {
-            let line = Line::parse(line)?;
-            names::remove_line(&mut protocol, line.rule(), &of_file);
-            protocol = line.add_to(protocol)?;
-        }
+        let protocol = self.changed_protocol()?;
 
         // Bounds alone start from a scenario without failures. Changed rules with no failure named
         // start from the default scenario, so that something can go wrong.
@@ -355,6 +333,48 @@ impl ModelArgs {
         }
         subject::validate(&Scope::new(bounds.clone(), self.failures))?;
         Ok((scenario, protocol, bounds))
+    }
+
+    /// Applies `--fault` and `--rule` to the protocol. Fails unless each of them is then in force.
+    fn changed_protocol(&self) -> Result<Protocol, UsageError> {
+        let mut protocol = names::protocol_or_file(&self.protocol, &self.folder)?;
+        let had_changed_safeguard = protocol.changed_safeguard().is_some();
+        // A `--rule` replaces the line that a protocol file has for the same rule.
+        let of_file = if self.has_protocol_file() { protocol.added() } else { Vec::new() };
+        for name in &self.faults {
+            protocol = names::with_fault(protocol, name)?;
+        }
+        for line in &self.rules {
+            let line = Line::parse(line)?;
+            names::remove_line(&mut protocol, line.rule(), &of_file);
+            protocol = line.add_to(protocol)?;
+        }
+
+        given::require_every_fault(&protocol)?;
+        for name in &self.faults {
+            given::require_whole(&protocol, names::fault(name)?)?;
+        }
+        // A file may say that its system has no safeguards, which is true of its base.
+        if !had_changed_safeguard {
+            given::require_safeguards(&protocol)?;
+        }
+        Ok(protocol)
+    }
+
+    /// Returns what each flag replaces in the [resolved](Self::resolve) protocol. Without such a
+    /// flag, a protocol file counts as one change.
+    pub fn changes(&self, protocol: &Protocol) -> Vec<Replaced> {
+        let faults = self.faults.iter().flat_map(|name| names::fault(name));
+        let added_faults = faults.filter(|fault| !protocol.inherits(*fault));
+        let lines = self.rules.iter().flat_map(|line| Line::parse(line));
+
+        let mut changes: Vec<Replaced> =
+            added_faults.map(|fault| given::replaced_by(fault.info().name)).collect();
+        changes.extend(lines.map(|line| vec![line.rule()]));
+        if changes.is_empty() {
+            changes.push(protocol.changed_rules());
+        }
+        changes
     }
 
     /// Refuses kept starts and forced elections for a protocol that cannot have them.
@@ -431,9 +451,9 @@ impl ModelArgs {
 
     /// Whether any flag sets a bound.
     fn has_bounds(&self) -> bool {
-        // Every field but these five is a bound, so compare with a copy that has only these.
-        let Self { scenario, protocol, folder, faults, rules, .. } = self.clone();
-        *self != Self { scenario, protocol, folder, faults, rules, ..Self::default() }
+        // Every field but these six is a bound, so compare with a copy that has only these.
+        let Self { scenario, protocol, folder, faults, rules, interleaving, .. } = self.clone();
+        *self != Self { scenario, protocol, folder, faults, rules, interleaving, ..Self::default() }
     }
 
     /// Applies the flags to a scenario's bounds.
@@ -493,6 +513,13 @@ pub fn model_flags(scenario: &str, rules: &str, bounds: &Bounds) -> String {
 /// Returns the flags for a protocol with faults and rules, such as `klog+truncate-to-hw`.
 pub fn protocol_flags(rules: &str) -> String {
     let parts = names::parts(rules);
+    // Flags would refuse a rule that replaces a part of a fault, which a protocol file can have.
+    let mut replaced: Vec<&str> = parts.iter().flat_map(|part| given::replaced_by(part)).collect();
+    replaced.sort_unstable();
+    if replaced.windows(2).any(|pair| pair[0] == pair[1]) {
+        return format!(" --protocol '{rules}'");
+    }
+
     // A valid rule contains no quote, so it needs no escaping.
     let flag = |part: &&str| match names::line_of(part) {
         Some(line) => format!(" --rule '{line}'"),

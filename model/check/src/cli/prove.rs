@@ -112,7 +112,7 @@ pub struct Args {
 }
 
 pub fn prove(args: &Args) -> CommandResult {
-    let (_, protocol, _) = args.what.model().resolve_quietly()?;
+    let (_, protocol, _) = args.what.model().resolve()?;
     names::require_plain_change(&protocol, "the proof")?;
     let changes = changes(&protocol);
     let spec = if is_shipped(&protocol) { KLOG.clone() } else { spec_of(&changes)? };

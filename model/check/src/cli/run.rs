@@ -38,7 +38,7 @@ use super::{saving, walks};
 use crate::change::{self, Change};
 use crate::parallel::threads;
 use crate::sweep::{Stage, Sweep, answering, decisive, expect_no_new_loss, size};
-use crate::{large, names, refusal, subject};
+use crate::{given, large, names, refusal, subject};
 
 /// In a distributed search, a peer that sends nothing for this long is considered dead.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -200,6 +200,11 @@ fn run_changed(
     // to it, to find the difference.
     let (change, runs) = if Change::is_subject_of(sweep, &stages) {
         let (change, runs) = run_comparison(sweep, &stages, mode, limits, to_the_end)?;
+        let unasked = given::unasked(&command.model.changes(&job.protocol), &runs);
+        if let Some(rule) = unasked.first().filter(|_| change.untried.is_empty()) {
+            let name = &job.protocol.name;
+            return Err(format!("no search of {name} asks the rule `{rule}`; use --protocol klog"));
+        }
         (Some(change), runs)
     } else {
         (None, run_sweep(sweep, stages, mode, limits, search)?)
@@ -344,6 +349,7 @@ fn conclude(
         Some(index) if criterion == Criterion::Sweep => Some(runs.remove(index)),
         _ => None,
     };
+    given::require_searched(protocol, &command.model.changes(protocol), &mut runs);
 
     let index = deciding_run(&runs, criterion, change);
     // A comparison may have fixed some of Kafka's gaps in that run, by further rules. Its traces

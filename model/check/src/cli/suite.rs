@@ -31,11 +31,12 @@ use super::args::{self, SearchOptions, ShowProgress};
 use super::exit::{CommandResult, UsageError};
 use super::foreign::FileKind;
 use super::formats::colourize;
-use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, Resolved};
+use super::model_args::{DEFAULT_PROTOCOL, ModelArgs};
 use super::overview;
 use super::progress::{ProgressReporter, can_redraw};
 use super::run::{evaluate, goal, limits};
 use super::verdict::{Criterion, Verdict};
+use crate::given::{self, Replaced};
 use crate::names::CUSTOM;
 use crate::names::arguments::{hints, respell};
 use crate::parallel::{parallel_map, threads};
@@ -124,7 +125,7 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
 /// Runs the suite in a file, for `check suite`.
 pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> CommandResult {
     let rows = read(&command.file)?;
-    let questions = rows.iter().map(|row| question(row, ModelArgs::resolve_quietly));
+    let questions = rows.iter().map(question);
     let questions = questions.collect::<Result<Vec<_>, _>>()?;
     let jobs: Vec<&Job> = questions.iter().flat_map(|question| &question.jobs).collect();
 
@@ -143,9 +144,12 @@ pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> Com
                 let file = command.file.display();
                 print_error(&format!("check: {file}: row {number}: {sentence}"));
             }
-            row.set_expectations(report);
         }
         subject::require(&question.requested, of_row);
+        given::require_searched(&question.jobs[0].protocol, &question.changes, of_row);
+        for report in of_row {
+            row.set_expectations(report);
+        }
     }
     Ok(evaluate(&reports, Criterion::Expectations, options))
 }
@@ -189,19 +193,20 @@ fn read(file: &Path) -> Result<Vec<SuiteRow>, UsageError> {
     for (row, line) in rows.iter_mut().zip(lines) {
         let at_line = |error| format!("{name}: line {line}: {error}");
         folder.clone_into(&mut row.folder);
-        question(row, ModelArgs::resolve).map_err(at_line)?;
+        question(row).map_err(at_line)?;
     }
     Ok(rows)
 }
 
-/// The searches of a row, and the failures that must happen in them.
+/// The searches of a row, the failures that must happen in them, and the rules that they must ask.
 struct Question {
     jobs: Vec<Job>,
     requested: Vec<Failure>,
+    changes: Vec<Replaced>,
 }
 
 /// Parses the row like the flags of `check run`.
-fn question(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Question, UsageError> {
+fn question(row: &SuiteRow) -> Result<Question, UsageError> {
     #[derive(Parser)]
     #[command(name = "check run")]
     struct Flags {
@@ -224,7 +229,7 @@ fn question(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Quest
         flags.model.scenario.get_or_insert_with(|| CUSTOM.to_owned());
     }
 
-    let (scenario, protocol, bounds) = resolve(&flags.model)?;
+    let (scenario, protocol, bounds) = flags.model.resolve()?;
     // The id and the kind of the row's property or witness, if it names one.
     let goal = row.property.as_deref().map(goal).transpose()?;
     row.validate(goal.map(|(_, kind)| kind))?;
@@ -253,7 +258,8 @@ fn question(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Quest
             "a search with a wrong disk does not look for every loss; expect `holds`".into()
         );
     }
-    Ok(Question { requested: flags.model.requested(&jobs[0].scope()), jobs })
+    let requested = flags.model.requested(&jobs[0].scope());
+    Ok(Question { jobs, requested, changes: flags.model.changes(&protocol) })
 }
 
 /// The input of `check suite FILE`: runs and their expected results. An expected violation passes;
@@ -290,7 +296,8 @@ pub struct SuiteRow {
     #[serde(default)]
     pub bounds: BTreeMap<String, Flag>,
     /// The one property or witness to check (`check list properties`). If omitted, the run explores
-    /// all states and `expect` must be `loses-nothing`, or `holds` for every safety property.
+    /// all states and `expect` must be `loses-nothing`, or `holds` for the properties that
+    /// `check run` checks by default.
     #[serde(default)]
     pub property: Option<String>,
     /// The expected result.

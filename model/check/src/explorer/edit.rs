@@ -11,6 +11,7 @@ use klog_protocol::fault::Fault;
 use super::link::StepCode;
 use super::navigator::Navigator;
 use crate::account::blame::Blame;
+use crate::given::replaced_by;
 use crate::names;
 use crate::rule::forms::Form;
 use crate::rule::reading::expression;
@@ -34,14 +35,7 @@ pub fn focus(navigator: &dyn Navigator, path: &[StepCode]) -> &'static Form {
 
 /// Returns the rules that the added faults and lines replace.
 pub fn changed_rules(protocol: &Protocol) -> Vec<&'static Form> {
-    let rules_of = |part: &String| match (names::line_of(part), Fault::by_name(part)) {
-        (Some(line), _) => Vec::from_iter(line.split(':').next().and_then(Form::of)),
-        (_, Some(fault)) => {
-            fault.info().lines.iter().filter_map(|(rule, _)| Form::of(rule)).collect()
-        }
-        _ => Vec::new(),
-    };
-    protocol.added().iter().flat_map(rules_of).collect()
+    protocol.added().iter().flat_map(|part| replaced_by(part)).filter_map(Form::of).collect()
 }
 
 /// Returns the spelling of a protocol in which the line `NAME: EXPRESSION` replaces that rule.

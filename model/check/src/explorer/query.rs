@@ -18,6 +18,7 @@ use klog_show::scene::Scene;
 use klog_studies::text::{self, thousands};
 use klog_terms::World as _;
 use klog_terms::action::Node;
+use klog_terms::bounds::Interleaving;
 use klog_terms::property::Property::CommittedSurvives;
 use klog_terms::property::violations;
 use klog_terms::usage::spelled;
@@ -33,11 +34,12 @@ use super::navigator::Navigator;
 use super::search::{SearchResult, cancellation};
 use super::verdict::{Progress, Verdict, judge};
 use super::{CODE, PLAIN_CODE, edit, within};
+use crate::rule::Mistake;
 use crate::rule::forms::Form;
-use crate::rule::{Mistake, caveat};
+use crate::rule::reductions::{may_hide_states, reads_hidden_field};
 use crate::stories::Gap;
 use crate::sweep::DEFAULT_SCENARIO;
-use crate::{config, names, refusal};
+use crate::{config, given, names, refusal};
 
 /// What a link without `of` opens.
 const DEFAULT_STORY: &str = "lag-of-one-round";
@@ -562,14 +564,21 @@ impl PageState {
     /// Describes what was left unchecked by a search that found no counterexample.
     fn caveats(&self) -> String {
         let mut note = String::new();
-        for line in names::parts(&self.rules).into_iter().filter_map(names::line_of) {
-            let rule = line.split(':').next().unwrap_or_default();
-            note.extend(caveat(rule).map(|caveat| format!(" Whatever `{rule}` says, {caveat}.")));
+        if self.navigator.bounds().interleaving == Interleaving::Merged {
+            let hidden = given::needs_full_interleaving(self.navigator.protocol());
+            note.extend(hidden.map(|sentences| format!(" {sentences}")));
         }
         if self.rules == CODE {
             note += " This searched klog's model; `conform edges` compares the code with it.";
         }
         note
+    }
+
+    fn may_hide_a_match(&self, predicate: &Predicate) -> bool {
+        let scope = self.navigator.scope();
+        let may_hide =
+            reads_hidden_field(predicate) || may_hide_states(self.navigator.protocol(), &scope);
+        may_hide && scope.bounds.interleaving == Interleaving::Merged
     }
 
     /// Advances to a state that satisfies the predicate, or notes that there is none.
@@ -624,6 +633,10 @@ impl PageState {
                 self.search_text.clear();
                 return self.advance(&steps);
             }
+            SearchResult::Exhausted(all) if self.may_hide_a_match(&predicate) => format!(
+                "{text}: false in the {all} states that merged steps reach, but those can hide a \
+                 match; `check find` searches every interleaving"
+            ),
             SearchResult::Exhausted(all) => {
                 format!("{text}: false in all {all} reachable states")
             }

@@ -31,7 +31,7 @@ use super::verdict::Judge;
 use super::{free, within};
 use crate::report::annotate;
 use crate::sweep::Stage;
-use crate::{names, refusal};
+use crate::{given, names, refusal};
 
 const STYLE: &str = include_str!("../../assets/page.css");
 const SCRIPT: &str = include_str!("../../assets/page.js");
@@ -235,6 +235,7 @@ async fn verdict(
         let address = page::verdict::address(&rules, &within::encode(&scope));
 
         let protocol = names::protocol(&rules)?;
+        given::require_every_fault(&protocol)?;
         // The bounds of free play are far too large to search.
         let is_searchable = scope.bounds.records < free::RECORDS;
         let own_stage = is_searchable.then(|| Stage::named(names::CUSTOM, scope));

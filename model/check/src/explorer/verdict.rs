@@ -26,9 +26,9 @@ use levelwise::panic_message;
 use super::link::StepCode;
 use crate::account::{self, Account};
 use crate::parallel::threads;
-use crate::screen::counted;
+use crate::screen::{counted, listed};
 use crate::sweep::{self, Stage, Sweep};
-use crate::{question, refusal};
+use crate::{given, question, refusal, subject};
 
 /// The limit of a search that looks only for a loss, where one is likely.
 const QUICK_STATES: u64 = 150_000;
@@ -93,8 +93,23 @@ pub fn judge(protocol: &Protocol, first_stage: Option<Stage>, progress: &Arc<Pro
     match found {
         Some(found) => Verdict::Fails(Box::new(found)),
         None if progress.is_cancelled.load(Relaxed) => Verdict::Cancelled,
-        None => without_counterexample(&runs),
+        None => match without_counterexample(&runs) {
+            Verdict::Passes(claim) => {
+                gap_in_pass(protocol, &runs).map_or(Verdict::Passes(claim), Verdict::Undecided)
+            }
+            verdict => verdict,
+        },
     }
+}
+
+/// Says why searches without a violation show too little about the changes, if they do.
+fn gap_in_pass(protocol: &Protocol, runs: &[Report]) -> Option<String> {
+    let changes: Vec<_> = protocol.added().iter().map(|part| given::replaced_by(part)).collect();
+    let why = match given::unasked(&changes, runs).first() {
+        Some(rule) => format!("But no search has asked the rule `{rule}`."),
+        None => given::needs_full_interleaving(protocol)?,
+    };
+    Some(format!("No violation was found. {why}"))
 }
 
 fn search(sweep: &Sweep, stages: Vec<Stage>, limit: u64, progress: &Arc<Progress>) -> Vec<Report> {
@@ -152,11 +167,15 @@ fn without_counterexample(runs: &[Report]) -> Verdict {
     let searches = || runs.iter().filter(|run| run.scenario != walks::SCENARIO);
     let count = counted(searches().count(), "scenario");
     let states = thousands(searches().map(|run| run.unique).sum());
+    let unchecked = match searches().next().map(subject::unchecked_invariants) {
+        Some(names) if !names.is_empty() => format!(" That leaves out {}.", listed(&names)),
+        _ => String::new(),
+    };
     let bounded = searches().filter(|run| !run.exhausted());
     match bounded.map(|run| run.scenario.as_str()).collect::<Vec<_>>().join(", ") {
         names if names.is_empty() => Verdict::Passes(format!(
             "No property is violated in {count} with {states} states, all exhausted, or in random \
-             walks through larger clusters. `check run` also tries any two failures."
+             walks through larger clusters.{unchecked} `check run` also tries any two failures."
         )),
         names => Verdict::Undecided(format!(
             "No violation was found in {count}, but the search of {names} was bounded. \

@@ -160,7 +160,7 @@ fn mutants(group: Group, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync, 
 
     count(&all, |mutant| {
         let rules = mutant.rules();
-        let protocol = Protocol::klog().with_own("mutant", move |own| own.clone_from(&rules));
+        let protocol = Protocol::plain().with_own("mutant", move |own| own.clone_from(&rules));
         let lines = line_of(mutant).map(|line| with_implied(&line));
         (mutant.name.clone(), verdict(&protocol, lines.as_deref(), scenarios(&protocol), states))
     });

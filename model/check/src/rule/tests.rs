@@ -355,7 +355,7 @@ fn an_alias_means_its_rule() {
         let alias = rule.alias;
         let name = rule.name;
         let form = Form::of(alias).expect(alias);
-        assert_eq!((caveat(alias), names::decides(alias)), (caveat(name), names::decides(name)));
+        assert_eq!(names::decides(alias), names::decides(name));
 
         // Both spellings replace the same rule, and each is stored as it was typed.
         let stored = [alias, name].map(|spelling| format!("own:({spelling}: {})", form.example));

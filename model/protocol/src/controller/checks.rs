@@ -40,7 +40,7 @@ pub fn checks_of(image: &Image, broker: Node) -> Option<Checks> {
 
 /// Whether replicas object. That needs a controller that can compare their logs.
 pub(crate) fn are_heard(actor: &NodeActor) -> bool {
-    actor.rules.replicas_object() && actor.policy.elr == Elr::On && actor.rules.elects_by_logs()
+    actor.policy.elr == Elr::On && actor.rules.elects_by_logs() && actor.rules.replicas_object()
 }
 
 /// What a broker's report makes the controller do, unless it is too late or says nothing new.

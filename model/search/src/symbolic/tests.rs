@@ -187,7 +187,9 @@ fn compare_views(job: &Job, system: &System, sets: &mut Explorer<Parts<'_>>, row
 fn compare_searches(job: &Job, max_states: u64) -> bool {
     let search = |method, states| {
         let limits = Limits { states, ..Limits::default() };
-        job::search(&job.clone().method(method), &limits, &Files::default(), false).unwrap()
+        let job = job.clone().method(method);
+        let findings = job::search(&job, &limits, &Files::default(), false).unwrap();
+        (findings.goals, findings.found)
     };
     let (goals, explicit) = search(Method::Explicit, Some(max_states));
     if explicit.figures.bound.is_some() || (job.symmetry && job.can_rename_brokers()) {

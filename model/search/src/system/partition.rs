@@ -25,7 +25,7 @@ use klog_protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use klog_protocol::order::Order;
 use klog_protocol::rules::{Knowledge, LogEnd};
 use klog_terms::Elections;
-use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::action::{Acks, CONTROLLER, Node};
 use klog_terms::bounds::{Bounds, Elr, Interleaving, Metadata};
 use klog_terms::ghost::Exemption;
 use klog_terms::property::{Checked, Kind, Property};
@@ -76,6 +76,10 @@ pub struct Partition {
     pub(crate) drops_after_flush: bool,
     /// See [`World::names_stale_truncation`](klog_terms::World::names_stale_truncation).
     pub(super) names_stale_truncation: bool,
+    /// Whether a fetch that is rejected for its leader epoch may be dropped.
+    pub(super) drops_fenced_fetches: bool,
+    /// Whether a proposal with a stale partition epoch may be dropped.
+    pub(super) drops_outdated_proposals: bool,
     /// Whether each step canonicalizes its result.
     pub(crate) up_to_symmetry: bool,
     pub(super) memoizes_steps: bool,
@@ -236,7 +240,19 @@ impl Partition {
         // No footprint says that a step of the controller reads logs, so such a rule turns the memo
         // off.
         let reads_logs = actor.rules.reads(Knowledge::Logs);
+        // Full interleaving keeps the stale messages that a changed rule may act on.
+        let changed = protocol.changed_rules();
+        let keeps_for = |readers: &[&str]| {
+            bounds.interleaving == Interleaving::Full
+                && readers.iter().any(|rule| changed.contains(rule))
+        };
         let partition = Self {
+            drops_fenced_fetches: !keeps_for(&["counts_as_progress", "after_failed_fetch"]),
+            drops_outdated_proposals: !keeps_for(&[
+                "version_is_current",
+                "validate_proposal",
+                "rejection_bumps_epoch",
+            ]),
             actors_by_id: ids.map(|n| actor.at_broker(n).into_owned()).collect(),
             correct: None,
             bounds: bounds.clone(),
@@ -263,21 +279,38 @@ impl Partition {
             progress_goals: 0,
         };
 
-        // Register the goals of every search. A property that is checked on request is added later.
-        let is_default_goal = |goal: &Goal| match goal {
+        let goals = partition.usual_goals(!changed.is_empty());
+        goals.into_iter().fold(partition, Self::with_goal)
+    }
+
+    /// Returns the goals of a search for all properties. Any other is added on request.
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn usual_goals(&self, is_changed: bool) -> Vec<Goal> {
+        let is_usual = |goal: &Goal| match goal {
             Goal::Violate(property) => {
                 let is_on_request = matches!(property.checked(), Checked::OnRequest);
                 // `applies` returns `None` unless the safeguards and their budgets decide.
-                partition.applies(*property).unwrap_or(!is_on_request)
+                self.applies(*property).unwrap_or(!is_on_request)
             }
             // Forced elections add a property, and the engine has only 64 goals. This witness makes
             // room: it needs the ELR off, and a forced election needs it on.
-            Goal::Witness(Witness::LastMemberStands) => elections.forced == 0,
+            Goal::Witness(Witness::LastMemberStands) => self.elections.forced == 0,
             Goal::Witness(_) | Goal::Lose(_) => true,
             _ => unreachable!("a new variant needs an arm here"),
         };
-        let goals: Vec<Goal> = Goal::all().filter(is_default_goal).collect();
-        goals.into_iter().fold(partition, Self::with_goal)
+        let mut goals: Vec<Goal> = Goal::all().filter(is_usual).collect();
+
+        // Under the correct rules consumers read only what is committed, but a change can end that.
+        // A property of producers that these bounds lack makes room.
+        if is_changed && self.wrong_disks == 0 {
+            if !self.bounds.acks.contains(&Acks::None) {
+                goals.retain(|goal| *goal != Goal::Violate(Property::AtMostOnce));
+            }
+            if Self::TALLIES + goals.len() < u64::BITS as usize {
+                goals.push(Goal::Violate(Property::SeenSurvives));
+            }
+        }
+        goals
     }
 
     /// The actor whose rules decide for this broker.

@@ -1,7 +1,9 @@
 //! Three reductions that lose no behaviour: dropping stale messages, delivering no-op responses at
 //! once, and skipping irrelevant metadata. The last two are off under [`Interleaving::Full`].
 //!
-//! The reductions follow the rules in force, so a message that a faulty rule would act on is kept.
+//! The reductions follow the rules that check epochs, so a message that a faulty one would act on
+//! is kept. Five other rules can be changed to act on a stale message, which only full interleaving
+//! then keeps. `model/check/src/rule/reductions.rs` finds the changes that need it.
 //!
 //! A message is *stale* if neither it nor its response can have an effect any more. A response is
 //! *idle* if it only makes the follower fetch again. A `step` is a successor under construction:
@@ -129,8 +131,10 @@ impl Partition {
                 let is_fenced = |own_epoch| rules.fence(epoch, Some(own_epoch)).is_some();
                 let response_ignored =
                     in_flight.connection == Connection::Broken || newer_epoch_of(from).is_some();
-                is_abandoned(state, in_flight)
-                    || (response_ignored && newer_epoch_of(to).is_some_and(is_fenced))
+                let is_rejected_unseen = self.drops_fenced_fetches
+                    && response_ignored
+                    && newer_epoch_of(to).is_some_and(is_fenced);
+                is_abandoned(state, in_flight) || is_rejected_unseen
             }
             Message::FetchAnswer { of_epoch, of_offset, diverging, .. } => {
                 // A response is stale if the follower is in a newer epoch, and will ignore it even
@@ -154,7 +158,9 @@ impl Partition {
                 // On a broken connection the response is lost, so the proposal matters only while
                 // the controller could accept it.
                 let is_outdated = partition_epoch < state.controller().image.partition_epoch;
-                in_flight.connection == Connection::Broken && is_outdated
+                self.drops_outdated_proposals
+                    && in_flight.connection == Connection::Broken
+                    && is_outdated
             }
             Message::AlterPartitionAnswer { .. } => false,
         }

@@ -88,6 +88,7 @@ klog_terms::closed! {
         symbolic: false,
         walks: None,
         tried: Vec::new(),
+        asked: Vec::new(),
         unreached: Vec::new(),
         added: Vec::new(),
         failures: None,

@@ -225,7 +225,7 @@ fn first_difference(mutant: &Mutant, scenario: &Scenario, limits: &Limits) -> Op
 
 fn explore(rules: &Rules, scenario: &Scenario, checks: Checks, limits: &Limits) -> SearchResult {
     let rules = rules.clone();
-    let protocol = Protocol::klog().with_own("mutant", move |own| own.clone_from(&rules));
+    let protocol = Protocol::plain().with_own("mutant", move |own| own.clone_from(&rules));
     let system = Arc::new(System::new(protocol, scenario.bounds.clone()));
     let found = search_with(&system, None, checks, limits, &Files::default());
     found.expect("a search without files always starts")

@@ -12,7 +12,6 @@ use klog_search::system::scope::Scope;
 use klog_studies::report::{Outcome, Report, Row};
 use klog_studies::text::{self, thousands};
 use klog_terms::bounds::{Budget, Clock};
-use klog_terms::property::Kind;
 
 use super::run::{recorded, shown_row, steps, untried};
 use crate::cli::answer::{Detail, answer_among, exempt, has_unknown_violation};
@@ -94,10 +93,6 @@ fn left_out(runs: &[Report], scopes: &[Scope]) -> Vec<String> {
         sentences.push("No log is altered undetectably in the searches with a retry.".into());
     }
     sentences.extend(exempt(runs));
-    let rows = &runs[0].properties;
-    if rows.len() > 1 && !rows.iter().any(|row| row.kind == Kind::Progress.name()) {
-        sentences.push("Progress was not checked; --progress adds it.".into());
-    }
     sentences
 }
 

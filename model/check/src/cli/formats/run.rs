@@ -15,6 +15,7 @@ use klog_protocol::fault::{Detection, Fault};
 use klog_studies::report::{Outcome, Report, Row, RunBounds};
 use klog_studies::text::{self, counted};
 use klog_studies::{suite, walks};
+use klog_terms::bounds::Elr;
 use klog_terms::property::Kind;
 use klog_terms::property::Property::{AcknowledgedHonestly, CommittedSurvives};
 
@@ -23,15 +24,20 @@ use super::suite::table;
 use crate::account::GUARANTEE;
 use crate::cli::answer::{
     Detail, adds_no_loss, answer_among, asks_for_one_property, blame, causes, exempt,
-    guarantee_holds, known_losses, left_out, simplified, violated, worst_violation,
+    guarantee_holds, known_losses, left_out, needs_full_interleaving, simplified, unchecked,
+    violated, worst_violation,
 };
 use crate::cli::counterexample::{self, counterexample, follow_up_commands, in_model_terms};
 use crate::cli::invocation::Invocation;
 use crate::cli::model_args::protocol_flags;
 use crate::cli::verdict::{Criterion, Verdict};
+use crate::given::MERGED_STEPS;
 use crate::screen::{next_command, paragraphs, wrap};
-use crate::subject::with_failures;
+use crate::subject::{unasked_rules, with_failures};
 use crate::sweep::{decisive, hits, new_loss};
+
+const WITHOUT_ELR: &str = "Without the ELR a power loss can lose a record under any rules. So power \
+    losses were NOT tried where the unchanged rules fail in the same steps.";
 
 /// Formats one search, or all searches of a sweep.
 pub fn text(results: &Results<'_>) -> String {
@@ -167,12 +173,14 @@ pub fn untried(run: &Report) -> Option<String> {
     // A fault is exposed by a violation, or by a loss whose steps need some fault.
     let is_caught = run.violated().next().is_some()
         || loss_blame.is_some_and(|blame| !blame.needed().is_empty());
-    let is_vacuous = !run.unreached.is_empty();
+    // Other failures may reach a rule that these never ask, but cure no other kind of vacuity.
+    let is_vacuous = run.unreached.len() > unasked_rules(run).count();
     if !is_model
         || run.faults.is_empty()
         || run.scenario == walks::SCENARIO
         || is_caught
         || is_vacuous
+        || run.bounded_by == Some(MERGED_STEPS)
         || cut_short(run).is_some()
     {
         return None;
@@ -289,7 +297,15 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
         sentences.extend(exempt(runs));
     }
 
-    sentences.push(if bounded.is_empty() { all_hold(runs) } else { unfinished(&bounded) });
+    if bounded.is_empty() {
+        sentences.push(all_hold(runs));
+        sentences.extend(unchecked(&runs[0]));
+    } else {
+        sentences.push(unfinished(&bounded));
+    }
+    if runs.iter().filter_map(Report::scope).all(|scope| scope.bounds.elr == Elr::Off) {
+        sentences.push(WITHOUT_ELR.to_owned());
+    }
     sentences.extend(only_walked(results));
     sentences.extend(simplified(&runs[0]));
     if !left_out.is_empty() {
@@ -375,6 +391,10 @@ fn largest_cluster(runs: &[Report]) -> Option<String> {
 
 /// Gives the verdict of a sweep in which these searches were bounded.
 fn unfinished(bounded: &[&Report]) -> String {
+    if bounded[0].bounded_by == Some(MERGED_STEPS) {
+        return needs_full_interleaving(bounded[0]);
+    }
+
     let descriptions =
         bounded.iter().map(|run| format!("{} ({})", run.scenario, text::verdict(run)));
     let mut list: Vec<String> = descriptions.collect();

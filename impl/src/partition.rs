@@ -78,7 +78,7 @@ impl<D: Disk> Partition<D> {
     /// Turns a validated batch into a produce input or a retry input (rules A8, A9). As in Kafka,
     /// errors about leadership and min ISR take precedence over sequence errors.
     pub fn input_for(
-        &self,
+        &mut self,
         header: &BatchHeader,
         request: RequestId,
         acks: i16,
@@ -219,8 +219,14 @@ impl<D: Disk> Partition<D> {
         let selected = records::bytes_of(batches, spans, bytes);
         let selected = selected.expect("the core selects among the fetched batches");
 
+        let mut next = self.log.leo();
         self.log.append_fetched(selected)?;
         for header in records::headers(selected) {
+            // Only a broker forgets producers, so only its cleaner removes their last batches.
+            if header.base_offset > next && self.log.defers_flushes() {
+                self.producers.note_gap(self.log.start(), header.base_offset);
+            }
+            next = header.next_offset();
             self.producers.append(&header, self.replica.hw());
         }
         Ok(())

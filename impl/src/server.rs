@@ -64,6 +64,7 @@ mod adoption;
 mod broker;
 pub mod command;
 mod connection;
+mod deleted;
 mod error;
 mod exporter;
 mod first_batches;

@@ -52,8 +52,9 @@ limits! {
     /// The epoch starts that a partition keeps even if no replica needs them.
     KeptStarts { name: "kept-starts", usual: 32, small: 1 }
 
-    /// Above this number of producers, a partition forgets the least recently active half.
-    Producers { name: "producers", usual: 10_000, small: 2 }
+    /// Above this number of producers, a partition forgets the least recently active half, and
+    /// refuses the batches that may be their retries.
+    Producers { name: "producers", usual: 100_000, small: 2 }
     /// The bytes that are read, copied or written at a time when a log is rewritten or repaired.
     BufferBytes { name: "buffer-bytes", usual: 1 << 20, small: 128 }
     /// The bytes that a segment's reader takes from the disk at a time.

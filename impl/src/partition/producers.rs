@@ -2,10 +2,12 @@
 //!
 //! The state is derived from the log, on followers too, so a new leader recognises a retry. A
 //! snapshot preserves the state of deleted records, and the log cleaner keeps the headers of each
-//! producer's last batches.
+//! producer's last batches. `producers/forgetting.rs` has what happens to state that is too old or lost.
 //!
 //! A snapshot entry is an array of eight numbers, in Kafka's order: producer id, producer epoch,
 //! last sequence, last offset, last offset delta, timestamp, and two fields about transactions.
+
+mod forgetting;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -18,6 +20,7 @@ use crate::storage::disk::Disk;
 use crate::storage::log::batch::BatchHeader;
 use crate::storage::log::{Log, LogError, snapshot};
 use crate::types::{ErrorCode, Offset};
+use forgetting::{Doubt, Missing};
 
 /// The maximum number of requests that an idempotent producer has in flight.
 const WINDOW: usize = 5;
@@ -31,13 +34,27 @@ pub struct Producers {
     /// id has never written here, so it must start at sequence 0. Without that check, its second
     /// batch could be appended after its first batch was rejected.
     highest_forgotten: i64,
-    /// The log lacks its first records, so any unknown producer may have written them. This follows
-    /// from the log, and ends when the log starts again at offset 0.
+    /// A standalone log lacks its first records, so any unknown producer may have written them.
+    /// This ends when the log starts again at offset 0. A broker has `missing` instead.
     #[serde(skip)]
     lacks_front: bool,
     /// Old entries of `batches` were dropped on the assumption that everything below this offset is
     /// committed. After a truncation below it, the state must be rebuilt from the log.
     settled: Offset,
+    /// How long each producer has been idle. One without an entry has only just written.
+    #[serde(default)]
+    idle_ms: BTreeMap<i64, i64>,
+    /// The end of the last gap that compaction had left when the batches were read.
+    #[serde(default)]
+    gap_end: Offset,
+    doubt: Option<Doubt>,
+    missing: Option<Missing>,
+    /// The epoch in which each producer was first refused because of a doubt.
+    #[serde(skip)]
+    refused: BTreeMap<i64, i16>,
+    /// False in a summary of klog 0.5, which does not say what is missing.
+    #[serde(default)]
+    has_notes: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -97,7 +114,18 @@ impl Producers {
     /// Creates an empty state. Producers up to the id `highest_forgotten` may have written before,
     /// and -1 means that none has.
     pub fn new(highest_forgotten: i64) -> Self {
-        Self { batches: BTreeMap::new(), highest_forgotten, lacks_front: false, settled: Offset(0) }
+        Self {
+            batches: BTreeMap::new(),
+            highest_forgotten,
+            lacks_front: false,
+            settled: Offset(0),
+            idle_ms: BTreeMap::new(),
+            gap_end: Offset(0),
+            doubt: None,
+            missing: None,
+            refused: BTreeMap::new(),
+            has_notes: true,
+        }
     }
 
     /// Rebuilds the state from the log's producer snapshot and the batches after it.
@@ -109,10 +137,15 @@ impl Producers {
     /// Rebuilds the state from the snapshot alone. Returns the offset from which batches must still
     /// be replayed.
     pub fn read_snapshot<D: Disk>(&mut self, log: &Log<D>, hw: Offset) -> Result<Offset, LogError> {
-        *self = Self::new(self.highest_forgotten);
-        self.know_only_from(log.start());
+        let gap_end = self.gap_end.min(log.leo());
+        *self = Self { doubt: self.doubt, gap_end, ..Self::new(self.highest_forgotten) };
 
-        let (from, entries) = log.snapshot()?;
+        let (from, mut entries) = log.snapshot()?;
+        if !log.defers_flushes() {
+            self.lacks_front = log.start() > Offset(0);
+        } else if !self.trust(&entries, from, log.start()) {
+            entries.clear();
+        }
         for entry in entries {
             if let Some(batch) = Batch::from_entry(entry) {
                 let [producer, ..] = entry;
@@ -124,15 +157,12 @@ impl Producers {
         Ok(from)
     }
 
-    /// Notes that this replica may never have seen the records below `start`. Unless `start` is 0,
-    /// any unknown producer may then have written to this partition before.
-    pub fn know_only_from(&mut self, start: Offset) {
-        self.lacks_front = start.0 > 0;
-    }
-
-    /// Notes that producers up to `id` may have written records that are missing from this log.
-    pub fn may_have_forgotten(&mut self, id: i64) {
-        self.highest_forgotten = self.highest_forgotten.max(id);
+    /// Continues from this state, which is a stored summary of a log that now starts at `start`.
+    pub fn resume(&mut self, start: Offset) {
+        if !self.has_notes && start > Offset(0) {
+            self.missing = Some(Missing::new(start, false));
+        }
+        self.has_notes = true;
     }
 
     /// The snapshot entries of the batches that end at or below `at`.
@@ -156,18 +186,15 @@ impl Producers {
 
     /// Checks a batch's producer epoch and sequence. Returns the offsets of the original if the
     /// batch is a retry, or `None` if it is to be appended.
-    pub fn check(&self, header: &BatchHeader) -> Result<Option<Range<Offset>>, Rejection> {
+    pub fn check(&mut self, header: &BatchHeader) -> Result<Option<Range<Offset>>, Rejection> {
         if header.producer_id < 0 {
             return Ok(None);
         }
 
         let new = Batch::from_header(header);
         let known = self.batches.get(&header.producer_id);
-        let may_be_forgotten = self.lacks_front || header.producer_id <= self.highest_forgotten;
-        let expected = match known.and_then(VecDeque::back) {
-            // The producer's earlier batches may be gone from this log, so any sequence is
-            // accepted.
-            None if may_be_forgotten => return Ok(None),
+        let last = known.and_then(VecDeque::back);
+        let expected = match last {
             Some(last) if new.epoch < last.epoch => {
                 return Err((ErrorCode::InvalidProducerEpoch, "the producer has a newer epoch"));
             }
@@ -178,13 +205,27 @@ impl Producers {
 
         // A retry repeats one of the producer's last batches.
         let mut window = known.into_iter().flatten().rev().take(WINDOW);
-        match window.find(|batch| batch.is_same_as(&new)) {
-            Some(first) => Ok(Some(first.offsets.clone())),
-            None if new.sequences.0 == expected => Ok(None),
-            None => {
-                Err((ErrorCode::OutOfOrderSequenceNumber, "it is not the producer's next batch"))
-            }
+        if let Some(first) = window.find(|batch| batch.is_same_as(&new)) {
+            return Ok(Some(first.offsets.clone()));
         }
+
+        // The producer may have written batches that are unknown here: later ones, if compaction or
+        // a deletion has taken them, or earlier ones, if the window is not full.
+        let is_next = new.sequences.0 == expected;
+        let goes_back = new.sequences.0 < expected;
+        let may_lack_later = last.is_none_or(|last| last.offsets.end < self.gap_end);
+        let may_lack_earlier = known.is_some_and(|batches| batches.len() < WINDOW);
+        let may_be_unknown_retry = if goes_back { may_lack_earlier } else { may_lack_later };
+        if may_be_unknown_retry && self.refuses(header) {
+            return Err((ErrorCode::UnknownProducerId, "it may repeat a batch that is forgotten"));
+        }
+
+        let may_be_forgotten =
+            self.lacks_front || header.producer_id <= self.highest_possibly_forgotten();
+        if is_next || (may_be_forgotten && may_lack_later && !goes_back) {
+            return Ok(None);
+        }
+        Err((ErrorCode::OutOfOrderSequenceNumber, "it is not the producer's next batch"))
     }
 
     /// The timestamp of this batch, or of its first copy if it is a retry.
@@ -203,6 +244,7 @@ impl Producers {
     }
 
     fn push(&mut self, producer: i64, batch: Batch, hw: Offset) {
+        self.idle_ms.remove(&producer);
         let batches = self.batches.entry(producer).or_default();
         batches.push_back(batch);
 
@@ -219,21 +261,6 @@ impl Producers {
         }
     }
 
-    /// Forgets the half of the producers whose last batches are the oldest.
-    fn forget_older_half(&mut self) {
-        let last_base = |batches: &VecDeque<Batch>| batches.back().map(|batch| batch.offsets.start);
-        let mut last_bases: Vec<_> = self.batches.values().map(last_base).collect();
-        let (_, &mut median, _) = last_bases.select_nth_unstable(Limit::Producers.value() / 2);
-
-        self.batches.retain(|producer, batches| {
-            let is_forgotten = last_base(batches) < median;
-            if is_forgotten {
-                self.highest_forgotten = self.highest_forgotten.max(*producer);
-            }
-            !is_forgotten
-        });
-    }
-
     /// Forgets the batches above `leo`. Returns false if the state must be rebuilt from the log,
     /// which happens when committed batches are truncated after an unclean election.
     pub fn truncate(&mut self, leo: Offset) -> bool {
@@ -241,6 +268,7 @@ impl Producers {
             batches.retain(|batch| batch.offsets.end <= leo);
             !batches.is_empty()
         });
+        self.gap_end = self.gap_end.min(leo);
         if leo == Offset(0) {
             self.lacks_front = false;
         }
@@ -268,7 +296,7 @@ mod tests {
         epoch: i16,
         sequence: i32,
     ) -> Result<Option<u64>, ErrorCode> {
-        let checked = producers.check(&header(id, epoch, sequence, 0));
+        let checked = producers.clone().check(&header(id, epoch, sequence, 0));
         let original = checked.map_err(|(error, _)| error)?;
         Ok(original.map(|offsets| offsets.start.0))
     }
@@ -328,39 +356,120 @@ mod tests {
         assert_eq!(check(&producers, 8, 0, 2), GAP);
     }
 
+    /// The result for a batch that may be a retry of a forgotten one.
+    const DOUBTED: Result<Option<u64>, ErrorCode> = Err(ErrorCode::UnknownProducerId);
+
     #[test]
-    fn a_forgotten_producer_goes_on_anywhere() {
+    fn a_producer_is_forgotten_only_after_it_has_been_idle_for_the_expiration() {
         let mut producers = Producers::new(NONE_FORGOTTEN);
+        producers.append(&header(7, 0, 0, 0), Offset(0));
+        producers.append(&header(8, 0, 0, 2), Offset(0));
 
-        // One producer more than the limit of 10,000 makes the partition forget those below 5000.
-        for id in 0..=10_000 {
-            producers.append(&header(id, 0, 0, 2 * id as u64), Offset(0));
-        }
+        // The batches may have come just before the first call, and their timestamps do not count.
+        producers.expire(50, 100);
+        producers.expire(50, 100);
+        assert_eq!(check(&producers, 7, 0, 0), Ok(Some(0)));
 
-        // Only a forgotten producer may go on at any sequence, and neither a known nor a new one.
-        let found = [4999, 5000, 10_001].map(|id| check(&producers, id, 0, 50));
-        assert_eq!(found, [Ok(None), GAP, GAP]);
-        assert_eq!(producers.batches.len(), 5001);
-        assert_eq!(check(&Producers::new(7), 7, 0, 50), Ok(None));
+        producers.append(&header(8, 0, 2, 4), Offset(0));
+        producers.expire(50, 100);
+        assert_eq!([7, 8].map(|id| producers.knows(id)), [false, true]);
+
+        // Only the forgotten producer may go on at any sequence, and neither a known nor a new one.
+        assert_eq!([7, 8, 9].map(|id| check(&producers, id, 0, 50)), [Ok(None), GAP, GAP]);
     }
 
     #[test]
-    fn a_log_that_starts_again_at_0_has_forgotten_nobody() {
+    fn beyond_the_limit_a_possible_retry_is_refused() {
+        let mut producers = Producers::new(NONE_FORGOTTEN);
+        klog_host::limit::lowered(&[(Limit::Producers, 10)].into(), || {
+            for id in 0..=10 {
+                producers.append(&header(id, 0, 0, 2 * id as u64), Offset(0));
+            }
+        });
+        assert_eq!(producers.batches.len(), 6);
+        let found = [4, 5, 11].map(|id| check(&producers, id, 0, 0));
+        assert_eq!(found, [DOUBTED, Ok(Some(10)), Ok(None)]);
+
+        // A batch that is younger than all forgotten ones is new. Its predecessor stays in doubt.
+        let younger = BatchHeader { base_timestamp: 1, max_timestamp: 1, ..header(3, 0, 2, 22) };
+        assert_eq!(producers.check(&younger), Ok(None));
+        producers.append(&younger, Offset(0));
+        assert_eq!(check(&producers, 3, 0, 0), DOUBTED);
+
+        // A later epoch is new only once the producer has been refused.
+        assert_eq!(check(&producers, 4, 1, 0), DOUBTED);
+        producers.check(&header(4, 0, 0, 0)).unwrap_err();
+        assert_eq!([0, 1].map(|epoch| check(&producers, 4, epoch, 0)), [DOUBTED, Ok(None)]);
+
+        // A snapshot keeps the doubt, and the expiration ends it.
+        let mut restarted = Producers::new(NONE_FORGOTTEN);
+        assert!(restarted.trust(
+            &producers.snapshot_with_notes(Offset(24)),
+            Offset(24),
+            Offset(24)
+        ));
+        restarted.expire(100, 100);
+        assert_eq!(check(&restarted, 2, 0, 0), DOUBTED);
+        restarted.expire(100, 100);
+        assert_eq!(check(&restarted, 2, 0, 0), Ok(None));
+    }
+
+    #[test]
+    fn missing_batches_are_doubted_until_another_replica_supplies_them() {
+        let mut leader = Producers::new(NONE_FORGOTTEN);
+        leader.append(&header(7, 0, 0, 0), Offset(0));
+        leader.append(&header(7, 0, 2, 2), Offset(0));
+
+        // The follower has no snapshot, or an outdated one. Producer 9 is created afterwards.
+        for entries in [Vec::new(), leader.snapshot_with_notes(Offset(1))] {
+            let mut follower = Producers::new(NONE_FORGOTTEN);
+            assert!(!follower.trust(&entries, Offset(2), Offset(2)));
+            assert!(follower.bound_missing(8, 0));
+            follower.append(&header(7, 0, 2, 2), Offset(0));
+            let found = [7, 8, 9].map(|id| check(&follower, id, 0, 0));
+            assert_eq!(found, [DOUBTED, DOUBTED, Ok(None)]);
+            assert!(follower.snapshot_with_notes(Offset(4)).is_empty());
+
+            follower.learn(&leader.knowledge_below(Offset(2)));
+            let found = [7, 8].map(|id| check(&follower, id, 0, 0));
+            assert_eq!(found, [Ok(Some(0)), Ok(None)]);
+            assert_eq!(check(&follower, 8, 0, 2), GAP);
+        }
+    }
+
+    #[test]
+    fn a_snapshot_without_notes_raises_no_doubt() {
+        let mut released = Producers::new(NONE_FORGOTTEN);
+        released.append(&header(7, 0, 0, 0), Offset(0));
+
+        let mut upgraded = Producers::new(NONE_FORGOTTEN);
+        assert!(upgraded.trust(&released.snapshot(Offset(2)), Offset(2), Offset(2)));
+        upgraded.bound_missing(8, 0);
+        assert_eq!([8, 9].map(|id| check(&upgraded, id, 0, 50)), [Ok(None), GAP]);
+    }
+
+    #[test]
+    fn a_forgotten_producer_goes_on_after_compaction_has_removed_its_last_batch() {
+        // Offsets 4 and 5 are gone. The replica that removed them had forgotten producer 7.
+        let mut follower = Producers::new(NONE_FORGOTTEN);
+        follower.append(&header(7, 0, 0, 0), Offset(0));
+        follower.append(&header(8, 0, 0, 2), Offset(0));
+        follower.note_gap(Offset(0), Offset(6));
+        follower.learn(&Producers::new(7).knowledge_below(Offset(0)));
+        assert_eq!([7, 8].map(|id| check(&follower, id, 0, 4)), [Ok(None), GAP]);
+    }
+
+    #[test]
+    fn a_standalone_log_that_starts_again_at_0_has_forgotten_nobody() {
         // Producers up to id 3 are forgotten. While the log lacks its first records, any other may
         // be too.
-        let mut resumed = Producers::new(3);
-        resumed.know_only_from(Offset(2));
+        let mut resumed = Producers { lacks_front: true, ..Producers::new(3) };
         assert_eq!(check(&resumed, 7, 0, 1), Ok(None));
 
-        // That doubt ends only with a truncation to offset 0.
-        let mut truncated = resumed.clone();
-        truncated.truncate(Offset(1));
-        assert_eq!(check(&truncated, 7, 0, 1), Ok(None));
-        truncated.truncate(Offset(0));
-        assert_eq!(check(&truncated, 7, 0, 1), GAP);
-
-        // It also ends if the log starts at 0 again, but producer 3 stays forgotten.
-        resumed.know_only_from(Offset(0));
+        // That ends only with a truncation to offset 0, and producer 3 stays forgotten.
+        resumed.truncate(Offset(1));
+        assert_eq!(check(&resumed, 7, 0, 1), Ok(None));
+        resumed.truncate(Offset(0));
         assert_eq!([3, 7].map(|id| check(&resumed, id, 0, 1)), [Ok(None), GAP]);
     }
 }

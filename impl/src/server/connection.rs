@@ -26,6 +26,7 @@ use super::shared::{Mail, Shared};
 use super::steps::exchange::Asked;
 use super::steps::parts::Ticket;
 use super::steps::requests::{Catalog, Named, Route, Split, Splitter};
+use super::worker::ProducersRequest;
 use super::{admin, groups, login, salvage};
 use crate::security::{ClientAuth, fingerprint};
 use crate::storage::log::batch::{BatchHeader, MAX_UNPACKED_BYTES};
@@ -214,6 +215,12 @@ impl Connection<'_> {
                 return Err(invalid("a request for a repair, which only a broker may send"));
             }
             return respond("Salvage", salvage::respond(self.shared, &wanted));
+        }
+        if let Some(request) = ProducersRequest::decode(&frame.bytes).transpose()? {
+            if !self.may_be(request.asker) {
+                return Err(invalid("a request for producer state, which only a broker may send"));
+            }
+            return respond("Producers", request.respond(self.shared).await);
         }
 
         let decoded = RequestBody::decode(&frame.bytes);

@@ -148,3 +148,9 @@ pub fn invalid(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::
 pub fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
+
+/// Joins the parts, behind a length prefix.
+pub fn frame_of(parts: &[&[u8]]) -> Vec<u8> {
+    let body = parts.concat();
+    [&(body.len() as u32).to_be_bytes()[..], &body].concat()
+}

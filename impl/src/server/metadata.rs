@@ -40,6 +40,7 @@ pub(crate) use self::v5::{CommandV5, Replicas};
 use self::v6::MinIsr;
 pub(crate) use self::v6::{CommandV6, DEFAULT_MIN_ISR, MIN_ISR};
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
+use super::deleted::Deleted;
 use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{
     Controller, ControllerEffect, ControllerInput, MoveOutcome, ReassignmentError,
@@ -214,6 +215,10 @@ pub struct Metadata {
     /// For each partition, the prefix in which tombstones may be removed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     purged: Arc<BTreeMap<TopicId, BTreeMap<i32, Purged>>>,
+    /// For each partition, the records that were deleted. klog 0.5 drops this from a snapshot, which
+    /// only leaves a deletion unrecorded.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    deleted_records: Arc<BTreeMap<TopicId, BTreeMap<i32, Deleted>>>,
     /// The topics' overrides, and the defaults that they inherit.
     #[serde(default)]
     configs: Arc<Configs>,
@@ -279,6 +284,7 @@ impl Default for Metadata {
             reconciled: Arc::default(),
             forgotten: Arc::default(),
             purged: Arc::default(),
+            deleted_records: Arc::default(),
             configs: Arc::default(),
         }
     }
@@ -370,6 +376,11 @@ impl Metadata {
     pub(super) fn highest_forgotten_producer(&self, topic: &Topic, index: i32) -> i64 {
         let lost = self.forgotten.get(&topic.id).and_then(|partitions| partitions.get(&index));
         lost.copied().unwrap_or(topic.highest_earlier_producer)
+    }
+
+    /// Returns an upper bound on the producer ids that have been issued.
+    pub(super) fn newest_producer(&self) -> i64 {
+        self.producer_id(self.serial())
     }
 
     /// Returns the current command's serial number, from which new ids are derived.
@@ -639,7 +650,7 @@ impl Metadata {
 
         // With the records, the partition may lose the state of any producer that exists by now.
         if may_lose_records {
-            let highest = self.producer_id(self.serial());
+            let highest = self.newest_producer();
             Arc::make_mut(&mut self.forgotten).entry(topic).or_default().insert(index, highest);
         }
     }
@@ -735,6 +746,7 @@ impl Metadata {
         Arc::make_mut(&mut self.reconciled).remove(&id);
         Arc::make_mut(&mut self.forgotten).remove(&id);
         Arc::make_mut(&mut self.purged).remove(&id);
+        Arc::make_mut(&mut self.deleted_records).remove(&id);
 
         let deleted = Arc::make_mut(&mut self.deleted);
         deleted.push_back(id);

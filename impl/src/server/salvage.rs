@@ -9,7 +9,7 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
-use super::frames::invalid;
+use super::frames::{frame_of, invalid};
 use super::link;
 use super::metadata::Metadata;
 use super::shared::Shared;
@@ -62,7 +62,7 @@ pub async fn ask(
     let mut reader = link::connect(shared, broker).await.ok()?;
 
     let wanted = serde_json::to_vec(&SalvageRequest { asker: shared.settings.node_id, id, from });
-    let request = frame(&[&KEY, &wanted.expect("plain data")]);
+    let request = frame_of(&[&KEY, &wanted.expect("plain data")]);
     let exchange = async {
         reader.socket.write_all(&request).await?;
         reader.frame(MAX_FRAME_BYTES, host.now() + timeout).await
@@ -115,7 +115,7 @@ pub fn respond(shared: &Shared, &SalvageRequest { id, from, .. }: &SalvageReques
             _ => {}
         }
     }
-    frame(&[&serde_json::to_vec(&source).expect("plain data"), b"\n", &bytes])
+    frame_of(&[&serde_json::to_vec(&source).expect("plain data"), b"\n", &bytes])
 }
 
 /// Looks for a partition's directory in the data folders.
@@ -128,10 +128,4 @@ fn find_directory(
     let name = format!("{}-{index}", metadata.topic(topic_id)?.name);
     let paths = shared.settings.log_dirs.iter().map(|folder| folder.join(&name));
     paths.map(|path| FsDisk::existing_on(&files, path)).find(|disk| is_of_topic(disk, topic_id))
-}
-
-/// Joins the parts, behind a length prefix.
-fn frame(parts: &[&[u8]]) -> Vec<u8> {
-    let body = parts.concat();
-    [&(body.len() as u32).to_be_bytes()[..], &body].concat()
 }

@@ -30,13 +30,14 @@ use super::responses::Responses;
 use super::settings::Settings;
 use super::steps::coordinator::Question;
 use super::steps::fetcher::Answer;
-use super::steps::hosted::Hosted;
+use super::steps::hosted::{Hosted, ProducersQuery};
 use super::steps::parts::{Proposal, Report, Ticket, Work};
 use super::voter::{self, Published};
+use super::worker::ProducersResponse;
 use crate::groups;
 use crate::replica::io::AlterPartitionResponse;
 use crate::storage::disk::FsDisk;
-use crate::storage::log::Closing;
+use crate::storage::log::{Closing, snapshot};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 use crate::witness::{PartitionId, Witness};
 
@@ -75,6 +76,10 @@ pub enum Mail {
     Repaired(PartitionId),
     /// These closed segments are flushed.
     Closed(Vec<(PartitionId, Closing)>),
+    /// Another replica asks for producer state.
+    ProducersQuery(PartitionId, ProducersQuery, oneshot::Sender<Option<Vec<snapshot::Entry>>>),
+    /// The producer state for which the shard has asked another broker.
+    Producers(ProducersResponse),
     /// Asks for the status of each of the shard's replicas.
     Report(oneshot::Sender<Vec<Report>>),
     /// Stops the shard, which replies with its partitions and rejects later requests.

@@ -14,15 +14,18 @@
 //! | `offline.rs` | checks that a leader is alive before a log is dropped |
 //! | `chores.rs` | runs the cleaner, checkpoints and the flushes after rolls in the background |
 //! | `tombstones.rs` | asks the other replicas before a tombstone is removed |
+//! | `producers.rs` | asks another replica for missing producer state |
 
 mod chores;
 mod damage;
 mod offline;
+mod producers;
 mod replicas;
 mod strays;
 mod tombstones;
 
 pub use damage::Damage;
+pub use producers::{ProducersRequest, ProducersResponse};
 pub use strays::{UnknownLog, drop_logs};
 
 use std::collections::btree_map::Entry;
@@ -148,6 +151,7 @@ pub struct Worker {
     cleaner: Option<Cleaner>,
     /// Whether a task is asking the other replicas how far they have compacted.
     is_inquiring: bool,
+    search: producers::Search,
 
     /// The logs whose closed segments need a flush.
     unclosed: BTreeSet<PartitionId>,
@@ -190,6 +194,7 @@ impl Worker {
             lag_max_ms: settings.lag_max.as_millis() as i64,
             fetch_backoff_ms: settings.fetch_backoff.as_millis() as i64,
             retention_interval_ms: settings.retention_interval.as_millis() as i64,
+            producer_expiration_ms: settings.producer_expiration.as_millis() as i64,
             cleaner_backoff_ms: settings.cleaner_backoff.as_millis() as i64,
             cleaner_map_bytes: settings.cleaner_map_bytes / settings.shards,
             groups: settings.groups,
@@ -212,6 +217,7 @@ impl Worker {
             slow_answers: VecDeque::new(),
             replaced: BTreeSet::new(),
             is_inquiring: false,
+            search: producers::Search::default(),
             offline: offline::Offline::default(),
             uncreated: BTreeSet::new(),
             creations_left: replicas::CREATIONS,
@@ -363,6 +369,10 @@ impl Worker {
             Mail::Serving(leaders) => self.end_probe(leaders, round).await?,
             Mail::Repaired(id) => self.reopen(id, round).await?,
             Mail::Closed(closings) => self.end_closing(&closings),
+            Mail::Producers(response) => self.learn_producers(response, round.now_ms),
+            Mail::ProducersQuery(id, query, reply) => {
+                drop(reply.send(self.shard.get(id).and_then(|hosted| hosted.producers_for(query))));
+            }
             Mail::Report(reply) => {
                 let reports = self.shard.all().map(|hosted| hosted.report()).collect();
                 drop(reply.send(reports));
@@ -517,6 +527,7 @@ impl Worker {
         self.note_rolls(&touched);
         self.check_damage(&touched);
         self.send_checks(&touched);
+        self.ask_for_producers(&touched, round.now_ms)?;
         self.note_acknowledged(&touched)?;
         shared.host.settle().await;
 

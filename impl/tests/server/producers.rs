@@ -12,10 +12,12 @@ use klog::storage::log::batch::{self, NewRecord};
 use klog::types::ErrorCode;
 use klog::wire;
 use rustix::process::Signal;
+use serde_json::json;
 use tempfile::tempdir;
 
 use crate::cluster::{BrokerHandle, consume, kill_all, start};
 use crate::outage::{replace_with_copy, start_brokers};
+use crate::retention::{await_fields, delete_records, two_replicas};
 use crate::strays::{serve, settings_file};
 use crate::support::{
     ACKS_ALL, Client, PATIENCE, TIMEOUT_MS, TOPIC, broker, eventually, signal, suspend,
@@ -39,13 +41,18 @@ fn producer_id(address: &str) -> i64 {
 /// Produces one record as an idempotent producer, with its sequence number as the value. Returns
 /// its offset.
 fn send(address: &str, (id, sequence): (i64, i32), timeout_ms: i32) -> Result<u64, ErrorCode> {
+    let mut client = Client::to(address);
+    client.send_batch(ACKS_ALL, timeout_ms, &[0], &batch_of(id, sequence));
+    client.produced()[0]
+}
+
+/// Builds the batch that [`send`] sends. Its timestamp is in 1970.
+fn batch_of(id: i64, sequence: i32) -> Vec<u8> {
     let value = sequence.to_string();
     let record = NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() };
     let mut batch = batch::build(&[record]).unwrap();
     batch::sign(&mut batch, (id, 0), sequence);
-    let mut client = Client::to(address);
-    client.send_batch(ACKS_ALL, timeout_ms, &[0], &batch);
-    client.produced()[0]
+    batch
 }
 
 /// Retries a batch on each broker in turn. Returns the index of the broker that acknowledges it,
@@ -111,7 +118,7 @@ fn a_snapshot_knows_a_producer_whose_records_are_deleted() {
     // A large record at offset 7 rolls the segment. Delete all eight records.
     client.produce(0, &"x".repeat(900)).unwrap();
     let mut connection = Connection::open(&address, PATIENCE).unwrap();
-    assert_eq!(crate::retention::delete_records(&mut connection, 8, TIMEOUT_MS), Ok(8));
+    assert_eq!(delete_records(&mut connection, 8, TIMEOUT_MS), Ok(8));
     first.shut_down().unwrap();
     assert!(!dir.path().join(format!("orders-0/{:020}.log", 0)).exists());
 
@@ -222,4 +229,86 @@ fn after_an_election_by_logs_an_unknown_producer_begins_at_zero() {
     let (position, _) = send_until_acknowledged(&brokers, (known, 1));
     let leader = &brokers[position].address;
     assert_eq!(send(leader, (unknown, 1), TIMEOUT_MS), Err(ErrorCode::OutOfOrderSequenceNumber));
+}
+
+#[test]
+fn a_retry_is_recognised_after_ten_thousand_other_producers_and_a_restart() {
+    let dir = tempdir().unwrap();
+    let (first, mut client) = broker(dir.path(), "", sync_file);
+    let id = producer_id(&client.address());
+    for other in id..=id + 10_001 {
+        client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &batch_of(other, 0));
+        client.produced()[0].unwrap();
+    }
+    assert_eq!(send(&client.address(), (id, 0), TIMEOUT_MS), Ok(0));
+    first.shut_down().unwrap();
+
+    let (second, client) = broker(dir.path(), "", sync_file);
+    assert_eq!(eventually("it leads", || send(&client.address(), (id, 0), TIMEOUT_MS).ok()), 0);
+    second.shut_down().unwrap();
+}
+
+#[test]
+fn an_idle_producer_is_forgotten_after_the_expiration_and_goes_on() {
+    let dir = tempdir().unwrap();
+    let (broker, client) = broker(dir.path(), "producer.id.expiration.ms=500", sync_file);
+    let address = client.address();
+    let id = producer_id(&address);
+    let began = std::time::Instant::now();
+    assert_eq!(send(&address, (id, 0), TIMEOUT_MS), Ok(0));
+
+    // The gap is refused for as long as the producer is known.
+    assert_eq!(eventually("it is forgotten", || send(&address, (id, 7), TIMEOUT_MS).ok()), 1);
+    assert!(began.elapsed().as_millis() >= 500);
+    broker.shut_down().unwrap();
+}
+
+#[test]
+fn a_new_replica_recognises_the_retry_of_a_batch_that_it_has_never_had() {
+    let mut fleet = two_replicas("");
+    let [known, unknown] = [(); 2].map(|()| producer_id(fleet.address(1)));
+    for sequence in 0..2 {
+        eventually("it is written", || send(fleet.address(1), (known, sequence), TIMEOUT_MS).ok());
+    }
+    let mut connection = Connection::open(fleet.address(1), PATIENCE).unwrap();
+    assert_eq!(delete_records(&mut connection, 2, TIMEOUT_MS), Ok(2));
+    fleet.succeed("topic reassign orders --partition 0 --replicas 3");
+    await_fields(&fleet, &json!({"replicas": [3], "leader": 3}));
+
+    // Broker 3 also knows that the other producer has never written, before and after a restart.
+    for _ in 0..2 {
+        let address = fleet.address(3);
+        assert_eq!(eventually("it leads", || send(address, (known, 1), TIMEOUT_MS).ok()), 1);
+        assert_eq!(
+            send(address, (unknown, 1), TIMEOUT_MS),
+            Err(ErrorCode::OutOfOrderSequenceNumber)
+        );
+        fleet.shut_down(3);
+        fleet.start(&[3]);
+    }
+}
+
+#[test]
+fn a_broker_that_has_lost_the_state_of_deleted_batches_refuses_what_may_be_a_retry() {
+    let dir = tempdir().unwrap();
+    let (first, client) = broker(dir.path(), "", sync_file);
+    let id = producer_id(&client.address());
+    assert_eq!(send(&client.address(), (id, 0), TIMEOUT_MS), Ok(0));
+    assert_eq!(delete_records(&mut client.connection(), 1, TIMEOUT_MS), Ok(1));
+    first.shut_down().unwrap();
+    std::fs::remove_file(dir.path().join(format!("orders-0/{:020}.snapshot", 1))).unwrap();
+
+    // A producer from after the loss is not in doubt.
+    let (second, mut client) = broker(dir.path(), "", sync_file);
+    let address = client.address();
+    let new = producer_id(&address);
+    assert_eq!(eventually("it leads", || send(&address, (new, 0), TIMEOUT_MS).ok()), 1);
+    assert_eq!(send(&address, (id, 0), TIMEOUT_MS), Err(ErrorCode::UnknownProducerId));
+
+    // A client goes on in its next epoch.
+    let mut bumped = batch_of(id, 0);
+    batch::sign(&mut bumped, (id, 1), 0);
+    client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &bumped);
+    assert_eq!(client.produced(), [Ok(2)]);
+    second.shut_down().unwrap();
 }

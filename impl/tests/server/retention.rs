@@ -16,7 +16,8 @@ use rustix::process::Signal;
 use serde_json::json;
 use tempfile::tempdir;
 
-use crate::cluster::{produce, start};
+use crate::cluster::{BrokerHandle, produce, start};
+use crate::fleet::{CURRENT, Fleet};
 use crate::operating::await_partition;
 use crate::support::{
     ACKS_ALL, Client, TIMEOUT_MS, TOPIC, broker, eventually, signal, suspend, with_checksum,
@@ -264,4 +265,135 @@ fn a_follower_whose_log_begins_within_a_batch_knows_its_time() {
     assert_eq!(eventually("it finds the record", || offset_at(connection, 0)), start);
     again.interrupt();
     cluster.interrupt();
+}
+
+/// Starts three voters with these further settings. Brokers 1 and 2 have the topic, and 1 leads it.
+pub fn two_replicas(more: &'static str) -> Fleet {
+    let mut fleet = Fleet::new(CURRENT);
+    fleet.more = more;
+    fleet.start(&[1, 2, 3]);
+    fleet.succeed("topic create orders");
+    fleet.succeed("topic reassign orders --partition 0 --replicas 1,2");
+    await_fields(&fleet, &json!({"replicas": [1, 2], "isr": [1, 2], "leader": 1}));
+    fleet
+}
+
+/// Waits until broker 3 shows these fields of the partition.
+pub fn await_fields(fleet: &Fleet, fields: &serde_json::Value) {
+    await_partition(&BrokerHandle::at(fleet.address(3).to_owned()), fields);
+}
+
+/// Waits until a broker leads, and gives it `count` batches from [`produce_at`] with this timestamp.
+fn fill(fleet: &Fleet, id: u64, count: usize, ms: i64) {
+    let mut client = Client::to(fleet.address(id));
+    eventually("it leads", || offset_at(&mut client.connection(), wire::LATEST_TIMESTAMP));
+    (0..count).for_each(|_| produce_at(&mut client, &[ms]));
+}
+
+/// Waits until a broker serves consumers. Its very first responses must show this log start.
+#[track_caller]
+fn assert_starts_at(fleet: &Fleet, id: u64, start: u64) {
+    let mut client = Client::to(fleet.address(id));
+    let connection = &mut client.connection();
+    let first = eventually("it serves", || {
+        client.send_fetch(&[start - 1], 0, i32::MAX, 0);
+        let fetched = client.fetched().remove(0);
+        assert!(fetched.is_err(), "a deleted record is served");
+        let by_time = offset_at(connection, 0);
+        assert!(by_time.is_none_or(|offset| offset == start), "{by_time:?}");
+        offset_at(connection, wire::EARLIEST_TIMESTAMP)
+    });
+    assert_eq!(first, start);
+}
+
+#[test]
+fn a_replica_that_has_missed_a_deletion_carries_it_out_when_its_log_is_elected() {
+    for is_by_retention in [false, true] {
+        let mut fleet = two_replicas(
+            "min.insync.replicas=1\nlog.segment.bytes=1024\nlog.retention.check.interval.ms=10\n\
+             log.retention.ms=-1\nlog.roll.ms=9000000000000",
+        );
+        fill(&fleet, 1, 2, 1);
+        fill(&fleet, 1, 2, 1_600_000_000_000);
+        fleet.shut_down(1);
+
+        fill(&fleet, 2, 0, 0);
+        let connection = &mut Client::to(fleet.address(2)).connection();
+        if is_by_retention {
+            fleet.succeed("topic alter orders --config retention.ms=1500000000000");
+            eventually("it expires", || {
+                offset_at(connection, wire::EARLIEST_TIMESTAMP).filter(|start| *start == 2)
+            });
+            fleet.succeed("topic alter orders --config retention.ms=-1");
+        } else {
+            assert_eq!(delete_records(connection, 2, TIMEOUT_MS), Ok(2));
+        }
+
+        // Broker 2 loses its log, so only broker 1 can be elected.
+        fleet.kill(2);
+        fs::remove_dir_all(fleet.dir.path().join("data-2/orders-0")).unwrap();
+        fleet.start(&[1, 2]);
+        assert_starts_at(&fleet, 1, 2);
+    }
+}
+
+#[test]
+fn after_an_unclean_election_only_the_new_records_at_deleted_offsets_are_served() {
+    let mut fleet = two_replicas("min.insync.replicas=1\nunclean.leader.election.enable=true");
+    fill(&fleet, 1, 3, 1);
+    fleet.shut_down(1);
+    fill(&fleet, 2, 5, 1);
+    assert_eq!(
+        delete_records(&mut Client::to(fleet.address(2)).connection(), 7, TIMEOUT_MS),
+        Ok(7)
+    );
+    fleet.shut_down(2);
+
+    // Broker 1 has only deleted records. Those that it writes at offsets 3 to 5 outlive its epoch.
+    fleet.start(&[1]);
+    assert_starts_at(&fleet, 1, 3);
+    fill(&fleet, 1, 3, 1);
+    fleet.shut_down(1);
+    fleet.start(&[1]);
+    assert_starts_at(&fleet, 1, 3);
+
+    // A deletion among them lasts too, even if the files with the log start are lost.
+    assert_eq!(
+        delete_records(&mut Client::to(fleet.address(1)).connection(), 5, TIMEOUT_MS),
+        Ok(5)
+    );
+    fleet.shut_down(1);
+    for file in ["log-start-offset-checkpoint", "orders-0/log-start"] {
+        fs::remove_file(fleet.dir.path().join("data-1").join(file)).ok();
+    }
+    fleet.start(&[1]);
+    assert_starts_at(&fleet, 1, 5);
+}
+
+#[test]
+fn a_leader_whose_high_watermark_is_among_deleted_records_serves_no_consumer() {
+    let mut fleet = two_replicas(
+        "min.insync.replicas=2\nunclean.leader.election.enable=true\n\
+         replica.high.watermark.checkpoint.interval.ms=900000",
+    );
+    fill(&fleet, 1, 3, 1);
+    await_fields(&fleet, &json!({"lags": [0, 0]}));
+    fleet.kill(2);
+    await_fields(&fleet, &json!({"isr": [1]}));
+    assert_eq!(
+        delete_records(&mut Client::to(fleet.address(1)).connection(), 2, TIMEOUT_MS),
+        Ok(2)
+    );
+
+    // Broker 2 restarts with the high watermark 0, which cannot advance while it is alone.
+    fleet.shut_down(1);
+    fleet.start(&[2]);
+    await_fields(&fleet, &json!({"leader": 2}));
+    let mut client = Client::to(fleet.address(2));
+    let earliest = list_offset(&mut client.connection(), wire::EARLIEST_TIMESTAMP);
+    let refusal = ErrorCode::NotLeaderOrFollower;
+    assert_eq!((client.consume(), earliest), (Err(refusal), Err(refusal)));
+
+    fleet.start(&[1]);
+    assert_starts_at(&fleet, 2, 2);
 }

@@ -9,11 +9,14 @@
 //! The `witness`, if the broker has one, writes the process log: a record of every step, which
 //! `conform accept` checks against the model.
 
+use std::sync::Arc;
+
 use klog_host::Limit;
 use serde::{Deserialize, Serialize};
 
 use super::{Metadata, Purged};
 use crate::controller::{CheckInput, FlushReport};
+use crate::server::deleted::Deleted;
 use crate::types::PartitionEpoch;
 use crate::witness::{PartitionId, Witness};
 
@@ -113,8 +116,32 @@ impl Metadata {
         }
     }
 
+    pub(crate) fn deleted_records(&self, (topic, index): PartitionId) -> Option<&Deleted> {
+        self.deleted_records.get(&topic)?.get(&index)
+    }
+
+    /// Whether this input is the current leader's request for a deletion that is not recorded. The
+    /// controller has no use for one among offsets that were deleted before, and then used again.
+    pub(crate) fn is_new_deletion(&self, id: PartitionId, input: CheckInput) -> bool {
+        let CheckInput::AllowDeletion { leader_epoch, below } = input else { return false };
+        let Some(controller) = self.controller(id) else { return false };
+        let partition = controller.partition();
+        let recorded = self.deleted_records(id).cloned().unwrap_or_default();
+        partition.leader.is_some()
+            && partition.leader_epoch == leader_epoch
+            && !recorded.includes(leader_epoch, below)
+    }
+
     /// Passes a replica's report to the partition's controller, which ignores a stale one.
     fn check(&mut self, id: PartitionId, input: CheckInput, witness: Option<&Witness>) {
+        if let CheckInput::AllowDeletion { leader_epoch, below } = input
+            && self.is_new_deletion(id, input)
+        {
+            let (topic, index) = id;
+            let of_topic = Arc::make_mut(&mut self.deleted_records).entry(topic).or_default();
+            of_topic.entry(index).or_default().add(leader_epoch, below);
+        }
+
         let index = self.index;
         let Some(controller) = self.controller_mut(id) else { return };
         let mut effects = Vec::new();

@@ -79,7 +79,10 @@ pub fn reports_of_backup(shared: &Shared, broker_epoch: BrokerEpoch) -> Vec<Comm
 fn drop_needless(metadata: &Metadata, pending: &mut Pending) {
     pending.retain(|&id, inputs| {
         let controller = metadata.controller(id);
-        inputs.retain(|input| controller.is_some_and(|controller| controller.needs_check(*input)));
+        inputs.retain(|&input| {
+            controller.is_some_and(|controller| controller.needs_check(input))
+                || metadata.is_new_deletion(id, input)
+        });
         !inputs.is_empty()
     });
 }

@@ -13,6 +13,7 @@
 //! |---|---|
 //! | `reads.rs` | fetches and lookups |
 //! | `deletion.rs` | DeleteRecords and retention |
+//! | `producers.rs` | gets missing producer state from another replica |
 //! | `roll_call.rs` | checks that no successor leads |
 //! | `upkeep.rs` | flushes, rolls and compaction |
 //! | `keeping.rs` | sets records aside before a truncation |
@@ -21,6 +22,7 @@
 
 mod deletion;
 mod keeping;
+mod producers;
 mod reads;
 mod roll_call;
 mod room;
@@ -31,6 +33,7 @@ mod upkeep;
 
 pub use deletion::unexplained_start;
 pub use keeping::Keeping;
+pub use producers::ProducersQuery;
 pub use reads::FetchLimit;
 pub use roll_call::RollCall;
 pub use room::Standing;
@@ -47,6 +50,7 @@ use crate::replica::io::{
     FetchRequest, MetadataImage, Notice, ReplicaEffect, ReplicaInput, RequestId,
 };
 use crate::replica::isr::{Membership, Outcome as Proposed};
+use crate::server::deleted::Deleted;
 use crate::server::settings::TopicConfig;
 use crate::storage::data::layout::TopicPartition;
 use crate::storage::disk::Disk;
@@ -104,6 +108,9 @@ pub struct Hosted<D> {
     pub damage: Option<String>,
     /// Whether the log starts later than any deletion explains, because no replica has its front.
     pub has_lost_front: bool,
+    /// The highest producer id that the metadata has issued. It is `None` in a standalone `Node`.
+    pub newest_producer: Option<i64>,
+    producers_attempts: producers::Attempts,
     /// The copies of truncated records that have been neither reported nor deleted yet.
     kept: Vec<keeping::Kept>,
     id: PartitionId,
@@ -117,8 +124,10 @@ pub struct Hosted<D> {
     produces: BTreeMap<RequestId, PendingProduce>,
     /// The DeleteRecords requests that wait for the followers.
     deletions: Vec<deletion::Deletion>,
-    /// The advance of the log start that waits for the controller's permission.
+    /// The advance of the log start that waits for the controller or the high watermark.
     planned: Option<deletion::Planned>,
+    /// The deletions that the metadata has recorded. It is `None` in a standalone `Node`.
+    deleted: Option<Deleted>,
     /// The log start in each follower's last fetch.
     follower_starts: BTreeMap<BrokerId, FollowerStart>,
     roll_calls: roll_call::RollCalls,
@@ -158,6 +167,8 @@ impl<D: Disk> Hosted<D> {
             standing: Standing::InSync,
             damage: None,
             has_lost_front: false,
+            newest_producer: None,
+            producers_attempts: producers::Attempts::default(),
             kept: Vec::new(),
             id,
             config: TopicConfig::default(),
@@ -168,6 +179,7 @@ impl<D: Disk> Hosted<D> {
             produces: BTreeMap::new(),
             deletions: Vec::new(),
             planned: None,
+            deleted: None,
             follower_starts: BTreeMap::new(),
             roll_calls: roll_call::RollCalls::default(),
             backoff_ms: 0,
@@ -200,6 +212,8 @@ impl<D: Disk> Hosted<D> {
             standing: self.standing,
             damage: self.damage.clone(),
             has_lost_front: self.has_lost_front,
+            newest_producer: self.newest_producer,
+            producers_attempts: self.producers_attempts,
             kept: self.kept.clone(),
             id: self.id,
             config: self.config,
@@ -210,6 +224,7 @@ impl<D: Disk> Hosted<D> {
             produces: self.produces.clone(),
             deletions: self.deletions.clone(),
             planned: self.planned,
+            deleted: self.deleted.clone(),
             follower_starts: self.follower_starts.clone(),
             roll_calls: self.roll_calls.clone(),
             backoff_ms: self.backoff_ms,
@@ -253,6 +268,7 @@ impl<D: Disk> Hosted<D> {
             Ok(())
         };
         self.partition.step(input, payload, watch, &mut before_truncation, &mut self.held);
+        self.bound_missing_producers(round.wall_ms);
 
         // Note what the step has left to do. A truncation, or a new log start that the log has
         // stored in a file of its own, needs a checkpoint. A standalone log deletes its old
@@ -566,7 +582,11 @@ impl<D: Disk> Hosted<D> {
         if expires_produces {
             self.step(ReplicaInput::expire_produces(now_ms), round);
         }
-        has_other_work || resends_proposal || checks_lag || expires_produces
+        let has_missed_deletion = self.has_deleted_records();
+        if has_missed_deletion {
+            self.delete_if_allowed(round);
+        }
+        has_other_work || has_missed_deletion || resends_proposal || checks_lag || expires_produces
     }
 
     // ---- The end of a round ----
@@ -625,12 +645,12 @@ impl<D: Disk> Hosted<D> {
     }
 
     /// Sends the fetch whose backoff has ended. A follower that stays out of the ISR because its
-    /// disk is full postpones the fetch instead.
+    /// disk is full, or that awaits producer state, postpones the fetch instead.
     fn send_fetch_if_due(&mut self, round: &mut Round<'_>) {
         let Some(due) = self.backed_off.take_if(|fetch| fetch.send_at_ms <= round.now_ms) else {
             return;
         };
-        if self.stays_out() {
+        if self.stays_out() || self.awaits_producers() {
             let send_at_ms = round.now_ms + room::PAUSE_MS;
             self.backed_off = Some(BackedOffFetch { send_at_ms, ..due });
         } else {

@@ -33,6 +33,9 @@ use crate::witness::PartitionId;
 /// The interval between checks for timeouts and lost proposals.
 const TICK_MS: i64 = 50;
 
+/// The longest interval between two checks for idle producers.
+const PRODUCERS_CHECK_MS: i64 = 60_000;
+
 /// A produce may wait this long in the shard's queue, however short its timeout is.
 const QUEUE_MS: i32 = 5000;
 
@@ -42,9 +45,16 @@ pub struct Config {
     pub lag_max_ms: i64,
     pub fetch_backoff_ms: i64,
     pub retention_interval_ms: i64,
+    pub producer_expiration_ms: i64,
     pub cleaner_backoff_ms: i64,
     pub cleaner_map_bytes: usize,
     pub groups: groups::Config,
+}
+
+impl Config {
+    fn producers_check_ms(&self) -> i64 {
+        (self.producer_expiration_ms / 4).clamp(TICK_MS, PRODUCERS_CHECK_MS)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -68,6 +78,7 @@ struct Timers {
     tick_at: i64,
     lag_check_at: i64,
     retention_at: i64,
+    producers_at: i64,
     cleaning_at: i64,
     /// The partitions that the cleaner has yet to check in this pass.
     uncleaned: Vec<PartitionId>,
@@ -90,6 +101,7 @@ impl<D: Disk> Shard<D> {
             touched: BTreeSet::new(),
             timers: Timers {
                 retention_at: config.retention_interval_ms,
+                producers_at: config.producers_check_ms(),
                 cleaning_at: config.cleaner_backoff_ms,
                 ..Timers::default()
             },
@@ -309,8 +321,8 @@ impl<D: Disk> Shard<D> {
         self.timers.tick_at.min(self.fetches.due_ms().unwrap_or(i64::MAX))
     }
 
-    /// Runs the timers that are due: those of the partitions, retention, the cleaner's backoff and
-    /// those of the consumer groups.
+    /// Runs the timers that are due: those of the partitions, retention, idle producers, the
+    /// cleaner's backoff and those of the consumer groups.
     pub fn run_timers(&mut self, metadata: &Metadata, round: &mut Round<'_>) {
         let now_ms = round.now_ms;
         let Self { timers, config, .. } = self;
@@ -337,6 +349,13 @@ impl<D: Disk> Shard<D> {
             // topics may then be outdated.
             if checks_retention && !metadata.keeps_everything() {
                 hosted.apply_retention(round);
+            }
+        }
+
+        if is_due(&mut timers.producers_at, config.producers_check_ms(), now_ms) {
+            for hosted in self.hosted.values_mut() {
+                let producers = &mut hosted.partition.producers;
+                producers.expire(config.producers_check_ms(), config.producer_expiration_ms);
             }
         }
 

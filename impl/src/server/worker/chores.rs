@@ -157,7 +157,7 @@ impl Worker {
             if log.needs_closing() {
                 // The producer state at the log start is saved too, because the segments from which
                 // it could be rebuilt may be deleted after this flush.
-                let closing = log.begin_closing(&producers.snapshot(log.start()))?;
+                let closing = log.begin_closing(&producers.snapshot_with_notes(log.start()))?;
                 closings.push((id, closing));
             }
         }
@@ -202,7 +202,7 @@ impl Worker {
             let Partition { log, producers, .. } = &mut hosted.partition;
             log.finish_swap()?;
             if log.needs_closing() {
-                let closing = log.begin_closing(&producers.snapshot(log.start()))?;
+                let closing = log.begin_closing(&producers.snapshot_with_notes(log.start()))?;
                 closing.flushes.flush(&*files).map_err(|error| ServerError::disk(&error))?;
                 log.finish_closing(&closing)?;
             }

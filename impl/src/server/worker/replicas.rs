@@ -243,6 +243,7 @@ impl Worker {
         // from it.
         let forgotten = self.metadata.highest_forgotten_producer(topic, index);
         hosted.partition.producers.may_have_forgotten(forgotten);
+        hosted.newest_producer = Some(self.metadata.newest_producer());
         hosted.keeping = Some(keeping);
         // This says whether the replica is in the ISR or the ELR, which decides whether it fetches
         // on a full disk.
@@ -256,6 +257,8 @@ impl Worker {
         if is_new || previous.is_none_or(differs) {
             hosted.apply(image, notice, round);
         }
+        let deleted = self.metadata.deleted_records(id).cloned().unwrap_or_default();
+        hosted.learn_deletions(deleted, round);
         if let Some(previous) = previous {
             shared.log_partition_change(topic, index, previous, controller);
         }

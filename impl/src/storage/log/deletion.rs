@@ -67,6 +67,11 @@ impl<D: Disk> Log<D> {
             || self.disk.directory().is_none_or(|directory| directory.room() == Room::Enough)
     }
 
+    /// Makes another sweep due, because there is now a producer snapshot to write.
+    pub(crate) fn sweep_again(&mut self) {
+        self.swept = self.swept.and(Some(Offset(0)));
+    }
+
     /// Writes the producer snapshot at the log start. Returns its name, unless none is needed.
     pub(super) fn begin_sweep(
         &mut self,

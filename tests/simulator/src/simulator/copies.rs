@@ -53,7 +53,7 @@ pub struct Survival {
     /// Those of `records_with_no_copy` that were lost only because they came after a batch without
     /// a good copy. They may have had copies themselves.
     pub records_after_a_destroyed_batch: u64,
-    /// How often a leader served deleted records again, having missed or forgotten the deletion.
+    /// How often a leader served deleted records again, after most voters lost the deletion.
     pub lowered_log_starts: u64,
     /// 1 if most voters have lost the metadata log. The model does not judge such a run.
     pub lost_majorities: u64,
@@ -87,6 +87,8 @@ pub struct Loss {
     pub start: u64,
     /// Whether the records below `start` were destroyed rather than deleted.
     pub is_at_front: bool,
+    /// Whether deletions were lost with the metadata, so that their records may be served again.
+    pub undoes_deletions: bool,
     /// The committed batches of the longest log that survived the failure.
     pub left: Vec<Vec<u8>>,
 }
@@ -98,8 +100,6 @@ pub type Losses = Arc<Mutex<Vec<Loss>>>;
 pub struct Copies {
     partitions: BTreeMap<PartitionId, Partition>,
     pub losses: Losses,
-    /// The brokers on which a failure has hit a file that stores a log start.
-    pub forgetful: BTreeSet<MachineId>,
     /// The first time that a leader lacked a committed record without an excuse.
     violation: Option<Violation>,
 }
@@ -182,8 +182,8 @@ struct Partition {
     /// Each broker's log end offset and log start offset, as of its last step.
     ends: BTreeMap<MachineId, u64>,
     starts: BTreeMap<MachineId, u64>,
-    /// The log start that a broker had before a failure took it from its disk.
-    forgotten_starts: BTreeMap<MachineId, u64>,
+    /// Whether most voters have lost the metadata, and with it perhaps a deletion.
+    may_forget_deletion: bool,
     /// The leader epochs that began with an election that the operator forced.
     forced: BTreeSet<Epoch>,
     /// The leader epoch of the last election that compared logs.
@@ -265,8 +265,8 @@ impl Copies {
             }
 
             // A broker has recovered its log from disk.
-            Event::Line(Line::Restored(restored)) => {
-                partition.restore(broker, restored.log.start.0, self.forgetful.contains(&broker));
+            Event::Line(Line::Restored(_)) => {
+                partition.leaders.remove(&broker);
             }
 
             // The controller may have allowed the current leader to delete records.
@@ -305,14 +305,7 @@ impl Copies {
                     if let Err(text) = verdict {
                         self.violation.get_or_insert(Violation { at: now, partition_id, text });
                     }
-                    partition.excuse_lower_start(
-                        now,
-                        partition_id,
-                        broker,
-                        epoch,
-                        start,
-                        &self.losses,
-                    );
+                    partition.excuse_lower_start(now, partition_id, epoch, start, &self.losses);
                 }
 
                 // A leader's log start and high watermark show what is deleted and committed.
@@ -369,6 +362,7 @@ impl Copies {
     pub fn forget_metadata(&mut self) {
         for partition in self.partitions.values_mut() {
             partition.assignment_index = 0;
+            partition.may_forget_deletion = true;
         }
     }
 
@@ -621,13 +615,12 @@ impl Partition {
         Ok(())
     }
 
-    /// Lets a new leader's log begin at a lower `start` than its predecessor's, if it may have
-    /// missed the deletion. That is so if it was elected by its log, or has forgotten its start.
+    /// Lets a new leader's log begin at a lower `start` than its predecessor's, if the metadata
+    /// may have lost the deletion. Any other such leader must catch up before it serves a client.
     fn excuse_lower_start(
         &mut self,
         now: Duration,
         partition_id: PartitionId,
-        broker: MachineId,
         epoch: Epoch,
         start: u64,
         losses: &Losses,
@@ -637,8 +630,7 @@ impl Partition {
             self.awaits_recovered_leader = false;
         }
 
-        let may_miss_deletion = is_elected_by_log || self.has_forgotten_start(broker);
-        if may_miss_deletion && start < self.start && !self.topic.is_empty() {
+        if self.may_forget_deletion && start < self.start && !self.topic.is_empty() {
             // Report a loss with an empty offset range, which makes the clients accept the lower
             // log start.
             lock(losses).push(self.forget_from(now, partition_id, self.end));
@@ -686,22 +678,6 @@ impl Partition {
                 .insert(Span { base: surviving_end, next: self.end.min(loss.offsets.end) });
             self.claimed_tails += 1;
         }
-    }
-
-    /// Notes a recovered log. `is_hit` says whether a failure has hit a file with a log start.
-    fn restore(&mut self, broker: MachineId, start: u64, is_hit: bool) {
-        self.leaders.remove(&broker);
-        if let Some(&before) = self.starts.get(&broker)
-            && is_hit
-            && start < before
-        {
-            let forgotten = self.forgotten_starts.entry(broker).or_default();
-            *forgotten = before.max(*forgotten);
-        }
-    }
-
-    fn has_forgotten_start(&self, broker: MachineId) -> bool {
-        self.starts.get(&broker) < self.forgotten_starts.get(&broker)
     }
 
     /// Notes the holes that a failure has made in the log of `victim`, which was `before`, and the
@@ -964,6 +940,7 @@ impl Partition {
             offsets: end..self.end,
             start: self.start,
             is_at_front: false,
+            undoes_deletions: self.may_forget_deletion,
             left: Vec::new(),
         };
 

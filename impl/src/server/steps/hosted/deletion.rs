@@ -2,7 +2,8 @@
 //!
 //! The controller must allow a deletion before the log start advances, so that a follower can tell
 //! it from a leader whose disk is wrong (rule W2). Followers learn the new log start from their
-//! next fetch.
+//! next fetch. The metadata records each allowed deletion, and a replica that has missed one
+//! carries it out when it leads.
 //!
 //! `Hosted` is one replica on this broker, with its log and its pending requests. A *round* is one
 //! pass of the task that serves this partition's shard, a subset of the broker's partitions. It has
@@ -13,6 +14,7 @@
 use super::Hosted;
 use crate::controller::CheckInput;
 use crate::replica::io::ReplicaInput;
+use crate::server::deleted::Deleted;
 use crate::server::steps::parts::{Event, Outcome, Output, Round, Slot};
 use crate::storage::disk::Disk;
 use crate::types::{Epoch, ErrorCode, Offset};
@@ -57,7 +59,7 @@ impl<D: Disk> Hosted<D> {
         }
 
         let requested = if to < 0 { hw } else { Offset(to as u64) };
-        let to = requested.max(self.log().start());
+        let to = requested.max(self.log().start()).max(self.deleted_end().unwrap_or_default());
         // Offset 0 says that none of this deletion is due to retention.
         self.plan_deletion(to, Offset(0), round);
 
@@ -95,22 +97,47 @@ impl<D: Disk> Hosted<D> {
         self.delete_if_allowed(round);
     }
 
-    /// Carries out as much of the planned deletion as the controller has allowed.
-    pub(super) fn delete_if_allowed(&mut self, round: &mut Round<'_>) {
-        let Some(planned) = self.planned.take() else { return };
-        // A plan ends with its leader epoch.
-        if self.leader_epoch() != Some(planned.epoch) {
-            return;
-        }
+    /// Takes the deletions that the metadata has recorded, and carries them out on a leader.
+    pub fn learn_deletions(&mut self, deleted: Deleted, round: &mut Round<'_>) {
+        self.deleted = Some(deleted);
+        self.delete_if_allowed(round);
+    }
 
-        let from = self.log().start();
+    /// Returns where the records that the metadata knows as deleted end in this log.
+    fn deleted_end(&self) -> Option<Offset> {
+        let log = self.replica().log();
+        Some(self.deleted.as_ref()?.end_in(log.epochs.entries(), log.leo))
+    }
+
+    /// Whether this leader has missed a deletion, and has yet to carry it out. That waits for its
+    /// high watermark, below which every record is a deleted one meanwhile.
+    pub(super) fn has_deleted_records(&self) -> bool {
+        self.replica().leader().is_some() && self.deleted_end() > Some(self.log().start())
+    }
+
+    /// Returns how far this leader may advance its log start.
+    fn allowed_start(&self) -> Offset {
         // Below metadata version 3 there are no checks, and a deletion needs no permission. If the
         // controller does not know what was deleted, `deletable` is `None`, and nothing is allowed
         // yet.
-        let to = match self.replica().checks() {
-            Some(checks) => checks.deletable.unwrap_or_default().min(planned.start),
-            None => planned.start,
-        };
+        let Some(checks) = self.replica().checks() else { return Offset(u64::MAX) };
+        let deletable = checks.deletable.unwrap_or_default();
+        self.deleted_end().map_or(deletable, |end| end.min(deletable))
+    }
+
+    /// Carries out as much of the planned and the recorded deletions as is allowed and committed.
+    pub(super) fn delete_if_allowed(&mut self, round: &mut Round<'_>) {
+        let earlier = self.planned.take();
+        let Some(epoch) = self.leader_epoch() else { return };
+
+        // A plan ends with its leader epoch, but a recorded deletion binds every later leader.
+        let from = self.log().start();
+        let nothing = Planned { epoch, start: from, expired: Offset(0) };
+        let mut planned = earlier.filter(|earlier| earlier.epoch == epoch).unwrap_or(nothing);
+        planned.start = planned.start.max(self.deleted_end().unwrap_or_default());
+
+        let allowed = planned.start.min(self.allowed_start());
+        let to = if allowed <= self.replica().hw() { allowed.max(from) } else { from };
         if to < planned.start {
             self.planned = Some(planned);
         }
@@ -142,11 +169,19 @@ impl<D: Disk> Hosted<D> {
         // the followers would object to this log start. The higher of the two offsets counts, and
         // with neither there is nothing to ask for.
         let lost_front = self.has_lost_front.then(|| self.log().start());
-        let below = self.planned.map(|planned| planned.start).max(lost_front)?;
-        if self.replica().may_delete_below(below) {
+        let planned = self.planned.map(|planned| planned.start);
+        let below = planned.max(lost_front).or(self.unrecorded_start())?;
+        if below <= self.allowed_start() || below > self.replica().hw() {
             return None;
         }
         Some(CheckInput::AllowDeletion { leader_epoch: self.leader_epoch()?, below })
+    }
+
+    /// Returns the log start if it is due to deletions by klog 0.5, which recorded none.
+    fn unrecorded_start(&self) -> Option<Offset> {
+        let start = self.log().start();
+        let is_unrecorded = self.deleted.as_ref()?.is_empty();
+        (is_unrecorded && self.replica().may_delete_below(start)).then_some(start)
     }
 
     /// Responds to each DeleteRecords that need not wait any longer.

@@ -63,6 +63,9 @@ impl<D: Disk> Hosted<D> {
             self.roll_calls.note(follower, connection, fetch.current_epoch);
         }
 
+        if let Some(refusal) = self.refuse_deleted(&fetch) {
+            return (request, refusal);
+        }
         self.step(ReplicaInput::fetch(round.now_ms, request, fetch), round);
         (request, self.respond(&fetch, limit, round))
     }
@@ -75,8 +78,17 @@ impl<D: Disk> Hosted<D> {
         limit: FetchLimit,
         round: &Round<'_>,
     ) -> Fetched {
+        if let Some(refusal) = self.refuse_deleted(&fetch) {
+            return refusal;
+        }
         self.step(ReplicaInput::reread(request, fetch), round);
         self.respond(&fetch, limit, round)
+    }
+
+    /// Refuses a consumer while the log has deleted records, as if this replica did not lead yet.
+    fn refuse_deleted(&self, fetch: &FetchRequest) -> Option<Fetched> {
+        let is_refused = fetch.replica_id.is_none() && self.has_deleted_records();
+        is_refused.then(|| ErrorCode::NotLeaderOrFollower.into())
     }
 
     /// Returns the leader epoch and the offset that `fetch` may read up to. A parked fetch needs
@@ -216,6 +228,9 @@ impl<D: Disk> Hosted<D> {
         let log_end = Outcome { offset: Some(self.log().leo()), ..ErrorCode::None.into() };
 
         let outcome = match lookup {
+            Lookup::Offset(..) | Lookup::Time(..) if self.has_deleted_records() => {
+                ErrorCode::NotLeaderOrFollower.into()
+            }
             Lookup::Offset(epoch, wanted) => self.ask_core(list_offset(epoch, wanted), round),
             // The latest offset is the high watermark, which bounds the search.
             Lookup::Time(epoch, ms) => {

@@ -37,9 +37,7 @@ impl<D: Disk> Hosted<D> {
         if let Some((summary_end, summary)) = log.summary() {
             // The summary covers the batches below `summary_end`.
             (*producers, *retention) = summary;
-            // If the log does not start at 0, a producer that it does not know may still have
-            // written to it.
-            producers.know_only_from(log.start());
+            producers.resume(log.start());
             times_from = summary_end;
             producers_from = summary_end;
         } else {
@@ -49,11 +47,16 @@ impl<D: Disk> Hosted<D> {
             producers_from = producers.read_snapshot(log, hw)?;
         }
 
+        let mut next = producers_from;
         log.for_each_header(times_from.min(producers_from), |header| {
             if header.next_offset() > times_from {
                 retention.times.append(header, log.segment_base(header.base_offset), wall_ms);
             }
             if header.next_offset() > producers_from {
+                if header.base_offset > next && log.defers_flushes() {
+                    producers.note_gap(log.start(), header.base_offset);
+                }
+                next = header.next_offset();
                 producers.append(header, hw);
             }
         })?;

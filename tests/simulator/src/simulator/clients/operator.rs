@@ -127,14 +127,13 @@ impl Operator {
         let (error, low) = self.client.delete_records(broker, place, to).await?;
         self.count_success(error, "deletions acknowledged")?;
 
-        // From now on the judge can require that the log start never falls below `low`. That holds
-        // only if the ELR is empty: as in Kafka, an ELR member that still has the deleted records
-        // may be elected later. `low` is `None` if the response may be about another incarnation.
+        // From now on the judge can require that the log start never falls below `low`. `low` is
+        // `None` if the response may be about another incarnation.
         let low = low?;
         let after = self.client.fetch_metadata(broker).await?.remove(&place)?;
         let is_same_leadership =
             after.incarnation == before.incarnation && after.epoch == before.epoch;
-        if is_same_leadership && after.elr.is_empty() {
+        if is_same_leadership {
             self.client.scene.judge(|judge| {
                 judge.ledger(place, after.incarnation).record_deletion(after.epoch, low);
             });

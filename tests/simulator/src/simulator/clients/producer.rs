@@ -415,9 +415,11 @@ impl Producer {
                 stream.refusals += 1;
             }
             // Drop the unacknowledged batches, and bump the producer epoch (KIP-360).
-            Err(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::RecordListTooLarge)
-                if is_oldest =>
-            {
+            Err(
+                ErrorCode::OutOfOrderSequenceNumber
+                | ErrorCode::UnknownProducerId
+                | ErrorCode::RecordListTooLarge,
+            ) if is_oldest => {
                 // Kafka's producer can renumber the batches, unless a later one is in the log. In a
                 // run without failures (`is_ordinary`), such a failed write is a finding.
                 // `overtaking` is `None`, and so below any number, if no batch has overtaken

@@ -226,17 +226,21 @@ fn a_deleted_batch_counts_as_destroyed_only_if_no_replica_knows_of_the_deletion(
 }
 
 #[test]
-fn a_lower_log_start_is_excused_only_while_a_damaged_file_explains_it() {
-    // The log started at 5. A case says whether a failure has hit the file with that offset, which
-    // start the broker has recovered, and which it has now.
-    let is_excused = |(is_hit, recovered, now)| {
-        let mut partition = Partition { starts: [(1, 5)].into(), ..Partition::default() };
-        partition.restore(1, recovered, is_hit);
-        partition.starts.insert(1, now);
-        partition.has_forgotten_start(1)
+fn a_lower_log_start_is_excused_only_after_a_loss_of_metadata() {
+    let is_excused = |may_forget_deletion| {
+        let mut partition = Partition {
+            start: 5,
+            end: 9,
+            topic: "t".into(),
+            awaits_recovered_leader: true,
+            may_forget_deletion,
+            ..Partition::default()
+        };
+        let losses = Losses::default();
+        partition.excuse_lower_start(Duration::ZERO, PARTITION_ID, Epoch(1), 2, &losses);
+        lock(&losses).iter().any(|loss| loss.undoes_deletions)
     };
-    assert!(is_excused((true, 2, 2)));
-    assert_eq!([(false, 2, 2), (true, 5, 2), (true, 2, 5)].map(is_excused), [false; 3]);
+    assert_eq!([true, false].map(is_excused), [true, false]);
 }
 
 #[test]

@@ -219,13 +219,6 @@ impl Cluster {
         if hits_metadata_log {
             self.state().slot(broker).loses_quorum_log();
         }
-        // A log's start is stored in its `log-start` file and in `log-start-offset-checkpoint`. The
-        // check of the copies is told, since this broker may restart with a lower log start.
-        let hits_log_start =
-            path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-start"));
-        if hits_log_start {
-            lock(&self.world.copies).forgetful.insert(broker);
-        }
 
         let shown = path.display();
         let description = match how {

@@ -91,6 +91,7 @@ impl Asked {
                 | ErrorCode::RecordListTooLarge
                 | ErrorCode::InvalidTimestamp
                 | ErrorCode::OutOfOrderSequenceNumber
+                | ErrorCode::UnknownProducerId
                 | ErrorCode::InvalidProducerEpoch
         );
         if is_rejected {

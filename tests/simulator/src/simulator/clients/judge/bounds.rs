@@ -89,7 +89,7 @@ impl Ledger<'_> {
         }
     }
 
-    /// Records a DeleteRecords that was acknowledged while no broker outside the ISR could lead.
+    /// Records a DeleteRecords that was acknowledged.
     pub fn record_deletion(&mut self, epoch: i32, start: u64) {
         self.log.deleted.raise(epoch, start, self.verdict.now);
     }

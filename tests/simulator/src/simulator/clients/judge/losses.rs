@@ -80,8 +80,8 @@ impl Ledger<'_> {
 
         // A latest offset that has fallen to the new end is no anomaly.
         log.high_watermarks.lower_to(end);
-        // Forget the acknowledged deletions, because the surviving replica may have missed them.
-        log.deleted.lower_to(0);
+        // The surviving records stay deleted, but new ones may get the deleted offsets above them.
+        log.deleted.lower_to(if loss.undoes_deletions { 0 } else { end });
         log.losses.push(ExcusedLoss { log_end: end, at: loss.at });
     }
 

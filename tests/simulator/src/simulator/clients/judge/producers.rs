@@ -1,8 +1,8 @@
 //! Checks that an idempotent producer's batches are in the log once each, in order, without gaps.
 //!
-//! There is one exception, as in Kafka: a replica that does not know a producer accepts any
-//! sequence from it. That happens if the replica's log began after all of the producer's batches,
-//! if failures have destroyed them all, or if the partition has had too many producers to remember.
+//! There are two exceptions. A producer whose batches failures have all destroyed may go on at any
+//! sequence. And one that the partition has forgotten, because it has had too many, may skip
+//! sequences but never repeat one.
 //!
 //! A `Ledger` has what clients know of one partition: `asked` has the batches that they sent, and
 //! `log` has those that are known to be `Committed`, at the offsets `base..end`. A `Stamp` is a
@@ -77,7 +77,7 @@ impl Ledger<'_> {
             return;
         }
         // A partition remembers only this many producers, so it may have dropped this one.
-        if self.producer_count() > Limit::Producers.value() {
+        if !goes_back && self.producer_count() > Limit::Producers.value() {
             self.verdict.note("producers beyond the limit");
             return;
         }
@@ -120,17 +120,12 @@ impl Ledger<'_> {
             && self.log.losses.iter().any(|loss| (last_end..=batch.base).contains(&loss.log_end));
 
         // A log that starts here or later has none of the producer's earlier batches. One that
-        // starts at 0 has dropped nothing, hence the 1. The start may have got there because
-        // failures destroyed the log's oldest records, or by DeleteRecords or retention before
-        // clients saw `batch`, which is what `may_start_at` tests.
+        // starts at 0 has dropped nothing, hence the 1.
         let forgetting_start = last_end.max(1);
         let front_was_destroyed =
             (forgetting_start..=batch.base).contains(&self.log.destroyed_front);
 
-        topic_was_recreated
-            || last_batch_was_lost
-            || front_was_destroyed
-            || self.may_start_at(forgetting_start, batch.since)
+        topic_was_recreated || last_batch_was_lost || front_was_destroyed
     }
 
     /// Counts the idempotent producers that have built a batch for this partition.

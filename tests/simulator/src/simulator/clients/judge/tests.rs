@@ -140,6 +140,7 @@ impl History {
             offsets: from..9,
             start: 0,
             is_at_front: false,
+            undoes_deletions: false,
             left: Vec::new(),
         }
     }
@@ -288,15 +289,14 @@ fn a_batch_with_acks_1_is_where_it_was_acknowledged_or_nowhere() {
 }
 
 #[test]
-fn a_producer_is_forgotten_only_with_all_its_batches() {
-    assert_only_bad_is_found(PLAIN, [2, 1], (Anomaly, "duplicate"), |history, deleted| {
+fn a_deletion_excuses_no_duplicate() {
+    assert_only_bad_is_found(PLAIN, [0, 2], (Anomaly, "duplicate"), |history, retried_at| {
         for sequence in 0..2 {
             let batch = history.sequence(0, sequence);
             history.ledger().acknowledged(batch, batch as u64);
         }
-        history.delete(Some(deleted), None);
-        history.ledger().acknowledged(0, 2);
-        history.delete(Some(3), None);
+        history.delete(Some(2), None);
+        history.ledger().acknowledged(0, retried_at);
     });
 }
 

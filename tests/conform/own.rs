@@ -7,7 +7,9 @@
 
 mod brokers;
 mod diagnosis;
+pub(crate) mod free_run;
 pub(crate) mod milestones;
+mod observed;
 mod remote;
 pub(crate) mod traces;
 
@@ -27,7 +29,6 @@ use serde::Serialize;
 use crate::lockstep::{Difference, WalkSummary, walk_with};
 use brokers::{Brokers, SkippedChecks};
 pub use diagnosis::{Diagnosis, KnownBug, Violation};
-use klog_replay::replay::FailureKind;
 
 /// A broker under test.
 ///
@@ -188,22 +189,13 @@ pub(crate) fn check_under<B: Broker>(
         Err(_) => (WalkSummary::default(), Some(Vec::new())),
     };
 
-    // Explain the difference: by the model's step that is nearest to what the brokers did, and by a
-    // known bug, which is a faulty protocol that behaves as the brokers do along the path.
+    // Explain the difference: by the model's step that is nearest to what the brokers did, by a
+    // known bug, which is a faulty protocol that behaves as the brokers do, and by a violation.
     let found = path.map(|path| {
         let (difference, nearest) =
             fresh.difference_at(&system, &path).expect("a broker must be deterministic");
         walked.difference = Some(difference);
-        let mistake = diagnosis::find_known_bug(&fresh, &system, &path, threads);
-        // The other kind of difference is that a broker acts on a message which the model has
-        // dropped as stale. Along this path, such a broker matches every faulty protocol that
-        // merely keeps the message in flight. So name a bug then only if it matches on every edge.
-        let fields_differ = matches!(walked.difference, Some(Difference { ref failure, .. })
-            if matches!(failure.why, FailureKind::Differs(_)));
-        Diagnosis {
-            nearest,
-            mistake: mistake.filter(|mistake| mistake.everywhere || fields_differ),
-        }
+        diagnosis::diagnose(&fresh, &system, &path, nearest, threads)
     });
 
     // Report what was left out of the comparison, and how often.

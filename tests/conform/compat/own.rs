@@ -114,6 +114,8 @@ klog_terms::closed! {
     pub struct Diagnosis for today::Diagnosis {
         nearest: Option<NearestStep> as open,
         mistake: Option<KnownBug> as open,
+        violation: Option<Violation> as open,
+        free_runs: usize,
     }
 }
 

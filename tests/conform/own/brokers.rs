@@ -113,7 +113,12 @@ impl<B: Broker> Brokers<B> {
         self.by_id.iter().map(Broker::consumers).collect()
     }
 
-    fn dispatch(
+    /// Whether the brokers maintain this field of their view.
+    pub fn keeps(&self, field: &str) -> bool {
+        !self.not_kept.iter().any(|path| is_under(field, path))
+    }
+
+    pub fn dispatch(
         &mut self,
         to: Node,
         input: Input<'_>,
@@ -308,8 +313,7 @@ impl<B: Broker> Brokers<B> {
             let views = (1..)
                 .zip(&brokers.by_id)
                 .map(|(id, broker)| diff(outcome.row.broker(id), &broker.view()));
-            let kept = |field: &str| !self.not_kept.iter().any(|outer| is_under(field, outer));
-            Some(views.flatten().filter(|difference| kept(&difference.field)).count())
+            Some(views.flatten().filter(|difference| self.keeps(&difference.field)).count())
         };
         let nearest = path.last().and_then(|_| nearest::among(system, &before, enabled, distance));
         let failure = Failure::at(path.len(), path.last().copied(), why);
@@ -342,7 +346,7 @@ impl<B: Broker> SystemUnderTest for Brokers<B> {
 
 /// Translates an action into inputs, each with the broker that receives it. The list is empty for a
 /// step of the controller. Returns `None` if no [`Input`] expresses the action.
-fn inputs<'a>(
+pub fn inputs<'a>(
     bounds: &Bounds,
     before: &State<'a>,
     action: Action,

@@ -1,28 +1,32 @@
 //! Explains a difference: finds the known bug that the brokers have, and a property that they
-//! violate because of it.
+//! violate.
 //!
 //! The brokers are a user's own, and have differed from the correct model. A *fault* is a known
 //! bug, as a broken rule of the model. Each is tried in turn, until the faulty model behaves as the
-//! brokers do. `fresh` brokers have taken no input yet.
+//! brokers do on every edge. If none does, the brokers are judged in *free runs*, in which they
+//! exchange their own messages. `fresh` brokers have taken no input yet.
 
 use std::fmt;
 use std::sync::Arc;
 
 use klog_protocol::fault::Fault;
 use klog_protocol::{LADDER, Protocol};
-use klog_search::system::state::StateExt as _;
 use klog_search::system::{Outcome, System};
 use klog_search::{Goal, Limits, search};
+use klog_sim::rng::SplitMix64;
 use klog_studies::text::path;
-use klog_terms::action::Node;
-use klog_terms::property::{Property, Reason};
-use klog_terms::view::Policy;
-use klog_terms::{Action, BrokerView, ClusterView, ControllerView, Ghost, World};
+use klog_terms::Action;
+use klog_terms::property::{Kind, Property, Reason};
 
 use super::brokers::Brokers;
-use super::{Broker, ConsumerOffsets};
+use super::observed::ObservedWorld;
+use super::{Broker, free_run};
 use crate::lockstep::walk_with;
 use crate::nearest::NearestStep;
+
+/// The number of free runs, and of random steps in each.
+const FREE_RUNS: usize = 1000;
+const FREE_STEPS: usize = 40;
 
 /// Likely explanations of a difference.
 #[derive(Debug)]
@@ -32,6 +36,10 @@ pub struct Diagnosis {
     pub nearest: Option<NearestStep>,
     /// The known bug that causes the same behaviour.
     pub mistake: Option<KnownBug>,
+    /// Without a known bug, a property that the brokers violate in a random run of their own.
+    pub violation: Option<Violation>,
+    /// The number of those runs. It is 0 with a known bug, or if `log` or `hw` is not kept.
+    pub free_runs: usize,
 }
 
 /// A known bug that the brokers under test also have.
@@ -42,8 +50,8 @@ pub struct KnownBug {
     pub name: &'static str,
     /// A one-sentence description of the bug, with its source, such as a Kafka issue.
     pub what: String,
-    /// Whether the brokers match the faulty protocol on every edge, not just on the path to the
-    /// difference.
+    /// Whether the brokers match the faulty protocol on every edge. Otherwise they match it on
+    /// every edge that they support.
     pub everywhere: bool,
     /// A property that the brokers violate because of this bug, within the bounds of the check.
     pub loss: Option<Violation>,
@@ -57,19 +65,90 @@ pub struct Violation {
     pub property: Property,
     /// Why the brokers' observed state violates the property.
     pub reason: Reason,
-    /// A shortest path to the violation.
+    /// A path to the violation. With a known bug, it is a shortest one.
     pub way: Vec<Action>,
 }
 
+impl Violation {
+    /// Sorts the most serious violation of a free run first, and then the shortest.
+    pub(super) fn rank(&self) -> (Option<usize>, usize) {
+        (free_run::JUDGED.iter().position(|judged| *judged == self.property), self.way.len())
+    }
+}
+
+/// Explains the difference at the end of `path`.
+pub fn diagnose<B: Broker>(
+    fresh: &Brokers<B>,
+    correct: &System,
+    path: &[Action],
+    nearest: Option<NearestStep>,
+    threads: usize,
+) -> Diagnosis {
+    let mistake = find_known_bug(fresh, correct, path, threads);
+    let mut diagnosis = Diagnosis { nearest, mistake, violation: None, free_runs: 0 };
+    if diagnosis.mistake.is_some() || !free_run::can_judge(fresh) {
+        return diagnosis;
+    }
+
+    // Half of the runs begin with the difference. The others may meet it in another situation.
+    let mut random = SplitMix64::new(0);
+    let mut violations = Vec::new();
+    for start in [path, &[]].into_iter().cycle().take(FREE_RUNS) {
+        let path = extended(correct, start, &mut random);
+        let usual = violated(correct, &path);
+        let run = free_run::run(fresh, correct, &path);
+        violations.extend(run.violations.into_iter().filter(|one| !usual.contains(&one.property)));
+    }
+
+    diagnosis.free_runs = FREE_RUNS;
+    diagnosis.violation = violations.into_iter().min_by_key(Violation::rank);
+    diagnosis
+}
+
+/// Continues a path with random steps.
+fn extended(system: &System, start: &[Action], random: &mut SplitMix64) -> Vec<Action> {
+    let mut path = start.to_vec();
+    let mut state = system.initial();
+    for &action in start {
+        state = system.step(&state, action).row;
+    }
+
+    for _ in 0..FREE_STEPS {
+        let mut enabled = Vec::new();
+        system.enabled(&state, &mut enabled);
+        if enabled.is_empty() {
+            break;
+        }
+        let action = enabled[random.below(enabled.len())];
+        state = system.step(&state, action).row;
+        path.push(action);
+    }
+    path
+}
+
+/// The invariants that the model violates along a path.
+pub fn violated(system: &System, path: &[Action]) -> Vec<Property> {
+    let mut invariants = Property::all().to_vec();
+    invariants.retain(|property| property.kind() == Kind::Always && system.checks(*property));
+
+    let mut state = system.initial();
+    let mut violated = Vec::new();
+    for &action in path {
+        state = system.step(&state, action).row;
+        let view = system.view(&state);
+        violated.extend(invariants.extract_if(.., |property| property.check(&view).is_some()));
+    }
+    violated
+}
+
 /// Injects each known bug into the model, and returns one with which the model matches the brokers
-/// on every edge. If there is none, returns the first bug that gives a match along `path`.
-pub fn find_known_bug<B: Broker>(
+/// on every edge that they support.
+fn find_known_bug<B: Broker>(
     fresh: &Brokers<B>,
     correct: &System,
     path: &[Action],
     threads: usize,
 ) -> Option<KnownBug> {
-    let mut best = None;
     for (name, what, protocol) in known_bugs(&correct.protocol) {
         let system = Arc::new(System::new(protocol, correct.bounds.clone()));
         // The one path is a cheap test that rules out most bugs. The others get a walk over every
@@ -81,34 +160,39 @@ pub fn find_known_bug<B: Broker>(
 
         let Ok(brokers) = fresh.started(&system) else { continue };
         let (summary, differs) = walk_with(&system, brokers, threads, |_, _| ());
-        let everywhere = differs.is_none() && summary.not_supported.is_empty();
-        let is_first_on_path = best.is_none() && agreement == Agreement::WholePath;
-        if everywhere || is_first_on_path {
-            best = Some((KnownBug { name, what, everywhere, loss: None }, system));
-        }
-        if everywhere {
-            break;
+        let everywhere = summary.not_supported.is_empty();
+        // The edges that were left out must not hide the difference.
+        if differs.is_none() && (everywhere || agreement == Agreement::WholePath) {
+            let loss = find_violation(fresh, &system, threads);
+            return Some(KnownBug { name, what, everywhere, loss });
         }
     }
-
-    let (bug, system) = best?;
-    Some(KnownBug { loss: find_violation(fresh, &system, threads), ..bug })
+    None
 }
 
 /// The candidates, each with name and description: single faults, then older Kafka versions.
 pub fn known_bugs(klog: &Protocol) -> impl Iterator<Item = (&'static str, String, Protocol)> {
     // A fault that lets epochs grow without bound is left out, because its walk would not end.
     // `LADDER` lists the versions, and ends with klog itself, which has no faults.
-    let faults = Fault::all().iter().filter(|fault| !fault.info().is_unbounded).map(|fault| {
+    let bug = |fault: Fault, protocol| {
         let info = fault.info();
-        let what = format!("{} ({})", info.sentence, info.report);
-        (info.name, what, klog.clone().with_faults(&[*fault]))
+        (info.name, format!("{} ({})", info.sentence, info.report), protocol)
+    };
+    let bounded = Fault::all().iter().filter(|fault| !fault.info().is_unbounded);
+    let faults = bounded.map(move |&fault| bug(fault, klog.clone().with_faults(&[fault])));
+
+    // This fault also takes away the leader's check for divergence. A follower can have the bug
+    // although its leader has that check.
+    let truncating = klog.clone().with_own("truncate-to-hw", |rules| {
+        rules.truncation_on_following = Arc::new(|leo, hw, _| leo.min(hw));
     });
+    let only_in_follower = bug(Fault::TruncateToHw, truncating);
+
     let versions = LADDER.iter().filter_map(|&(name, what, _)| {
         let protocol = Protocol::by_name(name).filter(|protocol| !protocol.faults.is_empty());
         Some((name, what.to_owned(), protocol?))
     });
-    faults.chain(versions)
+    faults.chain([only_in_follower]).chain(versions)
 }
 
 /// How far the brokers agree with a faulty protocol along a path.
@@ -162,9 +246,11 @@ fn find_violation<B: Broker>(
     // Take each path on the brokers, and evaluate the property on their own states, not the
     // model's. A path counts only if they follow it to its end.
     paths.into_iter().find_map(|(property, path)| {
-        let mut world = ObservedWorld::initial(system, &fresh.started(system).ok()?);
+        let started = fresh.started(system).ok()?;
+        let mut world = ObservedWorld::new(system, started.views(), started.consumers());
         let last = fresh.replay_path(system, path, |brokers, action, outcome| {
-            world = world.after_step(brokers, action, outcome);
+            let Outcome { row, answers, .. } = outcome;
+            world = world.after(action, row, brokers.views(), brokers.consumers(), answers);
         });
         let reason = property.check(&world)?;
         if last.disagreement.is_some() {
@@ -174,83 +260,21 @@ fn find_violation<B: Broker>(
     })
 }
 
-/// The observed brokers and the model's controller, for evaluating properties.
-#[derive(Clone)]
-struct ObservedWorld {
-    view: ClusterView,
-    /// The offsets that each broker exposes to consumers. For `None`, they are derived from the
-    /// broker's state.
-    consumers: Vec<Option<ConsumerOffsets>>,
-}
-
-impl ObservedWorld {
-    fn initial<B: Broker>(system: &System, brokers: &Brokers<B>) -> Self {
-        let controller = system.initial().controller().clone();
-        let view = ClusterView::new(brokers.views(), controller, system.bounds.policy());
-        Self { view, consumers: brokers.consumers() }
-    }
-
-    #[must_use]
-    fn after_step<B: Broker>(
-        &self,
-        brokers: &Brokers<B>,
-        action: Action,
-        outcome: &Outcome<'_>,
-    ) -> Self {
-        let mut view = self.view.clone();
-        view.brokers = brokers.views();
-        view.controller = outcome.row.controller().clone();
-        let mut after = Self { view, consumers: brokers.consumers() };
-        if let Some(ghost) = self.ghost().after(self, &after, action, &outcome.answers) {
-            after.view.ghost = ghost;
-        }
-        after
-    }
-
-    fn consumers(&self, broker: Node) -> Option<ConsumerOffsets> {
-        self.consumers[usize::from(broker) - 1]
-    }
-}
-
-impl World for ObservedWorld {
-    fn brokers(&self) -> Node {
-        self.view.brokers()
-    }
-
-    fn broker(&self, broker: Node) -> &BrokerView {
-        self.view.broker(broker)
-    }
-
-    fn controller(&self) -> &ControllerView {
-        self.view.controller()
-    }
-
-    fn policy(&self) -> Policy {
-        self.view.policy()
-    }
-
-    fn ghost(&self) -> &Ghost {
-        self.view.ghost()
-    }
-
-    fn readable(&self, broker: Node) -> u8 {
-        self.consumers(broker).map_or(self.view.readable(broker), |offsets| offsets.readable)
-    }
-
-    fn told_end(&self, broker: Node) -> Option<u8> {
-        self.consumers(broker).map_or(self.view.told_end(broker), |offsets| offsets.end)
-    }
-}
-
 impl fmt::Display for Diagnosis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { nearest, mistake } = self;
+        let Self { nearest, mistake, violation, free_runs } = self;
         if let Some(nearest) = nearest {
             writeln!(f, "  {nearest}")?;
         }
-        match mistake {
-            Some(mistake) => mistake.fmt(f),
-            None => writeln!(f, "no known bug behaves the same"),
+        if let Some(mistake) = mistake {
+            return mistake.fmt(f);
+        }
+
+        writeln!(f, "no known bug behaves the same")?;
+        match violation {
+            Some(violation) => violation.fmt(f),
+            None if *free_runs == 0 => writeln!(f, "no property was checked without log and hw"),
+            None => writeln!(f, "no property violation was found in {free_runs} random runs"),
         }
     }
 }
@@ -258,7 +282,7 @@ impl fmt::Display for Diagnosis {
 impl fmt::Display for KnownBug {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, what, everywhere, loss } = self;
-        let upto = if *everywhere { "on every edge" } else { "up to this step" };
+        let upto = if *everywhere { "on every edge" } else { "on every supported edge" };
         writeln!(f, "known bug, the same {upto}: {name}: {what}")?;
         match loss {
             Some(loss) => loss.fmt(f),

@@ -4,9 +4,9 @@
 //! the trace of a fault leads a correct replica through the situation in which that fault shows.
 //!
 //! The replica may *decline* an input that it does not implement, which ends that replay. A
-//! *milestone* is a step that any check of replication must reach, such as a commit. A known bug
-//! *explains* a difference if the model with that bug agrees with the replica in the differing
-//! step.
+//! *milestone* is a step that any check of replication must reach, such as a commit. The replica
+//! *has* a known bug if it differs in no trace from the model with that bug. Otherwise it is judged
+//! in *free runs*, in which it exchanges its own messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,16 +15,14 @@ use klog_replay::replay::Failure;
 use klog_search::record::split_enabled;
 use klog_search::system::System;
 use klog_terms::bounds::Budget;
-use klog_terms::property::{Kind, Property};
+use klog_terms::property::{Property, Reason};
 use klog_terms::{Action, Trace};
 
 use super::brokers::{Brokers, Disagreement};
-use super::diagnosis::known_bugs;
+use super::diagnosis::{Violation, known_bugs, violated};
+use super::free_run;
 use super::milestones::{self, Milestone};
 use super::remote::{Remote, Shared};
-
-/// The most differing traces on which every known bug is tried.
-const SAMPLE: usize = 12;
 
 /// How far a replica has followed one trace.
 #[derive(Debug)]
@@ -44,25 +42,33 @@ pub enum Ending {
     Differs,
 }
 
-/// A known bug that explains a difference.
+/// A known bug that the replica has.
 #[derive(Debug)]
-pub struct Suspect {
+pub struct Bug {
     pub name: &'static str,
     pub what: String,
-    /// The traces whose first difference the bug explains, by index.
-    pub explains: Vec<usize>,
+}
+
+/// An invariant that the replica violates in the steps of a trace, and that klog's rules keep there.
+#[derive(Debug)]
+pub struct Violated {
+    /// The trace's index.
+    pub trace: usize,
+    pub property: Property,
+    /// What a free run has shown.
+    pub reason: Option<Reason>,
 }
 
 #[derive(Debug)]
 pub struct Summary {
     pub replays: Vec<Replayed>,
     pub not_kept: Vec<&'static str>,
-    /// The index of the trace with an early difference, and that difference.
+    /// The index of the trace with the earliest difference, and that difference.
     pub difference: Option<(usize, Failure)>,
-    pub suspect: Option<Suspect>,
-    /// The index of a trace in which the replica agrees with the protocol, and so violates an
-    /// invariant that klog's rules keep.
-    pub violation: Option<(usize, Property)>,
+    pub bug: Option<Bug>,
+    pub violation: Option<Violated>,
+    /// How many free runs have reached the end of their trace, if any were taken.
+    pub free_runs: Option<usize>,
     pub coverage: Coverage,
 }
 
@@ -131,70 +137,65 @@ pub fn replay_all(
     });
     let replays = replays.collect::<Result<Vec<_>, _>>()?;
 
-    // Look for a known bug that explains the differences, with the earliest difference first.
     let mut differing: Vec<usize> = (0..traces.len()).collect();
     differing.retain(|index| replays[*index].ending == Ending::Differs);
     differing.sort_by_key(|index| replays[*index].steps);
-    let is_explained = |faulty: &Protocol, index: usize| {
-        gets_past(&program, protocol, faulty, &traces[index], replays[index].steps)
-    };
-    let suspect = suspect(protocol, &differing, is_explained)?;
-
-    // Show the earliest difference, of those that the suspect explains if there is one.
-    let candidates = match &suspect {
-        Some(suspect) => &suspect.explains,
-        None => &differing,
-    };
-    let difference = match candidates.first() {
+    let difference = match differing.first() {
         Some(&index) => {
             Some((index, difference(&program, protocol, &traces[index], &replays[index])?))
         }
         None => None,
     };
 
-    let coverage = Coverage::of(protocol, traces, &replays);
-    let violation = violation(protocol, traces, &replays);
-    Ok(Summary { replays, not_kept: program.not_kept(), difference, suspect, violation, coverage })
+    let mut summary = Summary {
+        not_kept: program.not_kept(),
+        difference,
+        bug: None,
+        violation: violation(protocol, traces, &replays),
+        free_runs: None,
+        coverage: Coverage::of(protocol, traces, &replays),
+        replays,
+    };
+    if differing.is_empty() {
+        return Ok(summary);
+    }
+
+    // A replica with a known bug violates whatever the model with that bug violates.
+    let comparison = Comparison { program: &program, traces, replays: &summary.replays, differing };
+    if let Some((bug, faulty, replays)) = comparison.known_bug(protocol)? {
+        summary.bug = Some(bug);
+        summary.violation = violation(&faulty, traces, &replays);
+    } else if summary.violation.is_none() {
+        (summary.violation, summary.free_runs) = comparison.run_freely(command, protocol)?;
+    }
+    Ok(summary)
 }
 
-/// Finds the violation to report, which is a lost record if there is one.
-fn violation(
-    protocol: &Protocol,
-    traces: &[Trace],
-    replays: &[Replayed],
-) -> Option<(usize, Property)> {
+/// Finds the violation to report among the steps in which the replica follows this protocol. It is
+/// a lost record if there is one.
+fn violation(protocol: &Protocol, traces: &[Trace], replays: &[Replayed]) -> Option<Violated> {
     if protocol.is_correct() {
         return None;
     }
     let mut found = Vec::new();
     for (index, (trace, replayed)) in traces.iter().zip(replays).enumerate() {
-        // Some traces have so many failures that even the correct protocol violates a property.
-        // Only a further violation is the chosen protocol's doing.
-        let usual = violated(&Protocol::plain(), trace, trace.steps.len());
-        for property in violated(protocol, trace, replayed.steps) {
+        let usual = usually_violated(trace);
+        let (system, path) = script(protocol, trace);
+        for property in violated(&system, &path[..replayed.steps]) {
             if !usual.contains(&property) {
-                found.push((index, property));
+                found.push(Violated { trace: index, property, reason: None });
             }
         }
     }
     // `false` sorts first, so a lost record wins.
-    found.into_iter().min_by_key(|(_, property)| *property != Property::CommittedSurvives)
+    found.into_iter().min_by_key(|found| found.property != Property::CommittedSurvives)
 }
 
-/// The invariants that a protocol violates within this many steps of a trace.
-fn violated(protocol: &Protocol, trace: &Trace, steps: usize) -> Vec<Property> {
-    let (system, path) = script(protocol, trace);
-    let mut invariants = Property::all().to_vec();
-    invariants.retain(|property| property.kind() == Kind::Always && system.checks(*property));
-
-    let mut state = system.initial();
-    let mut violated = Vec::new();
-    for action in path.into_iter().take(steps) {
-        state = system.step(&state, action).row;
-        let view = system.view(&state);
-        violated.extend(invariants.extract_if(.., |property| property.check(&view).is_some()));
-    }
-    violated
+/// Some traces have so many failures that even the correct protocol violates a property. Only a
+/// further violation is the replica's doing.
+fn usually_violated(trace: &Trace) -> Vec<Property> {
+    let (system, path) = script(&Protocol::plain(), trace);
+    violated(&system, &path)
 }
 
 fn difference(
@@ -255,58 +256,88 @@ fn replay(program: &Shared, protocol: &Protocol, trace: &Trace) -> Result<Replay
     Ok(Replayed { steps, skipped: trace.steps.len() - path.len(), ending })
 }
 
-/// Whether the replica agrees with the `faulty` protocol in the step after the `agreed` ones, in
-/// which it differs from the `expected` one.
-fn gets_past(
-    program: &Shared,
-    expected: &Protocol,
-    faulty: &Protocol,
-    trace: &Trace,
-    agreed: usize,
-) -> Result<bool, String> {
-    let (_, faulty_path) = script(faulty, trace);
-    let (_, expected_path) = script(expected, trace);
-    let has_same_steps = faulty_path.get(..=agreed) == expected_path.get(..=agreed);
-    Ok(has_same_steps && replay(program, faulty, trace)?.steps > agreed)
+/// The replays of a replica that differs from the expected protocol.
+struct Comparison<'a> {
+    program: &'a Shared,
+    traces: &'a [Trace],
+    replays: &'a [Replayed],
+    /// The indexes of the traces in which it differs, the earliest difference first.
+    differing: Vec<usize>,
 }
 
-/// Returns the known bug that explains the most of a sample of the differing traces, if that is at
-/// least a quarter of them.
-fn suspect(
-    expected: &Protocol,
-    differing: &[usize],
-    is_explained: impl Fn(&Protocol, usize) -> Result<bool, String>,
-) -> Result<Option<Suspect>, String> {
-    let explained = |protocol: &Protocol, traces: &[usize]| -> Result<Vec<usize>, String> {
-        let mut explained = Vec::new();
-        for &index in traces {
-            if is_explained(protocol, index)? {
-                explained.push(index);
+impl Comparison<'_> {
+    /// Returns the known bug that the replica has, its protocol, and the replays under that.
+    fn known_bug(
+        &self,
+        expected: &Protocol,
+    ) -> Result<Option<(Bug, Protocol, Vec<Replayed>)>, String> {
+        // The user's protocol may have a change that the replica simply lacks, which is no bug.
+        if !expected.is_correct() && self.agreement_with(&Protocol::plain())?.is_some() {
+            return Ok(None);
+        }
+        for (name, what, faulty) in known_bugs(expected) {
+            if let Some(replays) = self.agreement_with(&faulty)? {
+                return Ok(Some((Bug { name, what }, faulty, replays)));
             }
         }
-        Ok(explained)
-    };
-    let stride = differing.len().div_ceil(SAMPLE).max(1);
-    let sample: Vec<usize> = differing.iter().copied().step_by(stride).collect();
+        Ok(None)
+    }
 
-    let mut best = None;
-    // A bug must explain more than this, which starts just below a quarter of the sample.
-    let mut most = sample.len().saturating_sub(1) / 4;
-    // The user's protocol may have a change that the replica simply lacks. Some old release may
-    // then agree with the replica too, so a bug must explain more than the unchanged protocol does.
-    if !expected.is_correct() {
-        most = most.max(explained(&Protocol::plain(), &sample)?.len());
-    }
-    for (name, what, protocol) in known_bugs(expected) {
-        if most == sample.len() {
-            break;
+    /// Replays every trace under another protocol. Returns the replays if none of them differs.
+    fn agreement_with(&self, other: &Protocol) -> Result<Option<Vec<Replayed>>, String> {
+        // The differing traces come first, because they rule out most protocols.
+        let others = (0..self.traces.len()).filter(|index| !self.differing.contains(index));
+        let mut replays = BTreeMap::new();
+        for index in self.differing.iter().copied().chain(others) {
+            let replayed = replay(self.program, other, &self.traces[index])?;
+            if replayed.ending == Ending::Differs {
+                return Ok(None);
+            }
+            replays.insert(index, replayed);
         }
-        let count = explained(&protocol, &sample)?.len();
-        if count > most {
-            best = Some((name, what, protocol));
-            most = count;
-        }
+
+        // A protocol explains nothing if it only skips or declines the steps that differ.
+        let gets_further = |index: &usize| replays[index].steps > self.replays[*index].steps;
+        let explains = self.differing.iter().any(gets_further);
+        Ok(explains.then(|| replays.into_values().collect()))
     }
-    let Some((name, what, protocol)) = best else { return Ok(None) };
-    Ok(Some(Suspect { name, what, explains: explained(&protocol, differing)? }))
+
+    /// Takes the replica through each differing trace in a free run. Returns the most serious
+    /// violation, and how many runs reached their end. Without `log` and `hw` there is no run.
+    fn run_freely(
+        &self,
+        command: &str,
+        protocol: &Protocol,
+    ) -> Result<(Option<Violated>, Option<usize>), String> {
+        let mut program = self.program.clone();
+        let mut complete_runs = 0;
+        let mut found = Vec::new();
+        for &index in &self.differing {
+            let trace = &self.traces[index];
+            let (system, path) = script(protocol, trace);
+            let fresh = brokers(&program, &system);
+            if !free_run::can_judge(&fresh) {
+                return Ok((None, None));
+            }
+
+            let run = free_run::run(&fresh, &system, &path);
+            complete_runs += usize::from(run.is_complete);
+            let usual = usually_violated(trace);
+            let further = run.violations.into_iter().filter(|one| !usual.contains(&one.property));
+            found.extend(further.map(|violation| (index, violation)));
+
+            // A state that the model never has may break the program, which ends only this run.
+            if program.lock().error.is_some() {
+                program = Shared::start(command)?;
+            }
+        }
+
+        let worst = found.into_iter().min_by_key(|(_, violation)| violation.rank());
+        let violated = worst.map(|(trace, Violation { property, reason, .. })| Violated {
+            trace,
+            property,
+            reason: Some(reason),
+        });
+        Ok((violated, Some(complete_runs)))
+    }
 }

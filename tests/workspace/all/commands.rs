@@ -4,11 +4,12 @@ use std::fs;
 use std::process::Command;
 
 use klog_check::question::TRACE_WITH_EPOCHS;
+use klog_host::os::ReservedPort;
 use serde_json::Value;
 use tempfile::tempdir;
 
 use crate::process::Process;
-use crate::support::{binary, exit, run, run_with_input};
+use crate::support::{binary, exit, run, run_in, run_with_input};
 
 /// Runs a command line, and checks its exit code and a part of its output.
 #[track_caller]
@@ -42,6 +43,66 @@ fn a_cluster_serves_each_command_of_an_operator() {
     ] {
         assert_prints(&format!("klog {command} --bootstrap-server {servers}"), input, code, part);
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn check_config_calls_the_defaults_of_three_brokers_safe() {
+    let folder = tempdir().expect("a folder");
+    let ports = [(); 3].map(|()| [(); 2].map(|()| ReservedPort::new().expect("a port")));
+    let voters = (1..).zip(&ports).map(|(id, [_, quorum])| format!("{id}@{}", quorum.address));
+    let voters = voters.collect::<Vec<_>>().join(",");
+
+    let mut brokers = Vec::new();
+    for (id, [clients, quorum]) in (1..).zip(&ports) {
+        let file = format!("{id}.properties");
+        let settings = format!(
+            "node.id={id}\nlisteners=PLAINTEXT://{},CONTROLLER://{}\n\
+             controller.quorum.voters={voters}\nlog.dirs=data-{id}\n",
+            clients.address, quorum.address
+        );
+        fs::write(folder.path().join(&file), settings).expect("a file");
+        let mut command = Command::new(binary("klog"));
+        brokers
+            .push(Process::spawn(command.args(["serve", "--config", &file]).current_dir(&folder)));
+    }
+    for broker in &mut brokers {
+        assert!(broker.lines().any(|line| line.contains("serves")));
+    }
+
+    let server = format!("--bootstrap-server {}", ports[0][0].address);
+    for (topic, flags, verdict) in
+        [("plain", "", "SAFE."), ("weak", " --config min.insync.replicas=1", "NOT SAFE.")]
+    {
+        assert_prints(
+            &format!("klog topic create {topic}{flags} {server}"),
+            "",
+            exit::OK,
+            "Created",
+        );
+        let described = run_with_input(&format!("klog topic describe {topic} {server}"), "");
+        let checked = run_with_input("check config - --protocol klog", &described.out);
+        assert!(
+            checked.out.starts_with(verdict),
+            "{}{}{}",
+            described.out,
+            checked.out,
+            checked.err
+        );
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn check_config_calls_the_files_of_klog_cluster_safe() {
+    let folder = tempdir().expect("a folder");
+    let mut command = Command::new(binary("klog"));
+    command.args(["cluster", "--nodes", "3", "--port", "0"]).current_dir(&folder);
+    let mut cluster = Process::spawn(&mut command);
+    assert!(cluster.lines().any(|line| line.starts_with("bootstrap.servers=")));
+
+    let checked = run_in(folder.path(), "check", &["config", "klog-data", "--protocol", "klog"]);
+    assert!(checked.out.starts_with("SAFE."), "{}{}", checked.out, checked.err);
 }
 
 #[test]

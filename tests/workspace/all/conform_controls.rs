@@ -133,6 +133,50 @@ fn the_python_replica_agrees_until_it_truncates_to_its_high_watermark() {
     expect(&replay_declining(&[], "False"), exit::OK, "The replica agrees");
     let ran = replay_changed(&[], "end = len(self.log)  #", "end = self.hw  #");
     expect(&ran, exit::NONCONFORMING, "It has the known bug truncate-to-hw:");
+    expect(&ran, exit::NONCONFORMING, "It VIOLATES committed-survives");
+}
+
+/// Each of these replicas shares its first differences with a known bug that it does not have.
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_merely_differs_is_given_no_bug() {
+    let outside_isr =
+        r#"end = len(self.log) if self.me in self.isr + self.image["elr"] else self.hw  #"#;
+    for (old, new) in [
+        ("in (0, INELIGIBLE)", "== 0"),
+        ("self.proposal = None\n            self.advance_hw()", "self.proposal = None"),
+        ("end = len(self.log)  #", outside_isr),
+    ] {
+        let ran = replay_changed(&[], old, new);
+        expect(&ran, exit::NONCONFORMING, "No known bug behaves the same.");
+        expect(&ran, exit::NONCONFORMING, "it merely differs");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_loss_is_reported_even_if_no_known_bug_explains_it() {
+    let ran = replay_changed(&["--format", "json"], "min(end or 0 for", "max(end or 0 for");
+    let document: Value = serde_json::from_str(&ran.out).unwrap();
+    assert!(document["known_bug"].is_null(), "{}", document["known_bug"]);
+    assert_eq!(document["violation"]["property"], "committed-survives");
+
+    // Only one of the brokers has the bug `truncate-to-hw`.
+    let in_one = "end = self.hw if self.me == 2 else len(self.log)  #";
+    let ran = replay_changed(&[], "end = len(self.log)  #", in_one);
+    expect(&ran, exit::NONCONFORMING, "No known bug behaves the same. It VIOLATES");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_hides_its_high_watermark_is_not_called_harmless() {
+    let source = read("tests/examples/replica.py")
+        .replace("min(end or 0 for", "max(end or 0 for")
+        .replace(r#"["log", "epochs", "hw"]"#, r#"["log"]"#);
+    let folder = folder_with("replica.py", &source);
+    let command = format!("python3 {}/replica.py", folder.path().display());
+    let ran = run("conform", &["replay", "--exec", &command]);
+    expect(&ran, exit::NONCONFORMING, "Whether that is harmful is unknown");
 }
 
 /// With `--protocol`, a replica is compared with a model that has a changed rule. The replicas here

@@ -200,6 +200,22 @@ fn a_known_fault_is_named_with_its_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn brokers_with_two_faults_get_no_name_but_a_verdict() {
+    let bounds = scenario::by_name("fast-failover").expect("a scenario").bounds;
+    for (faults, violated) in [
+        ([Fault::AcknowledgeOnAppend, Fault::KeepTrailingEntry], Some("committed-survives")),
+        ([Fault::AnswerHwBeforeProgress, Fault::KeepTrailingEntry], None),
+    ] {
+        let checked = check_actors(&bounds, &faults, 2);
+        let found = checked.found.as_ref().expect("they differ");
+        assert!(found.mistake.is_none() && found.free_runs > 0, "{checked}");
+        let property = found.violation.as_ref().map(|violation| violation.property.id());
+        assert_eq!(property, violated, "{checked}");
+    }
+}
+
+#[test]
 fn the_result_is_the_same_for_any_number_of_threads() {
     let bounds = scenario::by_name("fast-failover").expect("a scenario").bounds;
     for faults in [&[][..], &[Fault::EpochLookupExact]] {

@@ -2,8 +2,7 @@
 //!
 //! The replica is a child process that exchanges lines of JSON. It is compared with the model of
 //! the chosen protocol, and may *decline* an input that it does not implement, which ends that
-//! trace. A *milestone* is a step that any check of replication must reach, such as a commit. A
-//! *suspect* is a known bug with which the model behaves as the replica does.
+//! trace. A *milestone* is a step that any check of replication must reach, such as a commit.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -14,13 +13,15 @@ use klog_protocol::fault::Fault;
 use klog_protocol::{PLAIN, Protocol};
 use klog_sim::reach::named;
 use klog_studies::text::counted;
+use klog_terms::property::Property;
 use klog_terms::{Safeguards, Trace};
 use serde_json::{Value, json};
 
 use crate::cli::{DIFFERS, Format, NO_REPLAY, Verdict, complain};
 use crate::files;
+use crate::own::free_run::JUDGED;
 use crate::own::milestones::Milestone;
-use crate::own::traces::{Ending, Summary, replay_all};
+use crate::own::traces::{Bug, Ending, Summary, Violated, replay_all};
 
 pub fn run(command: &str, protocol: Option<&str>, paths: &[PathBuf], format: Format) -> u8 {
     let protocol = match protocol_of_pipe(protocol.unwrap_or(PLAIN)) {
@@ -56,8 +57,8 @@ fn spelled(protocol: &Protocol) -> String {
 }
 
 fn verdict(summary: &Summary) -> Verdict {
-    // A `violation` means that the replica follows the chosen protocol, but that this protocol
-    // violates an invariant which the correct one keeps.
+    // A replica without a difference has a `violation` if the chosen protocol violates an invariant
+    // that the correct one keeps.
     let failure = if summary.difference.is_some() || summary.violation.is_some() {
         Some(DIFFERS)
     } else if steps(summary) == 0 {
@@ -97,8 +98,8 @@ fn steps(summary: &Summary) -> u64 {
 fn answer(summary: &Summary, protocol: &Protocol, paths: &[PathBuf], verdict: &Verdict) -> String {
     let traces = counted(paths.len() as u64, "traces");
     let Some((index, failure)) = &summary.difference else {
-        if let Some((index, property)) = summary.violation {
-            let place = format!("{} in the steps of {}", property.id(), paths[index].display());
+        if let Some(violated) = &summary.violation {
+            let place = place(violated, paths);
             return wrap("", &format!("The replica follows your protocol, but VIOLATES {place}."));
         }
         if steps(summary) == 0 {
@@ -112,11 +113,10 @@ fn answer(summary: &Summary, protocol: &Protocol, paths: &[PathBuf], verdict: &V
 
     let differing = ending_in(summary, &Ending::Differs);
     let mut text = format!("The replica DIFFERS from the model in {differing} of {traces}.\n");
-    text += &match &summary.suspect {
-        Some(suspect) => {
-            let explained = suspect.explains.len();
-            let extent = format!("That explains the first difference in {explained} of them");
-            wrap("", &format!("It has the known bug {}: {}. {extent}.", suspect.name, suspect.what))
+    text += &match &summary.bug {
+        Some(Bug { name, what }) => {
+            let extent = "The model with that bug differs from it in no trace";
+            wrap("", &format!("It has the known bug {name}: {what}. {extent}."))
         }
         // Known bugs were tried only on top of the changes that `--protocol` has made.
         None if !protocol.is_correct() => {
@@ -124,18 +124,59 @@ fn answer(summary: &Summary, protocol: &Protocol, paths: &[PathBuf], verdict: &V
         }
         None => "No known bug behaves the same.\n".to_owned(),
     };
+    text += &wrap("", &harm(summary, protocol, paths));
+    let _ = write!(text, "\n{}", failure.describe(&paths[*index].display().to_string()));
+    text
+}
+
+/// Says whether a replica that differs from the model also violates a property.
+fn harm(summary: &Summary, protocol: &Protocol, paths: &[PathBuf]) -> String {
+    if let Some(violated) = &summary.violation {
+        return format!("It VIOLATES {}.", place(violated, paths));
+    }
+
+    let harmless = "As far as these traces show, it merely differs";
+    let Some(bug) = &summary.bug else {
+        let differing = ending_in(summary, &Ending::Differs);
+        return match summary.free_runs {
+            None => "Whether that is harmful is unknown, because it does not keep both `log` and \
+                     `hw`."
+                .to_owned(),
+            Some(0) => {
+                "Whether that is harmful is unknown, because it could not take any of those \
+                        traces to the end."
+                    .to_owned()
+            }
+            Some(complete) => format!(
+                "{harmless}: on its own messages it kept the invariants below. \
+                 It took {complete} of those {differing} traces to the end."
+            ),
+        };
+    };
 
     // `hit` is `None` for a fault with which the model's searches find no violation. Such behaviour
     // may be a choice of design, so say how to allow it.
-    if let Some(suspect) = &summary.suspect
-        && let Some(fault) = Fault::by_name(suspect.name)
-        && fault.info().caught.hit().is_none()
-    {
-        let allowing = spelled(&protocol.clone().with_faults(&[fault]));
-        let _ = writeln!(text, "If that is intended, use --protocol '{allowing}'.");
+    match Fault::by_name(bug.name) {
+        Some(fault) if fault.info().caught.hit().is_none() => {
+            let allowing = spelled(&protocol.clone().with_faults(&[fault]));
+            format!("{harmless}. If that is intended, use --protocol '{allowing}'.")
+        }
+        _ => format!(
+            "It keeps every invariant in these traces, but the bug does harm in other runs; see \
+             `check list {}`.",
+            bug.name
+        ),
     }
-    let _ = write!(text, "\n{}", failure.describe(&paths[*index].display().to_string()));
-    text
+}
+
+/// Names the property, and the trace whose steps violate it.
+fn place(violated: &Violated, paths: &[PathBuf]) -> String {
+    let trace = paths[violated.trace].display();
+    let place = format!("{} in the steps of {trace}", violated.property.id());
+    match violated.reason {
+        Some(reason) => format!("{place}: {reason}"),
+        None => place,
+    }
 }
 
 /// What was tried, and what was left out.
@@ -149,6 +190,9 @@ fn extent(summary: &Summary, protocol: &Protocol) -> String {
 
     if !protocol.is_correct() {
         add_row("protocol           ", &spelled(protocol));
+    }
+    if summary.free_runs.is_some() {
+        add_row("invariants judged  ", &JUDGED.map(Property::id).join(", "));
     }
     add_row("failures tried     ", &named(&summary.coverage.failures));
     let declined = summary.declined().into_iter().map(|(why, traces)| format!("{why}: {traces}"));
@@ -180,10 +224,11 @@ fn document(summary: &Summary, protocol: &Protocol, paths: &[PathBuf]) -> Value 
     let difference = summary.difference.as_ref().map(|(index, failure)| {
         json!({"trace": paths[*index].display().to_string(), "failure": super::summarize(failure)})
     });
-    let violation = summary.violation.map(|(index, property)| {
-        json!({"trace": paths[index].display().to_string(), "property": property.id()})
+    let violation = summary.violation.as_ref().map(|Violated { trace, property, .. }| {
+        json!({"trace": paths[*trace].display().to_string(), "property": property.id()})
     });
-    let bug = summary.suspect.as_ref();
+    let differing = ending_in(summary, &Ending::Differs);
+    let bug = summary.bug.as_ref().map(|bug| json!({"name": bug.name, "explains": differing}));
     json!({
         "schema": "klog-conform-exec/1",
         "replays": replays.collect::<Vec<_>>(),
@@ -192,7 +237,8 @@ fn document(summary: &Summary, protocol: &Protocol, paths: &[PathBuf]) -> Value 
         "protocol": spelled(protocol),
         "difference": difference,
         "violation": violation,
-        "known_bug": bug.map(|bug| json!({"name": bug.name, "explains": bug.explains.len()})),
+        "known_bug": bug,
+        "free_runs": summary.free_runs,
         "failures_tried": summary.coverage.failures,
     })
 }

@@ -1,12 +1,9 @@
 //! The identity of a search, which keeps it from resuming the checkpoint of a different one.
 //!
-//! A checkpoint's manifest stores it in one line, as `identity NAME VALUE; NAME VALUE; ...`. A
-//! *former model* is a protocol as an earlier release of this project defined it. Its name is the
-//! plain one with the prefix `FORMER`.
+//! A checkpoint's manifest stores it in one line, as `identity NAME VALUE; NAME VALUE; ...`.
 
 use std::fmt;
 
-use klog_protocol::{FORMER, Protocol};
 use klog_terms::Elections;
 use levelwise::ResumeError;
 
@@ -21,14 +18,17 @@ const LINE: &str = "identity";
 const SEPARATOR: &str = "; ";
 
 impl Identity {
+    /// The name of the hash of the model's sources. A resumed search visits only the states that
+    /// were saved, so it would not notice a step that has been added since.
+    pub const MODEL: &str = "model";
+
     /// The identity of a search for one property, or for all of them.
     pub fn of(subject: &Subject, property: Option<&str>, symmetry: bool) -> Self {
         let faults = subject.faults.join(", ");
         let parts = [
-            ("version", env!("CARGO_PKG_VERSION")),
+            (Self::MODEL, env!("KLOG_MODEL_HASH")),
             ("scenario", &subject.scenario),
-            // A former model had the plain name when its checkpoints were written.
-            ("protocol", subject.protocol.trim_start_matches(FORMER)),
+            ("protocol", &subject.protocol),
             ("faults", if faults.is_empty() { "none" } else { &faults }),
             ("property", property.unwrap_or("all")),
             ("symmetry", if symmetry { "yes" } else { "no" }),
@@ -75,22 +75,10 @@ impl Identity {
             let (_, value) = stored_parts.iter().find(|(known, _)| *known == name)?;
             Some(*value)
         };
-        let (name, ours, stored) = self.0.iter().find_map(|(name, ours)| {
+        self.0.iter().find_map(|(name, ours)| {
             let stored = stored_value(name).unwrap_or("nothing");
             (stored != ours).then(|| (name.clone(), ours.clone(), stored.to_owned()))
-        })?;
-
-        // A checkpoint of a former model has the plain name, and lists the rules that have since
-        // been corrected as faults. The user never asked for those faults, so a message about them
-        // would confuse. Report a different protocol instead.
-        let protocol = stored_value("protocol").unwrap_or_default();
-        if let Some(former) = Protocol::by_name(&format!("{FORMER}{protocol}")) {
-            let faults = former.fault_names().join(", ");
-            if name == "faults" && stored.starts_with(&faults) && !ours.starts_with(&faults) {
-                return Some(("protocol".into(), format!("the corrected {protocol}"), former.name));
-            }
-        }
-        Some((name, ours, stored))
+        })
     }
 }
 
@@ -142,7 +130,7 @@ mod tests {
     fn a_mismatch_names_the_parameter() {
         let parts = identity().0;
         let names: Vec<&str> = parts.iter().map(|(name, _)| name.as_str()).collect();
-        for name in ["version", "protocol", "faults", "brokers", "power_losses", "interleaving"] {
+        for name in ["model", "protocol", "faults", "brokers", "power_losses", "interleaving"] {
             assert!(names.contains(&name), "{name} is missing");
         }
         for (n, (name, value)) in parts.iter().enumerate() {

@@ -11,6 +11,7 @@ use klog_check::names;
 use klog_drill::catalogue::{self, OBSERVED};
 use klog_drill::forecast::{Prediction, predict};
 use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
 use klog_terms::Trace;
 
 use crate::support::{exit, root, run, unwrapped};
@@ -104,22 +105,38 @@ fn a_trace_keeps_the_faults_that_it_was_recorded_with() {
     assert_eq!(trace_protocol_spec(&trace).unwrap(), "former-kafka-0.10+hw-goes-back");
 }
 
+/// The model that wrote this trace had two faults of the rule for joining, and used only the later.
 #[test]
-fn a_checkpoint_of_a_former_model_names_that_model() {
+fn a_trace_of_a_release_with_a_dropped_fault_keeps_its_rules() {
+    let file = "tests/workspace/kafka-0.10-in-0.5.0.jsonl";
+    let trace = Trace::parse(&fs::read_to_string(root().join(file)).unwrap()).unwrap();
+    let protocol = names::protocol(&trace_protocol_spec(&trace).unwrap()).unwrap();
+    assert!(protocol.fault_names().starts_with(&trace.header.faults));
+    assert!(!protocol.faults.contains(&Fault::JoinAtHwWhileFenced));
+
+    assert!(run("check", &["explain", file]).out.contains("A committed record is LOST"));
+    assert_eq!(run("conform", &["replay", file]).code, Some(exit::OK));
+}
+
+#[test]
+fn a_checkpoint_of_another_model_says_that_the_model_has_changed() {
     let folder = tempfile::tempdir().unwrap();
     let kept = folder.path().join("kept");
-    let search = |protocol: &str, flags: &[&str]| {
-        let subject = ["run", "--scenario", "fast-failover", "--protocol", protocol];
+    let search = |flags: &[&str]| {
+        let subject = ["run", "--scenario", "fast-failover", "--protocol", "kafka-0.11"];
         run("check", &[&subject, flags, &[kept.to_str().unwrap()]].concat())
     };
-    search("former-kafka-0.11", &["--max-depth", "5", "--checkpoint"]);
+    search(&["--max-depth", "5", "--checkpoint"]);
+    assert_eq!(search(&["--resume"]).code, Some(exit::VIOLATION));
 
-    let refused = search("kafka-0.11", &["--resume"]).err;
-    let change = "protocol is former-kafka-0.11 there and the corrected kafka-0.11 here";
-    assert!(refused.contains(change), "{refused}");
-
-    let resumed = search("former-kafka-0.11", &["--resume"]);
-    assert_eq!(resumed.code, Some(exit::VIOLATION), "{}", resumed.err);
+    // Release 0.5.0 wrote this one, with the same flags.
+    let released = root().join("tests/workspace/checkpoint-0.5.0");
+    for file in fs::read_dir(released).unwrap() {
+        let file = file.unwrap();
+        fs::copy(file.path(), kept.join(file.file_name())).unwrap();
+    }
+    let refused = search(&["--resume"]).err;
+    assert!(refused.contains("the model has changed since this checkpoint"), "{refused}");
 }
 
 /// Returns the drills in which a release's model rules out what the real release did.

@@ -593,11 +593,7 @@ pub fn finish(
             print_error(&format!("check: {error}"));
             Ok((exit::INTERRUPTED, String::new()))
         }
-        // The checkpoint has different goals, action kinds or guards. The command's flags have
-        // already matched the checkpoint's, so the model itself must have changed.
-        Err(ResumeError::Foreign { file, what, .. })
-            if ["wanted", "goal", "kind", "guard"].contains(&what.as_str()) =>
-        {
+        Err(ResumeError::Foreign { file, what, .. }) if what == Identity::MODEL => {
             let remedy = "use the version that wrote it, or start over";
             Err(format!(
                 "{}: the model has changed since this checkpoint; {remedy}",

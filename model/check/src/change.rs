@@ -235,7 +235,7 @@ impl Comparison<'_> {
             // Whether the same steps violate the property under the unchanged rules, with no gap
             // closed.
             let is_of_kafka = replays(row, &kafka);
-            let is_added = if hits(&old.run, row.id) {
+            let is_added = if old.violates(row.id) {
                 // The old side violates the same property.
                 false
             } else if self.overrides_any(closed) && is_of_kafka {
@@ -335,6 +335,14 @@ impl Side {
     fn search(job: &Job, limits: &Limits, search: &mut Search<'_>) -> Result<Self, ResumeError> {
         let run = subject::review(job, search(job, limits)?, limits);
         Ok(Self { system: System::new(job.protocol.clone(), job.scope()), run })
+    }
+
+    /// Unchanged rules are not searched for `seen-survives`. Their consumers read only what is
+    /// committed, so `committed-survives` stands for it.
+    fn violates(&self, property: &str) -> bool {
+        let is_searched = self.run.properties.iter().any(|row| row.id == property);
+        let stands_in = property == Property::SeenSurvives.id() && !is_searched;
+        hits(&self.run, if stands_in { CommittedSurvives.id() } else { property })
     }
 
     fn holds(&self, property: &str) -> bool {

@@ -18,7 +18,7 @@ use crate::rules::ControllerFacts;
 #[doc(hidden)]
 pub fn targets(actor: &NodeActor, image: &Image) -> impl Iterator<Item = BrokerSet> + use<> {
     let assigned = image.assigned();
-    let is_being_cancelled = actor.rules.drops_after_flush() && is_cancellation(&assigned);
+    let is_being_cancelled = is_cancellation(&assigned) && actor.rules.drops_after_flush();
     let has_original_in_isr = !minus(&image.isr, &assigned.adding).is_empty();
     let may_cancel = assigned.is_changing() && has_original_in_isr && !is_being_cancelled;
 
@@ -98,7 +98,7 @@ pub(super) fn completes_at_once(
     isr: &[Node],
     facts: ControllerFacts,
 ) -> bool {
-    let awaits_flush = actor.rules.drops_after_flush() && !assignment.removing.is_empty();
+    let awaits_flush = !assignment.removing.is_empty() && actor.rules.drops_after_flush();
     !awaits_flush && is_in_sync(actor, assignment, isr, facts)
 }
 

@@ -56,6 +56,7 @@
 //! | `metrics.rs` | counters and histograms |
 //! | `steps.rs` | **requests about records, shards, parked fetches, groups, retention** |
 //! | `metadata.rs` | the replicated state: brokers, topics, each partition's controller |
+//! | `deleted.rs` | which records of a partition were deleted |
 //! | `settings.rs` | broker and topic settings |
 //! | `error.rs` | fatal errors |
 

@@ -15,8 +15,8 @@ pub fn check_alone(name: &str, value: &Secret, swallowed: Option<usize>) -> Resu
 
 /// Whether a setting is for a password or a key, by its name.
 pub fn is_secret(name: &str) -> bool {
-    // This errs on the side of hiding, and `pas` also matches a misspelled `password`. Paths, types,
-    // users and the names of mechanisms are no secrets.
+    // This errs on the side of hiding, and `pas` also matches a misspelled `password`. Paths,
+    // types, users and the names of mechanisms are no secrets.
     let name = name.to_lowercase();
     let fragments = ["pas", "jaas", "key", "sasl", "secret", ".config."];
     let is_suspect = fragments.iter().any(|fragment| name.contains(fragment));

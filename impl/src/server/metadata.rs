@@ -215,8 +215,8 @@ pub struct Metadata {
     /// For each partition, the prefix in which tombstones may be removed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     purged: Arc<BTreeMap<TopicId, BTreeMap<i32, Purged>>>,
-    /// For each partition, the records that were deleted. klog 0.5 drops this from a snapshot, which
-    /// only leaves a deletion unrecorded.
+    /// For each partition, the records that were deleted. klog 0.5 drops this from a snapshot,
+    /// which only leaves a deletion unrecorded.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     deleted_records: Arc<BTreeMap<TopicId, BTreeMap<i32, Deleted>>>,
     /// The topics' overrides, and the defaults that they inherit.

@@ -25,7 +25,7 @@ mod strays;
 mod tombstones;
 
 pub use damage::Damage;
-pub use producers::{ProducersRequest, ProducersResponse};
+pub use producers::ProducersRequest;
 pub use strays::{UnknownLog, drop_logs};
 
 use std::collections::btree_map::Entry;

@@ -167,8 +167,8 @@ fn the_log_of_offsets_stays_short_and_keeps_the_latest_of_each() {
     second.shut_down().unwrap();
 }
 
-/// Sends each request that shows the state of group `g` without changing it, and returns the errors.
-/// An offset that is returned must be `current`.
+/// Sends each request that shows the state of group `g` without changing it, and returns the
+/// errors. An offset that is returned must be `current`.
 fn errors_of_reads(address: &str, current: i64) -> Vec<ErrorCode> {
     let fetch = |version| {
         let topics = Some(vec![wire::OffsetFetchTopic { name: TOPIC, partitions: vec![0] }]);

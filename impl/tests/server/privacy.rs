@@ -108,8 +108,10 @@ fn the_service_keeps_its_folder_private() {
 #[test]
 fn describe_configs_and_debug_have_no_password() {
     const SETTINGS: &str = "sasl.password=tr0ub4dor\nssl.key.password=123456789\n\
-        listener.name.plaintext.scram-sha-256.sasl.jaas.config=M required username=u password=tr0ub4dor;\n\
-        remote.plugin.token=tr0ub4dor\nzookeeper.authtr0ub4dor\nremote.plugin.threads=4\nbroker.rack=east";
+        listener.name.plaintext.scram-sha-256.sasl.jaas.config=M required \
+        username=u password=tr0ub4dor;\n\
+        remote.plugin.token=tr0ub4dor\nzookeeper.authtr0ub4dor\n\
+        remote.plugin.threads=4\nbroker.rack=east";
     let has_password = |text: String| text.contains("tr0ub4dor") || text.contains("123456789");
 
     let dir = tempdir().unwrap();

@@ -283,7 +283,8 @@ pub fn await_fields(fleet: &Fleet, fields: &serde_json::Value) {
     await_partition(&BrokerHandle::at(fleet.address(3).to_owned()), fields);
 }
 
-/// Waits until a broker leads, and gives it `count` batches from [`produce_at`] with this timestamp.
+/// Waits until a broker leads, and gives it `count` batches from [`produce_at`] with this
+/// timestamp.
 fn fill(fleet: &Fleet, id: u64, count: usize, ms: i64) {
     let mut client = Client::to(fleet.address(id));
     eventually("it leads", || offset_at(&mut client.connection(), wire::LATEST_TIMESTAMP));

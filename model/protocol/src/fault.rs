@@ -729,7 +729,7 @@ faults! {
 
     // Two faults of one rule, which a release has together.
     JoinAtHwWhileFenced named "join-isr-at-hw-while-fenced" from "derived (E1)" breaks "E1"
-        "a leader adds a follower to the ISR at the high watermark, even if it knows it to be fenced"
+        "a leader adds a follower to the ISR at the high watermark, even one known to be fenced"
         caught By("power-loss", Violate(CandidatesComplete), 12);
         joins "leo >= hw and broker_epoch = registered" =
             |join, _| joins_while_fenced(Join { epoch_start: 0, ..join });

@@ -772,7 +772,8 @@ const RETRIES: &[Case] = &[
         title: "a sequence number that cannot be validated is reported as a fatal gap",
         report: "KAFKA-7298, KAFKA-5793, KAFKA-14920",
         how: Coverage::Test(
-            "impl/src/partition/producers.rs::a_forgotten_producer_goes_on_anywhere",
+            "impl/tests/server/producers.rs::\
+             an_idle_producer_is_forgotten_after_the_expiration_and_goes_on",
         ),
     },
 ];

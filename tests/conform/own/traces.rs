@@ -49,7 +49,8 @@ pub struct Bug {
     pub what: String,
 }
 
-/// An invariant that the replica violates in the steps of a trace, and that klog's rules keep there.
+/// An invariant that the replica violates in the steps of a trace, and that klog's rules keep
+/// there.
 #[derive(Debug)]
 pub struct Violated {
     /// The trace's index.

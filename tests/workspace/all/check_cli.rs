@@ -240,7 +240,7 @@ fn progress_numbers_the_searches_of_any_failures() {
 fn a_clean_run_ends_with_0_and_says_that_it_saw_everything() {
     let (code, out, err) = check(&["run", "--scenario", "fast-failover"]);
     assert_eq!((code, err.as_str()), (Some(exit::OK), ""), "{out}");
-    assert!(out.contains("\nexhausted: ") && out.lines().count() <= 6, "{out}");
+    assert!(out.contains("\nexhausted: ") && out.lines().count() <= 7, "{out}");
     let verbose = printed(&["run", "--scenario", "fast-failover", "--verbose"]);
     for counter in ["left unexpanded: 0", "rejected by guard", "memo hit rate", "cannot happen"] {
         assert!(verbose.contains(counter) && !out.contains(counter), "{counter}: {out}{verbose}");

@@ -160,8 +160,8 @@ fn a_property_does_not_pass_without_what_it_is_about() {
         ("acknowledged-survives --acks 1", "--acks all"),
         ("no-duplicates", "--sends 2"),
         ("no-gaps", "--sends 2"),
-        ("no-false-alarm --crashes 1 --fault no-hw-after-revert", "--wrong-disks 0"),
-        ("known-committed-kept --crashes 1 --fault no-hw-after-revert", "--wrong-disks 1"),
+        ("no-false-alarm --crashes 1 --rule=hw_at_restart:0", "--wrong-disks 0"),
+        ("known-committed-kept --crashes 1 --rule=hw_at_restart:0", "--wrong-disks 1"),
         ("dispute-loses-nothing --crashes 1", "--wrong-disks 1"),
     ] {
         let line = format!("run --records 1 --property {flags}");

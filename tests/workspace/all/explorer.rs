@@ -585,7 +585,7 @@ fn a_printed_link_opens_with_its_bounds_in_any_explorer() {
     for (flags, brokers) in [
         ("--brokers 3 --records 1 --moves 2 --min-isr 2", 3),
         ("--scenario fast-failover --brokers 3 --records 1", 3),
-        ("--failures 1 --records 1", 2),
+        ("--failures 2 --records 1", 2),
     ] {
         let line = format!("run --fault truncate-to-hw --verbose {flags}");
         let said = run("check", &line.split(' ').collect::<Vec<_>>()).out;

@@ -233,17 +233,21 @@ fn a_change_that_lets_consumers_read_too_much_is_found() {
 
 #[test]
 fn a_pass_checks_or_names_each_invariant_that_can_be_asked_for() {
-    let bounds = "--records 1 --moves 1 --acks 0 --acks 1 --acks all";
+    let bounds = "--records 1 --acks 0 --acks 1 --acks all";
     for protocol in ["klog", "kafka-4.x", "klog --elr off", "full-klog --rule=hw_at_start:hw"] {
         let flags = format!("{bounds} --protocol {protocol}");
-        let (_, said) = check(&format!("{flags} --format json"), &[]);
+        let (code, said) = check(&format!("{flags} --format json"), &[]);
+        assert_eq!(code, exit::OK, "{said}");
         let document: Value = serde_json::from_str(&said).expect(&said);
         let rows = document["runs"][0]["properties"].as_array().unwrap();
         let answer = document["answers"][0].as_str().unwrap();
 
         for property in Property::all().iter().filter(|property| property.kind() == Kind::Always) {
             let id = property.id();
-            if rows.iter().all(|row| row["id"] != id) && !answer.contains(id) {
+            // `one-copy-suffices` includes this one.
+            let by =
+                if *property == Property::NoStaleTruncation { "one-copy-suffices" } else { id };
+            if rows.iter().all(|row| row["id"] != id && row["id"] != by) && !answer.contains(id) {
                 let alone = format!("{flags} --property {id}");
                 expect(&alone, &[], exit::VACUOUS, "has nothing to check");
             }
@@ -271,7 +275,7 @@ fn without_the_elr_a_harmless_rule_passes_and_a_harmful_one_does_not() {
 #[test]
 fn a_rule_that_acts_on_a_dropped_message_passes_only_with_full_interleaving() {
     let rule = "after_failed_fetch: none";
-    let merged = "--records 1 --moves 1";
+    let merged = "--records 1 --moves 2";
     expect(merged, &[rule], exit::INCOMPLETE, "--interleaving full");
     expect(&format!("{merged} --interleaving full"), &[rule], exit::OK, "every property holds");
     expect(merged, &["after_failed_fetch: before"], exit::OK, "every property holds");
@@ -286,7 +290,7 @@ fn full_interleaving_delivers_a_stale_message_to_a_changed_rule() {
     };
     // Each rule is the correct one, so only the messages that are kept add states.
     for (flags, rule) in [
-        ("--records 1 --moves 1", "after_failed_fetch: before"),
+        ("--records 1 --moves 2", "after_failed_fetch: before"),
         ("--records 1 --lag-checks 1 --resets 1", "version_is_current: made >= mine"),
     ] {
         let flags = format!("{flags} --no-symmetry");

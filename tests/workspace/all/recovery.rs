@@ -59,10 +59,12 @@ fn a_fault_of_recovery_is_blamed() {
 #[test]
 fn kafka_is_held_to_the_claim_only_on_request() {
     let kafka = ["run", "--protocol", "kafka", "--scenario", "last-replica", "--format", "json"];
-    assert!(!run("check", &kafka).out.contains(OneCopySuffices.id()));
+    let row = format!("\"id\": \"{}\"", OneCopySuffices.id());
+    assert!(!run("check", &kafka).out.contains(&row));
 
     let on_request = [&kafka[..], &["--property", OneCopySuffices.id()]].concat();
-    assert_eq!(run("check", &on_request).code, Some(exit::VIOLATION));
+    let asked = run("check", &on_request);
+    assert!(asked.code == Some(exit::VIOLATION) && asked.out.contains(&row), "{}", asked.out);
 }
 
 fn on_each_trace_of_the_former_rules(program: &str, command: &str) {

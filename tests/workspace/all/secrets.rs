@@ -371,7 +371,8 @@ const PLACES: [(&str, &str); 14] = [
     (
         "topic.tf",
         "variable \"p\" { default = \"VALUE\" }\nresource \"kafka_topic\" \"t\" {\n  count = var.p \
-         == \"\" ? 1 : 0\n}\nresource \"kafka_topic\" \"u\" {\n  config = { \"NAME\" = \"VALUE\" }\n}\n",
+         == \"\" ? 1 : 0\n}\n\
+         resource \"kafka_topic\" \"u\" {\n  config = { \"NAME\" = \"VALUE\" }\n}\n",
     ),
 ];
 

@@ -1,12 +1,13 @@
 //! What a partition does not know about its producers.
 //!
-//! A producer is forgotten once it has been idle for `producer.id.expiration.ms`, and may then go on
-//! at any sequence. Younger state is lost only in two ways: a partition has too many producers, or a
-//! replica has neither the deleted front of its log nor a snapshot of it. That leaves a `Doubt`,
-//! and a batch that may repeat a lost one is refused. Another replica can supply what is `Missing`.
+//! A producer is forgotten once it has been idle for `producer.id.expiration.ms`, and may then go
+//! on at any sequence. Younger state is lost only in two ways: a partition has too many producers,
+//! or a replica has neither the deleted front of its log nor a snapshot of it. That leaves a
+//! `Doubt`, and a batch that may repeat a lost one is refused. Another replica can supply what is
+//! `Missing`.
 //!
-//! A snapshot has this knowledge in *notes*: entries with a negative producer id and no batch, whose
-//! timestamp field holds the value.
+//! A snapshot has this knowledge in *notes*: entries with a negative producer id and no batch,
+//! whose timestamp field holds the value.
 
 use std::collections::{BTreeMap, VecDeque};
 

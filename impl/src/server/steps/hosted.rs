@@ -33,7 +33,7 @@ mod upkeep;
 
 pub use deletion::unexplained_start;
 pub use keeping::Keeping;
-pub use producers::ProducersQuery;
+pub use producers::{ProducersQuery, ProducersResponse, Queries, Results};
 pub use reads::FetchLimit;
 pub use roll_call::RollCall;
 pub use room::Standing;

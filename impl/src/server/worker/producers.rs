@@ -17,8 +17,7 @@ use crate::server::error::ServerError;
 use crate::server::frames::{frame_of, invalid};
 use crate::server::link;
 use crate::server::shared::{Mail, Shared};
-use crate::server::steps::hosted::ProducersQuery;
-use crate::storage::log::snapshot::Entry;
+use crate::server::steps::hosted::{ProducersResponse, Queries, Results};
 use crate::types::BrokerId;
 use crate::wire::MAX_FRAME_BYTES;
 use crate::witness::PartitionId;
@@ -35,22 +34,10 @@ const ENTRIES: usize = 100_000;
 /// How long a follower may have to hold back its fetch.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-type Queries = Vec<(PartitionId, ProducersQuery)>;
-
-/// The result of each query in turn. It may end early, and the rest is then asked again.
-type Results = Vec<Option<Vec<Entry>>>;
-
 #[derive(Serialize, Deserialize)]
 pub struct ProducersRequest {
     pub asker: BrokerId,
     queries: Queries,
-}
-
-/// What a request to one broker has brought.
-pub struct ProducersResponse {
-    source: BrokerId,
-    queries: Queries,
-    results: Results,
 }
 
 /// A shard's search for missing producer state.

@@ -264,8 +264,8 @@ impl Worker {
         }
     }
 
-    /// Whether the file system ignores case, and has given the partition's directory to a topic with
-    /// a similar name. The replica then stays offline until that topic is deleted.
+    /// Whether the file system ignores case, and has given the partition's directory to a topic
+    /// with a similar name. The replica then stays offline until that topic is deleted.
     fn is_directory_taken(&self, topic: &Topic, index: i32) -> bool {
         let name = &topic.name;
         let is_similar =

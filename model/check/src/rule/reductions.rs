@@ -150,7 +150,7 @@ mod tests {
             "(version_is_current: made + 1 >= mine)",
             "(validate_proposal: if sender_leads then none else 42)",
             "(rejection_bumps_epoch: error = 95)",
-            "resume-epoch-after-restart",
+            "no-epoch-bump-on-unclean-restart",
         ] {
             assert!(is_hidden(change), "{change}");
         }

@@ -128,7 +128,7 @@ fn a_setting_overrides_the_files_but_a_file_of_that_name_is_read() {
 fn a_wrong_guess_gets_its_own_hint() {
     for (arguments, hint) in [
         ("min.insync.replica=2", "did you mean min.insync.replicas?"),
-        ("min.insync.replicas=x", "min.insync.replicas is `x`; expected 1 to 5"),
+        ("min.insync.replicas=x", "min.insync.replicas is not valid; expected 1 to 5"),
         ("min.insync.replicas = 2", "write min.insync.replicas=VALUE without spaces"),
         ("acks=1 --acks all", "acks is both `all` and `1`"),
         ("failures=2", "write --failures 2"),

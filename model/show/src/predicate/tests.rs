@@ -162,7 +162,11 @@ const ERRORS: &[(&str, usize, &str)] = &[
     ("b1.", 3, "expected a field"),
     ("b1.hw = 1 2", 10, "expected `and`, `or` or the end"),
     ("(b1.hw = 1", 10, "expected `and`, `or` or `)`"),
-    ("some broker: some broker: hw > hw", 5, "the inner quantifier hides this broker"),
+    (
+        "some broker: some broker: hw > hw",
+        5,
+        "the inner quantifier hides this broker; name two, as in b1.hw > b2.hw",
+    ),
     ("some brokers: hw = 1", 5, "expected `broker:`"),
     ("all broker hw = 1", 11, "expected `:`"),
     ("b1.hw == 1", 6, "`==` is not valid here; did you mean `=`?"),

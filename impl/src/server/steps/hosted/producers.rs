@@ -12,6 +12,7 @@ use super::{Hosted, Standing};
 use crate::storage::disk::Disk;
 use crate::storage::log::snapshot::Entry;
 use crate::types::{BrokerId, Epoch, Offset};
+use crate::witness::PartitionId;
 
 /// The pause after an attempt that has failed. It doubles with each further one, up to a minute.
 const PAUSE_MS: i64 = 125;
@@ -22,6 +23,18 @@ const MAX_DOUBLINGS: usize = 9;
 pub struct ProducersQuery {
     leader_epoch: Epoch,
     below: Offset,
+}
+
+pub type Queries = Vec<(PartitionId, ProducersQuery)>;
+
+/// The result of each query in turn. It may end early, and the rest is then asked again.
+pub type Results = Vec<Option<Vec<Entry>>>;
+
+/// What a request to one broker has brought.
+pub struct ProducersResponse {
+    pub source: BrokerId,
+    pub queries: Queries,
+    pub results: Results,
 }
 
 /// A replica's failed attempts to get the producer state that it is missing.

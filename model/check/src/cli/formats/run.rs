@@ -36,8 +36,8 @@ use crate::screen::{next_command, paragraphs, wrap};
 use crate::subject::{unasked_rules, with_failures};
 use crate::sweep::{decisive, hits, new_loss};
 
-const WITHOUT_ELR: &str = "Without the ELR a power loss can lose a record under any rules. So power \
-    losses were NOT tried where the unchanged rules fail in the same steps.";
+const WITHOUT_ELR: &str = "Without the ELR a power loss can lose a record under any rules. So \
+    power losses were NOT tried where the unchanged rules fail in the same steps.";
 
 /// Formats one search, or all searches of a sweep.
 pub fn text(results: &Results<'_>) -> String {

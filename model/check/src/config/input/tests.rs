@@ -219,7 +219,7 @@ fn the_least_safe_and_the_oldest_broker_of_a_compose_file_count() {
     assert_refused(&COMPOSE.replace("environment:\n", "environment: !override\n"), "!override");
     assert_refused(&COMPOSE.replace("two:", "two: !override"), "!override");
     let unset = COMPOSE.replace("OTHER-2", "OTHER");
-    assert_refused(&unset, "line 3: `${MIN_ISR:-${OTHER}}` has no default");
+    assert_refused(&unset, "line 3: a variable in this value has no default");
     assert_eq!(settings(&unset, None, &[(Key::MinIsr, "1")]).unwrap().min_isr, 1);
     assert_refused(&COMPOSE.replace("two:", "two:\n    extends: one"), "line 13: `extends`");
 }
@@ -275,7 +275,7 @@ fn a_syntax_error_gets_a_remedy_and_none_of_the_parsers_words() {
         ("spec:\n  a:\n\tb: 2", "not valid YAML or JSON; indent with spaces"),
         ("```yaml\nspec:\n  a: 1\n```", "not valid YAML or JSON; remove the lines of ```"),
         ("spec:\n  a:\u{a0}1\n  b: 2", "not valid YAML or JSON; replace each no-break space"),
-        ("locals {\n  a = 1 2\n}", "line 2: not valid Terraform (at `a = 1 2`)"),
+        ("locals {\n  a = 1 2\n}", "line 2: not valid Terraform (at column 9)"),
         ("locals {\n  a = 1\n  a = 2\n}", "not valid Terraform (an argument is set twice)"),
         ("locals {\n  a = 1\n", "not valid Terraform (a `{` is not closed)"),
     ] {
@@ -336,7 +336,7 @@ fn partitions_get_the_racks_of_their_brokers_and_are_grouped() {
     assert_eq!(plan.groups[0].condition, Condition::Leaderless);
     assert!(plan.warnings.iter().any(|warning| warning.contains("the rack of broker 4")));
     assert_refused(&described.replace("Isr: 2,3", "Isr: 3"), "line 1: the leader is missing");
-    assert_refused(&described.replace("3,2,1", "3;2;1"), "line 2: `Replicas: 3;2;1`");
+    assert_refused(&described.replace("3,2,1", "3;2;1"), "line 2: `Replicas:` has something");
 }
 
 #[test]
@@ -397,7 +397,7 @@ fn the_value_that_takes_effect_counts_in_either_order_of_the_files() {
     ] {
         for _order in ["as given", "reversed"] {
             let plan = plan(&read(&files).unwrap(), &Flags::default()).unwrap();
-            assert_eq!(plan.groups[0].settings.value(key), "1", "{files:?}");
+            assert_eq!(plan.groups[0].settings.value(key), "1", "{}", files[0].name);
             files.reverse();
         }
     }

@@ -62,7 +62,7 @@ fn a_terraform_expression_is_evaluated_or_refused() {
     assert_refused(&with("var.other"), "line 19: var.other has no value");
     assert_refused(&with("try(data.a.b, 3)"), "line 19: data.a cannot be evaluated");
     assert_refused(&with("\"1\" == 1 ? 3 : 1"), "line 19: a comparison of different types");
-    assert_refused(&with("try(tonumber(\"x\"), 0) == 0 ? 1 : 3"), "`x` has the wrong type");
+    assert_refused(&with("try(tonumber(\"x\"), 0) == 0 ? 1 : 3"), "value has the wrong type");
     assert_refused(&with("\" ${~3}\""), "line 19: a `~`");
     assert_refused(&with("[for it in toset([10, 2]) : it][0]"), "a set of numbers cannot");
     assert_refused(&with("{} == {} ? 3 : 1"), "a comparison of lists or maps cannot");

@@ -233,7 +233,7 @@ fn a_change_that_lets_consumers_read_too_much_is_found() {
 
 #[test]
 fn a_pass_checks_or_names_each_invariant_that_can_be_asked_for() {
-    let bounds = "--records 1 --acks 0 --acks 1 --acks all";
+    let bounds = "--records 1 --checkpoints 1 --acks 0 --acks 1 --acks all";
     for protocol in ["klog", "kafka-4.x", "klog --elr off", "full-klog --rule=hw_at_start:hw"] {
         let flags = format!("{bounds} --protocol {protocol}");
         let (code, said) = check(&format!("{flags} --format json"), &[]);

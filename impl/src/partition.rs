@@ -78,7 +78,7 @@ impl<D: Disk> Partition<D> {
     /// Turns a validated batch into a produce input or a retry input (rules A8, A9). As in Kafka,
     /// errors about leadership and min ISR take precedence over sequence errors.
     pub fn input_for(
-        &mut self,
+        &self,
         header: &BatchHeader,
         request: RequestId,
         acks: i16,

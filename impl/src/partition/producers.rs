@@ -50,9 +50,6 @@ pub struct Producers {
     gap_end: Offset,
     doubt: Option<Doubt>,
     missing: Option<Missing>,
-    /// The epoch in which each producer was first refused because of a doubt.
-    #[serde(skip)]
-    refused: BTreeMap<i64, i16>,
     /// False in a summary of klog 0.5, which does not say what is missing.
     #[serde(default)]
     has_notes: bool,
@@ -124,7 +121,6 @@ impl Producers {
             gap_end: Offset(0),
             doubt: None,
             missing: None,
-            refused: BTreeMap::new(),
             has_notes: true,
         }
     }
@@ -187,7 +183,7 @@ impl Producers {
 
     /// Checks a batch's producer epoch and sequence. Returns the offsets of the original if the
     /// batch is a retry, or `None` if it is to be appended.
-    pub fn check(&mut self, header: &BatchHeader) -> Result<Option<Range<Offset>>, Rejection> {
+    pub fn check(&self, header: &BatchHeader) -> Result<Option<Range<Offset>>, Rejection> {
         if header.producer_id < 0 {
             return Ok(None);
         }
@@ -217,7 +213,7 @@ impl Producers {
         let may_lack_later = last.is_none_or(|last| last.offsets.end < self.gap_end);
         let may_lack_earlier = known.is_some_and(|batches| batches.len() < WINDOW);
         let may_be_unknown_retry = if goes_back { may_lack_earlier } else { may_lack_later };
-        if may_be_unknown_retry && self.refuses(header) {
+        if may_be_unknown_retry && self.doubts(header) {
             return Err((ErrorCode::UnknownProducerId, "it may repeat a batch that is forgotten"));
         }
 
@@ -297,7 +293,7 @@ mod tests {
         epoch: i16,
         sequence: i32,
     ) -> Result<Option<u64>, ErrorCode> {
-        let checked = producers.clone().check(&header(id, epoch, sequence, 0));
+        let checked = producers.check(&header(id, epoch, sequence, 0));
         let original = checked.map_err(|(error, _)| error)?;
         Ok(original.map(|offsets| offsets.start.0))
     }
@@ -397,9 +393,7 @@ mod tests {
         producers.append(&younger, Offset(0));
         assert_eq!(check(&producers, 3, 0, 0), DOUBTED);
 
-        // A later epoch is new only once the producer has been refused.
-        assert_eq!(check(&producers, 4, 1, 0), DOUBTED);
-        producers.check(&header(4, 0, 0, 0)).unwrap_err();
+        // So is a batch of a later epoch than all forgotten ones.
         assert_eq!([0, 1].map(|epoch| check(&producers, 4, epoch, 0)), [DOUBTED, Ok(None)]);
 
         // A snapshot keeps the doubt, and the expiration ends it.

@@ -305,8 +305,10 @@ fn a_broker_that_has_lost_the_state_of_deleted_batches_refuses_what_may_be_a_ret
     assert_eq!(eventually("it leads", || send(&address, (new, 0), TIMEOUT_MS).ok()), 1);
     assert_eq!(send(&address, (id, 0), TIMEOUT_MS), Err(ErrorCode::UnknownProducerId));
 
-    // A client goes on in its next epoch.
-    let mut bumped = batch_of(id, 0);
+    // The client goes on with a record that is younger than the loss.
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    let record = NewRecord { timestamp: now_ms + 1, ..NewRecord::default() };
+    let mut bumped = batch::build(&[record]).unwrap();
     batch::sign(&mut bumped, (id, 1), 0);
     client.send_batch(ACKS_ALL, TIMEOUT_MS, &[0], &bumped);
     assert_eq!(client.produced(), [Ok(2)]);

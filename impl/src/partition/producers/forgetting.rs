@@ -9,9 +9,8 @@
 //! A snapshot has this knowledge in *notes*: entries with a negative producer id and no batch,
 //! whose timestamp field holds the value.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
-use klog_host::Limit;
 use serde::{Deserialize, Serialize};
 
 use super::{Batch, Producers};
@@ -24,15 +23,17 @@ const COVERED_END: i64 = -1;
 const HIGHEST_FORGOTTEN: i64 = -2;
 const HIGHEST_DOUBTED: i64 = -3;
 const LATEST_DOUBTED_MS: i64 = -4;
+const HIGHEST_DOUBTED_EPOCH: i64 = -5;
 
 /// Stands for a bound that [`Producers::bound_missing`] has yet to set.
 const UNBOUNDED: i64 = i64::MAX;
 
-/// The bounds of the batches that were forgotten too early. A retry has the producer id and the
-/// timestamps of its original, so a batch beyond either bound is new.
+/// The bounds of the batches that were forgotten too early. A retry has the producer id, the epoch
+/// and the timestamps of its original, so a batch beyond any of these bounds is new.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Doubt {
     highest_id: i64,
+    highest_epoch: i16,
     latest_ms: i64,
     /// The time since the last of those batches was forgotten.
     age_ms: i64,
@@ -42,13 +43,16 @@ impl Doubt {
     fn covers(self, header: &BatchHeader) -> bool {
         // The base timestamp is the producer's own, even in a topic with LogAppendTime.
         let timestamp = header.base_timestamp.min(header.max_timestamp);
-        header.producer_id <= self.highest_id && timestamp <= self.latest_ms
+        header.producer_id <= self.highest_id
+            && header.producer_epoch <= self.highest_epoch
+            && timestamp <= self.latest_ms
     }
 
     fn with(self, other: Option<Self>) -> Self {
         let other = other.unwrap_or(self);
         Self {
             highest_id: self.highest_id.max(other.highest_id),
+            highest_epoch: self.highest_epoch.max(other.highest_epoch),
             latest_ms: self.latest_ms.max(other.latest_ms),
             age_ms: self.age_ms.min(other.age_ms),
         }
@@ -68,7 +72,12 @@ pub struct Missing {
 
 impl Missing {
     pub(super) fn new(below: Offset, has_batches: bool) -> Self {
-        let bounds = Doubt { highest_id: UNBOUNDED, latest_ms: UNBOUNDED, age_ms: 0 };
+        let bounds = Doubt {
+            highest_id: UNBOUNDED,
+            highest_epoch: i16::MAX,
+            latest_ms: UNBOUNDED,
+            age_ms: 0,
+        };
         Self { below, has_batches, bounds }
     }
 }
@@ -104,9 +113,6 @@ impl Producers {
         if let Some(missing) = self.missing.take_if(|missing| has_expired(&mut missing.bounds)) {
             self.may_have_forgotten(missing.bounds.highest_id);
         }
-        if self.whole_doubt().is_none() {
-            self.refused.clear();
-        }
     }
 
     /// Forgets the half of the producers whose last batches are the oldest, and doubts their
@@ -122,7 +128,12 @@ impl Producers {
                 return true;
             }
             for batch in batches {
-                let doubt = Doubt { highest_id: producer, latest_ms: batch.timestamp, age_ms: 0 };
+                let doubt = Doubt {
+                    highest_id: producer,
+                    highest_epoch: batch.epoch,
+                    latest_ms: batch.timestamp,
+                    age_ms: 0,
+                };
                 self.doubt = Some(doubt.with(self.doubt));
             }
             self.highest_forgotten = self.highest_forgotten.max(producer);
@@ -145,18 +156,9 @@ impl Producers {
         }
     }
 
-    /// Whether to refuse a batch that this state has no trace of, because it may be a retry. A
-    /// refused producer goes on in its next epoch, which cannot have been here before.
-    pub(super) fn refuses(&mut self, header: &BatchHeader) -> bool {
-        if !self.whole_doubt().is_some_and(|doubt| doubt.covers(header)) {
-            return false;
-        }
-
-        if self.refused.len() > Limit::Producers.value() {
-            self.refused = BTreeMap::new();
-        }
-        let refused_epoch = self.refused.entry(header.producer_id).or_insert(header.producer_epoch);
-        header.producer_epoch <= *refused_epoch
+    /// Whether a batch that this state has no trace of may be a retry.
+    pub(super) fn doubts(&self, header: &BatchHeader) -> bool {
+        self.whole_doubt().is_some_and(|doubt| doubt.covers(header))
     }
 
     // ---- What another replica may know ----
@@ -179,7 +181,7 @@ impl Producers {
         if bounds.highest_id != UNBOUNDED {
             return false;
         }
-        *bounds = Doubt { highest_id: newest_producer, latest_ms: wall_ms, age_ms: 0 };
+        *bounds = Doubt { highest_id: newest_producer, latest_ms: wall_ms, ..*bounds };
         true
     }
 
@@ -192,6 +194,7 @@ impl Producers {
         ];
         if let Some(doubt) = self.whole_doubt() {
             entries.push(note(HIGHEST_DOUBTED, doubt.highest_id));
+            entries.push(note(HIGHEST_DOUBTED_EPOCH, doubt.highest_epoch.into()));
             entries.push(note(LATEST_DOUBTED_MS, doubt.latest_ms));
         }
         entries.extend(self.snapshot(at));
@@ -243,9 +246,11 @@ impl Producers {
     fn read_notes(&mut self, entries: &[Entry]) {
         self.may_have_forgotten(note_in(entries, HIGHEST_FORGOTTEN).unwrap_or(-1));
         if let Some(highest_id) = note_in(entries, HIGHEST_DOUBTED)
+            && let Some(epoch) = note_in(entries, HIGHEST_DOUBTED_EPOCH)
             && let Some(latest_ms) = note_in(entries, LATEST_DOUBTED_MS)
         {
-            self.doubt = Some(Doubt { highest_id, latest_ms, age_ms: 0 }.with(self.doubt));
+            let doubt = Doubt { highest_id, highest_epoch: epoch as i16, latest_ms, age_ms: 0 };
+            self.doubt = Some(doubt.with(self.doubt));
         }
     }
 }

@@ -42,6 +42,9 @@ pub struct ProducersResponse {
 pub(super) struct Attempts {
     count: usize,
     next_ms: i64,
+    /// Whether a request has ended since the replica was last in sync. It waits for only one,
+    /// because the leader's log start may pass it each time.
+    has_waited: bool,
 }
 
 impl<D: Disk> Hosted<D> {
@@ -50,14 +53,17 @@ impl<D: Disk> Hosted<D> {
         if let Some(newest) = self.newest_producer
             && self.partition.producers.bound_missing(newest, wall_ms)
         {
-            self.producers_attempts = Attempts::default();
+            self.producers_attempts = Attempts { count: 0, next_ms: 0, ..self.producers_attempts };
+        }
+        if self.standing == Standing::InSync {
+            self.producers_attempts.has_waited = false;
         }
     }
 
     /// Whether a follower holds back its fetch, because it has yet to ask for its missing batches.
     pub(super) fn awaits_producers(&self) -> bool {
         let lacks_batches = self.partition.producers.missing().is_some_and(|it| it.has_batches);
-        lacks_batches && self.producers_attempts.count == 0 && self.standing != Standing::InSync
+        lacks_batches && !self.producers_attempts.has_waited && self.standing != Standing::InSync
     }
 
     /// Returns whom to ask now for the missing producer state, and what.
@@ -102,6 +108,8 @@ impl<D: Disk> Hosted<D> {
         entries: Option<&[Entry]>,
         now_ms: i64,
     ) {
+        self.producers_attempts.has_waited = true;
+
         // The log may have started over meanwhile.
         let missing = self.partition.producers.missing();
         let Some(missing) = missing.filter(|missing| missing.below == query.below) else { return };
@@ -109,7 +117,7 @@ impl<D: Disk> Hosted<D> {
         let Some(entries) = entries else {
             let count = self.producers_attempts.count;
             let next_ms = now_ms + (PAUSE_MS << count.min(MAX_DOUBLINGS));
-            self.producers_attempts = Attempts { count: count + 1, next_ms };
+            self.producers_attempts = Attempts { count: count + 1, next_ms, has_waited: true };
             return;
         };
         self.partition.producers.learn(entries);

@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::storage::disk::Disk;
+use crate::storage::log::Log;
 use crate::types::{Epoch, Offset};
 
 /// The deletions of a partition that no other includes. Each has removed the records that are below
@@ -28,6 +30,11 @@ impl Deleted {
             self.0.retain(|&(other, offset)| other > epoch || offset > below);
             self.0.push((epoch, below));
         }
+    }
+
+    /// Whether every record of this log is deleted. Its last one decides that.
+    pub fn covers<D: Disk>(&self, log: &Log<D>) -> bool {
+        log.epochs().last().is_some_and(|last| self.includes(last.epoch, log.leo()))
     }
 
     /// Returns where the deleted records end in a log with these epoch starts and this LEO.

@@ -372,6 +372,28 @@ fn after_an_unclean_election_only_the_new_records_at_deleted_offsets_are_served(
 }
 
 #[test]
+fn a_log_of_deleted_records_is_not_set_aside() {
+    let mut fleet = two_replicas("min.insync.replicas=1\nunclean.leader.election.enable=true");
+    fill(&fleet, 1, 3, 1);
+    fleet.shut_down(1);
+    fill(&fleet, 2, 0, 1);
+    let connection = &mut Client::to(fleet.address(2)).connection();
+    assert_eq!(delete_records(connection, 3, TIMEOUT_MS), Ok(3));
+
+    // Broker 2 loses its log, and is elected uncleanly. Broker 1 then drops all that it has.
+    fleet.kill(2);
+    fs::remove_dir_all(fleet.dir.path().join("data-2/orders-0")).unwrap();
+    fleet.start(&[2]);
+    fill(&fleet, 2, 1, 1);
+    fleet.start(&[1]);
+    await_fields(&fleet, &json!({"isr": [1, 2]}));
+
+    let folder = fs::read_dir(fleet.dir.path().join("data-1")).unwrap();
+    let names: Vec<_> = folder.map(|entry| entry.unwrap().file_name()).collect();
+    assert!(!names.iter().any(|name| name.to_string_lossy().ends_with("stray")), "{names:?}");
+}
+
+#[test]
 fn a_leader_whose_high_watermark_is_among_deleted_records_serves_no_consumer() {
     let mut fleet = two_replicas(
         "min.insync.replicas=2\nunclean.leader.election.enable=true\n\

@@ -259,9 +259,12 @@ impl<D: Disk> Hosted<D> {
         let leo_before = self.log().leo();
         let hw_before = self.replica().hw();
 
-        // Records that may be committed, and on no other broker, are copied before they go.
+        // Records that may be committed, and on no other broker, are copied before they go, unless
+        // the log has only deleted ones.
+        let deleted = self.deleted.as_ref();
         let mut before_truncation = |after: &Replica, log: &Log<D>, from| {
-            if let Some(keeping) = self.keeping {
+            let is_deleted = deleted.is_some_and(|deleted| deleted.covers(log));
+            if let Some(keeping) = self.keeping.filter(|_| !is_deleted) {
                 let copy = keeping.copy_truncated(&self.name, hw_before, after, log, from)?;
                 self.kept.extend(copy);
             }

@@ -98,6 +98,17 @@ fn a_client_says_which_of_its_settings_have_no_effect() {
 }
 
 #[test]
+fn a_setting_after_a_lost_line_break_is_refused() {
+    let dir = tempdir().unwrap();
+    for line in ["log.dirs=data", "broker.rack=a", "sasl.password=abc"] {
+        std::fs::write(dir.path().join("s"), format!("{line}log.retention.hours=-1")).unwrap();
+        let (code, _, said) = klog(dir.path(), &["serve", "--config", "s"]);
+        let expected = "its value has the setting log.retention.hours; put that on a line";
+        assert!(code == EXIT_USAGE && said.contains(expected), "{said}");
+    }
+}
+
+#[test]
 fn each_wrong_setting_is_one_line() {
     let dir = tempdir().unwrap();
     let wrong = "node.id=two\nlisteners=9092\nmin.insync.replica=2\nlog.cleaner.enable=false\n\

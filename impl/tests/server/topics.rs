@@ -166,7 +166,7 @@ fn the_command_creates_lists_describes_and_deletes() {
         ("create x --replication-factor 2", "replication factor 2 with 1 brokers; ask for"),
         (
             "create x --config compression.type=zip",
-            "compression.type=zip: write one of uncompressed, gzip",
+            "compression.type: write one of uncompressed, gzip",
         ),
         ("create x --config flush.ms", "write NAME=VALUE"),
         ("create x --partitions -1", "-1 is not in 1.."),

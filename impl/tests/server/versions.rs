@@ -186,7 +186,8 @@ pub fn later_release(fleet: &Fleet, id: u64) -> Quorum {
         listen: address(id),
         address: address(id),
         folder: fleet.dir.path().join("later"),
-        election_timeout: Duration::from_millis(500),
+        // It has none of a leader's duties, so it must lose the first election.
+        election_timeout: Duration::from_secs(5),
         is_strict: false,
         tls: None,
     };

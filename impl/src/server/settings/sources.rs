@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use klog_settings::properties::{self, Malformed, Property};
 use klog_settings::{Secret, quoting};
 
-use super::table::{SETTINGS, TopicSetting, Treatment, row};
+use super::table::{SETTINGS, TopicSetting, Treatment, row, swallowed_by};
 use super::values::{client_auth, complaint, nearest, unknown};
 use super::{Conflict, Draft, Settings, SettingsError};
 use crate::security::secrets::{check_alone, is_secret, unknown_name};
@@ -212,7 +212,13 @@ impl Sources {
         for entry in &self.entries {
             let Entry { place, name, value, swallowed } = entry;
             let quoted = entry.quoted_name();
-            if let Err(why) = check_alone(name, value, *swallowed) {
+            let alone = match swallowed_by(value.expose()) {
+                Some(other) if swallowed.is_none() && !value.has_setting() => {
+                    Err(format!("its value has the setting {other}; put that on a line of its own"))
+                }
+                _ => check_alone(name, value, *swallowed),
+            };
+            if let Err(why) = alone {
                 let name = quoted.map(|name| name + ": ").unwrap_or_default();
                 errors.push(format!("{place}: {name}{why}"));
                 continue;

@@ -435,6 +435,15 @@ pub(super) fn row(name: &str) -> Option<&'static (&'static str, Treatment)> {
     SETTINGS.iter().find(|(patterns, _)| patterns.split_whitespace().any(matches))
 }
 
+/// Returns the setting that a lost line break has joined to a value, as in `/datanum.partitions=3`.
+pub(super) fn swallowed_by(value: &str) -> Option<&'static str> {
+    let names = SETTINGS.iter().flat_map(|(names, _)| names.split_whitespace());
+    names.filter(|name| name.contains('.')).find(|name| {
+        let mut rests = value.split(name).skip(1);
+        rests.any(|rest| rest.trim_start().starts_with('='))
+    })
+}
+
 /// Whether a broker accepts this setting without effect.
 pub fn is_ignored(name: &str) -> bool {
     matches!(row(name), Some((_, Ignored)))

@@ -70,6 +70,10 @@ fn check_config_calls_the_defaults_of_three_brokers_safe() {
         assert!(broker.lines().any(|line| line.contains("serves")));
     }
 
+    let gate = ["config", "1.properties", "--protocol", "klog", "--fail-on", "advice", "--strict"];
+    let checked = run_in(folder.path(), "check", &gate);
+    assert_eq!(checked.code, Some(exit::OK), "{}{}", checked.out, checked.err);
+
     let server = format!("--bootstrap-server {}", ports[0][0].address);
     for (topic, flags, verdict) in
         [("plain", "", "SAFE."), ("weak", " --config min.insync.replicas=1", "NOT SAFE.")]

@@ -9,10 +9,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
+use klog_protocol::{KLOG, Protocol};
 use klog_settings::Secret;
 use klog_terms::Acks;
+use klog_terms::usage::spelled;
 use serde::Serialize;
 
 use super::internal;
@@ -327,7 +328,9 @@ impl Resolver<'_> {
             return;
         }
 
-        if let Some(Stated { value, place }) = self.of_cluster[&Key::Replicas].stated
+        let of_klog = self.default_of_klog(Key::Replicas, 1);
+        if let Some(Stated { value, place }) =
+            of_klog.as_ref().or(self.of_cluster[&Key::Replicas].stated)
             && value.as_ref().map(Secret::expose) == Ok("1")
         {
             self.warnings.insert(format!(
@@ -413,7 +416,9 @@ impl Resolver<'_> {
         }
 
         for key in Key::all() {
-            let Some(stated) = self.stated(key, topic, partition) else { continue };
+            let Some(stated) = self.stated(key, topic, partition, settings.replicas) else {
+                continue;
+            };
 
             // `apply` refuses a count above `MAX_REPLICAS`, which would stop the other topics too.
             let may_exceed = self.has_many_topics && !self.flags.values.contains_key(&key);
@@ -547,12 +552,14 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// Looks up a setting in order of precedence: flag, partition, service, topic, cluster.
+    /// Looks up a setting in order of precedence: flag, partition, service, topic, cluster. The
+    /// default of the min ISR can depend on the number of `replicas`.
     fn stated(
         &mut self,
         key: Key,
         topic: Option<&str>,
         partition: Option<&Partition>,
+        replicas: u8,
     ) -> Option<Stated> {
         // This comes first so that its warnings are given even if a flag wins.
         let imposed = self.imposed(key, topic);
@@ -588,9 +595,21 @@ impl Resolver<'_> {
             return Some(Stated::new(&count.to_string(), self.flags.place));
         }
 
+        // A partition that exists may be older than klog's defaults.
+        if partition.is_none()
+            && let Some(default) = self.default_of_klog(key, replicas)
+        {
+            return Some(default);
+        }
+
         let ClusterValue { stated, warnings } = &self.of_cluster[&key];
         self.warnings.extend(warnings.clone());
         stated.cloned()
+    }
+
+    fn default_of_klog(&self, key: Key, replicas: u8) -> Option<Stated> {
+        let is_klog = self.flags.protocol.is_some_and(|typed| spelled(typed, [KLOG]).is_some());
+        self.sources.default_of_klog(key, replicas).filter(|_| is_klog)
     }
 
     /// Warns if a flag applies to several topics, and this one has a less safe value of its own.

@@ -32,6 +32,8 @@ pub const MAX_MIB: usize = 16;
 /// The size limit for Terraform files, whose parser needs far more time and memory per byte.
 const MAX_HCL_MIB: usize = 2;
 
+use properties::Reader;
+
 pub const REMEDY: &str = "pass the running cluster's `kafka-topics --describe`, which is best, or \
                           the output of `helm template`, or flags such as --min.insync.replicas 2";
 
@@ -78,7 +80,7 @@ pub fn read(files: &[File]) -> Result<Sources, String> {
         let File { name, text } = file;
         let understood_before = sources.understood;
         match syntax {
-            Syntax::Lines => properties::read(&mut sources, name, 1, text)?,
+            Syntax::Lines => properties::read(&mut sources, name, 1, text, Reader::of(name))?,
             Syntax::Yaml => documents::read(&mut sources, &mut resources, documents)?,
             Syntax::Hcl if text.len() >= MAX_HCL_MIB << 20 => {
                 return Err(format!("{name}: the file is {MAX_HCL_MIB} MiB or more; split it"));

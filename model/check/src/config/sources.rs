@@ -137,6 +137,8 @@ pub struct Sources {
     pub(super) shows_elr: bool,
     /// How many brokers each service, node pool or other resource runs, if it says, and where.
     broker_counts: BTreeMap<String, (Option<u16>, String)>,
+    /// The fewest voters that a `controller.quorum.voters` lists.
+    voters: Option<usize>,
     /// The brokers that are not controllers, and where each says so.
     mere_brokers: BTreeMap<Scope, String>,
     /// What the brokers set for the topics that Kafka creates for itself.
@@ -296,6 +298,31 @@ impl Sources {
         let stated = Stated::new("1", &format!("{file}: a controller's default"));
         self.add(scope, Key::Replicas, Rank::Implied, stated.clone());
         self.add(scope, Key::MinIsr, Rank::Implied, stated);
+    }
+
+    pub(super) fn add_voters(&mut self, list: &Stated) {
+        let count = list.exposed().map_or(0, |list| list.matches('@').count());
+        self.voters = Some(self.voters.map_or(count, |other| other.min(count)));
+    }
+
+    /// Returns klog's default, which differs from Kafka's, unless some node sets a value. Each of
+    /// klog's voters is a broker.
+    pub(super) fn default_of_klog(&self, key: Key, replicas: u8) -> Option<Stated> {
+        let nodes = self.entries.keys().take_while(|scope| !matches!(scope, Scope::Topic(_)));
+        let mut entries = nodes.filter_map(|scope| self.entry(scope, key)).peekable();
+        let has_implied = entries.peek().is_some();
+        if entries.any(|entry| entry.rank > Rank::Implied) {
+            return None;
+        }
+
+        let value = match key {
+            Key::Replicas if has_implied => {
+                self.voters.unwrap_or(0).max(self.brokers()).clamp(1, 3)
+            }
+            Key::MinIsr => replicas.min(2).into(),
+            _ => return None,
+        };
+        Some(Stated::new(&value.to_string(), "klog's default"))
     }
 
     pub(super) fn add_mere_broker(&mut self, scope: &Scope, place: &str) {

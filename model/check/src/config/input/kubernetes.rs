@@ -208,7 +208,13 @@ fn config_map(sources: &mut Sources, data: &Node) -> Result<(), String> {
     for (name, node) in data.map()?.iter().filter(|(_, node)| !node.is_null()) {
         if name.ends_with(".properties") {
             // A block scalar starts on the line after its `|`.
-            properties::read(sources, file, node.place.line + 1, node.text()?)?;
+            properties::read(
+                sources,
+                file,
+                node.place.line + 1,
+                node.text()?,
+                properties::Reader::Java,
+            )?;
         } else if name.starts_with("KAFKA_") || name.contains('.') {
             pairs.push((name.clone(), node.stated()));
         } else {

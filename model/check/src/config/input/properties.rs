@@ -25,6 +25,20 @@ enum Line {
     Setting(Result<Property, Malformed>),
 }
 
+/// Who reads a text of names and values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reader {
+    Java,
+    /// It may also be a shell, or Compose.
+    Unknown,
+}
+
+impl Reader {
+    pub fn of(file: &str) -> Self {
+        if file.to_lowercase().ends_with(".properties") { Self::Java } else { Self::Unknown }
+    }
+}
+
 /// The settings under one heading, or those of a file that has none.
 struct Section {
     scope: Scope,
@@ -34,16 +48,23 @@ struct Section {
     container: Option<String>,
     /// Whether the heading introduces the cluster's dynamic defaults.
     is_default: bool,
+    reader: Reader,
     pairs: Vec<(String, Stated)>,
 }
 
 /// Reads a text that begins in line `first` of a file.
-pub fn read(sources: &mut Sources, file: &str, first: usize, text: &str) -> Result<(), String> {
+pub fn read(
+    sources: &mut Sources,
+    file: &str,
+    first: usize,
+    text: &str,
+    reader: Reader,
+) -> Result<(), String> {
     let mut lines = first_lines(text, first);
     describe::as_kafka_prints(&mut lines);
     sources.releases.extend(logged_release(file, &lines));
 
-    let mut section = Section::new(Scope::All);
+    let mut section = Section { reader, ..Section::new(Scope::All) };
     for (number, line) in classified(text, first, lines) {
         let place = format!("{file}: line {number}");
         let pairs = match &line {
@@ -54,7 +75,10 @@ pub fn read(sources: &mut Sources, file: &str, first: usize, text: &str) -> Resu
                     sources
                         .warn(format!("{place}: a backslash joins line {line} to it; remove that"));
                 }
-                vec![pair(property)]
+                vec![pair(property, section.reader)]
+            }
+            Line::Setting(Err(_)) if section.reader == Reader::Java => {
+                return Err(format!("{place}: {}", Malformed::MESSAGE));
             }
             Line::Setting(Err(_)) => {
                 sources.warn(format!("{place} is not read; {}", Malformed::MESSAGE));
@@ -128,7 +152,7 @@ pub fn pairs(file: &str, first: usize, text: &str) -> Result<Vec<(String, Stated
     for property in properties::parse(text) {
         let property =
             property.map_err(|wrong| format!("{}: {}", place(wrong.line), Malformed::MESSAGE))?;
-        let (name, value) = pair(&property);
+        let (name, value) = pair(&property, Reader::Java);
         pairs.push((name.to_owned(), Stated::new(value, &place(property.line))));
     }
     Ok(pairs)
@@ -168,7 +192,8 @@ pub fn is_controller(roles: Option<&Stated>) -> bool {
 
 impl Section {
     fn new(scope: Scope) -> Self {
-        Self { scope, id: None, container: None, is_default: false, pairs: Vec::new() }
+        let reader = Reader::Unknown;
+        Self { scope, id: None, container: None, is_default: false, reader, pairs: Vec::new() }
     }
 
     /// Begins the section that a heading such as `Dynamic configs for broker 1 are:` introduces.
@@ -261,6 +286,10 @@ impl Section {
             sources.add_mere_broker(&scope, &roles.place);
         }
 
+        if let Some(voters) = values_of(&["controllerquorumvoters"]).next_back() {
+            sources.add_voters(voters);
+        }
+
         let mut zookeeper_hosts = values_of(&["zookeeperconnect"]);
         if let Some(hosts) = zookeeper_hosts.find(|hosts| hosts.exposed() != Some("")) {
             sources.add_zookeeper(&hosts.place);
@@ -302,7 +331,9 @@ impl Section {
             sources.plain_names.insert(name.to_owned(), stated.place.clone());
         }
 
-        let is_environment_variable = name == name.to_uppercase();
+        let is_upper_case = name == name.to_uppercase();
+        let is_environment_variable =
+            is_upper_case && !name.contains('.') && self.reader == Reader::Unknown;
         match Key::of(name).map(|(key, _)| key) {
             // Treat each `acks` property of each file as belonging to a separate producer.
             Some(Key::Acks) => {
@@ -314,7 +345,7 @@ impl Section {
             // Under a heading of `kafka-configs`, a value outranks those of the files.
             Some(key) if self.is_default => sources.add(scope, key, Rank::ClusterDefault, stated),
             Some(key) if self.id.is_some() => sources.add(scope, key, Rank::Dynamic, stated),
-            Some(_) if is_node && !is_environment_variable => {
+            Some(_) if (is_node || is_upper_case) && !is_environment_variable => {
                 sources.add_exact(scope, name, stated);
             }
             Some(_) => sources.add_named(scope, name, stated),
@@ -356,7 +387,11 @@ fn list<'a>(line: &'a str, label: &str) -> impl Iterator<Item = (&'a str, &'a st
 }
 
 /// Returns a property's name and value, without what other formats than Java's put around them.
-fn pair(property: &Property) -> (&str, &str) {
+fn pair(property: &Property, reader: Reader) -> (&str, &str) {
+    if reader == Reader::Java {
+        return (&property.name, property.value.expose().trim());
+    }
+
     let is_separator = |c: char| c == '=' || c == ':' || c.is_whitespace();
     let mut name = property.name.as_str();
     let mut value = property.value.expose();

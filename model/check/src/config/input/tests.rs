@@ -440,3 +440,36 @@ fn a_hint_at_a_less_safe_cluster_is_heeded() {
         plan_of("resource \"aws_msk_configuration\" \"a\" { kafka_versions = [\"2.8.2.tiered\"] }");
     assert_eq!((&*msk.protocol.name, msk.groups[0].settings.unclean), ("kafka-2.8.1", true));
 }
+
+/// Returns the replicas and the min ISR of a new topic on the broker of this file.
+fn of_new_topic(name: &str, text: &str, protocol: Option<&str>) -> Result<(u8, u8), String> {
+    let files = [File { name: name.into(), text: format!("node.id=1\n{text}") }];
+    let plan = plan(&read(&files)?, &Flags { protocol, ..Flags::default() })?;
+    Ok((plan.groups[0].settings.replicas, plan.groups[0].settings.min_isr))
+}
+
+#[test]
+fn a_properties_file_has_nothing_of_a_shell() {
+    for line in ["KAFKA_MIN_INSYNC_REPLICAS=2", "export min.insync.replicas=2"] {
+        assert_eq!(of_new_topic("a.properties", line, None), Ok((1, 1)), "{line}");
+        assert_eq!(of_new_topic("a.env", line, None), Ok((1, 2)), "{line}");
+    }
+    assert_eq!(of_new_topic("a.env", "MIN.INSYNC.REPLICAS=2", None), Ok((1, 1)));
+    for line in ["min.insync.replicas=2 # two", "min.insync.replicas==2", "a=\\u12"] {
+        assert!(of_new_topic("a.properties", line, None).is_err(), "{line}");
+    }
+}
+
+#[test]
+fn a_new_topic_of_klog_has_its_defaults() {
+    let voters = "controller.quorum.voters=1@a:1,2@b:1,3@c:1,4@d:1";
+    for (text, expected) in [
+        (String::new(), (1, 1)),
+        (voters.to_owned(), (3, 2)),
+        (format!("{voters}\nmin.insync.replicas=1"), (3, 1)),
+        (format!("{voters}\ndefault.replication.factor=1"), (1, 1)),
+    ] {
+        assert_eq!(of_new_topic("a.properties", &text, Some("klog")), Ok(expected), "{text}");
+    }
+    assert_eq!(of_new_topic("a.properties", voters, None), Ok((1, 1)));
+}

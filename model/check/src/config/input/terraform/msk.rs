@@ -216,7 +216,7 @@ fn read_configuration(
     let line =
         if attribute.value.is_heredoc_template() { text.place.line + 1 } else { text.place.line };
     if let Ok(known) = text.text() {
-        return properties::read(sources, &text.place.file, line, known);
+        return properties::read(sources, &text.place.file, line, known, properties::Reader::Java);
     }
 
     // The error is reported only for a setting that neither the topic nor a flag gives.

@@ -4,8 +4,8 @@ use std::error::Error;
 use std::fmt::Write as _;
 use std::{env, fs};
 
-/// The folders that `check record` writes.
-const FOLDERS: [&str; 2] = ["conform", "diverge"];
+/// The folders that `check record` and `conform core` write.
+const FOLDERS: [&str; 3] = ["conform", "core", "diverge"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rustc-env=PROFILE={}", env::var("PROFILE")?);

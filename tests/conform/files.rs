@@ -1,7 +1,7 @@
 //! Finding and reading trace files.
 //!
-//! If a path below `traces/conform` or `traces/diverge` does not exist, the trace of that name
-//! embedded in this program is used, as in `check`. So is the name of a story or a fault.
+//! If a path below a folder of committed traces does not exist, the trace of that name embedded in
+//! this program is used, as in `check`. So is the name of a story or a fault.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use klog_terms::Trace;
 const FOLDERS: [&str; 3] = ["conform", "core", "diverge"];
 
 /// The folders of committed traces, from the workspace root.
-const COMMITTED: [&str; 3] = ["traces/conform", "traces/core", "traces/diverge"];
+pub const COMMITTED: [&str; 3] = ["traces/conform", "traces/core", "traces/diverge"];
 
 const SUFFIX: &str = "jsonl";
 

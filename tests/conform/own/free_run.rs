@@ -69,8 +69,17 @@ fn follow<B: Broker>(
         cluster.step(system, &state, action, &outcome)?;
         state = outcome.row;
 
+        // The model acknowledges only in some steps, and the properties count only those. A success
+        // in any other becomes such a step, in which nothing else happens.
+        let mut answers = Vec::new();
+        for (broker, answer) in std::mem::take(&mut cluster.answers) {
+            match action {
+                Action::Verdict { .. } | Action::Produce { .. } => answers.push(answer),
+                _ => world = world.after_response(broker, answer),
+            }
+        }
+
         let views = cluster.views(&state)?;
-        let answers = std::mem::take(&mut cluster.answers);
         world = world.after(action, &state, views, cluster.brokers.consumers(), &answers);
         for property in JUDGED {
             let is_known = violations.iter().any(|known| known.property == property);
@@ -89,8 +98,8 @@ struct Cluster<B> {
     in_flight: Vec<(Connection, Envelope)>,
     /// Everything that was sent to the controller.
     proposals: Vec<Envelope>,
-    /// The responses to producers in the current step.
-    answers: Vec<ClientResponse>,
+    /// The responses to producers in the current step, each with its sender.
+    answers: Vec<(Node, ClientResponse)>,
 }
 
 impl<B: Broker> Cluster<B> {
@@ -241,7 +250,8 @@ impl<B: Broker> Cluster<B> {
             }
         }
         // No record has the value 0.
-        self.answers.extend(output.answers.into_iter().filter(|answer| answer.value > 0));
+        let answers = output.answers.into_iter().filter(|answer| answer.value > 0);
+        self.answers.extend(answers.map(|answer| (broker, answer)));
         Some(())
     }
 }

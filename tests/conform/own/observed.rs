@@ -47,6 +47,14 @@ impl ObservedWorld {
         after
     }
 
+    /// The world after a broker has responded to a delayed produce.
+    #[must_use]
+    pub fn after_response(&self, broker: Node, response: ClientResponse) -> Self {
+        let mut after = self.clone();
+        after.view.update_ghost(Action::Verdict { broker }, &self.view, &[response]);
+        after
+    }
+
     fn consumers(&self, broker: Node) -> Option<ConsumerOffsets> {
         self.consumers[usize::from(broker) - 1]
     }

@@ -305,7 +305,7 @@ fn the_embedded_traces_replay_in_an_empty_folder_unless_a_file_has_their_path() 
 
     // The program has copies of the committed traces built in, and they give the same output.
     let both = ["traces/conform", "traces/diverge"];
-    for (named, in_checkout) in [(&[BROKEN][..], &[BROKEN][..]), (&both, &both), (&[], &both)] {
+    for (named, in_checkout) in [(&[BROKEN][..], &[BROKEN][..]), (&both, &both), (&[], &[])] {
         let ran = replay(folder.path(), named);
         assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{named:?}");
         assert!(ran.out == replay(root(), in_checkout).out, "{named:?}");

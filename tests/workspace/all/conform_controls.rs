@@ -161,6 +161,10 @@ fn a_loss_is_reported_even_if_no_known_bug_explains_it() {
     assert!(document["known_bug"].is_null(), "{}", document["known_bug"]);
     assert_eq!(document["violation"]["property"], "committed-survives");
 
+    // A deposed leader reports success for what it has not committed.
+    let ran = replay_changed(&[], "self.respond(NOT_LEADER, range", "self.respond(0, range");
+    expect(&ran, exit::NONCONFORMING, "It VIOLATES committed-survives");
+
     // Only one of the brokers has the bug `truncate-to-hw`.
     let in_one = "end = self.hw if self.me == 2 else len(self.log)  #";
     let ran = replay_changed(&[], "end = len(self.log)  #", in_one);

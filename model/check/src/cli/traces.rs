@@ -1,8 +1,8 @@
 //! Finding and reading trace files.
 //!
-//! The traces of `traces/conform` and `traces/diverge` are embedded, so those paths work in any
-//! directory, for `check` and for `conform`. So does the name of such a trace, a story, a fault or
-//! a bug report. A real file or folder of the same path takes precedence.
+//! The traces of `traces/conform`, `traces/core` and `traces/diverge` are embedded, so those paths
+//! work in any directory, for `check` and for `conform`. So does the name of such a trace, a story,
+//! a fault or a bug report. A real file or folder of the same path takes precedence.
 
 mod named;
 

@@ -117,7 +117,9 @@ fn instead_of(path: &Path) -> String {
         return by_running("protocol");
     }
 
-    let stored = EMBEDDED.iter().map(|(file, _)| stem(file));
+    // The traces of the core set have only numbers.
+    let named = EMBEDDED.iter().filter(|(file, _)| !file.starts_with("traces/core/"));
+    let stored = named.map(|(file, _)| stem(file));
     let mut known: Vec<String> = stored.map(str::to_owned).collect();
     known.extend(stories().iter().map(|story| story.name.to_owned()));
     known.sort();

@@ -35,6 +35,7 @@ use klog_check::refusal;
 use klog_protocol::fault::Fault;
 use klog_replay::adapter::Storage as _;
 use klog_search::scenario::Scenario;
+use klog_settings::quoting::without_passwords;
 use klog_terms::usage::print_error;
 use serde::Serialize;
 
@@ -241,13 +242,18 @@ fn cores() -> usize {
 /// Finds the traces at the given paths. Without paths, returns every committed trace, or the
 /// embedded traces when run outside a checkout.
 fn find_traces(named: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
+    // The report names each trace, so it must not get a misplaced password.
+    let mut missing = named.iter().filter(|path| !path.exists()).map(|path| path.to_string_lossy());
+    if let Some(path) = missing.find(|path| without_passwords(path) != *path) {
+        return Err(format!("{path}: there is no such file; name a trace"));
+    }
     if !named.is_empty() {
         return files::find(named);
     }
     let here = std::env::current_dir()
         .map_err(|e| format!("the current directory: {e}; name the traces to replay"))?;
     if files::checkout_around(&here).is_none() {
-        return klog_check::cli::traces::committed();
+        return files::find(&files::COMMITTED.map(PathBuf::from));
     }
     let shorten = |path: PathBuf| path.strip_prefix(&here).map_or(path.clone(), Path::to_owned);
     Ok(files::committed(&here)?.into_iter().map(shorten).collect())
@@ -297,6 +303,6 @@ fn exit_after_output(result: io::Result<()>, exit: u8) -> u8 {
 
 /// Prints an error and returns [`USAGE`].
 fn complain(what: &str) -> u8 {
-    print_error(what);
+    print_error(&without_passwords(what));
     USAGE
 }

@@ -45,6 +45,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::CommandFactory;
+use klog_settings::quoting::without_passwords;
 use klog_terms::usage::{in_plain_words, print_error};
 use levelwise::panic_message;
 
@@ -83,7 +84,7 @@ pub fn main() -> ExitCode {
     match result {
         Ok((code, text)) => print(&text, code),
         Err(error) => {
-            print_error(&format!("check: {error}"));
+            print_error(&format!("check: {}", without_passwords(&error)));
             ExitCode::from(exit::USAGE)
         }
     }

@@ -113,6 +113,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
             "klog-protocol",
             "klog-replay",
             "klog-search",
+            "klog-settings",
             "klog-sim",
             "klog-studies",
             "klog-terms",

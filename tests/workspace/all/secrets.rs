@@ -338,6 +338,11 @@ fn a_password_in_the_wrong_place_of_a_command_line_is_not_shown() {
             trial.run(&format!("{command} {words}"), &[]);
         }
     }
+    for command in
+        ["check run --protocol", "check config --protocol", "conform replay", "conform drill"]
+    {
+        trial.run(command, &["sasl.password=tr0ub4dor"]);
+    }
     trial.run("klog scram-user alice", &[MARK]);
     trial.finish(90);
 }

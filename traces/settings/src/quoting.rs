@@ -63,6 +63,24 @@ pub(crate) fn end_of_secret_name(text: &str) -> Option<usize> {
     ends.filter(|end| !text[*end..].starts_with(['.', '_', '/'])).min()
 }
 
+/// Hides what follows a password's name and `=` in an error, which may quote a misplaced argument.
+pub fn without_passwords(error: &str) -> String {
+    let mut hidden = String::new();
+    let mut rest = error;
+    while let Some(end) = end_of_secret_name(rest) {
+        let (name, after) = rest.split_at(end);
+        hidden += name;
+        rest = after;
+
+        if after.starts_with('=') {
+            let ends = ["`", ": ", "; ", "\n"].iter().filter_map(|end| after.find(end));
+            rest = &after[ends.min().unwrap_or(after.len())..];
+            hidden.extend(["=", HIDDEN]);
+        }
+    }
+    hidden + rest
+}
+
 /// Whether `quoted`, which an error would quote from this command line, may have a password.
 ///
 /// A password follows its name, or the name of any setting. It lasts until the next flag, since it
@@ -107,7 +125,7 @@ fn start_of_login(address: &str) -> Option<usize> {
 mod tests {
     use std::ffi::OsString;
 
-    use super::{may_have_password, name, setting};
+    use super::{may_have_password, name, setting, without_passwords};
 
     #[test]
     fn only_a_name_is_quoted() {
@@ -117,6 +135,17 @@ mod tests {
         assert_eq!(setting("ssl.key.password"), "ssl.key.password");
         assert_eq!(setting("api.token:x"), "api.token...");
         assert_eq!(setting("KAFKA_SSL_KEY_PASSWORDx"), "KAFKA_SSL_KEY_PASSWORD...");
+    }
+
+    #[test]
+    fn an_error_keeps_all_but_the_password() {
+        for (error, hidden) in [
+            ("no drill `password=a b`; see --list", "no drill `password=...`; see --list"),
+            ("sasl.password=x: it does not exist", "sasl.password=...: it does not exist"),
+            ("secret.yaml: a password is missing", "secret.yaml: a password is missing"),
+        ] {
+            assert_eq!(without_passwords(error), hidden);
+        }
     }
 
     #[test]

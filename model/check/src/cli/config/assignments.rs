@@ -40,6 +40,8 @@ pub struct Rest<'a> {
     pub warnings: Vec<String>,
     /// The arguments, as a command line.
     words: Vec<OsString>,
+    /// Whether a setting without a flag has come. Any later word may be a part of its value.
+    has_other_setting: bool,
 }
 
 /// Adds each `name=value` to the flags. A file of such a name is still read as a file.
@@ -87,7 +89,7 @@ fn key(name: &str) -> Option<Key> {
 
 impl<'a> Rest<'a> {
     fn may_have_password(&self, text: &str) -> bool {
-        text != "-" && may_have_password(&self.words, text)
+        text != "-" && (self.has_other_setting || may_have_password(&self.words, text))
     }
 
     /// Puts one `name=value` into the flag of that name. Fails if the flag has another value.
@@ -122,6 +124,7 @@ impl<'a> Rest<'a> {
     fn assign_without_flag(&mut self, name: &str, value: &str) -> Result<(), UsageError> {
         // A password with a comma and a `=` looks like a further setting.
         let typed = if self.may_have_password(name) { HIDDEN.into() } else { quoted_setting(name) };
+        self.has_other_setting = true;
         if is_setting_of_brokers(name) {
             let empty = || File { name: PLACE.to_owned(), text: String::new() };
             let text = &mut self.of_brokers.get_or_insert_with(empty).text;

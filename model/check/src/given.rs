@@ -11,7 +11,7 @@ use klog_terms::bounds::Interleaving;
 use crate::names;
 use crate::rule::reading::expression;
 use crate::rule::reductions::hidden_from;
-use crate::rule::{forms::Form, replaces};
+use crate::rule::{Line, forms::Form, replaces};
 
 /// What bounds a search whose merged steps hide something from a changed rule.
 pub const MERGED_STEPS: &str = "merged steps";
@@ -68,8 +68,19 @@ fn has_line(protocol: &Protocol, rule: &str) -> bool {
     protocol.added().iter().filter_map(|part| names::line_of(part)).any(|line| replaces(line, rule))
 }
 
-/// Refuses a protocol in which something has taken the place of this fault, or of a part of it.
-pub fn require_whole(protocol: &Protocol, fault: Fault) -> Result<(), String> {
+/// Refuses a protocol in which something has taken the place of this fault or line.
+pub fn require_in_force(protocol: &Protocol, part: &str) -> Result<(), String> {
+    let Some(line) = names::line_of(part) else {
+        return require_whole(protocol, names::fault(part)?);
+    };
+    let rule = Line::parse(line)?.rule();
+    if has_line(protocol, rule) {
+        return Ok(());
+    }
+    Err(format!("your rule `{rule}` would be dropped, because a fault replaces it; remove one"))
+}
+
+fn require_whole(protocol: &Protocol, fault: Fault) -> Result<(), String> {
     for (rule, line) in fault.info().lines {
         let Some(form) = Form::of(rule) else { continue };
         let is_combined = protocol.faults.iter().any(|other| other.combines().contains(&fault))

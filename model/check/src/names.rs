@@ -234,10 +234,7 @@ pub fn protocol(typed: &str) -> Result<Protocol, String> {
 /// Like [`protocol`], but the version may be a protocol file, whose path starts at `folder`. Two
 /// faults of one rule are refused, whereas in a stored trace the later one applies.
 pub fn protocol_or_file(typed: &str, folder: &Path) -> Result<Protocol, String> {
-    // A file's name may contain a `+`, so the text is not split if all of it names a file.
-    let whole = folder.join(typed);
-    let parts =
-        if ProtocolFile::is_path(typed) && whole.is_file() { vec![typed] } else { parts(typed) };
+    let parts = parts_in(typed, folder);
     let version = if ProtocolFile::is_path(parts[0]) {
         version_in_file(&folder.join(parts[0]))?
     } else {
@@ -246,7 +243,21 @@ pub fn protocol_or_file(typed: &str, folder: &Path) -> Result<Protocol, String> 
 
     let protocol = with_parts(version, &parts[1..])?;
     given::require_every_fault(&protocol)?;
+    for part in &parts[1..] {
+        given::require_in_force(&protocol, part)?;
+    }
     Ok(protocol)
+}
+
+/// Returns the faults and rules that follow the version or the file in [`protocol_or_file`].
+pub fn typed_changes<'a>(typed: &'a str, folder: &Path) -> Vec<&'a str> {
+    parts_in(typed, folder).split_off(1)
+}
+
+/// A file's name may contain a `+`, so the text is not split if all of it names a file.
+fn parts_in<'a>(typed: &'a str, folder: &Path) -> Vec<&'a str> {
+    let is_file = ProtocolFile::is_path(typed) && folder.join(typed).is_file();
+    if is_file { vec![typed] } else { parts(typed) }
 }
 
 fn version_in_file(path: &Path) -> Result<Protocol, String> {

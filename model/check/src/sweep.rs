@@ -236,6 +236,10 @@ impl Sweep {
 
         let mut scopes = Sizes::LARGE.draw(0, resize, &[wrong_disks]);
         scopes.retain(|scope| subject::missing_flag(self.only, &self.protocol, scope).is_none());
+        // Without the ELR, a power loss breaks the guarantee under any rules.
+        for scope in scopes.iter_mut().filter(|scope| scope.bounds.elr == Elr::Off) {
+            scope.bounds.power_losses = 0;
+        }
 
         let scope = scopes.first()?.clone();
         Some(Stage {

@@ -67,7 +67,9 @@ fn require_asked(forms: impl Iterator<Item = &'static Form>, seed: u64) {
     let mut unasked = Vec::new();
     for form in forms {
         let changed = changed_expression(form, seed);
-        let protocol = names::protocol(&format!("klog+({}: {changed})", form.name)).unwrap();
+        // klog elects by logs instead, so a change to this rule is vacuous there.
+        let base = if form.name == "may_elect_last_leader" { "kafka-4.x" } else { "klog" };
+        let protocol = names::protocol(&format!("{base}+({}: {changed})", form.name)).unwrap();
         assert_eq!(expression(&protocol, form), Some(changed));
         assert!(protocol.changed_rules().contains(&form.name), "{}", form.name);
 
@@ -204,6 +206,19 @@ fn a_fault_that_would_be_dropped_is_refused_however_it_is_given() {
     }
     let dropped = "the fault truncate-to-hw would be dropped";
     expect("--fault truncate-to-hw", &["truncation_on_following: leo"], exit::BAD_INPUT, dropped);
+    expect(
+        "--protocol klog+truncate-to-hw",
+        &["truncation_on_following: leo"],
+        exit::BAD_INPUT,
+        dropped,
+    );
+    for flags in [
+        "--protocol klog+truncate-to-hw+(truncation_on_following:leo)",
+        "--protocol klog+(truncation_on_following:leo)+truncate-to-hw",
+        "--protocol klog+(truncation_on_following:leo) --fault truncate-to-hw",
+    ] {
+        expect(flags, &[], exit::BAD_INPUT, "would be dropped");
+    }
 
     let folder = tempdir().unwrap();
     let faults = ["unfenced-fetch", harmless].map(|fault| json!({"fault": fault, "source": ""}));
@@ -234,7 +249,7 @@ fn a_change_that_lets_consumers_read_too_much_is_found() {
 #[test]
 fn a_pass_checks_or_names_each_invariant_that_can_be_asked_for() {
     let bounds = "--records 1 --checkpoints 1 --acks 0 --acks 1 --acks all";
-    for protocol in ["klog", "kafka-4.x", "klog --elr off", "full-klog --rule=hw_at_start:hw"] {
+    for protocol in ["klog", "kafka-4.x", "klog --elr off", "full-klog --rule=readable:hw"] {
         let flags = format!("{bounds} --protocol {protocol}");
         let (code, said) = check(&format!("{flags} --format json"), &[]);
         assert_eq!(code, exit::OK, "{said}");

@@ -351,8 +351,9 @@ impl ModelArgs {
         }
 
         given::require_every_fault(&protocol)?;
-        for name in &self.faults {
-            given::require_whole(&protocol, names::fault(name)?)?;
+        let in_spelling = names::typed_changes(&self.protocol, &self.folder);
+        for part in in_spelling.into_iter().chain(self.faults.iter().map(String::as_str)) {
+            given::require_in_force(&protocol, part)?;
         }
         // A file may say that its system has no safeguards, which is true of its base.
         if !had_changed_safeguard {

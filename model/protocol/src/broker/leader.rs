@@ -355,6 +355,8 @@ fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) 
         return FetchCheck::OutOfRange;
     }
     if let Some(last_epoch) = fetch.last_epoch {
+        // `diverging` calls the bare function, so only this call notes that the rule is asked.
+        rules.epoch_end(&broker.epochs, leo(broker), last_epoch);
         let log = LeaderLog::new(&broker.epochs, leo(broker), &*rules.epoch_end);
         match rules.diverging(log, fetch.offset, last_epoch, facts) {
             Ok(None) => {}

@@ -945,7 +945,7 @@ fn an_added_leader_outlasts_a_replacement_but_not_a_cancellation() {
 
 #[test]
 fn the_upgrades_give_the_newest_rules_in_any_order() {
-    let upgrades: [fn(Controller) -> Controller; 5] = [
+    let steps: [fn(Controller) -> Controller; 5] = [
         Controller::with_recovery_by_logs,
         Controller::with_safeguards,
         Controller::with_epoch_starts,
@@ -955,18 +955,18 @@ fn the_upgrades_give_the_newest_rules_in_any_order() {
     let newest = Controller::new([1, 2, 3].map(BrokerId).to_vec(), 2, Elr::On);
 
     // Each upgrade has an effect by itself, and none suffices.
-    for upgrade in upgrades {
+    for upgrade in steps {
         let upgraded = upgrade(three(2, Elr::On));
         assert_ne!(upgraded, three(2, Elr::On));
         assert_ne!(upgraded, newest);
         assert_eq!(upgrade(newest.clone()), newest);
     }
 
-    // The digits of `order` choose the next of the remaining upgrades.
+    // The digits of `order` choose the next of the remaining steps.
     for mut order in 0..120 {
-        let mut remaining = upgrades.to_vec();
+        let mut remaining = steps.to_vec();
         let mut controller = three(2, Elr::On);
-        for count in (1..=upgrades.len()).rev() {
+        for count in (1..=steps.len()).rev() {
             controller = remaining.remove(order % count)(controller);
             order /= count;
         }

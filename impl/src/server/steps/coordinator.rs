@@ -253,7 +253,7 @@ impl Coordinator {
             for (request, reply) in step.replies {
                 match step.confirmation {
                     Some(confirmation) => {
-                        self.unconfirmed.push_back((confirmation, request, reply))
+                        self.unconfirmed.push_back((confirmation, request, reply));
                     }
                     None => self.reply(request, reply, round),
                 }

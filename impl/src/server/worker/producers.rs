@@ -57,17 +57,17 @@ impl Worker {
         touched: &[PartitionId],
         now_ms: i64,
     ) -> Result<(), ServerError> {
-        let shard = &self.shard;
         let Search { replicas, asked } = &mut self.search;
         let is_missing = |id: &PartitionId| {
-            shard.get(*id).is_some_and(|hosted| hosted.partition.producers.missing().is_some())
+            self.shard.get(*id).is_some_and(|hosted| hosted.partition.producers.missing().is_some())
         };
         replicas.retain(is_missing);
         replicas.extend(touched.iter().copied().filter(is_missing));
 
         let mut by_source = BTreeMap::<BrokerId, Queries>::new();
         for &id in &*replicas {
-            if let Some((source, query)) = shard.get(id).and_then(|it| it.producers_query(now_ms))
+            if let Some((source, query)) =
+                self.shard.get(id).and_then(|it| it.producers_query(now_ms))
                 && !asked.contains(&source)
             {
                 by_source.entry(source).or_default().push((id, query));
@@ -127,19 +127,19 @@ impl ProducersRequest {
     /// Asks the shards, and returns the response frame.
     pub async fn respond(self, shared: &Shared) -> Vec<u8> {
         let metadata = shared.metadata();
-        let mut replies = Vec::new();
+        let mut receivers = Vec::new();
         for (id @ (topic, index), query) in self.queries.into_iter().take(PARTITIONS) {
-            let (reply, replied) = oneshot::channel();
+            let (reply, receiver) = oneshot::channel();
             if let Some(topic) = metadata.topic(topic).filter(|it| it.partition(index).is_some()) {
                 shared.send(shared.shard_of(topic, index), Mail::ProducersQuery(id, query, reply));
             }
-            replies.push(replied);
+            receivers.push(receiver);
         }
 
         let mut results = Results::new();
         let mut entries = 0;
-        for replied in replies {
-            let result = replied.await.ok().flatten();
+        for receiver in receivers {
+            let result = receiver.await.ok().flatten();
             entries += result.as_ref().map_or(0, Vec::len);
             results.push(result);
             if entries >= ENTRIES {

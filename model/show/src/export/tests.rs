@@ -221,7 +221,7 @@ fn itf_states_have_every_field_of_a_trace() {
     for (name, trace) in committed() {
         let mut in_trace = BTreeSet::new();
         for step in &trace.steps {
-            let nodes = (Vec::from_iter(step.brokers.values()), &step.controller);
+            let nodes = (step.brokers.values().collect::<Vec<_>>(), &step.controller);
             add_keys(&serde_json::json!(nodes), &mut in_trace);
         }
         in_trace.retain(|key| !renamed.contains(&key.as_str()));

@@ -89,7 +89,9 @@ fn key(name: &str) -> Option<Key> {
 
 impl<'a> Rest<'a> {
     fn may_have_password(&self, text: &str) -> bool {
-        text != "-" && (self.has_other_setting || may_have_password(&self.words, text))
+        // The name of a setting has dots, and so has that of most files.
+        let may_continue_value = self.has_other_setting && !text.contains('.');
+        text != "-" && (may_continue_value || may_have_password(&self.words, text))
     }
 
     /// Puts one `name=value` into the flag of that name. Fails if the flag has another value.

@@ -66,7 +66,6 @@ fn properties_are_read_as_java_reads_them() {
         ("# for the outage\runclean.leader.election.enable=true", true),
         ("unclean.leader.election.enabl\\u0065=tru\\u0065", true),
         ("# C:\\users\\\nunclean.leader.election.enable\x0ctrue\\", true),
-        ("unclean.leader.election.enable=true # configs for the outage", true),
         ("a=b\\\\\nunclean.leader.\\\n  election.enable=true", true),
         ("a=b\\\nunclean.leader.election.enable=true", false),
     ] {
@@ -78,6 +77,10 @@ fn properties_are_read_as_java_reads_them() {
         let text = format!("kind: ConfigMap\ndata:\n  server.properties: |\n    {block}");
         assert_eq!(settings(&text, None, &[]).unwrap().unclean, is_unclean, "{lines:?}");
     }
+
+    // A text that may be a shell's can have a comment, which is no heading of Kafka's tools.
+    let commented = format!("{SAFE}unclean.leader.election.enable=true # configs for the outage");
+    assert!(settings(&commented, None, &[]).unwrap().unclean);
 
     for (lines, warning) in [
         ("a=b\\\nlog.retention.ms=1", "file: line 4: a backslash joins line 5 to it"),
@@ -451,10 +454,12 @@ fn of_new_topic(name: &str, text: &str, protocol: Option<&str>) -> Result<(u8, u
 #[test]
 fn a_properties_file_has_nothing_of_a_shell() {
     for line in ["KAFKA_MIN_INSYNC_REPLICAS=2", "export min.insync.replicas=2"] {
-        assert_eq!(of_new_topic("a.properties", line, None), Ok((1, 1)), "{line}");
-        assert_eq!(of_new_topic("a.env", line, None), Ok((1, 2)), "{line}");
+        let text = format!("default.replication.factor=3\n{line}");
+        assert_eq!(of_new_topic("a.properties", &text, None), Ok((3, 1)), "{line}");
+        assert_eq!(of_new_topic("a.env", &text, None), Ok((3, 2)), "{line}");
     }
-    assert_eq!(of_new_topic("a.env", "MIN.INSYNC.REPLICAS=2", None), Ok((1, 1)));
+    let upper_case = "default.replication.factor=3\nMIN.INSYNC.REPLICAS=2";
+    assert_eq!(of_new_topic("a.env", upper_case, None), Ok((3, 1)));
     for line in ["min.insync.replicas=2 # two", "min.insync.replicas==2", "a=\\u12"] {
         assert!(of_new_topic("a.properties", line, None).is_err(), "{line}");
     }

@@ -199,8 +199,10 @@ fn merged_steps_hide_no_other_field_after_any_failure() {
     for protocol in ["klog", "plain-isr", "kafka-4.x"] {
         for min_isr in [1, 2] {
             let cluster = format!("--protocol {protocol} --min-isr {min_isr} --records 1");
-            compare_states(&format!("{cluster} --failures 1 --sends 0 --deletions 0"));
-            compare_states(&format!("{cluster} --crashes 1 --moves 1"));
+            for failure in ["moves", "crashes", "power-losses", "shutdowns", "fences", "lag-checks"]
+            {
+                compare_states(&format!("{cluster} --{failure} 1"));
+            }
         }
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::configs::{SET, Setting, edit, log_ignored, topic_settings, with_copied_defaults};
 use super::{Changes, NO_ID, Outcome, broker_ids, error_and_message, find_topic};
+use crate::replica::io::BrokerState;
 use crate::server::metadata::{
     Command, CommandV2, Edit, Edits, Metadata, Placement, Reply, Topic, refuse,
 };
@@ -21,7 +22,7 @@ use crate::storage::data::layout::is_topic;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, TopicId};
 
-/// How long a request for new topics waits for voters that have yet to register as brokers.
+/// How long a request for new topics waits for brokers that are still starting.
 const REGISTRATION: Duration = Duration::from_secs(5);
 
 /// Counts the brokers, including those that are down and the voters that have yet to register.
@@ -39,11 +40,17 @@ fn awaits_voter(shared: &Shared, metadata: &Metadata) -> bool {
     metadata.brokers().len() < replicas.min(size)
 }
 
+fn has_active_broker(metadata: &Metadata) -> bool {
+    metadata.brokers().values().any(|broker| broker.state == BrokerState::Active)
+}
+
 pub async fn create_topics(
     shared: &Shared,
     request: &wire::CreateTopicsRequest<'_>,
     requester: Requester<'_>,
 ) -> Vec<u8> {
+    // A cluster that starts admits clients a moment before its first broker is unfenced.
+    shared.await_metadata(REGISTRATION, has_active_broker).await;
     if request.topics.iter().any(has_default_replicas) {
         shared.await_metadata(REGISTRATION, |metadata| !awaits_voter(shared, metadata)).await;
     }

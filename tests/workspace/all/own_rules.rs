@@ -35,8 +35,8 @@ fn found(scenario: &str, flags: &[&str]) -> Value {
         found[key].take();
     }
     let rows = found["properties"].as_array_mut().expect("rows");
-    // Under a changed rule, `one-copy-suffices` includes this property.
-    rows.retain(|row| row["id"] != "no-stale-truncation");
+    // Under a changed rule, `one-copy-suffices` includes the first, and the second is added.
+    rows.retain(|row| row["id"] != "no-stale-truncation" && row["id"] != "seen-survives");
     for row in rows {
         *row = json!([row["id"], row["result"], row["steps"]]);
     }

@@ -13,6 +13,7 @@ mod instructions;
 mod long_path;
 mod packages;
 mod playing;
+#[expect(dead_code, reason = "these tests only start the Explorer")]
 #[path = "../all/process.rs"]
 mod process;
 mod tasks;

@@ -246,10 +246,14 @@ fn a_deposed_coordinator_shows_nothing_of_its_groups() {
         let successor = coordinator(&brokers[0].address, "g").filter(|new| *new != address)?;
         commit(&mut Connection::open(&successor, PATIENCE).ok()?, "g", 9..10)
     });
-    brokers.iter().for_each(|broker| suspend(broker.pid));
+    for broker in &brokers {
+        suspend(broker.pid);
+    }
     signal(old.pid, Signal::CONT);
     let errors = errors_of_reads(&address, 9);
-    brokers.iter().for_each(|broker| signal(broker.pid, Signal::CONT));
+    for broker in &brokers {
+        signal(broker.pid, Signal::CONT);
+    }
 
     let retriable = [ErrorCode::CoordinatorNotAvailable, ErrorCode::NotCoordinator];
     assert!(errors.iter().all(|error| retriable.contains(error)), "{errors:?}");

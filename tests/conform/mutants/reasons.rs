@@ -73,6 +73,7 @@ const NOT_REPRODUCED: &[(&str, &str)] = &[
         "the implementation truncates in the step that handles the response; in the trace a read \
          comes in between",
     ),
+    ("join-isr-at-hw-while-fenced", "the fault has no mutant"),
     ("truncation-before-fetch", "the fault has no mutant"),
     ("trust-own-disk", "the fault has no mutant"),
     (

@@ -142,6 +142,8 @@ fn a_search_that_never_asks_a_change_is_vacuous() {
     // One change that is asked does not stand for another.
     let both = format!("{crash} --fault delete-past-hw");
     expect(&both, &["hw_at_restart: 0"], exit::VACUOUS, &never("may_delete"));
+    let joined = format!("{crash} --protocol klog+delete-past-hw+(hw_at_restart:0)");
+    expect(&joined, &[], exit::VACUOUS, &never("may_delete"));
     expect(crash, &["hw_at_restart: 0"], exit::OK, "every property holds");
     expect("--records 1 --deletions 1", &["may_delete: to <= hw"], exit::OK, "holds");
 }

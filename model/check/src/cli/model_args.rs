@@ -362,8 +362,8 @@ impl ModelArgs {
         Ok(protocol)
     }
 
-    /// Returns what each flag replaces in the [resolved](Self::resolve) protocol. Without such a
-    /// flag, a protocol file counts as one change.
+    /// Returns what each fault and rule replaces in the [resolved](Self::resolve) protocol.
+    /// Without any, a protocol file counts as one change.
     pub fn changes(&self, protocol: &Protocol) -> Vec<Replaced> {
         let faults = self.faults.iter().flat_map(|name| names::fault(name));
         let added_faults = faults.filter(|fault| !protocol.inherits(*fault));
@@ -372,6 +372,12 @@ impl ModelArgs {
         let mut changes: Vec<Replaced> =
             added_faults.map(|fault| given::replaced_by(fault.info().name)).collect();
         changes.extend(lines.map(|line| vec![line.rule()]));
+        let joined = names::typed_changes(&self.protocol, &self.folder).into_iter();
+        let joined = joined.filter_map(|part| match names::fault(part) {
+            Ok(fault) => (!protocol.inherits(fault)).then_some(fault.info().name),
+            Err(_) => Some(part),
+        });
+        changes.extend(joined.map(given::replaced_by).filter(|rules| !rules.is_empty()));
         if changes.is_empty() {
             changes.push(protocol.changed_rules());
         }

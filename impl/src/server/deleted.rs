@@ -54,7 +54,8 @@ mod tests {
     #[test]
     fn a_deletion_spares_the_later_records_at_its_offsets() {
         let end_in = |deleted: &Deleted, epochs: &[(i32, u64)], leo| {
-            let epochs: Vec<_> = epochs.iter().map(|it| (Epoch(it.0), Offset(it.1))).collect();
+            let epochs: Vec<_> =
+                epochs.iter().map(|&(epoch, start)| (Epoch(epoch), Offset(start))).collect();
             deleted.end_in(&epochs, Offset(leo)).0
         };
         let mut deleted = Deleted::default();

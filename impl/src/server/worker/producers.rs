@@ -67,7 +67,7 @@ impl Worker {
         let mut by_source = BTreeMap::<BrokerId, Queries>::new();
         for &id in &*replicas {
             if let Some((source, query)) =
-                self.shard.get(id).and_then(|it| it.producers_query(now_ms))
+                self.shard.get(id).and_then(|hosted| hosted.producers_query(now_ms))
                 && !asked.contains(&source)
             {
                 by_source.entry(source).or_default().push((id, query));
@@ -130,7 +130,9 @@ impl ProducersRequest {
         let mut receivers = Vec::new();
         for (id @ (topic, index), query) in self.queries.into_iter().take(PARTITIONS) {
             let (reply, receiver) = oneshot::channel();
-            if let Some(topic) = metadata.topic(topic).filter(|it| it.partition(index).is_some()) {
+            if let Some(topic) =
+                metadata.topic(topic).filter(|topic| topic.partition(index).is_some())
+            {
                 shared.send(shared.shard_of(topic, index), Mail::ProducersQuery(id, query, reply));
             }
             receivers.push(receiver);

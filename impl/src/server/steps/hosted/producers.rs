@@ -62,7 +62,8 @@ impl<D: Disk> Hosted<D> {
 
     /// Whether a follower holds back its fetch, because it has yet to ask for its missing batches.
     pub(super) fn awaits_producers(&self) -> bool {
-        let lacks_batches = self.partition.producers.missing().is_some_and(|it| it.has_batches);
+        let lacks_batches =
+            self.partition.producers.missing().is_some_and(|missing| missing.has_batches);
         lacks_batches && !self.producers_attempts.has_waited && self.standing != Standing::InSync
     }
 

@@ -82,10 +82,10 @@ fn a_clean_shutdown_leaves_kafkas_layout_and_nothing_else() {
     assert_eq!(restarted.clean_shutdown, None, "that one has crashed");
 }
 
-/// `tests/released` was written by klog 0.1.0 (commit `d1216bd`).
 #[test]
 fn a_released_folder_opens_whole_and_moves_its_checkpoints_to_the_root() {
-    let released = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released"));
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released/d1216bd/folder");
+    let released = files(Path::new(sample));
     let expected: Vec<_> = (3..12).map(|at| (at, format!("v{at}").into_bytes())).collect();
     let folder = tempdir().unwrap();
     write(folder.path(), &released);

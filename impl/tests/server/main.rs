@@ -19,6 +19,7 @@ mod outage;
 mod privacy;
 mod producers;
 mod records;
+mod released;
 mod restarts;
 mod retention;
 mod settings;

@@ -26,7 +26,7 @@ fn a_new_cluster_is_at_version_6_when_it_serves() {
 /// Builds the broker of a release from git's history, and returns its path.
 fn release(commit: &str) -> String {
     let mut script =
-        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/server/build-release"));
+        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released/build-release"));
     let built = script.args([commit, env!("CARGO_TARGET_TMPDIR")]).output().unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     str::from_utf8(&built.stdout).unwrap().trim().to_owned()

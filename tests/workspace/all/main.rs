@@ -50,6 +50,8 @@ mod protocol_files;
 mod reassignment;
 mod recovery;
 mod regressions;
+mod released;
+mod released_designs;
 mod releases;
 mod replicas;
 mod results;

@@ -23,11 +23,11 @@ use klog_studies::suite::{SuiteRun, suite};
 use klog_terms::bounds::Bounds;
 use klog_terms::property::Kind;
 use klog_terms::property::Property::{self, OneCopySuffices};
-use klog_terms::{Acks, Action, ClusterView, MetadataVersion, Step, Trace};
+use klog_terms::{Acks, Action, ClusterView, Step, Trace};
 use serde_json::{Value, json};
 
 use crate::reassignment::walked_in_each;
-use crate::support::{exit, files, read, run, unwrapped};
+use crate::support::{exit, read, run, unwrapped};
 
 fn trace(name: &str) -> Trace {
     Trace::parse(&read(name)).expect(name)
@@ -67,27 +67,11 @@ fn kafka_is_held_to_the_claim_only_on_request() {
     assert!(asked.code == Some(exit::VIOLATION) && asked.out.contains(&row), "{}", asked.out);
 }
 
-fn on_each_trace_of_the_former_rules(program: &str, command: &str) {
-    let names: Vec<_> =
-        files(".jsonl").into_iter().filter(|name| name.contains("former-traces")).collect();
-    assert_eq!(names.len(), 5);
-    for name in &names {
-        assert_eq!(MetadataVersion::of(&trace(name)), MetadataVersion::V1, "{name}");
-        let result = run(program, &[command, name]);
-        assert_eq!(result.code, Some(exit::OK), "{name}: {}{}", result.out, result.err);
-    }
-}
-
-#[test]
-fn traces_of_the_former_rules_replay() {
-    on_each_trace_of_the_former_rules("conform", "replay");
-}
-
 /// Release `0f2bed2` wrote these, with the election by logs as a tick of node 0.
 #[test]
 fn traces_of_format_2_keep_their_meaning_and_their_bytes() {
     for name in ["elect-longest-log", "elect-longest-log-corrected"] {
-        let file = format!("tests/workspace/format-2-traces/{name}.jsonl");
+        let file = format!("tests/released/0f2bed2/traces/{name}.jsonl");
         let former = trace(&file);
         assert_eq!((former.header.version, former.to_text()), (2, read(&file)));
         assert!(former.steps.iter().any(|step| step.action == Action::ElectByLogs));
@@ -115,12 +99,6 @@ fn a_replay_compares_the_last_known_elr() {
     assert_eq!(result.code, Some(exit::NONCONFORMING), "{}{}", result.out, result.err);
     let said = result.out + &result.err;
     assert!(said.contains("last_known_elr"), "{said}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn traces_of_the_former_rules_are_explained() {
-    on_each_trace_of_the_former_rules("check", "explain");
 }
 
 #[test]

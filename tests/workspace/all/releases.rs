@@ -108,7 +108,7 @@ fn a_trace_keeps_the_faults_that_it_was_recorded_with() {
 /// The model that wrote this trace had two faults of the rule for joining, and used only the later.
 #[test]
 fn a_trace_of_a_release_with_a_dropped_fault_keeps_its_rules() {
-    let file = "tests/workspace/kafka-0.10-in-0.5.0.jsonl";
+    let file = "tests/released/20e97c4/traces/kafka-0.10.jsonl";
     let trace = Trace::parse(&fs::read_to_string(root().join(file)).unwrap()).unwrap();
     let protocol = names::protocol(&trace_protocol_spec(&trace).unwrap()).unwrap();
     assert!(protocol.fault_names().starts_with(&trace.header.faults));
@@ -130,7 +130,7 @@ fn a_checkpoint_of_another_model_says_that_the_model_has_changed() {
     assert_eq!(search(&["--resume"]).code, Some(exit::VIOLATION));
 
     // Release 0.5.0 wrote this one, with the same flags.
-    let released = root().join("tests/workspace/checkpoint-0.5.0");
+    let released = root().join("tests/released/20e97c4/checkpoint");
     for file in fs::read_dir(released).unwrap() {
         let file = file.unwrap();
         fs::copy(file.path(), kept.join(file.file_name())).unwrap();

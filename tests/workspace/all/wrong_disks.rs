@@ -43,7 +43,7 @@ fn the_logs_settle_a_dispute_unless_none_is_complete() {
 #[test]
 fn a_trace_of_format_4_is_replayed_without_epoch_starts() {
     for name in ["wrong-disk-lost-suffix", "obey-any-leader"] {
-        let text = read(&format!("tests/workspace/format-4-traces/{name}.jsonl"));
+        let text = read(&format!("tests/released/a0cc7f3/traces/{name}.jsonl"));
         let trace = Trace::parse(&text).unwrap();
         assert_eq!((MetadataVersion::of(&trace), trace.to_text()), (MetadataVersion::V3, text));
         assert!(replay::<MemDisk>(&trace, StaleCheck::Once).is_ok(), "{name}");

@@ -13,7 +13,6 @@ use crate::wire::{self, CorrelationId, DecodeError, RequestCodec, ResponseCodec}
 
 /// The reason why a call failed. The connection is unusable afterwards.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ClientError {
     /// The connection could not be made, or it broke.
     #[error(transparent)]

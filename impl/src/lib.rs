@@ -14,7 +14,6 @@
 
 pub mod cli;
 pub mod client;
-mod compat;
 mod groups;
 #[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 pub mod node;
@@ -27,22 +26,5 @@ pub mod storage;
 pub mod wire;
 pub mod witness;
 
-#[doc(hidden)]
-pub use compat::root::*;
 #[doc(inline)]
-pub use klog_core::{controller, types};
-
-/// One replica of one partition, from `klog-core`.
-pub mod replica {
-    pub use klog_core::replica::*;
-
-    #[doc(hidden)]
-    pub use crate::compat::replica::*;
-
-    /// The inputs and effects of a replica.
-    pub mod io {
-        #[doc(hidden)]
-        pub use klog_core::compat::*;
-        pub use klog_core::replica::io::*;
-    }
-}
+pub use klog_core::{controller, replica, types};

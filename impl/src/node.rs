@@ -27,8 +27,6 @@ mod shell;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-pub use crate::compat::node::*;
 pub use controller::{ControllerNode, ControllerOutput, Leadership};
 pub use error::NodeError;
 pub use sent::InFlightRequest;

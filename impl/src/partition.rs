@@ -183,7 +183,6 @@ impl<D: Disk> Partition<D> {
             | ReplicaEffect::AnswerProduce { .. }
             | ReplicaEffect::AnswerEndOffset { .. }
             | ReplicaEffect::AnswerListOffset { .. } => return Ok(false),
-            _ => unreachable!("{effect:?} may be a write, which must not be skipped"),
         }
         Ok(true)
     }

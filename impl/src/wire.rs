@@ -22,8 +22,6 @@ mod schema;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-pub use crate::compat::wire::*;
 pub(crate) use codec::Codec;
 pub use codec::{EpochEnd, IsolationLevel, LeaderRecoveryState, TopicId};
 pub use error::{DecodeError, Reason};
@@ -111,7 +109,6 @@ impl fmt::Display for CorrelationId {
 /// A request header. It has version 2 if the message uses the flexible encoding, and version 1
 /// otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Header<'a> {
     pub api: ApiId,
@@ -157,29 +154,17 @@ impl<'a> RequestBody<'a> {
     /// Reads one request frame, length prefix included.
     #[inline]
     pub fn decode(frame: &'a [u8]) -> Decoded<(Header<'a>, Self)> {
-        Self::decode_among(frame, |_| true)
-    }
-
-    /// Like [`Self::decode`], but an API is unsupported unless `is_supported` accepts it.
-    #[inline]
-    pub(crate) fn decode_among(
-        frame: &'a [u8],
-        is_supported: impl Fn(ApiId) -> bool,
-    ) -> Decoded<(Header<'a>, Self)> {
         let mut reader = open_frame(frame, "RequestHeader")?;
-        let header = read_request_header(&mut reader, is_supported)?;
+        let header = read_request_header(&mut reader)?;
         let body = Self::read(&mut reader, header.api, header.version)?;
         Ok((header, body))
     }
 }
 
-fn read_request_header<'a>(
-    reader: &mut Reader<'a>,
-    is_supported: impl Fn(ApiId) -> bool,
-) -> Decoded<Header<'a>> {
+fn read_request_header<'a>(reader: &mut Reader<'a>) -> Decoded<Header<'a>> {
     let key = i16::read(reader, "api key", HEADER_FIELDS)?;
     let version = i16::read(reader, "api version", HEADER_FIELDS)?;
-    let Some(api) = ApiId::find(key, version).filter(|api| is_supported(*api)) else {
+    let Some(api) = ApiId::find(key, version) else {
         return Err(reader.error("api version", Reason::UnsupportedApi { key, version }));
     };
 

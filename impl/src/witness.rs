@@ -27,7 +27,7 @@ use crate::replica::io::{Checks, Notice, ReplicaEffect, ReplicaInput, RequestId}
 use crate::types::{BrokerId, Offset};
 use crate::wire::TopicId;
 pub use event::Event;
-use event::{Checked, Compactable, Compacted, FlushConfirmed, Reassigned, Recovering, ReplicaStep};
+use event::{Checked, Compactable, Compacted, FlushConfirmed, Reassigned, Recovering};
 use file::LogFile;
 pub use file::{End, end_log, file_name, replace_disk};
 use line::{
@@ -181,8 +181,9 @@ impl Watch<'_> {
 
         // `StoreEpochs` and `Flush` are left out, because the offsets and epochs after the step
         // show them.
-        let logged = effects.iter().filter(|effect| {
-            !matches!(effect, ReplicaEffect::StoreEpochs { .. } | ReplicaEffect::Flush { .. })
+        let mut did = effects.to_vec();
+        did.retain(|effect| {
+            !matches!(effect, ReplicaEffect::StoreEpochs { .. } | ReplicaEffect::Flush)
         });
 
         // A *notice* is what the controller tells one replica along with the metadata. It is left
@@ -193,9 +194,6 @@ impl Watch<'_> {
             *notice = Notice::NONE;
         }
 
-        // A step is written as a `Line` of the format's version 2 where possible. `express` gives
-        // `None` if the step has a newer input or effect.
-        let in_version_2 = Step::express(&took, logged.clone());
         let standing_now = Standing::of(after);
 
         let mut writer = self.witness.writer();
@@ -218,14 +216,8 @@ impl Watch<'_> {
             writer.standings.insert(of, standing_now);
         }
 
-        let event = if let Some((took, did)) = in_version_2 {
-            Event::Line(Line::Step(Step { of, took, crcs, did, log, followers, waiting, standing }))
-        } else {
-            let did = logged.cloned().collect();
-            let step = ReplicaStep { of, took, crcs, did, log, followers, waiting, standing };
-            Event::ReplicaStep(step)
-        };
-        writer.record(event);
+        let step = Step { of, took, crcs, did, log, followers, waiting, standing };
+        writer.record(Event::Line(Line::Step(step)));
     }
 
     /// Records the batches that were read for the fetch response of the previous step.

@@ -46,6 +46,3 @@ pub mod open {
         pub use klog_studies::{report, text};
     }
 }
-
-#[doc(hidden)]
-pub use klog_studies::compat::*;

@@ -13,6 +13,7 @@ use std::fmt;
 use klog_search::system::Outcome;
 use klog_search::system::network;
 use klog_search::system::state::{State, StateExt as _};
+use klog_terms::ActionKind;
 use klog_terms::action::Node;
 use klog_terms::view::Outcome as ProposalOutcome;
 use klog_terms::{
@@ -200,7 +201,7 @@ impl Class {
 
     /// The kind of action.
     pub fn kind(&self) -> &'static str {
-        Action::kinds()[usize::from(self.kind)]
+        ActionKind::NAMES[usize::from(self.kind)]
     }
 
     /// Returns the conditions that decided the step, other than the broker's status. Each entry has
@@ -284,7 +285,7 @@ pub fn uncovered_values<'a>(classes: impl Iterator<Item = &'a Class>) -> (Vec<St
         }
     }
     let describe = |(kind, name, value): &(u8, &str, &str)| {
-        format!("{}: {name} {value}", Action::kinds()[usize::from(*kind)])
+        format!("{}: {name} {value}", ActionKind::NAMES[usize::from(*kind)])
     };
     (possible.difference(&covered).map(describe).collect(), possible.len())
 }

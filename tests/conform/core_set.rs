@@ -11,7 +11,6 @@
 
 mod cases;
 mod search;
-#[doc(hidden)]
 pub mod shipped;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +50,6 @@ const THRESHOLDS: [u64; 7] = [600, 400, 300, 200, 150, 120, 100];
 
 /// A path of the model, with the class of each step.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ClassifiedPath {
     /// Bounds under which every step is enabled.
     pub bounds: Bounds,
@@ -90,7 +88,6 @@ impl ClassifiedPath {
 
 /// The classes of all steps, and paths that cover them.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct CoreSet {
     /// The number of transitions in each reachable class of step.
     pub classes: BTreeMap<Class, u64>,

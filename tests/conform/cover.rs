@@ -178,7 +178,6 @@ impl ShortestPaths {
 
 /// The result of [`replay_paths`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct CoverSummary {
     /// Steps executed on the implementation and compared.
     pub steps: u64,

@@ -19,7 +19,6 @@ pub const OUTSIDE: u32 = u32::MAX;
 
 /// A transition of the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Edge<M> {
     /// The action, enabled in the source state.
     pub action: Action,

@@ -30,7 +30,4 @@ pub mod own;
 mod pipe;
 pub mod script;
 
-#[doc(hidden)]
-pub mod compat;
-
 pub use cli::main;

@@ -34,7 +34,6 @@ use crate::script::with_fingerprint;
 
 /// The result of a lockstep walk.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct WalkSummary {
     /// Edges of the model's graph that were taken.
     pub edges: u64,
@@ -59,7 +58,6 @@ pub struct WalkSummary {
 
 /// A path to a difference between model and implementation. A lockstep walk finds a shortest one.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Difference {
     /// The path, as a trace that fails to replay.
     pub trace: Trace,

@@ -22,7 +22,7 @@ use klog_protocol::fault::Fault;
 
 /// The faults that have a mutant, in the model's order.
 pub fn mutants() -> impl Iterator<Item = Fault> {
-    Fault::all().iter().copied().filter(|fault| NAMES.contains(&fault.info().name))
+    Fault::ALL.iter().copied().filter(|fault| NAMES.contains(&fault.info().name))
 }
 
 /// Returns the names of the switches that turn on these faults' mutants, plus the switch that turns
@@ -55,7 +55,7 @@ pub fn inconsistencies() -> Vec<String> {
         .filter(|name| klog_check::names::described(name).is_none());
     let unknown = unknown.map(|name| format!("{name} is not a fault of the model"));
 
-    let faults = Fault::all().iter().map(|fault| fault.info().name);
+    let faults = Fault::ALL.iter().map(|fault| fault.info().name);
     // The two are equal if a fault has both a reason and a mutant, or neither.
     let unaccounted = faults.filter(|name| has_reason(name) == NAMES.contains(name));
     let unaccounted = unaccounted.map(|name| {

@@ -13,7 +13,6 @@ use klog_terms::{Action, Trace};
 
 /// The step of the model that best matches what the implementation did.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NearestStep {
     /// Every action that was enabled.
     pub possible: Vec<Action>,

@@ -56,7 +56,6 @@ pub trait Broker: Clone + Hash + Send + Sync {
 
 /// An input to a broker. Time arrives as input too, so a broker never reads a clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Input<'a> {
     /// The metadata of the partition and of all brokers. One update may cover several metadata
     /// records.
@@ -210,7 +209,6 @@ pub(crate) fn check_under<B: Broker>(
 
 /// The result of [`check`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct CheckReport {
     /// The counts of the lockstep walk, and its first difference.
     pub walked: WalkSummary,

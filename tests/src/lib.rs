@@ -39,5 +39,4 @@ pub mod open {
     pub use klog_sim::{chaos, judge, rng, simulator};
 }
 
-#[doc(hidden)]
-pub use klog_harness::{compat::*, main};
+pub use klog_harness::main;

@@ -231,7 +231,7 @@ fn each_fault_that_has_a_drill_loses_a_record_in_it_on_real_brokers() {
     let mut drills = klog_drill::catalogue::stored();
     drills.sort_by_key(|drill| drill.steps.len());
     let mut losing_faults = 0;
-    for fault in Fault::all().iter().map(|fault| fault.info().name) {
+    for fault in Fault::ALL.iter().map(|fault| fault.info().name) {
         let needs_only_this_fault =
             |drill: &&Drill| drill.causes.iter().any(|cause| *cause == [fault]);
         let Some(drill) = drills.iter().find(needs_only_this_fault) else { continue };

@@ -14,6 +14,3 @@ pub mod open {
         progress, property, trace, usage, view, witness,
     };
 }
-
-#[doc(hidden)]
-pub use klog_terms::{closed, compat::*};

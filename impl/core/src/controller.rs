@@ -25,13 +25,10 @@ pub use checks::{CheckInput, Objection};
 pub use dispute::{DeposedLeader, Dispute, MissingRecord};
 pub use dispute::{DeposedLeader as Accused, MissingRecord as Accusation};
 pub use reassignment::{FlushReport, Reassignment, ReassignmentError};
-#[doc(hidden)]
 pub use recovery::Awaited;
 pub use recovery::{LogReport, RecoveryInput};
-#[doc(hidden)]
 pub use starts::{EpochStarts, Horizon};
 pub use starts::{KEPT_STARTS, LogEnd};
-#[doc(hidden)]
 pub use whole::WholeController;
 
 use crate::replica::io::{

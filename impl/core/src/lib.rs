@@ -16,6 +16,3 @@
 pub mod controller;
 pub mod replica;
 pub mod types;
-
-#[doc(hidden)]
-pub mod compat;

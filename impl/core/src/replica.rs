@@ -87,7 +87,7 @@ pub struct Replica {
 
 /// Every field of a [`Replica`]. The replay destructures this, so a new field breaks its build.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the private fields are documented")]
 pub struct Whole<'a> {
     pub parts: Parts<'a>,
     pub is_relied_on: bool,
@@ -226,7 +226,7 @@ impl Replica {
         self.whole().parts
     }
 
-    #[doc(hidden)]
+    /// Borrows every field.
     pub fn whole(&self) -> Whole<'_> {
         let Self {
             id,

@@ -21,7 +21,6 @@ macro_rules! limits {
     )*) => {
         /// A fixed limit of the controller, the quorum or the log.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        #[non_exhaustive]
         pub enum Limit {
             $($(#[$doc])* $limit,)*
         }

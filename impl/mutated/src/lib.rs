@@ -9,7 +9,6 @@
 #![allow(
     clippy::all,
     clippy::pedantic,
-    deprecated,
     missing_docs,
     unused,
     unused_comparisons,

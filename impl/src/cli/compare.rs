@@ -33,7 +33,6 @@ use crate::wire::TopicId;
 
 /// Why replicas cannot be compared.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CompareError {
     /// A log cannot be read.
     #[error(transparent)]
@@ -54,7 +53,6 @@ impl From<LogError> for CompareError {
 
 /// The result of a comparison. Replicas are identified by their index in `replicas`.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Comparison {
     /// The replica that is treated as the leader: the one with the newest epoch, and then with the
@@ -74,7 +72,6 @@ pub struct Comparison {
 
 /// The offsets and epochs of one replica.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Summary {
     pub path: String,
@@ -88,7 +85,6 @@ pub struct Summary {
 
 /// The offset to which a follower would truncate its log to follow a given leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Cut {
     pub follower: usize,
@@ -98,7 +94,6 @@ pub struct Cut {
 
 /// Consecutive records that have the same leader epoch and `Fate`, and are on the same replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Range {
     pub first: u64,
@@ -118,7 +113,6 @@ pub struct Range {
 /// What becomes of a record that not every replica has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Fate {
     /// The leader lacks the record, although consumers may have read it. Another replica has the
     /// record below its high watermark.

@@ -13,8 +13,6 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-#[doc(hidden)]
-pub use crate::compat::demo::*;
 pub use report::{
     AcksAll, AcksOne, EpochLookup, EpochTruncation, Epochs, FetchStep, HwTruncation, Kip101,
     Position, Report, Round, Settings, Shrink, ShrinkCheck, human, json,

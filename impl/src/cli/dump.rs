@@ -12,8 +12,6 @@ pub(crate) mod rows;
 mod stream;
 pub(crate) mod transactions;
 
-#[doc(hidden)]
-pub use crate::compat::dump::*;
 pub use stream::Printer;
 
 use std::fmt::Write as _;

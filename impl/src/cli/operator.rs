@@ -59,7 +59,6 @@ enum Format {
 
 /// Why a command has failed, in one line with a remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum OperatorError {
     /// An argument is invalid, or the broker rejected the request.
     #[error("{0}")]

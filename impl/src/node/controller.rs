@@ -123,7 +123,7 @@ impl ControllerNode {
         let peer = Peer::Broker(from);
         let (asked, request) = read_request(peer, frame)?;
         let wire::RequestBody::AlterPartition(request) = request else {
-            return Err(NodeError::unserved(peer, frame));
+            return Err(NodeError::Misplaced { peer, api: request.api() });
         };
 
         let response =

@@ -3,7 +3,7 @@
 use super::Peer;
 use crate::storage::log::LogError;
 use crate::storage::log::batch::BatchError;
-use crate::wire::{self, Api, CorrelationId, DecodeError};
+use crate::wire::{ApiId, CorrelationId, DecodeError};
 
 /// The most partitions that a request may name, so that its response fits in a frame.
 pub(super) const MAX_PARTITIONS: usize = 1000;
@@ -24,7 +24,7 @@ pub enum NodeError {
     Unanswered { peer: Peer, correlation_id: CorrelationId, reason: &'static str },
     /// A request that this kind of node does not serve.
     #[error("request from {peer}: {api:?} is not served here")]
-    Misplaced { peer: Peer, api: Api },
+    Misplaced { peer: Peer, api: ApiId },
     /// A request that names too many partitions.
     #[error("request from {peer}: {count} partitions, at most {} are allowed", MAX_PARTITIONS)]
     TooMany { peer: Peer, count: usize },
@@ -35,15 +35,4 @@ pub enum NodeError {
     /// The disk failed, or its contents are corrupt.
     #[error(transparent)]
     Storage(#[from] LogError),
-}
-
-impl NodeError {
-    /// The error for a request frame that a node cannot serve. This released type can name only an
-    /// [`Api`], so the released decoder words the error, and reports a newer API as unsupported.
-    pub(super) fn unserved(peer: Peer, frame: &[u8]) -> Self {
-        match wire::decode_request(frame) {
-            Ok((header, _)) => Self::Misplaced { peer, api: header.api },
-            Err(error) => Self::Undecodable { peer, error },
-        }
-    }
 }

@@ -57,7 +57,7 @@ pub(super) fn read_request(
     frame: &[u8],
 ) -> Result<(Asked, RequestBody<'_>), NodeError> {
     let (header, request) =
-        RequestBody::decode(frame).map_err(|_| NodeError::unserved(peer, frame))?;
+        RequestBody::decode(frame).map_err(|error| NodeError::Undecodable { peer, error })?;
     let count = request.partitions();
     if count > MAX_PARTITIONS {
         return Err(NodeError::TooMany { peer, count });
@@ -105,7 +105,8 @@ impl<D: Disk> Node<D> {
             max_bytes: segment_bytes.min(MAX_RESPONSE_BYTES as u32) as usize,
         };
         let split = splitter.split(asked, &request, frame);
-        let (exchange, mut work) = split.ok_or_else(|| NodeError::unserved(peer, frame))?;
+        let (exchange, mut work) =
+            split.ok_or(NodeError::Misplaced { peer, api: request.api() })?;
         // `shape` has one entry for each topic. A topic without partitions has not been counted
         // yet, but takes space in the response too.
         if exchange.shape.len() > MAX_PARTITIONS {

@@ -6,7 +6,6 @@ use crate::storage::log::LogError;
 
 /// The reason why a broker cannot start or continue, in one line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ServerError {
     /// The settings conflict with the machine, the data folders or the cluster.
     #[error("{0}")]

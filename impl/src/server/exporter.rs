@@ -209,7 +209,6 @@ fn register_waiting(shared: &Shared, registry: &mut Registry) {
                     }
                 }
                 Awaited::Operator => _ = operator.inc(),
-                _ => unreachable!("a new variant needs an arm here"),
             }
         }
     }

@@ -16,7 +16,6 @@ use crate::types::BrokerId;
 
 /// What survives of the quorum, and what was done with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct QuorumRecovery {
     /// The voters and the observers, by id.
     pub members: Vec<MetadataCopy>,
@@ -29,7 +28,6 @@ pub struct QuorumRecovery {
 
 /// The metadata that one broker holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct MetadataCopy {
     /// The broker's id.
     pub id: BrokerId,
@@ -46,7 +44,6 @@ pub struct MetadataCopy {
 
 /// Why the quorum was not recovered, in one line with a remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RecoveryError {
     /// The settings are wrong, or the voters cannot recover as things stand.
     #[error("{0}")]

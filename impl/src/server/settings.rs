@@ -34,7 +34,6 @@ use sources::Wording;
 
 /// The settings of one broker. See docs/settings.md for their names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Settings {

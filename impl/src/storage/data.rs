@@ -44,7 +44,6 @@ const INNER_FILES: [&str; 3] =
 
 /// Why a broker cannot use its data folders.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum DataError {
     /// A log or a checkpoint is damaged, or a disk failed.
     #[error(transparent)]
@@ -81,7 +80,6 @@ pub struct Options {
 
 /// The result of opening the data folders.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Started {
     /// The broker epoch of the previous incarnation, if it shut down cleanly and its logs are
     /// consistent with that (rule D3).
@@ -134,7 +132,6 @@ pub(crate) enum Starter<'a> {
 
 /// A recovered log.
 #[derive(Debug)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Opened {
     pub log: Log<FsDisk>,

@@ -17,8 +17,6 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-#[doc(hidden)]
-pub use crate::compat::disk::*;
 pub use faulty::{AfterFault, Fault, FaultOn, FaultyDisk};
 pub(crate) use fs::named_twice;
 pub use fs::{FsDisk, Lock, copy_in_memory, files_in, raise_file_limit};

@@ -32,8 +32,6 @@ mod swap;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-pub use crate::compat::log::*;
 pub use checkpoint::{Checkpoints, EpochStart, Intent};
 pub(crate) use files::aborted;
 pub use recovery::{Recovery, TornTail};
@@ -1060,7 +1058,6 @@ impl<D: Disk> Log<D> {
 
     /// Like [`truncate_to`](Self::truncate_to), but the log ends exactly at `offset`. A batch that
     /// straddles `offset` is removed whole, and an empty one takes its place (rule T12).
-    #[doc(hidden)]
     pub fn end_at(&mut self, offset: Offset) -> Result<(), LogError> {
         if offset == self.start && self.boundary(self.segment_of(offset), offset)?.offset < offset {
             // The batch straddles the log start too, so no record is left.

@@ -1,8 +1,5 @@
 //! The description of every Kafka message that this crate supports.
 //!
-//! To add a message, describe it here as `pub(crate) api`. The structs of a `pub api` are released
-//! and exhaustive, so they can never get another field.
-//!
 //! The notation follows Kafka's JSON specs (`clients/src/main/resources/common/message`):
 //!
 //! | here | in Kafka's spec |
@@ -60,7 +57,7 @@ pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
 
 messages! {
     /// Appends records.
-    pub api Produce(key 0, versions 3..=12, default 9, flexible 9..) {
+    api Produce(key 0, versions 3..=12, default 9, flexible 9..) {
         request ProduceRequest<'a>, partitions in topics.partitions;
         response ProduceResponse<'a>;
 
@@ -118,7 +115,7 @@ messages! {
     }
 
     /// Reads records (KIP-320, KIP-516, KIP-595, KIP-903).
-    pub api Fetch(key 1, versions 15..=18, flexible 12..) {
+    api Fetch(key 1, versions 15..=18, flexible 12..) {
         request FetchRequest<'a>, partitions in topics.partitions;
         response FetchResponse<'a>;
 
@@ -222,7 +219,7 @@ messages! {
     }
 
     /// Looks up offsets (KIP-79, KIP-207, KIP-320).
-    pub api ListOffsets(key 2, versions 1..=11, default 7, flexible 6..) {
+    api ListOffsets(key 2, versions 1..=11, default 7, flexible 6..) {
         request ListOffsetsRequest<'a>, partitions in topics.partitions;
         response ListOffsetsResponse<'a>;
 
@@ -274,7 +271,7 @@ messages! {
     }
 
     /// Looks up where a leader epoch ends (KIP-101, KIP-279, KIP-320).
-    pub api OffsetForLeaderEpoch(key 23, versions 2..=4, default 4, flexible 4..) {
+    api OffsetForLeaderEpoch(key 23, versions 2..=4, default 4, flexible 4..) {
         request OffsetForLeaderEpochRequest<'a>, partitions in topics.partitions;
         response OffsetForLeaderEpochResponse<'a>;
 
@@ -320,7 +317,7 @@ messages! {
     }
 
     /// Changes the ISR (KIP-497, KIP-704, KIP-903).
-    pub api AlterPartition(key 56, versions 3..=3, flexible 0..) {
+    api AlterPartition(key 56, versions 3..=3, flexible 0..) {
         request AlterPartitionRequest, partitions in topics.partitions;
         response AlterPartitionResponse;
 
@@ -379,7 +376,7 @@ messages! {
 
     /// Reads records, as [`ApiId::Fetch`] does from version 15 on. These versions have the replica
     /// id in the body, and before 13 they identify topics by name.
-    pub api FetchByName(key 1, versions 4..=14, flexible 12..) {
+    api FetchByName(key 1, versions 4..=14, flexible 12..) {
         request FetchByNameRequest<'a>, partitions in topics.partitions;
         response FetchByNameResponse<'a>;
 
@@ -426,7 +423,7 @@ messages! {
     }
 
     /// Lists the supported versions (KIP-35, KIP-511).
-    pub api ApiVersions(key 18, versions 0..=4, flexible 3..) {
+    api ApiVersions(key 18, versions 0..=4, flexible 3..) {
         request ApiVersionsRequest<'a>;
         response ApiVersionsResponse;
 
@@ -453,7 +450,7 @@ messages! {
     }
 
     /// Lists brokers, topics and their leaders (KIP-112, KIP-320, KIP-516).
-    pub api Metadata(key 3, versions 0..=13, flexible 9..) {
+    api Metadata(key 3, versions 0..=13, flexible 9..) {
         request MetadataRequest<'a>;
         response MetadataResponse<'a>;
 
@@ -514,7 +511,7 @@ messages! {
     }
 
     /// Lists partitions in pages, with their ELR (KIP-966).
-    pub api DescribeTopicPartitions(key 75, versions 0..=0, flexible 0..) {
+    api DescribeTopicPartitions(key 75, versions 0..=0, flexible 0..) {
         request DescribeTopicPartitionsRequest<'a>;
         response DescribeTopicPartitionsResponse<'a>;
 
@@ -568,7 +565,7 @@ messages! {
     }
 
     /// Lists the brokers (KIP-700, KIP-919, KIP-1073).
-    pub api DescribeCluster(key 60, versions 0..=2, flexible 0..) {
+    api DescribeCluster(key 60, versions 0..=2, flexible 0..) {
         request DescribeClusterRequest;
         response DescribeClusterResponse<'a>;
 
@@ -603,7 +600,7 @@ messages! {
     }
 
     /// Creates topics (KIP-4, KIP-464, KIP-525).
-    pub api CreateTopics(key 19, versions 2..=7, flexible 5..) {
+    api CreateTopics(key 19, versions 2..=7, flexible 5..) {
         request CreateTopicsRequest<'a>;
         response CreateTopicsResponse<'a>;
 
@@ -663,7 +660,7 @@ messages! {
     }
 
     /// Deletes topics (KIP-4, KIP-516).
-    pub api DeleteTopics(key 20, versions 1..=6, flexible 4..) {
+    api DeleteTopics(key 20, versions 1..=6, flexible 4..) {
         request DeleteTopicsRequest<'a>;
         response DeleteTopicsResponse<'a>;
 
@@ -696,7 +693,7 @@ messages! {
     }
 
     /// Adds partitions to topics (KIP-195).
-    pub api CreatePartitions(key 37, versions 0..=3, flexible 2..) {
+    api CreatePartitions(key 37, versions 0..=3, flexible 2..) {
         request CreatePartitionsRequest<'a>;
         response CreatePartitionsResponse<'a>;
 
@@ -734,7 +731,7 @@ messages! {
     }
 
     /// Lists settings (KIP-133, KIP-226, KIP-569).
-    pub api DescribeConfigs(key 32, versions 1..=4, flexible 4..) {
+    api DescribeConfigs(key 32, versions 1..=4, flexible 4..) {
         request DescribeConfigsRequest<'a>;
         response DescribeConfigsResponse<'a>;
 
@@ -789,7 +786,7 @@ messages! {
     }
 
     /// Replaces settings (KIP-133). aiokafka and kafkajs have no other way to change them.
-    pub api AlterConfigs(key 33, versions 0..=2, flexible 2..) {
+    api AlterConfigs(key 33, versions 0..=2, flexible 2..) {
         request AlterConfigsRequest<'a>;
         response AlterConfigsResponse<'a>;
 
@@ -819,7 +816,7 @@ messages! {
     }
 
     /// Changes settings (KIP-339).
-    pub api IncrementalAlterConfigs(key 44, versions 0..=1, flexible 1..) {
+    api IncrementalAlterConfigs(key 44, versions 0..=1, flexible 1..) {
         request IncrementalAlterConfigsRequest<'a>;
         response IncrementalAlterConfigsResponse<'a>;
 
@@ -859,7 +856,7 @@ messages! {
     }
 
     /// Moves leaders (KIP-183, KIP-460).
-    pub api ElectLeaders(key 43, versions 0..=2, flexible 2..) {
+    api ElectLeaders(key 43, versions 0..=2, flexible 2..) {
         request ElectLeadersRequest<'a>;
         response ElectLeadersResponse<'a>;
 
@@ -898,7 +895,7 @@ messages! {
     }
 
     /// Lists the reassignments in progress (KIP-455).
-    pub api ListPartitionReassignments(key 46, versions 0..=0, flexible 0..) {
+    api ListPartitionReassignments(key 46, versions 0..=0, flexible 0..) {
         request ListPartitionReassignmentsRequest<'a>;
         response ListPartitionReassignmentsResponse<'a>;
 
@@ -936,7 +933,7 @@ messages! {
     }
 
     /// Finds the broker for a consumer group or a transactional id (KIP-699).
-    pub api FindCoordinator(key 10, versions 0..=6, flexible 3..) {
+    api FindCoordinator(key 10, versions 0..=6, flexible 3..) {
         request FindCoordinatorRequest<'a>;
         response FindCoordinatorResponse<'a>;
 
@@ -971,7 +968,7 @@ messages! {
     }
 
     /// Gives a producer its id (KIP-98, KIP-360).
-    pub api InitProducerId(key 22, versions 0..=5, flexible 2..) {
+    api InitProducerId(key 22, versions 0..=5, flexible 2..) {
         request InitProducerIdRequest<'a>;
         response InitProducerIdResponse;
 
@@ -995,7 +992,7 @@ messages! {
     }
 
     /// Advances the log start offset (KIP-107).
-    pub api DeleteRecords(key 21, versions 0..=2, flexible 2..) {
+    api DeleteRecords(key 21, versions 0..=2, flexible 2..) {
         request DeleteRecordsRequest<'a>, partitions in topics.partitions;
         response DeleteRecordsResponse<'a>;
 
@@ -1039,7 +1036,7 @@ messages! {
     }
 
     /// Joins a group, and waits until its rebalance has gathered all members (KIP-345, KIP-394).
-    pub api JoinGroup(key 11, versions 0..=9, flexible 6..) {
+    api JoinGroup(key 11, versions 0..=9, flexible 6..) {
         request JoinGroupRequest<'a>;
         response JoinGroupResponse<'a>;
 
@@ -1089,7 +1086,7 @@ messages! {
     }
 
     /// Hands the leader's assignment to the members.
-    pub api SyncGroup(key 14, versions 0..=5, flexible 4..) {
+    api SyncGroup(key 14, versions 0..=5, flexible 4..) {
         request SyncGroupRequest<'a>;
         response SyncGroupResponse<'a>;
 
@@ -1123,7 +1120,7 @@ messages! {
     }
 
     /// Renews a member's session, and notifies it of a rebalance.
-    pub api Heartbeat(key 12, versions 0..=4, flexible 4..) {
+    api Heartbeat(key 12, versions 0..=4, flexible 4..) {
         request HeartbeatRequest<'a>;
         response HeartbeatResponse;
 
@@ -1145,7 +1142,7 @@ messages! {
     }
 
     /// Removes members from a group.
-    pub api LeaveGroup(key 13, versions 0..=5, flexible 4..) {
+    api LeaveGroup(key 13, versions 0..=5, flexible 4..) {
         request LeaveGroupRequest<'a>;
         response LeaveGroupResponse<'a>;
 
@@ -1179,7 +1176,7 @@ messages! {
     }
 
     /// Commits a group's offsets.
-    pub api OffsetCommit(key 8, versions 2..=9, flexible 8..) {
+    api OffsetCommit(key 8, versions 2..=9, flexible 8..) {
         request OffsetCommitRequest<'a>, partitions in topics.partitions;
         response OffsetCommitResponse<'a>;
 
@@ -1226,7 +1223,7 @@ messages! {
     }
 
     /// Returns the committed offsets of groups (KIP-709).
-    pub api OffsetFetch(key 9, versions 1..=9, flexible 6..) {
+    api OffsetFetch(key 9, versions 1..=9, flexible 6..) {
         request OffsetFetchRequest<'a>;
         response OffsetFetchResponse<'a>;
 
@@ -1283,7 +1280,7 @@ messages! {
     }
 
     /// Lists the groups that a broker coordinates (KIP-518).
-    pub api ListGroups(key 16, versions 0..=5, flexible 3..) {
+    api ListGroups(key 16, versions 0..=5, flexible 3..) {
         request ListGroupsRequest<'a>;
         response ListGroupsResponse<'a>;
 
@@ -1310,7 +1307,7 @@ messages! {
     }
 
     /// Returns the state and the members of groups.
-    pub api DescribeGroups(key 15, versions 0..=6, flexible 5..) {
+    api DescribeGroups(key 15, versions 0..=6, flexible 5..) {
         request DescribeGroupsRequest<'a>;
         response DescribeGroupsResponse<'a>;
 
@@ -1349,7 +1346,7 @@ messages! {
     }
 
     /// Deletes groups without members, and their offsets (KIP-229).
-    pub api DeleteGroups(key 42, versions 0..=2, flexible 2..) {
+    api DeleteGroups(key 42, versions 0..=2, flexible 2..) {
         request DeleteGroupsRequest<'a>;
         response DeleteGroupsResponse<'a>;
 
@@ -1372,7 +1369,7 @@ messages! {
     }
 
     /// Starts or cancels reassignments (KIP-455).
-    pub api AlterPartitionReassignments(key 45, versions 0..=1, flexible 0..) {
+    api AlterPartitionReassignments(key 45, versions 0..=1, flexible 0..) {
         request AlterPartitionReassignmentsRequest<'a>, partitions in topics.partitions;
         response AlterPartitionReassignmentsResponse<'a>;
 
@@ -1417,7 +1414,7 @@ messages! {
     }
 
     /// Returns the sizes of a broker's logs (KIP-113, KIP-827).
-    pub api DescribeLogDirs(key 35, versions 1..=4, flexible 2..) {
+    api DescribeLogDirs(key 35, versions 1..=4, flexible 2..) {
         request DescribeLogDirsRequest<'a>;
         response DescribeLogDirsResponse<'a>;
 
@@ -1459,7 +1456,7 @@ messages! {
     }
 
     /// Lists the resources that have settings (KIP-1142).
-    pub api ListConfigResources(key 74, versions 0..=1, flexible 0..) {
+    api ListConfigResources(key 74, versions 0..=1, flexible 0..) {
         request ListConfigResourcesRequest;
         response ListConfigResourcesResponse<'a>;
 
@@ -1485,7 +1482,7 @@ messages! {
 
     /// Chooses a SASL mechanism (KIP-43). After a version 0 handshake, the SASL tokens are sent as
     /// frames without a header.
-    pub api SaslHandshake(key 17, versions 0..=1, flexible 2..) {
+    api SaslHandshake(key 17, versions 0..=1, flexible 2..) {
         request SaslHandshakeRequest<'a>;
         response SaslHandshakeResponse<'a>;
 
@@ -1503,7 +1500,7 @@ messages! {
     }
 
     /// Carries one token of a SASL mechanism each way (KIP-152).
-    pub api SaslAuthenticate(key 36, versions 0..=2, flexible 2..) {
+    api SaslAuthenticate(key 36, versions 0..=2, flexible 2..) {
         request SaslAuthenticateRequest<'a>;
         response SaslAuthenticateResponse<'a>;
 
@@ -1525,10 +1522,11 @@ messages! {
     }
 
     /// Lists access control lists (KIP-140).
-    pub(crate) api DescribeAcls(key 29, versions 1..=3, flexible 2..) {
+    api DescribeAcls(key 29, versions 1..=3, flexible 2..) {
         request DescribeAclsRequest<'a>;
         response DescribeAclsResponse<'a>;
 
+        /// Asks for the ACLs that match a filter.
         struct DescribeAclsRequest<'a> {
             [0..] resource_type_filter: i8,
             [0..] resource_name_filter: Option<&'a str>,
@@ -1538,6 +1536,7 @@ messages! {
             [0..] operation: i8,
             [0..] permission_type: i8,
         }
+        /// The response to a [`DescribeAclsRequest`].
         struct DescribeAclsResponse<'a> {
             [0..] throttle_time_ms: i32,
             [0..] error "error_code": ErrorCode,
@@ -1548,18 +1547,21 @@ messages! {
     }
 
     /// Deletes a group's committed offsets (KIP-496).
-    pub(crate) api OffsetDelete(key 47, versions 0..=0, flexible 1..) {
+    api OffsetDelete(key 47, versions 0..=0, flexible 1..) {
         request OffsetDeleteRequest<'a>;
         response OffsetDeleteResponse<'a>;
 
+        /// Deletes a group's committed offsets.
         struct OffsetDeleteRequest<'a> {
             [0..] group_id: &'a str,
             [0..] topics: Vec<OffsetDeleteTopic<'a>>,
         }
+        /// The partitions of one topic whose offsets are deleted.
         struct OffsetDeleteTopic<'a> {
             [0..] name: &'a str,
             [0..] partitions: Vec<PartitionIndex>,
         }
+        /// The response to an [`OffsetDeleteRequest`].
         struct OffsetDeleteResponse<'a> {
             [0..] error "error_code": ErrorCode,
             [0..] throttle_time_ms: i32,
@@ -1568,31 +1570,37 @@ messages! {
     }
 
     /// Describes the members of the controller quorum (KIP-595).
-    pub(crate) api DescribeQuorum(key 55, versions 0..=2, flexible 0..) {
+    api DescribeQuorum(key 55, versions 0..=2, flexible 0..) {
         request DescribeQuorumRequest<'a>;
         response DescribeQuorumResponse<'a>;
 
+        /// Asks for the state of the metadata quorum.
         struct DescribeQuorumRequest<'a> {
             [0..] topics: Vec<DescribeQuorumTopic<'a>>,
         }
+        /// A topic in a [`DescribeQuorumRequest`].
         struct DescribeQuorumTopic<'a> {
             [0..] name "topic_name": &'a str,
             [0..] partitions: Vec<PartitionIndex>,
         }
+        /// A partition in a [`DescribeQuorumRequest`].
         struct PartitionIndex {
             [0..] partition "partition_index": i32,
         }
 
+        /// The response to a [`DescribeQuorumRequest`].
         struct DescribeQuorumResponse<'a> {
             [0..] error "error_code": ErrorCode,
             [2..] error_message: Option<&'a str> = None,
             [0..] topics: Vec<QuorumTopic<'a>>,
             [2..] nodes: Vec<QuorumNode<'a>> = Vec::new(),
         }
+        /// The quorum's topic.
         struct QuorumTopic<'a> {
             [0..] name "topic_name": &'a str,
             [0..] partitions: Vec<QuorumPartition<'a>>,
         }
+        /// The quorum's leader, voters and observers.
         struct QuorumPartition<'a> {
             [0..] partition "partition_index": i32,
             [0..] error "error_code": ErrorCode,
@@ -1603,6 +1611,7 @@ messages! {
             [0..] voters "current_voters": Vec<QuorumReplica>,
             [0..] observers: Vec<QuorumReplica>,
         }
+        /// A voter's or an observer's progress.
         struct QuorumReplica {
             [0..] id "replica_id": BrokerId,
             [2..] folder "replica_directory_id": TopicId = TopicId([0; 16]),
@@ -1610,10 +1619,12 @@ messages! {
             [1..] last_fetch_timestamp: i64 = -1,
             [1..] last_caught_up_timestamp: i64 = -1,
         }
+        /// A voter's listeners.
         struct QuorumNode<'a> {
             [0..] id "node_id": BrokerId,
             [0..] listeners: Vec<QuorumListener<'a>>,
         }
+        /// An address of a voter.
         struct QuorumListener<'a> {
             [0..] name: &'a str,
             [0..] host: &'a str,
@@ -1622,14 +1633,16 @@ messages! {
     }
 
     /// Removes a broker's registration (KIP-631).
-    pub(crate) api UnregisterBroker(key 64, versions 0..=0, flexible 0..) {
+    api UnregisterBroker(key 64, versions 0..=0, flexible 0..) {
         request UnregisterBrokerRequest;
         response UnregisterBrokerResponse<'a>;
 
+        /// Removes a broker's registration.
         struct UnregisterBrokerRequest {
             [0..] broker "broker_id": BrokerId,
         }
 
+        /// The response to an [`UnregisterBrokerRequest`].
         struct UnregisterBrokerResponse<'a> {
             [0..] throttle_time_ms: i32,
             [0..] error "error_code": ErrorCode,
@@ -1638,10 +1651,11 @@ messages! {
     }
 
     /// Adds a voter to the controller quorum (KIP-853).
-    pub(crate) api AddRaftVoter(key 80, versions 0..=0, flexible 0..) {
+    api AddRaftVoter(key 80, versions 0..=0, flexible 0..) {
         request AddRaftVoterRequest<'a>;
         response AddRaftVoterResponse<'a>;
 
+        /// Makes an observer a voter.
         struct AddRaftVoterRequest<'a> {
             [0..] cluster_id: Option<&'a str>,
             [0..] timeout_ms: i32,
@@ -1650,6 +1664,7 @@ messages! {
             [0..] listeners: Vec<QuorumListener<'a>>,
         }
 
+        /// The response to an [`AddRaftVoterRequest`].
         struct AddRaftVoterResponse<'a> {
             [0..] throttle_time_ms: i32,
             [0..] error "error_code": ErrorCode,
@@ -1658,16 +1673,18 @@ messages! {
     }
 
     /// Removes a voter from the controller quorum (KIP-853).
-    pub(crate) api RemoveRaftVoter(key 81, versions 0..=0, flexible 0..) {
+    api RemoveRaftVoter(key 81, versions 0..=0, flexible 0..) {
         request RemoveRaftVoterRequest<'a>;
         response RemoveRaftVoterResponse<'a>;
 
+        /// Takes a voter out of the quorum.
         struct RemoveRaftVoterRequest<'a> {
             [0..] cluster_id: Option<&'a str>,
             [0..] voter "voter_id": BrokerId,
             [0..] folder "voter_directory_id": TopicId,
         }
 
+        /// The response to a [`RemoveRaftVoterRequest`].
         struct RemoveRaftVoterResponse<'a> {
             [0..] throttle_time_ms: i32,
             [0..] error "error_code": ErrorCode,

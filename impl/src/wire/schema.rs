@@ -34,7 +34,7 @@ impl ApiSpec {
 /// Generates the enums `ApiId` and `RequestBody`, and the messages of each API. One entry is:
 ///
 /// ```text
-/// pub api Produce(key 0, versions 3..=12, default 9, flexible 9..) {
+/// api Produce(key 0, versions 3..=12, default 9, flexible 9..) {
 ///     request ProduceRequest<'a>, partitions in topics.partitions;
 ///     response ProduceResponse<'a>;
 ///
@@ -51,11 +51,11 @@ impl ApiSpec {
 /// * `impl RequestCodec for ProduceRequest`, whose `partition_count` adds up the length of
 ///   `partitions` in each element of `topics`;
 /// * `impl ResponseCodec for ProduceResponse`;
-/// * a call of `structs!` with the remaining lines, and with the visibility before `api`.
+/// * a call of `structs!` with the remaining lines.
 macro_rules! messages {
     ($(
         $(#[$doc:meta])*
-        $vis:vis api $api:ident(key $key:literal, versions $min:literal..=$max:literal,
+        api $api:ident(key $key:literal, versions $min:literal..=$max:literal,
             $(default $default:literal,)? flexible $flexible:literal..)
         {
             request $request:ident $(<$request_lifetime:lifetime>)?
@@ -66,7 +66,6 @@ macro_rules! messages {
     )*) => {
         /// The Kafka APIs that this crate supports.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
         pub enum ApiId {
             $(
                 $(#[$doc])*
@@ -111,9 +110,7 @@ macro_rules! messages {
 
         /// A request of any supported API, borrowed from its frame.
         #[derive(Clone, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         #[expect(missing_docs, reason = "each variant is named after its API")]
-        #[expect(private_interfaces, reason = "the fields of a newer request are not released")]
         pub enum RequestBody<'a> {
             $($api($request $(<$request_lifetime>)?),)*
         }
@@ -125,6 +122,13 @@ macro_rules! messages {
                         let version = api.spec().version(version);
                         reader.message(stringify!($request), version).map(Self::$api)
                     })*
+                }
+            }
+
+            /// The request's API.
+            pub fn api(&self) -> ApiId {
+                match self {
+                    $(Self::$api(_) => ApiId::$api,)*
                 }
             }
 
@@ -150,7 +154,7 @@ macro_rules! messages {
                 const LABEL: &'static str = stringify!($response);
             }
 
-            structs! { visibility($vis) ApiId::$api.spec(); $($structs)* }
+            structs! { ApiId::$api.spec(); $($structs)* }
         )*
     };
 }
@@ -191,7 +195,7 @@ macro_rules! messages {
 /// decode errors report. In `offset: Offset as FetchOffset`, the type after `as` encodes the field.
 macro_rules! structs {
     // The variables of unused fields begin with `unused_`, and those of tagged ones with `tagged_`.
-    (visibility($vis:vis) $spec:expr; $(
+    ($spec:expr; $(
         $(#[$meta:meta])*
         struct $name:ident $(<$lifetime:lifetime>)? {$(
             $(#[$doc:meta])*
@@ -209,7 +213,7 @@ macro_rules! structs {
     )*) => {$(
         $(#[$meta])*
         #[derive(Clone, Debug, PartialEq, Eq)]
-        $vis struct $name $(<$lifetime>)? {
+        pub struct $name $(<$lifetime>)? {
             $(
                 $(#[$doc])*
                 #[doc = concat!("Versions `", stringify!($versions), "`.")]

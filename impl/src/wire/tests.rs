@@ -2,7 +2,6 @@
 
 pub mod every;
 mod hostile;
-mod released;
 mod samples;
 mod versions;
 

@@ -16,9 +16,9 @@ use serde::de::{DeserializeSeed, EnumAccess, VariantAccess as _, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::PartitionId;
-use super::line::{ControllerState, Decision, Follower, Header, Line, Offsets, Standing};
+use super::line::{ControllerState, Decision, Header, Line};
 use crate::controller::{CheckInput, ControllerEffect, FlushReport, Reassignment, RecoveryInput};
-use crate::replica::io::{Checks, ReplicaEffect, ReplicaInput};
+use crate::replica::io::Checks;
 use crate::types::{BrokerId, Offset};
 
 /// The `version` that a broker writes.
@@ -32,7 +32,6 @@ pub fn header(broker: BrokerId, incarnation: u32) -> Header {
 /// A line after the header.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Event {
     /// The controller has accepted a reassignment, or its cancellation.
     Reassigned(Reassigned),
@@ -51,9 +50,6 @@ pub enum Event {
     /// The broker's disk was replaced with an empty one after this process exited. This is always
     /// the last event.
     DiskReplaced,
-    /// A replica's step that [`Line::Step`] cannot express, because its input or one of its effects
-    /// is newer than version 2.
-    ReplicaStep(ReplicaStep),
     /// The rules of metadata version 3 are enabled for the partition as of this metadata log index.
     Safeguarded((PartitionId, u64)),
     /// The controller has accepted a replica's report that it flushes for a reassignment.
@@ -67,36 +63,18 @@ pub enum Event {
     Notified((PartitionId, Option<Checks>)),
     /// The metadata may lack changes from before this metadata log index.
     Distrusted((PartitionId, u64)),
+    /// The rules of metadata version 4 are enabled for the partition as of this metadata log index.
+    RecordsStarts((PartitionId, u64)),
+    /// The rules of metadata version 5 are enabled for the partition.
+    KeepsStarts(KeepsStarts),
     /// An event that version 2 of the format also has.
     #[serde(untagged)]
     Line(Line),
-    /// The rules of metadata version 4 are enabled for the partition as of this metadata log index.
-    #[serde(untagged, serialize_with = "tag_records_starts")]
-    RecordsStarts((PartitionId, u64)),
-    /// The rules of metadata version 5 are enabled for the partition.
-    #[serde(untagged, serialize_with = "tag_keeps_starts")]
-    KeepsStarts(KeepsStarts),
-}
-
-/// Serde derives no tag after an untagged variant, and released variants keep their positions.
-fn tag_records_starts<S: serde::Serializer>(
-    content: &(PartitionId, u64),
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.serialize_newtype_variant("Event", 16, "records-starts", content)
-}
-
-fn tag_keeps_starts<S: serde::Serializer>(
-    content: &KeepsStarts,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.serialize_newtype_variant("Event", 17, "keeps-starts", content)
 }
 
 /// See [`Event::KeepsStarts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct KeepsStarts {
     /// The partition.
     pub of: PartitionId,
@@ -109,7 +87,6 @@ pub struct KeepsStarts {
 /// See [`Event::Reassigned`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Reassigned {
     pub of: PartitionId,
@@ -124,7 +101,6 @@ pub struct Reassigned {
 /// See [`Event::Recovering`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Recovering {
     pub of: PartitionId,
@@ -137,7 +113,6 @@ pub struct Recovering {
 /// See [`Event::FlushConfirmed`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct FlushConfirmed {
     pub of: PartitionId,
@@ -150,7 +125,6 @@ pub struct FlushConfirmed {
 /// See [`Event::Checked`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Checked {
     pub of: PartitionId,
@@ -163,7 +137,6 @@ pub struct Checked {
 /// See [`Event::Compactable`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Compactable {
     pub of: PartitionId,
@@ -173,28 +146,11 @@ pub struct Compactable {
 /// See [`Event::Compacted`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Compacted {
     /// The partition.
     pub of: PartitionId,
     /// The offset below which the log is compacted. Later batches are unchanged.
     pub upto: Offset,
-}
-
-/// See [`Event::ReplicaStep`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "`line::Step` documents the same fields")]
-pub struct ReplicaStep {
-    pub of: PartitionId,
-    pub took: ReplicaInput,
-    pub crcs: Vec<u32>,
-    pub did: Vec<ReplicaEffect>,
-    pub log: Offsets,
-    pub followers: Vec<Follower>,
-    pub waiting: usize,
-    pub standing: Option<Box<Standing>>,
 }
 
 impl Event {
@@ -210,7 +166,6 @@ impl Event {
             | Self::FlushConfirmed(FlushConfirmed { of, .. })
             | Self::Compactable(Compactable { of, .. })
             | Self::Compacted(Compacted { of, .. })
-            | Self::ReplicaStep(ReplicaStep { of, .. })
             | Self::Checked(Checked { of, .. })
             | Self::Notified((of, _))
             | Self::Distrusted((of, _))
@@ -275,7 +230,6 @@ impl<'de> Visitor<'de> for EventVisitor {
             "compacted" => content.newtype_variant().map(Event::Compacted),
             "removed" => content.newtype_variant().map(Event::Removed),
             "damaged" => content.newtype_variant().map(Event::Damaged),
-            "replica-step" => content.newtype_variant().map(Event::ReplicaStep),
             "checked" => content.newtype_variant().map(Event::Checked),
             "notified" => content.newtype_variant().map(Event::Notified),
             "distrusted" => content.newtype_variant().map(Event::Distrusted),
@@ -303,29 +257,5 @@ impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for Begun<'de, A> {
         seed: S,
     ) -> Result<(S::Value, A::Variant), A::Error> {
         Ok((seed.deserialize(StrDeserializer::<A::Error>::new(&self.kind))?, self.content))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::wire::TopicId;
-
-    #[test]
-    fn a_step_with_open_inputs_and_effects_is_read_back() {
-        let of = (TopicId([1; 16]), 2);
-        let event = Event::ReplicaStep(ReplicaStep {
-            of,
-            took: ReplicaInput::advance_log_start(Offset(3)),
-            crcs: vec![4],
-            did: serde_json::from_str(r#"[{"AdvanceLogStart":{"to":3}}]"#).unwrap(),
-            log: Offsets::default(),
-            followers: vec![Follower::default()],
-            waiting: 5,
-            standing: Some(Box::default()),
-        });
-        let line = serde_json::to_string(&event).unwrap();
-        assert_eq!(serde_json::from_str::<Event>(&line).unwrap(), event);
-        assert_eq!(event.partition(), Some(of));
     }
 }

@@ -16,9 +16,7 @@ use twox_hash::XxHash32;
 
 use super::PartitionId;
 use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr, UncleanElection};
-use crate::replica::io::{
-    BrokerImage, Effect, Input, MetadataImage, ReplicaEffect, ReplicaInput, RequestId,
-};
+use crate::replica::io::{BrokerImage, MetadataImage, ReplicaEffect, ReplicaInput, RequestId};
 use crate::replica::isr::{Membership, Outcome, Progress};
 use crate::replica::{self, Replica};
 use crate::storage::log::batch::BatchHeader;
@@ -115,13 +113,13 @@ pub struct Restored {
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Step {
     pub of: PartitionId,
-    pub took: Input,
+    pub took: ReplicaInput,
     /// The checksum of each batch that came with the input.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crcs: Vec<u32>,
     /// The step's effects, except `StoreEpochs`, which would repeat the whole epoch cache.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub did: Vec<Effect>,
+    pub did: Vec<ReplicaEffect>,
     pub log: Offsets,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub followers: Vec<Follower>,
@@ -273,20 +271,6 @@ impl Line {
             | Self::Unmodelled { of, .. } => Some(*of),
             Self::End { .. } => None,
         }
-    }
-}
-
-impl Step {
-    /// Converts a step's input and effects to the fields `took` and `did`. Their types, `Input` and
-    /// `Effect`, have only the variants that version 2 of the format knows. Returns `None` if the
-    /// step has a newer one.
-    pub(super) fn express<'a>(
-        input: &ReplicaInput,
-        effects: impl Iterator<Item = &'a ReplicaEffect>,
-    ) -> Option<(Input, Vec<Effect>)> {
-        let took = Input::try_from(input.clone()).ok()?;
-        let did: Result<_, _> = effects.cloned().map(Effect::try_from).collect();
-        Some((took, did.ok()?))
     }
 }
 

@@ -3,7 +3,6 @@
 #![doc = include_str!("../README.md")]
 
 mod cluster;
-mod compat;
 mod hosts;
 mod message;
 mod portable;
@@ -13,8 +12,6 @@ mod totals;
 mod transport;
 
 pub use cluster::{Cluster, ClusterConfig, ConnectError};
-#[doc(hidden)]
-pub use compat::*;
 pub use hosts::{Hosts, HostsError};
 pub use portable::{Portable, UnpackError};
 pub use search::{Hit, Outcome, Panic, SearchOptions, search};

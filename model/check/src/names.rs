@@ -106,7 +106,7 @@ pub fn plain_rule(name: &str) -> &str {
 /// Resolves `typed` to the name or the alias of a rule. The error suggests similar rules,
 /// and says what each decides.
 pub fn rule_or_alias(typed: &str) -> Result<&'static str, String> {
-    let aliases = Rules::table().iter().map(|rule| rule.alias);
+    let aliases = Rules::TABLE.iter().map(|rule| rule.alias);
     spelled(typed, Rules::names().chain(aliases)).ok_or_else(|| unknown_rule(typed))
 }
 
@@ -149,7 +149,7 @@ pub fn fault(typed: &str) -> Result<Fault, String> {
     let of_report = reported(typed).iter().map(name_of).collect();
     let name = match single_match("fault", typed, of_report)? {
         Some(name) => name,
-        None => pick("fault", typed, Fault::all().iter().map(name_of), "faults")?,
+        None => pick("fault", typed, Fault::ALL.iter().map(name_of), "faults")?,
     };
     Ok(Fault::by_name(name).expect("a known name"))
 }
@@ -191,7 +191,7 @@ fn cites(source: &str, typed: &str) -> bool {
 /// Returns the faults that cite this bug report. If none does, returns the faults that
 /// `check list cases` gives for the report.
 fn reported(typed: &str) -> Vec<Fault> {
-    let mut faults = Fault::all().to_vec();
+    let mut faults = Fault::ALL.to_vec();
     faults.retain(|fault| cites(fault.info().report, typed));
     if faults.is_empty() {
         let citing = cases().filter(|case| cites(case.report, typed) || cites(case.code, typed));
@@ -438,7 +438,7 @@ mod tests {
     fn every_name_is_found_in_every_spelling() {
         for dash in ["-", "_", " ", ""] {
             let typed = |name: &str| name.to_uppercase().replace(['-', '_'], dash);
-            for &known in Fault::all() {
+            for &known in Fault::ALL {
                 assert_eq!(fault(&typed(known.info().name)), Ok(known));
             }
             for Scenario { name, .. } in scenario::scenarios() {
@@ -447,7 +447,7 @@ mod tests {
             for name in releases::all().iter().map(|release| release.name).chain([KLOG, PLAIN]) {
                 assert_eq!(protocol(&typed(name)).expect(name).name, name);
             }
-            for (field, name) in Rules::table().iter().map(|rule| (rule.alias, rule.name)) {
+            for (field, name) in Rules::TABLE.iter().map(|rule| (rule.alias, rule.name)) {
                 assert_eq!((rule(&typed(name)), rule(&typed(field))), (Ok(name), Ok(name)));
             }
         }

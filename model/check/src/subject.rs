@@ -239,7 +239,7 @@ pub fn unchecked_invariants(run: &Report) -> Vec<&'static str> {
         (_, Checked::If(applies)) => applies(&scope.bounds),
         _ => Need::of(property.id()).is_none_or(|need| need.is_met(&scope, has_safeguards)),
     };
-    let invariants = Property::all().iter().filter(|property| property.kind() == Kind::Always);
+    let invariants = Property::ALL.iter().filter(|property| property.kind() == Kind::Always);
     let unchecked = invariants.filter(|property| !is_checked(**property) && applies(**property));
     unchecked.map(|property| property.id()).collect()
 }

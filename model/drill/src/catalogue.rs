@@ -164,7 +164,7 @@ fn kind_of_outage(drill: &Drill) -> String {
 /// Lists every single fault with which the drill loses a record among its causes.
 pub fn complete_causes(drill: &mut Drill) {
     let operations = [drill.operations(), drill.recovery()].concat();
-    for fault in Fault::all() {
+    for fault in Fault::ALL {
         let cause = vec![fault.info().name.to_owned()];
         let protocol = Protocol::klog_with(&[*fault]);
         let system = system(&protocol);

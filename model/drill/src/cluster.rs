@@ -13,7 +13,6 @@ use klog_search::system::state::StateExt as _;
 use klog_search::system::{System, Walk};
 use klog_terms::action::Node;
 use klog_terms::bounds::Bounds;
-use klog_terms::known::Known;
 use klog_terms::view::{ProcessState, Session};
 use klog_terms::{Acks, Action, World as _};
 
@@ -410,9 +409,9 @@ impl<'a> Cluster<'a> {
     /// The enabled actions that happen without the operator.
     fn spontaneous(&self, timers: Timers) -> Vec<Action> {
         let mut actions = self.walk.enabled();
-        actions.retain(|action| match Known::of(*action) {
+        actions.retain(|action| match *action {
             // The model offers batches of every size. Keep those that this system can have.
-            Known::ApplyMetadata { broker, records } => {
+            Action::ApplyMetadata { broker, records } => {
                 let is_batch = match self.backlog {
                     Backlog::AtOnce => usize::from(records) == self.walk.unread(broker),
                     Backlog::OneByOne => records == 1,
@@ -420,55 +419,55 @@ impl<'a> Cluster<'a> {
                 };
                 is_batch && self.is_heard(broker)
             }
-            Known::DeliverFetch { from, to, .. } | Known::DeliverFetchAnswer { from, to } => {
+            Action::DeliverFetch { from, to, .. } | Action::DeliverFetchAnswer { from, to } => {
                 self.runs(to) && self.are_linked(from, to)
             }
-            Known::Verdict { broker } | Known::Resend { broker } | Known::Truncate { broker } => {
-                self.runs(broker)
-            }
-            Known::DeliverAlterPartitionAnswer { to: broker }
-            | Known::Stop { broker }
-            | Known::BeginEpoch { broker }
-            | Known::Object { broker }
-            | Known::ReportRecords { broker }
-            | Known::Unfence { broker } => self.is_heard(broker),
-            Known::DeliverAlterPartition { from, .. } => self.are_linked(from, CONTROLLER),
+            Action::Verdict { broker }
+            | Action::Resend { broker }
+            | Action::Truncate { broker } => self.runs(broker),
+            Action::DeliverAlterPartitionAnswer { to: broker }
+            | Action::Stop { broker }
+            | Action::BeginEpoch { broker }
+            | Action::Object { broker }
+            | Action::ReportRecords { broker }
+            | Action::Unfence { broker } => self.is_heard(broker),
+            Action::DeliverAlterPartition { from, .. } => self.are_linked(from, CONTROLLER),
             // A dead broker's session may end at any time, unless the drill is about to restart it
             // within that session.
-            Known::Fence { broker } => {
+            Action::Fence { broker } => {
                 !(timers.restarts.has(broker) && self.can_resume_session(broker))
             }
             // An election that compares logs waits while a running broker is silent.
-            Known::ElectByLogs => (1..=BROKERS)
+            Action::ElectByLogs => (1..=BROKERS)
                 .all(|broker| self.is_heard(broker) || self.life(broker) != ProcessState::Up),
-            Known::FenceRunning { broker } => timers.sessions && !self.is_heard(broker),
-            Known::Checkpoint { broker } => timers.checkpoints.has(broker) && self.runs(broker),
+            Action::FenceRunning { broker } => timers.sessions && !self.is_heard(broker),
+            Action::Checkpoint { broker } => timers.checkpoints.has(broker) && self.runs(broker),
             // The others are the operator's steps, or failures that no drill has.
-            Known::Produce { .. }
-            | Known::ForceElection { .. }
-            | Known::LagCheck { .. }
-            | Known::Crash { .. }
-            | Known::PowerLoss { .. }
-            | Known::Restart { .. }
-            | Known::Move { .. }
-            | Known::ShutDown { .. }
-            | Known::Reset { .. }
-            | Known::ChangeMinIsr { .. }
-            | Known::TimeOut { .. }
-            | Known::Tick { .. }
-            | Known::ClockJump
-            | Known::ClockSetback
-            | Known::DeleteRecords { .. }
-            | Known::ControllerFailover
-            | Known::AskOldController { .. }
-            | Known::StepDown
-            | Known::Flush { .. }
-            | Known::Reassign { .. }
-            | Known::Send { .. }
-            | Known::CompleteReassignment
-            | Known::AlterDisk { .. }
-            | Known::Snapshot { .. }
-            | Known::RollBack { .. } => false,
+            Action::Produce { .. }
+            | Action::ForceElection { .. }
+            | Action::LagCheck { .. }
+            | Action::Crash { .. }
+            | Action::PowerLoss { .. }
+            | Action::Restart { .. }
+            | Action::Move { .. }
+            | Action::ShutDown { .. }
+            | Action::Reset { .. }
+            | Action::ChangeMinIsr { .. }
+            | Action::TimeOut { .. }
+            | Action::Tick { .. }
+            | Action::ClockJump
+            | Action::ClockSetback
+            | Action::DeleteRecords { .. }
+            | Action::ControllerFailover
+            | Action::AskOldController { .. }
+            | Action::StepDown
+            | Action::Flush { .. }
+            | Action::Reassign { .. }
+            | Action::Send { .. }
+            | Action::CompleteReassignment
+            | Action::AlterDisk { .. }
+            | Action::Snapshot { .. }
+            | Action::RollBack { .. } => false,
         });
 
         if self.schedule.is_reversed {

@@ -27,7 +27,6 @@ const HEADER_1: &str = r#"{"format":"klog-drills","version":1}"#;
 /// What an operator can see of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Situation {
     pub leader: Option<Node>,
     /// Ascending. It is empty without a leader, because systems differ in whether they keep the
@@ -69,7 +68,6 @@ impl fmt::Display for Situation {
 /// An operation, and what to wait for after it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Step {
     #[serde(rename = "do")]
     pub operation: Operation,
@@ -98,7 +96,6 @@ impl Step {
 /// How a client learned of a record that is later lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Promise {
     Acknowledged,
     /// A consumer read the record, which was never acknowledged.
@@ -107,7 +104,6 @@ pub enum Promise {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Drill {
     pub name: String,
     pub loses: Promise,

@@ -30,7 +30,6 @@ const MOST_RACY: usize = 300;
 
 /// What the search of one protocol has found.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Findings {
     /// Each has one cause, and is named after it.
     pub drills: Vec<Drill>,

@@ -19,7 +19,6 @@ use crate::operation::{Operation, recovery};
 /// What the model says that a drill does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Prediction {
     Kept,
     Lost,

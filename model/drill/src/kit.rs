@@ -23,7 +23,6 @@ pub const STEPS_FOR_WAITS: u8 = 2;
 pub const MOST_CUTS: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Kit {
     /// Signals, a new disk, and moves of the leadership.
     Moves,

@@ -15,7 +15,6 @@ pub const CONTROLLER: Node = 0;
 /// A broker's connections to one peer, or else to all. Clients reach it in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Link {
     pub broker: Node,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,7 +45,6 @@ impl Link {
 /// Something that an operator does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Operation {
     /// Sends the next record to the leader with acks=all, and never retries it.
     Write,

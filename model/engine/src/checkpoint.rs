@@ -46,7 +46,6 @@ pub struct Checkpoint {
     /// Write at the end of a level if this much time has passed since the last write.
     pub time: Option<Duration>,
     /// Simulates a full disk after this many bytes, for tests.
-    #[doc(hidden)]
     pub quota: Option<u64>,
 }
 

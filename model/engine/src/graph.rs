@@ -36,8 +36,6 @@ use crate::search::{Progress, run};
 use crate::space::{Goal, GoalKind, Sink, Space};
 use record::Recorder;
 
-#[doc(hidden)]
-pub use crate::compat::graph::*;
 pub use check::{Answer, Fairness, Lasso, Run, StuckStates, Unexplored};
 
 /// The target of an action that leads out of the model's bounds.

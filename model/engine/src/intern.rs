@@ -12,9 +12,6 @@ use hashbrown::HashTable;
 
 use crate::fingerprint::{mix, of_value};
 
-#[doc(hidden)]
-pub use crate::compat::intern::*;
-
 const SHARDS: usize = 32;
 
 /// An interned value.

@@ -4,7 +4,6 @@
 
 mod checker;
 mod checkpoint;
-mod compat;
 mod disk;
 pub mod fingerprint;
 mod frontier;
@@ -27,11 +26,8 @@ mod visited;
 
 pub use checker::{CheckResult, check};
 pub use checkpoint::{Checkpoint, ResumeError};
-#[doc(hidden)]
-pub use compat::root::*;
 pub use disk::DiskError;
 pub use graph::{Answer, Graph, explore_graph};
-#[doc(hidden)]
 pub use memory::prefetch;
 pub use model_space::{Codec, InternedSpace, ModelSpace, PackedSpace, ReducedSpace, Symmetric};
 pub use options::{Limits, Options, OptionsError, Until};

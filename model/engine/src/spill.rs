@@ -36,7 +36,6 @@ pub struct Spill {
     /// The folder for spill files. If it is missing, it is created, and removed at the end.
     pub folder: PathBuf,
     /// Lower thresholds, for tests.
-    #[doc(hidden)]
     pub tight: Option<SpillThresholds>,
 }
 
@@ -48,7 +47,6 @@ impl Spill {
 }
 
 /// Thresholds so low that a small space spills many times.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpillThresholds {
     /// The maximum number of fingerprints in the visited set.

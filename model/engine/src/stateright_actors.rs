@@ -31,9 +31,6 @@ use crate::system::{
 };
 use mirror::StateMirror;
 
-#[doc(hidden)]
-pub use crate::compat::stateright_actors::*;
-
 /// An actor model as a [`System`]. [`Actors`] turns it into a space.
 ///
 /// A state consists of the actors' states, timers, storage, random choices and crash flags, the

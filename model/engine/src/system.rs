@@ -30,8 +30,6 @@ use memo::{SharedMemo, StepMemo, Tools};
 use step::MemoTables;
 use transitions::{Expander, Visit};
 
-#[doc(hidden)]
-pub use crate::compat::system::*;
 pub use footprints::{CanonicalForm, Component, Footprint, Summary};
 pub use state::{MessageRef, RowView, State, Store};
 pub use step::{Effect, Reaction, Step, Stimulus};

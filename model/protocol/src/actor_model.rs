@@ -342,7 +342,6 @@ pub fn bounds() -> Bounds {
 
 /// What stateright's checker says about `committed-survives`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Answer {
     /// A committed record is lost in this many steps.
     Lost(usize),

@@ -17,7 +17,6 @@ use crate::node::{Event, LastImage, NodeActor, Outbox, id};
 use crate::rules::{LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
 
 mod checks;
-#[doc(hidden)]
 pub mod disk;
 pub mod follower;
 pub mod isr;
@@ -367,7 +366,6 @@ fn stop_replica(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: 
 }
 
 /// Returns the broker's leader epoch, if the broker knows that this epoch has no leader.
-#[doc(hidden)]
 pub fn leaderless_epoch(broker: &BrokerView) -> Option<u8> {
     if let Role::Follower { epoch, leader: None, .. } = broker.role { Some(epoch) } else { None }
 }

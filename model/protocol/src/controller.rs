@@ -11,7 +11,6 @@
 
 pub mod checks;
 pub mod reassignment;
-#[doc(hidden)]
 pub mod starts;
 
 use std::sync::Arc;
@@ -197,7 +196,6 @@ fn winner_by_logs(
 }
 
 /// Whether an operator can force an election if only this report has arrived (rule Y8).
-#[doc(hidden)]
 pub fn may_force(actor: &NodeActor, controller: &ControllerView, report: &LogReport) -> bool {
     let image = &controller.image;
     let is_current = image.leader.is_none() && report.leader_epoch == image.leader_epoch;
@@ -418,7 +416,6 @@ fn choose_leader(actor: &NodeActor, image: &Image) -> Option<Node> {
 }
 
 /// Whether the broker may be elected (rule O1).
-#[doc(hidden)]
 pub fn may_lead(actor: &NodeActor, image: &Image, logs: &[LogEnd], broker: Node) -> bool {
     let candidate = Candidate {
         in_isr: image.isr.contains(&broker),

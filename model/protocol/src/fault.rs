@@ -39,7 +39,6 @@ use Detection::{By, Never, With};
 
 /// A fault's entry in the table.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct FaultInfo {
     /// The name on the command line.
     pub name: &'static str,
@@ -63,7 +62,6 @@ pub struct FaultInfo {
 
 /// How the model checker detects a fault.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Detection {
     /// The scenario, the goal that is hit, and the length of the shortest counterexample.
     By(&'static str, Goal, usize),
@@ -132,21 +130,13 @@ macro_rules! faults {
     )*) => {
         /// One broken rule.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
         pub enum Fault {
             $(#[doc = $sentence] $fault,)*
         }
 
         impl Fault {
-            const LIVE: &'static [Self] = &[$(Self::$fault),*];
-
-            /// The faults of release 0.4. This list never grows; [`Self::all`] does.
-            pub const ALL: &'static [Self] = Self::LIVE.split_at(105).0;
-
             /// Every fault.
-            pub fn all() -> &'static [Self] {
-                Self::LIVE
-            }
+            pub const ALL: &'static [Self] = &[$(Self::$fault),*];
 
             /// The fault's entry in the table.
             pub fn info(self) -> FaultInfo {
@@ -738,7 +728,7 @@ faults! {
 impl Fault {
     /// The fault with this name.
     pub fn by_name(name: &str) -> Option<Self> {
-        Self::all().iter().copied().find(|fault| fault.info().name == name)
+        Self::ALL.iter().copied().find(|fault| fault.info().name == name)
     }
 
     /// The faults of one rule that this one stands for together.
@@ -750,7 +740,6 @@ impl Fault {
     }
 
     /// Whether a trace can show the fault. Traces do not record what a broker serves to consumers.
-    #[doc(hidden)]
     pub fn shows_in_traces(self) -> bool {
         let consumer_rules = ["readable", "reported_end_offset", "loaded_offset"];
         self.info().lines.iter().any(|(rule, _)| !consumer_rules.contains(rule))
@@ -831,7 +820,7 @@ mod tests {
 
     #[test]
     fn names_are_unique_and_found() {
-        for fault in Fault::all() {
+        for fault in Fault::ALL {
             assert_eq!(Fault::by_name(fault.info().name), Some(*fault));
         }
         assert_eq!(Fault::by_name("none"), None);

@@ -6,7 +6,6 @@ use klog_terms::witness::Witness;
 
 /// What a search looks for; each goal is one row of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Goal {
     /// A state that violates a property.
     Violate(Property),
@@ -38,13 +37,13 @@ impl Goal {
     /// Every goal, in the order of a report: the invariants, the witnesses, the progress
     /// properties, and then the properties that not every search checks.
     pub fn all() -> impl Iterator<Item = Self> {
-        let others = Property::all().iter().filter(|property| !property.is_invariant());
+        let others = Property::ALL.iter().filter(|property| !property.is_invariant());
         Self::rows(Checks::Progress).chain(others.copied().map(Self::Violate))
     }
 
     /// Returns a goal for every invariant, then one for every witness.
     pub fn every_row() -> impl Iterator<Item = Self> {
-        let witnesses = Witness::table().iter().map(|(witness, ..)| Self::Witness(*witness));
+        let witnesses = Witness::TABLE.iter().map(|(witness, ..)| Self::Witness(*witness));
         Property::invariants().map(Self::Violate).chain(witnesses)
     }
 

@@ -101,7 +101,6 @@ impl Protocol {
 
     /// If a trace was recorded under a model of a release that has been corrected since, returns
     /// that model, under a name that [`Self::by_name`] knows.
-    #[doc(hidden)]
     pub fn former_model_of(trace: &Trace) -> Option<Self> {
         // A model fits if the header has all of its faults. Those that the trace's format implies
         // are left out, because a header need not list them.

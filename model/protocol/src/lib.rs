@@ -20,16 +20,12 @@ mod implied;
 mod ladder;
 pub mod mutants;
 pub mod node;
-#[doc(hidden)]
 pub mod order;
 pub mod producers;
 pub mod proposed;
 pub mod releases;
 pub mod rules;
 mod symmetry;
-
-#[doc(hidden)]
-pub mod compat;
 
 use std::fmt;
 use std::sync::Arc;
@@ -46,7 +42,6 @@ use crate::rules::{Asked, RuleInfo, Rules};
 
 /// A named set of rules.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Protocol {
     /// The label of the version that the protocol is based on, whatever has been added since. No
     /// rule depends on it.
@@ -125,7 +120,6 @@ impl Protocol {
     ///
     /// The safeguards are the recorded epoch starts and the replicas' objections to their leader.
     /// Those that are `Always` in force also stay when a fault or a custom rule is added.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_safeguards(mut self, safeguards: Safeguards) -> Self {
         self.base.safeguards = safeguards;
@@ -144,7 +138,6 @@ impl Protocol {
 
     /// Turns the safeguards on if there is a budget of wrong disks, even one of 0. A wrong disk has
     /// lost records without its broker knowing it. With `None`, the protocol stays as it is.
-    #[doc(hidden)]
     #[must_use]
     pub fn facing(self, wrong_disks: Option<u8>) -> Self {
         let safeguards = self.base.facing(wrong_disks).safeguards;

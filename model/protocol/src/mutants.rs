@@ -10,7 +10,6 @@ use crate::rules::Rules;
 
 /// A rule with one mutation.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Mutant {
     /// The rule's [alias](crate::rules::RuleInfo::alias).
     pub rule: &'static str,
@@ -25,7 +24,6 @@ pub struct Mutant {
 
 /// What is installed in place of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Mode {
     /// The mutated rule.
     Mutant,
@@ -40,7 +38,7 @@ impl Mutant {
     /// Every mutant of every rule, in the order of the list.
     #[inline]
     pub fn all() -> Vec<Self> {
-        let rules = Rules::table().iter().zip(Rules::mutations());
+        let rules = Rules::TABLE.iter().zip(Rules::mutations());
         rules.flat_map(|(rule, mutations)| mutations.mutants(rule.alias)).collect()
     }
 
@@ -49,7 +47,7 @@ impl Mutant {
         self.with(Mode::Mutant)
     }
 
-    #[doc(hidden)]
+    /// The correct rules, with the mutation installed in this mode.
     pub fn with(&self, mode: Mode) -> Rules {
         let mut rules = Rules::correct();
         (self.install)(&mut rules, self.mutation, mode);

@@ -24,7 +24,6 @@ use crate::{broker, controller};
 /// An actor's input: a message from a peer, or an event of the environment.
 #[expect(missing_docs, reason = "each variant's doc covers its fields")]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum Event {
     /// A message between nodes.
     Peer(Arc<Message>),
@@ -119,7 +118,6 @@ pub enum Event {
 
 /// What a broker that knows of no leader tells the controller about its log (rule Y4).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct LogReport {
     /// The broker that reports.
     pub replica: Node,
@@ -155,7 +153,6 @@ impl LastImage {
 
 /// The configuration that all actors share; an actor's id determines its kind.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct NodeActor {
     /// The protocol's decisions.
     pub rules: Rules,
@@ -176,13 +173,10 @@ pub struct NodeActor {
     /// How many epoch starts the controller keeps even if no replica needs them.
     pub kept_starts: NonZero<u8>,
     /// Whether a report can arrive after its sender has died.
-    #[doc(hidden)]
     pub delays_reports: bool,
     /// The order in which elections prefer the replicas. Only a symmetry reduction changes it.
-    #[doc(hidden)]
     pub preference: Order,
     /// The logs that an election in this step compares, if a rule reads them.
-    #[doc(hidden)]
     pub logs: Vec<LogEnd>,
     /// The broker that decides, if a rule reads its id.
     pub(crate) me: Option<Node>,
@@ -210,7 +204,6 @@ impl NodeActor {
     }
 
     /// Returns the actor whose rules decide for this broker.
-    #[doc(hidden)]
     pub fn at_broker(&self, me: Node) -> Cow<'_, Self> {
         if !self.rules.reads(Knowledge::Id) || self.me == Some(me) {
             return Cow::Borrowed(self);
@@ -219,7 +212,6 @@ impl NodeActor {
     }
 
     /// Returns a broker's facts, including those that the rules have declared.
-    #[doc(hidden)]
     #[inline]
     pub fn facts(&self, broker: &BrokerView) -> BrokerFacts {
         let facts = BrokerFacts { id: self.me, ..BrokerFacts::of(broker) };
@@ -236,7 +228,6 @@ impl NodeActor {
 
 /// An actor's state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum NodeState {
     Controller(#[serde(deserialize_with = "klog_terms::json::parse")] ControllerView),

@@ -9,6 +9,7 @@ use std::array;
 use klog_terms::Action;
 use klog_terms::action::Node;
 
+/// The largest cluster of the model.
 pub const MAX_BROKERS: Node = 5;
 /// The largest number of nodes: the controller and the brokers.
 pub const NODES: usize = MAX_BROKERS as usize + 1;
@@ -46,6 +47,7 @@ impl Order {
         PLACES[usize::from(self.0)][usize::from(node)]
     }
 
+    /// Sorts the brokers, the most preferred first.
     pub fn sorted(self, mut brokers: Vec<Node>) -> Vec<Node> {
         if self != Self::default() {
             brokers.sort_by_key(|broker| self.place(*broker));
@@ -70,6 +72,7 @@ impl Orders {
         Self((1 << count) - 1)
     }
 
+    /// The orders in this set.
     pub fn iter(self) -> impl Iterator<Item = Order> {
         (0..ORDERS as u8).filter(move |order| self.0 >> order & 1 != 0).map(Order)
     }

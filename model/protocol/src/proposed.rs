@@ -7,7 +7,6 @@ use crate::rules::{Rules, isr, leader};
 
 /// A fix for a gap in Kafka. It applies to a protocol that has the corresponding fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ProposedFix {
     /// Gap X1: a re-elected leader forgets its followers' progress if it has skipped a leader
     /// epoch.

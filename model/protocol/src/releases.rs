@@ -16,7 +16,6 @@ use history::{HISTORY, NOTES};
 
 /// A release of Kafka. It stands for its later patch releases too, unless one of those is listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Release {
     /// The name of its protocol.
     pub name: &'static str,
@@ -26,7 +25,6 @@ pub struct Release {
 
 /// A run of releases that had a fault.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Span {
     /// The fault.
     pub fault: Fault,

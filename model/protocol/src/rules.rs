@@ -19,7 +19,6 @@ pub mod isr;
 mod knowledge;
 pub mod leader;
 pub mod recovery;
-#[doc(hidden)]
 pub mod starts;
 
 use std::fmt;
@@ -72,7 +71,6 @@ pub const NEW_LEADER_ELECTED: i16 = 108;
 
 /// A rule's entry in the table.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct RuleInfo {
     /// The name of the rule, and of its field in [`Rules`].
     pub name: &'static str,
@@ -109,7 +107,6 @@ macro_rules! rules {
         /// The decisions of a protocol. Call a rule through its method, and replace it by
         /// assigning to its field.
         #[derive(Clone)]
-        #[non_exhaustive]
         pub struct Rules {
             $(
                 $(#[doc = $doc])+
@@ -135,21 +132,14 @@ macro_rules! rules {
         });
 
         impl Rules {
-            const LIVE: &'static [RuleInfo] = &[$(RuleInfo {
+            /// Every rule, in the order of the table.
+            pub const TABLE: &'static [RuleInfo] = &[$(RuleInfo {
                 name: stringify!($name),
                 // The first element is the alias if the row has one.
                 alias: [$(stringify!($alias),)? stringify!($name)][0],
                 doc: concat!($($doc),+).trim_ascii(),
                 function: stringify!($correct),
             }),*];
-
-            /// The rules of release 0.4. This list never grows; [`Self::table`] does.
-            pub const TABLE: &'static [RuleInfo] = Self::LIVE.split_at(98).0;
-
-            /// Every rule, in the order of the table.
-            pub fn table() -> &'static [RuleInfo] {
-                Self::LIVE
-            }
 
             $(
                 $(#[doc = $doc])+
@@ -188,12 +178,12 @@ impl Rules {
 
     /// The name of every rule, in the order of the table.
     pub fn names() -> impl Iterator<Item = &'static str> + Clone {
-        Self::table().iter().map(|rule| rule.name)
+        Self::TABLE.iter().map(|rule| rule.name)
     }
 
     /// Finds a rule by its name or its alias.
     pub fn info(name: &str) -> Option<&'static RuleInfo> {
-        Self::table().iter().find(|rule| rule.name == name || rule.alias == name)
+        Self::TABLE.iter().find(|rule| rule.name == name || rule.alias == name)
     }
 }
 

@@ -255,7 +255,7 @@ fn main() -> ExitCode {
     let faults: Option<Vec<_>> = words.iter().skip(1).map(|name| Fault::by_name(name)).collect();
     match (words.first().map(String::as_str), faults.as_deref()) {
         (Some("trace"), Some([])) => print!("{}", trace().to_text()),
-        (Some("faults"), Some([])) => return compare_all(Fault::all()),
+        (Some("faults"), Some([])) => return compare_all(Fault::ALL),
         (Some("faults"), Some(faults)) => return compare_all(faults),
         _ => {
             eprintln!("cross_check: say `trace`, or `faults` and any names of `check list faults`");

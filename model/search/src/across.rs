@@ -66,7 +66,7 @@ impl Statistics {
             bound: outcome.bound(),
             left: Some(outcome.verdict.left()),
             panic,
-            actions: crate::action_counts(outcome.counts.kinds.iter().copied()),
+            actions: outcome.counts.kinds.clone(),
             refused: outcome.counts.refused.clone(),
             memo: (outcome.memo != MemoStats::default()).then_some(outcome.memo),
             bytes: Some(outcome.bytes),

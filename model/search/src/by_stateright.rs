@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use klog_terms::Action;
-use klog_terms::known::ActionKind;
+use klog_terms::ActionKind;
 use klog_terms::witness::Witness;
 use levelwise::Bound;
 use levelwise::system::System as _;
@@ -124,9 +124,7 @@ impl Search {
             depth: checker.max_depth() as u64,
             bound: ended_by,
             left: unexpanded_states,
-            actions: crate::action_counts(
-                counters.actions.0.iter().map(|count| count.load(Relaxed)),
-            ),
+            actions: counters.actions.0.iter().map(|count| count.load(Relaxed)).collect(),
             // Only the engine reports the rest: panics of the model, refusals by guards, its cache,
             // its memory, its files and its distributed workers.
             panic: None,
@@ -288,7 +286,6 @@ impl Model for Search {
                     search.action_showing(&row, witness).is_some()
                 })
             }
-            Some(_) => unreachable!("a new variant needs an arm here"),
         }]
     }
 

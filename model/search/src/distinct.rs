@@ -13,7 +13,7 @@
 use std::sync::Mutex;
 
 use klog_terms::Action;
-use klog_terms::known::ActionKind;
+use klog_terms::ActionKind;
 use levelwise::system::Actors;
 use levelwise::{Edits, Goal, Sink, Space, Until};
 
@@ -26,7 +26,6 @@ pub type Indices = Box<[u16]>;
 
 /// The result of [`distinct_steps`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct DistinctSteps {
     /// The states and transitions of the system, and why the search ended.
     pub figures: Statistics,
@@ -49,7 +48,7 @@ pub fn distinct_steps(system: &System, limits: &Limits) -> DistinctSteps {
     let mut paths = space.paths.into_inner().expect("not poisoned");
     paths.sort_unstable();
     figures.unique -= paths.len() as u64;
-    figures.actions = crate::action_counts(figures.actions.iter().copied().take(TO_STEP));
+    figures.actions.truncate(TO_STEP);
     DistinctSteps { figures, paths }
 }
 

@@ -28,7 +28,6 @@ use crate::{
 
 /// What to run.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Job {
     /// The scenario's name, for the report.
@@ -57,7 +56,6 @@ pub struct Job {
 
 /// Whether a search stores each state, or sets of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Method {
     /// Each state, with the [`Engine`] of the limits.
     Explicit,
@@ -234,7 +232,6 @@ impl Job {
 
 /// What a run must show. By default, every property holds.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Expectation {
     /// The properties that must be violated, each with the length of its shortest counterexample.
     pub violated: Vec<(Goal, usize)>,
@@ -257,7 +254,6 @@ pub enum RunBounds {
 
 /// What a run checks.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Subject {
     pub scenario: String,

@@ -32,9 +32,6 @@ pub mod twin;
 mod undecided;
 pub mod walks;
 
-#[doc(hidden)]
-pub mod compat;
-
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -42,6 +39,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use klog_terms::Action;
+use klog_terms::ActionKind;
 use klog_terms::action::Node;
 use klog_terms::progress::{Progress, Requirement};
 use klog_terms::property::Property;
@@ -100,7 +98,6 @@ impl Target {
             Goal::Violate(property) => system.checks(property),
             Goal::Witness(_) => system.space().system().number(*goal).is_some(),
             Goal::Lose(_) => checks == Checks::Progress,
-            _ => unreachable!("a new variant needs an arm here"),
         };
         Goal::all().filter(is_wanted).collect()
     }
@@ -300,7 +297,6 @@ pub type Counts = std::collections::BTreeMap<&'static str, u64>;
 
 /// What one search found.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SearchResult {
     /// The shortest path to each goal that was hit. A witness's path ends with the step that shows
     /// the witness.
@@ -391,7 +387,7 @@ impl Statistics {
             bound: outcome.bound(),
             left: Some(outcome.verdict.left()),
             panic,
-            actions: action_counts(outcome.counts.kinds.iter().copied()),
+            actions: outcome.counts.kinds.clone(),
             refused: outcome.counts.refused.clone(),
             memo: (outcome.memo != MemoStats::default()).then_some(outcome.memo),
             bytes: Some(outcome.bytes),
@@ -401,16 +397,6 @@ impl Statistics {
             trouble: None,
         }
     }
-}
-
-/// Collects a count for each kind of action. Released programs index [`Action::KINDS`] by the
-/// positions, so a newer kind has one only if it was taken.
-fn action_counts(counts: impl Iterator<Item = u64>) -> Vec<u64> {
-    let mut counts: Vec<u64> = counts.collect();
-    while counts.len() > Action::KINDS.len() && counts.last() == Some(&0) {
-        counts.pop();
-    }
-    counts
 }
 
 /// Explores every state or, given a goal, only searches for the shortest path to it.
@@ -601,13 +587,15 @@ impl Channels {
     fn names(self) -> Vec<String> {
         let pairs = (0..self.pairs()).map(|pair| (pair / self.nodes, pair % self.nodes));
         let named = |kind| pairs.clone().map(move |(one, other)| format!("{kind} {one} {other}"));
-        Action::kinds().iter().flat_map(named).collect()
+        ActionKind::NAMES.iter().flat_map(named).collect()
     }
 
     /// Every channel of these action kinds.
     fn of_kinds(self, kinds: &[&str]) -> Kinds {
-        let channels = 0..Action::kinds().len() * self.pairs();
-        channels.filter(|number| kinds.contains(&Action::kinds()[number / self.pairs()])).collect()
+        let channels = 0..ActionKind::NAMES.len() * self.pairs();
+        channels
+            .filter(|number| kinds.contains(&ActionKind::NAMES[number / self.pairs()]))
+            .collect()
     }
 
     /// Sums counts per channel into counts per action kind.

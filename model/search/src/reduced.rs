@@ -28,7 +28,6 @@ use klog_terms::RuleSet;
 use klog_terms::acks::weak_acks;
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Unclean};
-use klog_terms::known::Known;
 use klog_terms::property::Property;
 use levelwise::system::{Actors, System as _};
 use levelwise::{Edits, Goal, Hit, MemoStats, Outcome, Sink, Space, apply_edits};
@@ -216,49 +215,49 @@ pub(super) struct Worker {
 /// shutting down the leader, or comparing logs. Before any other election, no active broker is
 /// eligible, so the only candidate is the broker that has just become eligible.
 fn has_choice(leader: Option<Node>, action: Action) -> bool {
-    match Known::of(action) {
-        Known::Fence { broker } | Known::FenceRunning { broker } | Known::ShutDown { broker } => {
-            leader == Some(broker)
-        }
-        Known::ElectByLogs => true,
-        Known::Produce { .. }
-        | Known::DeliverFetch { .. }
-        | Known::DeliverFetchAnswer { .. }
-        | Known::Verdict { .. }
-        | Known::ApplyMetadata { .. }
-        | Known::LagCheck { .. }
-        | Known::DeliverAlterPartition { .. }
-        | Known::DeliverAlterPartitionAnswer { .. }
-        | Known::Crash { .. }
-        | Known::PowerLoss { .. }
-        | Known::Restart { .. }
-        | Known::Unfence { .. }
-        | Known::Move { .. }
-        | Known::Checkpoint { .. }
-        | Known::Stop { .. }
-        | Known::Reset { .. }
-        | Known::Resend { .. }
-        | Known::ChangeMinIsr { .. }
-        | Known::TimeOut { .. }
-        | Known::Truncate { .. }
-        | Known::Tick { .. }
-        | Known::ClockJump
-        | Known::ClockSetback
-        | Known::DeleteRecords { .. }
-        | Known::ControllerFailover
-        | Known::AskOldController { .. }
-        | Known::StepDown
-        | Known::Flush { .. }
-        | Known::Reassign { .. }
-        | Known::Send { .. }
-        | Known::CompleteReassignment
-        | Known::ForceElection { .. }
-        | Known::AlterDisk { .. }
-        | Known::Object { .. }
-        | Known::ReportRecords { .. }
-        | Known::BeginEpoch { .. }
-        | Known::Snapshot { .. }
-        | Known::RollBack { .. } => false,
+    match action {
+        Action::Fence { broker }
+        | Action::FenceRunning { broker }
+        | Action::ShutDown { broker } => leader == Some(broker),
+        Action::ElectByLogs => true,
+        Action::Produce { .. }
+        | Action::DeliverFetch { .. }
+        | Action::DeliverFetchAnswer { .. }
+        | Action::Verdict { .. }
+        | Action::ApplyMetadata { .. }
+        | Action::LagCheck { .. }
+        | Action::DeliverAlterPartition { .. }
+        | Action::DeliverAlterPartitionAnswer { .. }
+        | Action::Crash { .. }
+        | Action::PowerLoss { .. }
+        | Action::Restart { .. }
+        | Action::Unfence { .. }
+        | Action::Move { .. }
+        | Action::Checkpoint { .. }
+        | Action::Stop { .. }
+        | Action::Reset { .. }
+        | Action::Resend { .. }
+        | Action::ChangeMinIsr { .. }
+        | Action::TimeOut { .. }
+        | Action::Truncate { .. }
+        | Action::Tick { .. }
+        | Action::ClockJump
+        | Action::ClockSetback
+        | Action::DeleteRecords { .. }
+        | Action::ControllerFailover
+        | Action::AskOldController { .. }
+        | Action::StepDown
+        | Action::Flush { .. }
+        | Action::Reassign { .. }
+        | Action::Send { .. }
+        | Action::CompleteReassignment
+        | Action::ForceElection { .. }
+        | Action::AlterDisk { .. }
+        | Action::Object { .. }
+        | Action::ReportRecords { .. }
+        | Action::BeginEpoch { .. }
+        | Action::Snapshot { .. }
+        | Action::RollBack { .. } => false,
     }
 }
 

@@ -15,12 +15,10 @@ use klog_terms::witness::Witness::{
     UncleanLeavesElr, UnknownEpoch, WaitedFor,
 };
 
-pub use crate::compat::former::wrong_disks_of;
 use crate::system::scope::Scope;
 
 /// Named bounds that target one kind of failure.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Scenario {
     /// The name on the command line.
     pub name: &'static str,

@@ -28,7 +28,7 @@ mod views;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use klog_terms::Action;
+use klog_terms::ActionKind;
 use klog_terms::property::Property;
 use levelwise::{Bound, Until, panic_message};
 
@@ -126,7 +126,7 @@ fn complete(first: SearchResult, system: &System, target: Target, limits: &Limit
         let counted = figures.actions.get(kind).copied().unwrap_or(0);
         counted.max(reached.kinds >> kind & 1)
     };
-    figures.actions = crate::action_counts((0..Action::kinds().len()).map(least_count));
+    figures.actions = (0..ActionKind::ALL.len()).map(least_count).collect();
 
     SearchResult {
         paths,

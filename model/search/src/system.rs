@@ -67,7 +67,6 @@ pub struct System {
 }
 
 /// The next state and the observable output of one step.
-#[non_exhaustive]
 pub struct Outcome<'a> {
     /// The state after the step.
     pub row: State<'a>,
@@ -109,7 +108,6 @@ impl System {
     }
 
     /// Returns a system with the same bounds and safeguards, and this protocol's other rules.
-    #[doc(hidden)]
     #[must_use]
     pub fn under(&self, protocol: Protocol) -> Self {
         let protocol = protocol.with_safeguards(self.rule_set().safeguards);
@@ -401,7 +399,6 @@ pub struct Walk<'a> {
 
 /// What a step of a [`Walk`] sent.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct WalkOutput<'a> {
     /// Messages newly sent, in order, including those that will never be delivered.
     pub sent: SmallVec<[&'a Envelope; 4]>,

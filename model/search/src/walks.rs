@@ -36,7 +36,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klog_protocol::Protocol;
 use klog_terms::Action;
-use klog_terms::known::ActionKind;
+use klog_terms::ActionKind;
 use klog_terms::property::{Kind, Property};
 use levelwise::Bound;
 

@@ -5,12 +5,11 @@
 //! of one kind from one node to another form a FIFO *channel*, and a delivery takes the oldest. A
 //! request whose connection is `Broken`, by a reset or by its sender's exit, may still arrive, but
 //! gets no response. The controller's metadata records travel apart from the messages, in one queue
-//! per broker. [`Known`] is an action in a form that can be matched exhaustively.
+//! per broker.
 
 use std::collections::BTreeSet;
 
 use klog_terms::action::{CONTROLLER, Connection, Node};
-use klog_terms::known::Known;
 use klog_terms::message::Kind;
 use klog_terms::trace::DiscardedMessage;
 use klog_terms::{Action, Envelope, ProcessState, Step, Trace};
@@ -231,57 +230,59 @@ pub fn node_of(action: Action) -> Node {
 /// Returns the node at which a step happens, and the channel it receives from, if any. A channel is
 /// given by its sender, the state of its connection, and its kind of message.
 fn route(action: Action) -> (Node, Option<(Node, Connection, Kind)>) {
-    match Known::of(action) {
-        Known::DeliverFetch { from, to, connection } => (to, Some((from, connection, Kind::Fetch))),
-        Known::DeliverFetchAnswer { from, to } => {
+    match action {
+        Action::DeliverFetch { from, to, connection } => {
+            (to, Some((from, connection, Kind::Fetch)))
+        }
+        Action::DeliverFetchAnswer { from, to } => {
             (to, Some((from, Connection::Open, Kind::FetchAnswer)))
         }
-        Known::DeliverAlterPartition { from, connection } => {
+        Action::DeliverAlterPartition { from, connection } => {
             (CONTROLLER, Some((from, connection, Kind::AlterPartition)))
         }
-        Known::AskOldController { from } => {
+        Action::AskOldController { from } => {
             (CONTROLLER, Some((from, Connection::Open, Kind::AlterPartition)))
         }
-        Known::DeliverAlterPartitionAnswer { to } => {
+        Action::DeliverAlterPartitionAnswer { to } => {
             (to, Some((CONTROLLER, Connection::Open, Kind::AlterPartitionAnswer)))
         }
-        Known::Produce { broker, .. }
-        | Known::Send { broker, .. }
-        | Known::Verdict { broker }
-        | Known::ApplyMetadata { broker, .. }
-        | Known::LagCheck { broker }
-        | Known::Crash { broker }
-        | Known::PowerLoss { broker, .. }
-        | Known::Restart { broker }
-        | Known::Stop { broker }
-        | Known::Resend { broker }
-        | Known::TimeOut { broker }
-        | Known::Truncate { broker }
-        | Known::Tick { broker }
-        | Known::Reset { other: broker, .. }
-        | Known::DeleteRecords { broker, .. }
-        | Known::Flush { broker }
-        | Known::Checkpoint { broker } => (broker, None),
-        Known::Fence { .. }
-        | Known::Unfence { .. }
-        | Known::Move { .. }
-        | Known::FenceRunning { .. }
-        | Known::ShutDown { .. }
-        | Known::ChangeMinIsr { .. }
-        | Known::ClockJump
-        | Known::ClockSetback
-        | Known::ControllerFailover
-        | Known::StepDown
-        | Known::Reassign { .. }
-        | Known::ElectByLogs
-        | Known::ForceElection { .. }
-        | Known::CompleteReassignment
-        | Known::AlterDisk { .. }
-        | Known::Object { .. }
-        | Known::ReportRecords { .. }
-        | Known::BeginEpoch { .. }
-        | Known::Snapshot { .. }
-        | Known::RollBack { .. } => (CONTROLLER, None),
+        Action::Produce { broker, .. }
+        | Action::Send { broker, .. }
+        | Action::Verdict { broker }
+        | Action::ApplyMetadata { broker, .. }
+        | Action::LagCheck { broker }
+        | Action::Crash { broker }
+        | Action::PowerLoss { broker, .. }
+        | Action::Restart { broker }
+        | Action::Stop { broker }
+        | Action::Resend { broker }
+        | Action::TimeOut { broker }
+        | Action::Truncate { broker }
+        | Action::Tick { broker }
+        | Action::Reset { other: broker, .. }
+        | Action::DeleteRecords { broker, .. }
+        | Action::Flush { broker }
+        | Action::Checkpoint { broker } => (broker, None),
+        Action::Fence { .. }
+        | Action::Unfence { .. }
+        | Action::Move { .. }
+        | Action::FenceRunning { .. }
+        | Action::ShutDown { .. }
+        | Action::ChangeMinIsr { .. }
+        | Action::ClockJump
+        | Action::ClockSetback
+        | Action::ControllerFailover
+        | Action::StepDown
+        | Action::Reassign { .. }
+        | Action::ElectByLogs
+        | Action::ForceElection { .. }
+        | Action::CompleteReassignment
+        | Action::AlterDisk { .. }
+        | Action::Object { .. }
+        | Action::ReportRecords { .. }
+        | Action::BeginEpoch { .. }
+        | Action::Snapshot { .. }
+        | Action::RollBack { .. } => (CONTROLLER, None),
     }
 }
 

@@ -16,7 +16,6 @@ use crate::suite::{SuiteRun, suite};
 
 /// A bug that a replicated log had, or may have.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Case {
     /// `B` and a number for a public report, or `X` and a number for a bug that this project found.
     pub code: &'static str,
@@ -30,7 +29,6 @@ pub struct Case {
 
 /// How this project covers a case.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Coverage {
     /// This fault of the model reproduces it.
     Fault(Fault),
@@ -49,7 +47,6 @@ pub enum Coverage {
 
 /// Cases that belong together.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Category {
     /// What the cases have in common.
     pub title: &'static str,
@@ -121,7 +118,6 @@ impl Coverage {
                 Detection::Never(_, why) => {
                     format!("fault {}: not detected: {why}", name_of(fault))
                 }
-                _ => unreachable!("a new variant needs an arm here"),
             },
             Self::Script(name) => {
                 let SuiteRun { scenario, protocol, violated, .. } = shortest(name);

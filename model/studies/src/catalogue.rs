@@ -34,7 +34,6 @@ use klog_search::{Goal, Limits, search};
 /// A path to record. A counterexample yields two traces: one under the faulty rules, and one with
 /// the same actions under the correct rules.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Entry {
     /// The trace's file name without its extension. For the corresponding trace under the correct
@@ -53,7 +52,6 @@ pub struct Entry {
 
 /// A recorded trace with its file name.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct TraceFile {
     /// The file's path, relative to the folder of traces.
@@ -63,7 +61,6 @@ pub struct TraceFile {
 
 /// Where a path comes from.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum PathSource {
     /// The shortest path that a search of the scenario finds.
     Search,
@@ -92,7 +89,6 @@ fn searched() -> Vec<Searched> {
             Detection::By(scenario, goal, _) => (vec![*fault], scenario, goal),
             Detection::With(other, scenario, goal, _) => (vec![*fault, other], scenario, goal),
             Detection::Never(..) => return None,
-            _ => unreachable!("a new variant needs an arm here"),
         };
         Some(Searched { name: info.name, scenario, protocol: Protocol::klog_with(&faults), goal })
     };
@@ -100,7 +96,7 @@ fn searched() -> Vec<Searched> {
     let release = |name| Protocol::by_name(name).expect("a version in the ladder");
     let exact = Protocol::klog_with(&[Fault::EpochLookupExact]);
     let former = Protocol::plain().with_former_rules();
-    let mut searched: Vec<_> = Fault::all().iter().filter_map(of_fault).collect();
+    let mut searched: Vec<_> = Fault::ALL.iter().filter_map(of_fault).collect();
     searched.extend([
         Searched {
             name: "kip101-scenario-1",

@@ -18,6 +18,3 @@ pub mod suite;
 pub mod text;
 pub mod twin;
 pub mod walks;
-
-#[doc(hidden)]
-pub mod compat;

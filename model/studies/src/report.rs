@@ -7,6 +7,7 @@
 use std::time::Instant;
 
 use klog_terms::Action;
+use klog_terms::ActionKind;
 use klog_terms::Elections;
 use klog_terms::acks::weak_acks;
 use klog_terms::bounds::Bounds;
@@ -54,7 +55,6 @@ impl Outcome {
 /// One row of a report.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[schemars(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Row {
     /// Property or witness id.
     pub id: &'static str,
@@ -101,7 +101,6 @@ impl Row {
 /// `peak_rss_bytes`, `memo_hit_rate`, `spilled_bytes` and `resumed_levels`.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[schemars(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Report {
     /// The scenario's name.
     pub scenario: String,
@@ -338,7 +337,6 @@ impl Report {
 /// What random walks have reached.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[schemars(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct WalkFigures {
     /// The value of `--seed`.
     pub seed: u64,
@@ -400,7 +398,7 @@ fn run_once(
     let started = Instant::now();
     let Findings { goals, found, asked } = job::search(job, limits, files, is_audit)?;
     let properties = goals.into_iter().map(|goal| row(job, &found, goal)).collect();
-    let counter_names = (Action::kinds(), &Partition::guard_names()[..]);
+    let counter_names = (ActionKind::NAMES, &Partition::guard_names()[..]);
     // A search for all goals ends at one only if a violation has limited its number of states.
     let ended_at_violation =
         job.only.and_then(Goal::of).is_none() && found.figures.bound == Some(Bound::Goal);
@@ -475,7 +473,6 @@ fn expected(expectation: &Expectation, goal: Goal) -> Option<(Outcome, Option<us
         Goal::Witness(witness) => {
             expectation.witnesses.contains(&witness).then_some((Outcome::Witnessed, None))
         }
-        _ => unreachable!("a new variant needs an arm here"),
     }
 }
 

@@ -26,7 +26,6 @@ use klog_search::{Checks, Goal};
 /// One run of a suite, with its expected violations. Every other property that the run checks must
 /// hold in the whole state space, or up to the depth limit if `levels` is set.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct SuiteRun {
     pub scenario: &'static str,
@@ -97,7 +96,7 @@ pub fn suite() -> Vec<SuiteRun> {
     let mut rows = ladder();
     let klog = scenario::standard().into_iter();
     rows.extend(klog.map(|scenario| of_klog(&scenario, Checks::Progress)));
-    rows.extend(Fault::all().iter().flat_map(|fault| of_fault(*fault)));
+    rows.extend(Fault::ALL.iter().flat_map(|fault| of_fault(*fault)));
     rows
 }
 
@@ -125,7 +124,6 @@ pub fn standard() -> Vec<Job> {
 }
 
 /// Lists the searches for any two failures with three brokers, min ISR 2 and one record.
-#[doc(hidden)]
 pub fn standard_topic() -> impl Iterator<Item = Job> {
     any_failures((3, 1, 2)).into_iter().filter(|job| job.bounds.min_isr == 2)
 }
@@ -217,7 +215,7 @@ pub fn faults_of_rule(rule: &str) -> Vec<Fault> {
         [(first, _), ("drops_uncomparable_log", _)] => *first == rule,
         _ => false,
     };
-    Fault::all().iter().copied().filter(replaces).collect()
+    Fault::ALL.iter().copied().filter(replaces).collect()
 }
 
 /// The runs that verify a fault's [`Detection`].
@@ -244,6 +242,5 @@ pub fn of_fault(fault: Fault) -> Vec<SuiteRun> {
             };
             scenarios.iter().map(row).collect()
         }
-        _ => unreachable!("a new variant needs an arm here"),
     }
 }

@@ -269,7 +269,6 @@ pub fn extent(report: &Report) -> String {
 }
 
 /// Names the number of walks, and the largest sizes that they had.
-#[doc(hidden)]
 pub fn walked(figures: &WalkFigures) -> String {
     format!(
         "{} with up to {}, min ISR {}, {} and {}",

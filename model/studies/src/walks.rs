@@ -10,7 +10,7 @@ use klog_search::job::{self, Job};
 use klog_search::system::scope::Scope;
 use klog_search::walks::{Finding, Walked, Walks, needed_by};
 use klog_search::{Goal, Limits, Statistics};
-use klog_terms::Action;
+use klog_terms::ActionKind;
 use klog_terms::bounds::Bounds;
 use levelwise::Bound;
 
@@ -40,7 +40,7 @@ pub fn run(scenario: &str, walks: &Walks, limits: &Limits) -> Report {
     let subject = job::subject(&Job::new(scenario, walks.protocol.clone(), scope));
 
     // Walks count the kinds of action, but not the guards that reject a request.
-    let names = (Action::kinds(), &[][..]);
+    let names = (ActionKind::NAMES, &[][..]);
     let mut report = Report::new(subject, statistics(&walked), names, rows, started);
     report.walks = Some(figures(walks, &walked, used_scopes));
     // Walks never exhaust a state space, so the report always names a bound. Walks that seek every

@@ -165,7 +165,7 @@ fn drawn(seed: u64, max_failures: u64) -> (Protocol, Scope) {
 
     // Half of the protocols are correct. The others have one fault that treats all brokers the
     // same, as the reduction requires.
-    let symmetric = Fault::all().iter().map(|fault| Protocol::klog_with(&[*fault]));
+    let symmetric = Fault::ALL.iter().map(|fault| Protocol::klog_with(&[*fault]));
     let symmetric: Vec<_> =
         symmetric.filter(|protocol| protocol.asymmetric_rule().is_none()).collect();
     let protocol = match below(2) {

@@ -30,7 +30,7 @@ fn every_rule_has_mutants_and_every_mutant_a_name_of_its_own() {
     let mutants = Mutant::all();
     let names: BTreeSet<&str> = mutants.iter().map(|mutant| &mutant.name[..]).collect();
     assert_eq!(names.len(), mutants.len());
-    for rule in Rules::table() {
+    for rule in Rules::TABLE {
         let others =
             mutants.iter().filter(|mutant| mutant.rule == rule.alias && !mutant.is_equivalent());
         assert!(others.count() >= 1, "{}", rule.name);

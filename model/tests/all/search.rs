@@ -350,7 +350,7 @@ fn versions() -> Vec<Protocol> {
 fn every_protocol() -> Vec<Protocol> {
     let versions = LADDER.iter().filter_map(|&(name, ..)| Protocol::by_name(name));
     // Under this fault, even the small scenarios have infinitely many states.
-    let finite = Fault::all().iter().filter(|fault| **fault != Fault::ElectInactiveLastLeader);
+    let finite = Fault::ALL.iter().filter(|fault| **fault != Fault::ElectInactiveLastLeader);
     let faults = finite.map(|fault| Protocol::klog_with(&[*fault]));
     versions.chain(faults).collect()
 }

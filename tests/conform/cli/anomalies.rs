@@ -168,7 +168,7 @@ struct MutantResult {
 fn search_faults(args: &Args) -> Result<u8, String> {
     let mut faults = super::faults(&args.fault)?;
     if faults.is_empty() {
-        faults = Fault::all().to_vec();
+        faults = Fault::ALL.to_vec();
     }
     let scenario = args.scenario.as_deref().map(super::scenario).transpose()?;
     let scenario = scenario.map(|known| known.name);

@@ -13,9 +13,10 @@ use std::{fs, process};
 
 use clap::Subcommand;
 use klog_protocol::Protocol;
+use klog_terms::ActionKind;
+use klog_terms::Trace;
 use klog_terms::diff::Difference;
 use klog_terms::usage::print_error;
-use klog_terms::{Action, Trace};
 
 use super::core_set::sync_folder;
 use super::{DIFFERS, INTERNAL, Threads, UNEXPECTED, complain, exit_after_output, help};
@@ -540,7 +541,7 @@ impl Survey<'_> {
         }
 
         let is_missing = |kind: &&str| !self.classes.iter().any(|class| class.kind() == *kind);
-        let missing: Vec<&str> = Action::kinds().iter().copied().filter(is_missing).collect();
+        let missing: Vec<&str> = ActionKind::NAMES.iter().copied().filter(is_missing).collect();
         writeln!(out, "kinds of steps that did not occur: {}", missing.join(", "))
     }
 

@@ -16,7 +16,7 @@ use std::{fs, io};
 use klog_check::screen::wrap;
 use klog_replay::adapter::AdapterError;
 use klog_sim::reach::named;
-use klog_terms::Action;
+use klog_terms::ActionKind;
 use klog_terms::bounds::{Bounds, Budget};
 use klog_terms::usage::print_error;
 use serde_json::json;
@@ -289,7 +289,7 @@ fn compare_coverage(args: &Args, bounds: &[Bounds]) -> Result<u8, Failure> {
             "{} steps, {} of {} kinds, {} classes of steps, {} of the {} of the core set",
             coverage.steps,
             coverage.kinds.len(),
-            Action::kinds().len(),
+            ActionKind::NAMES.len(),
             coverage.classes.len(),
             classes_in_core(coverage),
             core.len(),

@@ -232,7 +232,6 @@ impl<'a> Operator<'a> {
             Operation::Move(broker) => Request::Move { broker },
             Operation::Cut(link) => Request::Cut { broker: link.broker, peer: link.peer },
             Operation::Heal(link) => Request::Heal { broker: link.broker, peer: link.peer },
-            _ => return Err(Obstacle::Declined(format!("conform cannot do {operation:?}"))),
         };
         self.driver.ask(&request).map(|response| response.no_effect)
     }

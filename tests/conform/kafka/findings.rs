@@ -13,6 +13,7 @@ use klog_protocol::node::NodeActor;
 use klog_protocol::rules::{Rules, Trigger};
 use klog_protocol::{KAFKA_RECOVERY, Protocol};
 use klog_search::system::System;
+use klog_terms::ActionKind;
 use klog_terms::action::Node;
 use klog_terms::bounds::{Bounds, Unclean};
 use klog_terms::property::Property;
@@ -23,7 +24,6 @@ use super::traces::{actions, follow, stored};
 
 /// Something that is wrong with a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Finding {
     /// A property does not hold.
     Violated(Property),
@@ -100,7 +100,6 @@ fn first_step(finding: Finding, trace: &Trace, states: &[ClusterView]) -> Option
 
 /// A minimized explanation of a finding.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Cause {
     /// Steps that lead to the finding, none of which can be left out.
     pub trace: Trace,
@@ -150,7 +149,7 @@ fn minimize(finding: Finding, system: &System, mut steps: Vec<Action>) -> Vec<Ac
         length_before = steps.len();
 
         // Try to leave out all steps of one kind.
-        for &kind in Action::kinds() {
+        for &kind in ActionKind::NAMES {
             let others: Vec<Action> =
                 steps.iter().copied().filter(|action| action.kind() != kind).collect();
             steps = path_to(finding, system, &others).unwrap_or(steps);

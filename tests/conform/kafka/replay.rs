@@ -14,7 +14,6 @@ use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
 use klog_search::system::System;
 use klog_terms::diff::{Difference, diff};
-use klog_terms::known::Known;
 use klog_terms::{Action, Step, Trace};
 use serde_json::{Value, json};
 
@@ -35,7 +34,6 @@ pub struct Mismatch {
 
 /// How Kafka's run relates to a trace.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Verdict {
     /// Kafka matches the whole trace.
     Agrees,
@@ -62,7 +60,6 @@ impl Verdict {
 
 /// The result of replaying a trace on Kafka.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Replay {
     /// The expected behaviour.
     pub trace: Trace,
@@ -206,7 +203,7 @@ fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
     // trace stays in place, and one that changes the trace is a cause.
     let kafka = Protocol::kafka().faults;
     let mut causes = Vec::new();
-    for &fault in Fault::all() {
+    for &fault in Fault::ALL {
         if faults.contains(&fault) == kafka.contains(&fault) {
             continue;
         }
@@ -228,35 +225,37 @@ fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
 
 /// The rules of docs/protocol.md that govern a kind of step.
 pub fn rules_of(action: Action) -> &'static str {
-    match Known::of(action) {
-        Known::Produce { .. } => "A1 to A7, H1 to H5",
-        Known::Verdict { .. } | Known::TimeOut { .. } => "V1 to V4",
-        Known::DeliverFetch { .. } => "F1 to F7, U1 to U4, E1, H1 to H5",
-        Known::DeliverFetchAnswer { .. } | Known::Truncate { .. } => "Q1 to Q7, T3 to T7, OOR",
-        Known::ApplyMetadata { .. } => "L1 to L5, M1 to M6, H5",
-        Known::ElectByLogs => "Y2 to Y7",
-        Known::ForceElection { .. } => "Y8",
-        Known::CompleteReassignment => "J12",
-        Known::AlterDisk { .. } | Known::Object { .. } | Known::ReportRecords { .. } => "W1 to W5",
-        Known::BeginEpoch { .. } => "EP1",
-        Known::Snapshot { .. } | Known::RollBack { .. } => "Y1",
-        Known::LagCheck { .. } | Known::Tick { .. } => "S1 to S3, C1",
-        Known::ClockJump | Known::ClockSetback => "C1",
-        Known::DeliverAlterPartition { .. } | Known::AskOldController { .. } => "18, K1, Z1, Z2",
-        Known::DeliverAlterPartitionAnswer { .. } => "R0 to R4, H5",
-        Known::Reset { .. } | Known::Resend { .. } => "R4, P1, Q1",
-        Known::Crash { .. } | Known::PowerLoss { .. } | Known::Stop { .. } => "D3, D5",
-        Known::Checkpoint { .. } | Known::Flush { .. } => "D1, D2",
-        Known::DeleteRecords { .. } => "G5",
-        Known::Restart { .. } => "BR1, BR2, D1",
-        Known::Fence { .. }
-        | Known::FenceRunning { .. }
-        | Known::Unfence { .. }
-        | Known::ShutDown { .. } => "BR3 to BR7, O1 to O6, Z1 to Z3",
-        Known::Move { .. } | Known::ControllerFailover | Known::StepDown => "K1, K2",
-        Known::ChangeMinIsr { .. } => "Z4, Z5",
-        Known::Reassign { .. } => "J1 to J6",
-        Known::Send { .. } => "A8, A9",
+    match action {
+        Action::Produce { .. } => "A1 to A7, H1 to H5",
+        Action::Verdict { .. } | Action::TimeOut { .. } => "V1 to V4",
+        Action::DeliverFetch { .. } => "F1 to F7, U1 to U4, E1, H1 to H5",
+        Action::DeliverFetchAnswer { .. } | Action::Truncate { .. } => "Q1 to Q7, T3 to T7, OOR",
+        Action::ApplyMetadata { .. } => "L1 to L5, M1 to M6, H5",
+        Action::ElectByLogs => "Y2 to Y7",
+        Action::ForceElection { .. } => "Y8",
+        Action::CompleteReassignment => "J12",
+        Action::AlterDisk { .. } | Action::Object { .. } | Action::ReportRecords { .. } => {
+            "W1 to W5"
+        }
+        Action::BeginEpoch { .. } => "EP1",
+        Action::Snapshot { .. } | Action::RollBack { .. } => "Y1",
+        Action::LagCheck { .. } | Action::Tick { .. } => "S1 to S3, C1",
+        Action::ClockJump | Action::ClockSetback => "C1",
+        Action::DeliverAlterPartition { .. } | Action::AskOldController { .. } => "18, K1, Z1, Z2",
+        Action::DeliverAlterPartitionAnswer { .. } => "R0 to R4, H5",
+        Action::Reset { .. } | Action::Resend { .. } => "R4, P1, Q1",
+        Action::Crash { .. } | Action::PowerLoss { .. } | Action::Stop { .. } => "D3, D5",
+        Action::Checkpoint { .. } | Action::Flush { .. } => "D1, D2",
+        Action::DeleteRecords { .. } => "G5",
+        Action::Restart { .. } => "BR1, BR2, D1",
+        Action::Fence { .. }
+        | Action::FenceRunning { .. }
+        | Action::Unfence { .. }
+        | Action::ShutDown { .. } => "BR3 to BR7, O1 to O6, Z1 to Z3",
+        Action::Move { .. } | Action::ControllerFailover | Action::StepDown => "K1, K2",
+        Action::ChangeMinIsr { .. } => "Z4, Z5",
+        Action::Reassign { .. } => "J1 to J6",
+        Action::Send { .. } => "A8, A9",
     }
 }
 

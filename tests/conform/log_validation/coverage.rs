@@ -15,6 +15,7 @@ use klog_replay::adapter::AdapterError;
 use klog_search::system::{System, Walk};
 use klog_sim::rng::SplitMix64;
 use klog_terms::Action;
+use klog_terms::ActionKind;
 use klog_terms::bounds::{Bounds, Interleaving};
 
 use super::simulator::Simulation;
@@ -163,7 +164,8 @@ impl Explorer<'_, '_> {
         kinds.sort_unstable();
         kinds.dedup();
 
-        let weight = |kind: usize| if DELIVERIES.contains(&Action::kinds()[kind]) { 4 } else { 1 };
+        let weight =
+            |kind: usize| if DELIVERIES.contains(&ActionKind::NAMES[kind]) { 4 } else { 1 };
         let kind = self.rng.weighted(&kinds, weight)?;
         enabled.retain(|action| action.kind_index() == kind);
         Some(enabled[self.rng.below(enabled.len())])

@@ -13,7 +13,6 @@ use klog_replay::adapter::{AdapterError, Cluster, FrameId, InFlightMessage, Step
 use klog_sim::rng::SplitMix64;
 use klog_terms::action::{CONTROLLER, Connection, Node};
 use klog_terms::bounds::{Bounds, Budget, Clock, Interleaving, Metadata};
-use klog_terms::known::Known;
 use klog_terms::view::{FollowerState, Session};
 use klog_terms::{
     Action, BrokerView, ClientResponse, ControllerView, Envelope, Message, MetadataVersion,
@@ -486,65 +485,64 @@ impl Simulation {
             says,
         };
 
-        // `Known` has the variants of `Action`, in a form that can be matched exhaustively.
-        Ok(match Known::of(action) {
-            Known::DeliverFetch { .. }
-            | Known::DeliverFetchAnswer { .. }
-            | Known::DeliverAlterPartition { .. }
-            | Known::DeliverAlterPartitionAnswer { .. } => {
+        Ok(match action {
+            Action::DeliverFetch { .. }
+            | Action::DeliverFetchAnswer { .. }
+            | Action::DeliverAlterPartition { .. }
+            | Action::DeliverAlterPartitionAnswer { .. } => {
                 let (from, number) = delivered.ok_or_else(no_message)?;
                 EventKind::Message { from, number }
             }
-            Known::AskOldController { .. } => {
+            Action::AskOldController { .. } => {
                 let (from, number) = delivered.ok_or_else(no_message)?;
                 EventKind::OldMessage { from, number }
             }
-            Known::Produce { acks, .. } => {
+            Action::Produce { acks, .. } => {
                 self.produce_requests += 1;
                 EventKind::Produce { number: self.produce_requests, acks }
             }
-            Known::Unfence { broker } => heartbeat(broker, HeartbeatKind::CaughtUp),
-            Known::ShutDown { broker } => heartbeat(broker, HeartbeatKind::ShutsDown),
-            Known::Stop { broker } => heartbeat(broker, HeartbeatKind::MayStop),
-            Known::Restart { broker } => {
+            Action::Unfence { broker } => heartbeat(broker, HeartbeatKind::CaughtUp),
+            Action::ShutDown { broker } => heartbeat(broker, HeartbeatKind::ShutsDown),
+            Action::Stop { broker } => heartbeat(broker, HeartbeatKind::MayStop),
+            Action::Restart { broker } => {
                 let life = self.brokers[usize::from(broker) - 1].broker_epoch;
                 EventKind::Registered { broker, life }
             }
-            Known::Reset { one, other } => {
+            Action::Reset { one, other } => {
                 EventKind::Disconnected { one, other, time: self.count_shared(one, other) }
             }
-            Known::ClockJump => EventKind::ClockJump { time: self.count_shared(0, 0) },
-            Known::ClockSetback => EventKind::ClockSetback { time: self.count_shared(0, 0) },
-            Known::ApplyMetadata { records, .. } => EventKind::Metadata { records },
-            Known::Verdict { .. } => EventKind::CompleteProduces,
-            Known::LagCheck { .. } | Known::Tick { .. } => EventKind::CheckLag,
-            Known::Resend { .. } => EventKind::ResendProposal,
-            Known::TimeOut { .. } => EventKind::ExpireProduces,
-            Known::Checkpoint { .. } => EventKind::Checkpoint,
-            Known::Flush { .. } => EventKind::Flush,
-            Known::DeleteRecords { to, .. } => EventKind::DeleteRecords { to },
-            Known::Crash { .. } => EventKind::Crash,
-            Known::PowerLoss { keep, .. } => EventKind::PowerLoss { keep },
-            Known::Fence { broker } | Known::FenceRunning { broker } => {
+            Action::ClockJump => EventKind::ClockJump { time: self.count_shared(0, 0) },
+            Action::ClockSetback => EventKind::ClockSetback { time: self.count_shared(0, 0) },
+            Action::ApplyMetadata { records, .. } => EventKind::Metadata { records },
+            Action::Verdict { .. } => EventKind::CompleteProduces,
+            Action::LagCheck { .. } | Action::Tick { .. } => EventKind::CheckLag,
+            Action::Resend { .. } => EventKind::ResendProposal,
+            Action::TimeOut { .. } => EventKind::ExpireProduces,
+            Action::Checkpoint { .. } => EventKind::Checkpoint,
+            Action::Flush { .. } => EventKind::Flush,
+            Action::DeleteRecords { to, .. } => EventKind::DeleteRecords { to },
+            Action::Crash { .. } => EventKind::Crash,
+            Action::PowerLoss { keep, .. } => EventKind::PowerLoss { keep },
+            Action::Fence { broker } | Action::FenceRunning { broker } => {
                 EventKind::SessionExpired { broker }
             }
-            Known::Move { to } => EventKind::Move { to },
-            Known::ChangeMinIsr { to } => EventKind::ChangeMinIsr { to },
-            Known::ControllerFailover => EventKind::TakeOver,
-            Known::StepDown => EventKind::StepDown,
+            Action::Move { to } => EventKind::Move { to },
+            Action::ChangeMinIsr { to } => EventKind::ChangeMinIsr { to },
+            Action::ControllerFailover => EventKind::TakeOver,
+            Action::StepDown => EventKind::StepDown,
             // `enabled` never offers these actions.
-            Known::Truncate { .. }
-            | Known::Reassign { .. }
-            | Known::Send { .. }
-            | Known::ElectByLogs
-            | Known::ForceElection { .. }
-            | Known::CompleteReassignment
-            | Known::AlterDisk { .. }
-            | Known::Object { .. }
-            | Known::ReportRecords { .. }
-            | Known::BeginEpoch { .. }
-            | Known::Snapshot { .. }
-            | Known::RollBack { .. } => {
+            Action::Truncate { .. }
+            | Action::Reassign { .. }
+            | Action::Send { .. }
+            | Action::ElectByLogs
+            | Action::ForceElection { .. }
+            | Action::CompleteReassignment
+            | Action::AlterDisk { .. }
+            | Action::Object { .. }
+            | Action::ReportRecords { .. }
+            | Action::BeginEpoch { .. }
+            | Action::Snapshot { .. }
+            | Action::RollBack { .. } => {
                 return Err(AdapterError::Internal(format!("{action}: no step")));
             }
         })

@@ -792,7 +792,6 @@ pub enum Reason {
 
 /// The first event that the model does not allow.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Rejection {
     /// The process that logged the event.
     pub process: Node,

@@ -29,7 +29,6 @@ const STEPS_PER_RUN: usize = 1000;
 
 /// A trace of a faulty protocol, and how the implementation behaves along it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Bug {
     /// The file name without its extension.
     pub trace: String,

@@ -49,7 +49,6 @@ pub struct NamedTrace {
 pub type Graph = (&'static str, Arc<System>);
 
 /// The traces and scenarios that mutants are tested with.
-#[non_exhaustive]
 pub struct Corpus {
     /// Random walks with as many steps in total as the core set. Without a core set, they have as
     /// many as the committed traces.
@@ -184,7 +183,6 @@ pub type Kill = Option<String>;
 
 /// Which checks kill a mutant.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Verdict {
     /// The fault that the mutant implements.
     pub fault: Fault,

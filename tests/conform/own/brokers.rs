@@ -17,7 +17,6 @@ use klog_search::system::{Outcome, System};
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::bounds::Bounds;
 use klog_terms::diff::diff;
-use klog_terms::known::Known;
 use klog_terms::message::Kind;
 use klog_terms::{Action, BrokerView, Connection, Envelope, World};
 
@@ -362,74 +361,73 @@ pub fn inputs<'a>(
         Some(up.map(|n| (n, input)).collect())
     };
 
-    // `Known` has the variants of `Action`, in a form that can be matched exhaustively.
-    match Known::of(action) {
-        Known::Produce { broker, acks } => {
+    match action {
+        Action::Produce { broker, acks } => {
             // Values count up from 1. If the scenario also has an idempotent producer, the first
             // `bounds.records` values are reserved for that one.
             let reserved = if bounds.has_two_producers() { bounds.records } else { 0 };
             let value = reserved + before.client().produced + 1;
             to_one(broker, Input::Produce { value, acks })
         }
-        Known::DeliverFetch { from, to, connection } => deliver(from, to, connection, Kind::Fetch),
-        Known::DeliverFetchAnswer { from, to } => {
+        Action::DeliverFetch { from, to, connection } => deliver(from, to, connection, Kind::Fetch),
+        Action::DeliverFetchAnswer { from, to } => {
             deliver(from, to, Connection::Open, Kind::FetchAnswer)
         }
-        Known::DeliverAlterPartitionAnswer { to } => {
+        Action::DeliverAlterPartitionAnswer { to } => {
             deliver(CONTROLLER, to, Connection::Open, Kind::AlterPartitionAnswer)
         }
-        Known::ApplyMetadata { broker, records } => {
+        Action::ApplyMetadata { broker, records } => {
             // The broker applies its next `records` metadata records at once, so it gets only the
             // last image.
             let newest = network::unread(before, broker).nth(usize::from(records) - 1)?;
             to_one(broker, Input::Metadata(network::image_of(newest)))
         }
-        Known::Verdict { broker } => to_one(broker, Input::AnswerProduces),
-        Known::TimeOut { broker } => to_one(broker, Input::TimeOut),
-        Known::LagCheck { broker } | Known::Tick { broker } => to_one(broker, Input::CheckLag),
-        Known::Resend { broker } => to_one(broker, Input::Resend),
-        Known::Reset { one, other } => {
+        Action::Verdict { broker } => to_one(broker, Input::AnswerProduces),
+        Action::TimeOut { broker } => to_one(broker, Input::TimeOut),
+        Action::LagCheck { broker } | Action::Tick { broker } => to_one(broker, Input::CheckLag),
+        Action::Resend { broker } => to_one(broker, Input::Resend),
+        Action::Reset { one, other } => {
             // A connection breaks, and each broker at one of its ends is told.
             let ends = [(one, other), (other, one)].into_iter().filter(|(me, _)| *me != CONTROLLER);
             Some(ends.map(|(me, from)| (me, Input::Disconnected { from })).collect())
         }
-        Known::DeleteRecords { broker, to } => to_one(broker, Input::DeleteRecords { to }),
-        Known::Checkpoint { broker } => to_one(broker, Input::Checkpoint),
-        Known::Flush { broker } => to_one(broker, Input::Flush),
-        Known::ClockJump => to_all(Input::ClockJump),
-        Known::ClockSetback => to_all(Input::ClockSetback),
-        Known::Crash { broker } => to_one(broker, Input::Crash),
-        Known::PowerLoss { broker, keep } => to_one(broker, Input::PowerLoss { keep }),
-        Known::Stop { broker } => to_one(broker, Input::Stop),
-        Known::Restart { broker } => {
+        Action::DeleteRecords { broker, to } => to_one(broker, Input::DeleteRecords { to }),
+        Action::Checkpoint { broker } => to_one(broker, Input::Checkpoint),
+        Action::Flush { broker } => to_one(broker, Input::Flush),
+        Action::ClockJump => to_all(Input::ClockJump),
+        Action::ClockSetback => to_all(Input::ClockSetback),
+        Action::Crash { broker } => to_one(broker, Input::Crash),
+        Action::PowerLoss { broker, keep } => to_one(broker, Input::PowerLoss { keep }),
+        Action::Stop { broker } => to_one(broker, Input::Stop),
+        Action::Restart { broker } => {
             let broker_epoch = after.controller().image.registered(broker).epoch;
             to_one(broker, Input::Restart { broker_epoch })
         }
         // The controller takes these steps, and the model plays it.
-        Known::DeliverAlterPartition { .. }
-        | Known::Fence { .. }
-        | Known::Unfence { .. }
-        | Known::FenceRunning { .. }
-        | Known::ShutDown { .. }
-        | Known::Move { .. }
-        | Known::ChangeMinIsr { .. }
-        | Known::Reassign { .. }
-        | Known::ControllerFailover
-        | Known::AskOldController { .. }
-        | Known::ElectByLogs
-        | Known::ForceElection { .. }
-        | Known::CompleteReassignment
-        | Known::StepDown => Some(Vec::new()),
+        Action::DeliverAlterPartition { .. }
+        | Action::Fence { .. }
+        | Action::Unfence { .. }
+        | Action::FenceRunning { .. }
+        | Action::ShutDown { .. }
+        | Action::Move { .. }
+        | Action::ChangeMinIsr { .. }
+        | Action::Reassign { .. }
+        | Action::ControllerFailover
+        | Action::AskOldController { .. }
+        | Action::ElectByLogs
+        | Action::ForceElection { .. }
+        | Action::CompleteReassignment
+        | Action::StepDown => Some(Vec::new()),
         // `Input` has no variant for the other actions, such as a truncation in a step of its own,
         // or the batch of an idempotent producer.
-        Known::Truncate { .. }
-        | Known::Send { .. }
-        | Known::AlterDisk { .. }
-        | Known::Object { .. }
-        | Known::ReportRecords { .. }
-        | Known::BeginEpoch { .. }
-        | Known::Snapshot { .. }
-        | Known::RollBack { .. } => None,
+        Action::Truncate { .. }
+        | Action::Send { .. }
+        | Action::AlterDisk { .. }
+        | Action::Object { .. }
+        | Action::ReportRecords { .. }
+        | Action::BeginEpoch { .. }
+        | Action::Snapshot { .. }
+        | Action::RollBack { .. } => None,
     }
 }
 

@@ -30,7 +30,6 @@ const FREE_STEPS: usize = 40;
 
 /// Likely explanations of a difference.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Diagnosis {
     /// The step of the model that best matches what the brokers did.
     pub nearest: Option<NearestStep>,
@@ -44,7 +43,6 @@ pub struct Diagnosis {
 
 /// A known bug that the brokers under test also have.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KnownBug {
     /// The name of the fault, or of an older Kafka version with several faults.
     pub name: &'static str,
@@ -59,7 +57,6 @@ pub struct KnownBug {
 
 /// A property violation reproduced on the brokers under test.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Violation {
     /// The most serious of the violated properties.
     pub property: Property,
@@ -128,7 +125,7 @@ fn extended(system: &System, start: &[Action], random: &mut SplitMix64) -> Vec<A
 
 /// The invariants that the model violates along a path.
 pub fn violated(system: &System, path: &[Action]) -> Vec<Property> {
-    let mut invariants = Property::all().to_vec();
+    let mut invariants = Property::ALL.to_vec();
     invariants.retain(|property| property.kind() == Kind::Always && system.checks(*property));
 
     let mut state = system.initial();
@@ -178,7 +175,7 @@ pub fn known_bugs(klog: &Protocol) -> impl Iterator<Item = (&'static str, String
         let info = fault.info();
         (info.name, format!("{} ({})", info.sentence, info.report), protocol)
     };
-    let bounded = Fault::all().iter().filter(|fault| !fault.info().is_unbounded);
+    let bounded = Fault::ALL.iter().filter(|fault| !fault.info().is_unbounded);
     let faults = bounded.map(move |&fault| bug(fault, klog.clone().with_faults(&[fault])));
 
     // This fault also takes away the leader's check for divergence. A follower can have the bug

@@ -22,7 +22,7 @@
 //! A *wrong* disk has lost records without its broker knowing it. klog's *safeguards* against that
 //! are a replica's objection to its leader, and the *epoch starts*: the offsets at which the leader
 //! epochs began, which the controller records. The *metadata version* says which of klog's rules
-//! are in force. `Known` is an exhaustive copy of `Action`, so that no action can be forgotten.
+//! are in force.
 
 mod broker;
 mod clients;
@@ -51,7 +51,6 @@ use klog::wire::TopicId;
 use klog_terms::Elections;
 use klog_terms::action::{CONTROLLER, Node as Id};
 use klog_terms::bounds::{self, Bounds, Interleaving};
-use klog_terms::known::Known;
 use klog_terms::message::Kind;
 use klog_terms::{
     Action, ClientResponse, Connection, Envelope, MetadataVersion, RuleSet, Step, Trace,
@@ -65,7 +64,6 @@ use network::{Channel, Network, SharedMessage};
 pub use network::{FrameId, InFlightMessage};
 use sharing::{ControllerCache, Shared};
 pub use sharing::{FingerprintScope, Memo};
-#[doc(hidden)]
 pub use sharing::{Pool, fingerprint};
 pub use storage::{CrashKind, Recovery, SnapshotDisk, Storage, recover};
 
@@ -262,74 +260,76 @@ impl<D: Storage> Cluster<D> {
     }
 
     fn act(&mut self, action: Action, output: &mut StepOutput) -> Result<(), AdapterError> {
-        match Known::of(action) {
-            Known::Produce { broker, acks } => self.produce(broker, acks, output),
-            Known::Send { broker, value } => self.send_idempotent(broker, value, output),
-            Known::DeliverFetch { from, to, connection } => {
+        match action {
+            Action::Produce { broker, acks } => self.produce(broker, acks, output),
+            Action::Send { broker, value } => self.send_idempotent(broker, value, output),
+            Action::DeliverFetch { from, to, connection } => {
                 self.deliver(Channel { from, to, connection, kind: Kind::Fetch }, output)
             }
-            Known::DeliverFetchAnswer { from, to } => {
+            Action::DeliverFetchAnswer { from, to } => {
                 self.deliver(Channel::open(from, to, Kind::FetchAnswer), output)
             }
             // The leader responds to the delayed acks=all produces that are ready.
-            Known::Verdict { broker } => {
+            Action::Verdict { broker } => {
                 self.dispatch(broker, BrokerInput::CompleteProduces, output)
             }
-            Known::ApplyMetadata { broker, records } => {
+            Action::ApplyMetadata { broker, records } => {
                 self.apply_metadata(broker, records, output)
             }
-            Known::ElectByLogs => self.elect_by_logs(),
-            Known::ForceElection { to } => self.force_election(to),
+            Action::ElectByLogs => self.elect_by_logs(),
+            Action::ForceElection { to } => self.force_election(to),
             // Both run the ISR shrink task. A scenario has one of them, depending on its clock.
-            Known::LagCheck { broker } | Known::Tick { broker } => {
+            Action::LagCheck { broker } | Action::Tick { broker } => {
                 self.time.check_enabled(action)?;
                 self.dispatch(broker, BrokerInput::CheckLag, output)
             }
-            Known::Resend { broker } => self.dispatch(broker, BrokerInput::ResendProposal, output),
-            Known::TimeOut { broker } => self.dispatch(broker, BrokerInput::ExpireProduces, output),
-            Known::DeliverAlterPartition { from, connection } => {
+            Action::Resend { broker } => self.dispatch(broker, BrokerInput::ResendProposal, output),
+            Action::TimeOut { broker } => {
+                self.dispatch(broker, BrokerInput::ExpireProduces, output)
+            }
+            Action::DeliverAlterPartition { from, connection } => {
                 let kind = Kind::AlterPartition;
                 self.deliver(Channel { from, to: CONTROLLER, connection, kind }, output)
             }
-            Known::DeliverAlterPartitionAnswer { to } => {
+            Action::DeliverAlterPartitionAnswer { to } => {
                 self.deliver(Channel::open(CONTROLLER, to, Kind::AlterPartitionAnswer), output)
             }
-            Known::Crash { broker } => self.crash(broker, None),
-            Known::PowerLoss { broker, keep } => self.crash(broker, Some(keep)),
-            Known::Restart { broker } => self.restart(broker),
-            Known::Flush { broker } => self.flush(broker),
-            Known::Stop { broker } => self.stop(broker),
-            Known::Reset { one, other } => self.reset(one, other, output),
-            Known::Fence { broker } => self.fence(broker, Alive::No),
-            Known::FenceRunning { broker } => self.fence(broker, Alive::Yes),
-            Known::ShutDown { broker } => self.shut_down(broker),
-            Known::ChangeMinIsr { to } => self.change_min_isr(to),
-            Known::Reassign { to } => self.reassign(to),
-            Known::CompleteReassignment => self.complete_reassignment(),
+            Action::Crash { broker } => self.crash(broker, None),
+            Action::PowerLoss { broker, keep } => self.crash(broker, Some(keep)),
+            Action::Restart { broker } => self.restart(broker),
+            Action::Flush { broker } => self.flush(broker),
+            Action::Stop { broker } => self.stop(broker),
+            Action::Reset { one, other } => self.reset(one, other, output),
+            Action::Fence { broker } => self.fence(broker, Alive::No),
+            Action::FenceRunning { broker } => self.fence(broker, Alive::Yes),
+            Action::ShutDown { broker } => self.shut_down(broker),
+            Action::ChangeMinIsr { to } => self.change_min_isr(to),
+            Action::Reassign { to } => self.reassign(to),
+            Action::CompleteReassignment => self.complete_reassignment(),
             // Only a faulty protocol puts a truncation off to a later step.
-            Known::Truncate { broker } => Err(AdapterError::not_enabled(format!(
+            Action::Truncate { broker } => Err(AdapterError::not_enabled(format!(
                 "b{broker} has already truncated its log: truncation is not a separate step here"
             ))),
-            Known::ClockJump | Known::ClockSetback => {
+            Action::ClockJump | Action::ClockSetback => {
                 // On every broker, moving the clock changes which timestamps are within
                 // `replica.lag.time.max.ms`.
                 self.touched = u32::MAX;
                 self.time.shift(action)
             }
-            Known::ControllerFailover => self.fail_over(),
-            Known::AskOldController { from } => self.deliver_to_old_controller(from, output),
-            Known::StepDown => self.step_down(),
-            Known::Unfence { broker } => self.unfence(broker),
-            Known::Move { to } => self.move_leader(to),
-            Known::DeleteRecords { broker, to } => self.delete_records(broker, to, output),
-            Known::Checkpoint { broker } => self.node(broker)?.checkpoint_hw().map_err(Into::into),
-            Known::AlterDisk { broker, start, end } => self.alter_disk(broker, start, end),
-            Known::Snapshot { broker } => self.take_snapshot(broker),
-            Known::RollBack { broker, end } => self.roll_back(broker, end),
+            Action::ControllerFailover => self.fail_over(),
+            Action::AskOldController { from } => self.deliver_to_old_controller(from, output),
+            Action::StepDown => self.step_down(),
+            Action::Unfence { broker } => self.unfence(broker),
+            Action::Move { to } => self.move_leader(to),
+            Action::DeleteRecords { broker, to } => self.delete_records(broker, to, output),
+            Action::Checkpoint { broker } => self.node(broker)?.checkpoint_hw().map_err(Into::into),
+            Action::AlterDisk { broker, start, end } => self.alter_disk(broker, start, end),
+            Action::Snapshot { broker } => self.take_snapshot(broker),
+            Action::RollBack { broker, end } => self.roll_back(broker, end),
             // A replica has one report at a time, so its state decides which of these is sent.
-            Known::BeginEpoch { broker }
-            | Known::Object { broker }
-            | Known::ReportRecords { broker } => self.deliver_report(broker),
+            Action::BeginEpoch { broker }
+            | Action::Object { broker }
+            | Action::ReportRecords { broker } => self.deliver_report(broker),
         }
     }
 
@@ -393,7 +393,7 @@ impl AdapterError {
         Self::NotEnabled(what.into())
     }
 
-    #[doc(hidden)]
+    /// An error for wrong state that no view shows.
     pub fn hidden(what: impl Into<String>) -> Self {
         Self::Hidden(what.into())
     }

@@ -1,8 +1,7 @@
 //! How the comparison with the model treats each field of the real replica and controller.
 //!
 //! The macro that builds the table also destructures each struct without `..`, so a new field
-//! breaks the build until it is listed here. The table is released and cannot grow, so it lacks the
-//! controller's horizon, which is compared as `image.history.horizon`.
+//! breaks the build until it is listed here.
 //!
 //! A *view* is a node's state in the format of the model's traces. An entry of the table reads
 //! `TYPE as PATTERN { field: Treatment("text") }`, where the pattern names the struct, or one
@@ -164,6 +163,7 @@ treatments! {
         dispute: Compared("dispute"),
         must_follow: Checked("none: only compaction causes a false alarm (rule W8)"),
         starts: Compared("see EpochStarts"),
+        horizon: Compared("image.history.horizon"),
     }
     EpochStarts as EpochStarts {
         begun: Compared("image.history.awaits_start"),

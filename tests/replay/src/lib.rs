@@ -13,6 +13,3 @@ extern crate klog_mutated as klog;
 pub mod adapter;
 pub mod exempt;
 pub mod replay;
-
-#[doc(hidden)]
-pub mod compat;

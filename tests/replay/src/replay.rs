@@ -170,7 +170,6 @@ fn check_shape(trace: &Trace) -> Result<(), Box<Failure>> {
 
 /// Whether the trace says what the last known ELR is. One before format 3 does not, and neither
 /// does a later one whose protocol keeps none.
-#[doc(hidden)]
 pub fn shows_last_known_elr(trace: &Trace) -> bool {
     let mut controllers = trace.steps.iter().filter_map(|step| step.controller.as_ref());
     let is_of_klog = trace.header.has_safeguards() && trace.header.faults.is_empty();
@@ -399,7 +398,6 @@ impl<'t, D: Storage> Run<'t, D> {
 
 /// Appends the differences between two values. The costly field-by-field diff runs only if they are
 /// unequal.
-#[doc(hidden)]
 pub fn compare_field<T: PartialEq + Serialize>(
     prefix: &str,
     node: Id,

@@ -153,7 +153,6 @@ pub fn run(schedule: &Schedule, folder: &Path, options: &Options) -> io::Result<
 
 /// Like [`run()`], and also returns its *reach*: which of the planned kinds of failure really
 /// happened, and whether any record was acknowledged.
-#[doc(hidden)]
 pub fn run_with_reach(
     schedule: &Schedule,
     folder: &Path,

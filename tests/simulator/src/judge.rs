@@ -126,7 +126,6 @@ use survey::Survey;
 
 /// The statistics of a run that the model allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Allowed {
     /// The number of log lines, excluding headers. Every logged copy of a controller step counts.
     pub events: u64,

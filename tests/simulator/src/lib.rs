@@ -19,5 +19,3 @@ pub mod proxy;
 pub mod reach;
 pub mod rng;
 pub mod simulator;
-
-mod compat;

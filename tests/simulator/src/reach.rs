@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Reach {
     /// Whether a record was acknowledged before the failures ended.
     pub has_acknowledged: bool,

@@ -30,7 +30,6 @@ impl SplitMix64 {
     }
 
     /// One of `items`, with probability proportional to its weight; `None` if all weigh 0.
-    #[doc(hidden)]
     pub fn weighted<T: Copy>(&mut self, items: &[T], weight: impl Fn(T) -> usize) -> Option<T> {
         let total_weight: usize = items.iter().map(|item| weight(*item)).sum();
         let mut remaining = self.below(total_weight.max(1));

@@ -39,7 +39,6 @@ pub use copies::Survival;
 pub use plan::Plan;
 pub use run::{Outcome, run};
 pub use shrink::shrink;
-#[doc(hidden)]
 pub use swarm::EVERYTHING;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -40,7 +40,7 @@ fn both_engines_agree_on_every_fault_that_stateright_can_express() {
     let ran = run("cross_check", &["faults"]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
     let [agreed, faults, violating, ..] = numbers(&ran.out)[..] else { panic!("{}", ran.out) };
-    assert_eq!(faults, Fault::all().len());
+    assert_eq!(faults, Fault::ALL.len());
     // Four faults cannot be expressed, and one has no finite state space.
     assert!(agreed + 5 >= faults && violating >= 19, "{}", ran.out);
 }

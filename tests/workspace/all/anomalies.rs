@@ -197,7 +197,7 @@ fn a_broken_rule_shows_to_clients() {
 #[ignore = "slow"]
 fn no_other_rule_shows_it_sooner() {
     let classes = Class::ALL.map(|(class, _)| class);
-    for fault in Fault::all() {
+    for fault in Fault::ALL {
         for (class, trace) in FaultSearch::of(*fault).shortest_traces(&classes, 3_000) {
             let first = QUICKEST.iter().find(|(shown, ..)| *shown == class);
             let (.., steps) = first.unwrap_or_else(|| panic!("{fault:?} shows {}", class.name()));

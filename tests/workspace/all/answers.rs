@@ -42,7 +42,7 @@ fn assert_is_clear(out: &str) {
     assert!(verdict.contains("Cause: ") && verdict.contains("Fix: "), "{out}");
 
     let (_, after_title) = before_next.split_once("\nstep ").expect(out);
-    let names = Property::all().iter().map(|property| property.id());
+    let names = Property::ALL.iter().map(|property| property.id());
     let names = names.chain(PROGRESS.iter().map(|(_, name, ..)| *name));
     // A name without a hyphen is also an ordinary word.
     for name in names.filter(|name| name.contains('-')) {
@@ -74,7 +74,7 @@ fn the_textbook_bug_is_told_with_any_number_of_brokers() {
 #[test]
 #[ignore = "slow"]
 fn every_known_fault_is_told_clearly() {
-    for fault in Fault::all() {
+    for fault in Fault::ALL {
         let info = fault.info();
         let Some((goal, _)) = info.caught.hit() else { continue };
         let (property, _) = goal.row();

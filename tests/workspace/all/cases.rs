@@ -95,7 +95,6 @@ fn wrong_with(case: &Case) -> Vec<String> {
             let known = Fault::by_name(nearest).is_some() || is_case || is_test(nearest);
             check(known, &format!("{nearest} is no fault, case or test"));
         }
-        other => check(false, &format!("this test does not know {other:?}")),
     }
     found
 }
@@ -182,7 +181,7 @@ fn codes_are_unique_and_sorted() {
 
 #[test]
 fn every_fault_of_the_model_stands_in_the_table_or_says_where_it_comes_from() {
-    for fault in Fault::all() {
+    for fault in Fault::ALL {
         let info = fault.info();
         let mut words = info.report.split(|c: char| !c.is_ascii_alphanumeric());
         let has_case = |code: &str| cases().any(|case| case.code == code);

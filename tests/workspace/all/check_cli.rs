@@ -58,9 +58,9 @@ fn an_unknown_flag_ends_with_2_and_a_suggestion() {
 fn an_unknown_name_ends_with_2_and_names_the_nearest_ones() {
     let scenarios: Vec<&str> = scenarios().iter().map(|scenario| scenario.name).collect();
     let protocols: Vec<&str> = LADDER.iter().map(|(name, ..)| *name).collect();
-    let faults: Vec<&str> = Fault::all().iter().map(|fault| fault.info().name).collect();
+    let faults: Vec<&str> = Fault::ALL.iter().map(|fault| fault.info().name).collect();
     let properties = Property::invariants().map(Property::id);
-    let witnesses = Witness::table().iter().map(|(_, name, ..)| *name);
+    let witnesses = Witness::TABLE.iter().map(|(_, name, ..)| *name);
     let properties: Vec<&str> = properties.chain(witnesses).collect();
     for (flag, known) in [
         ("--scenario", scenarios),
@@ -522,7 +522,7 @@ fn the_document_has_exactly_its_documented_keys() {
     let rows = run["properties"].as_array().expect("a list of rows");
     assert_eq!(
         rows.len(),
-        Property::invariants().count() + Witness::table().len() + 1,
+        Property::invariants().count() + Witness::TABLE.len() + 1,
         "and data-loss"
     );
     for row in rows {
@@ -556,11 +556,11 @@ fn one_property_alone_is_checked_as_among_all() {
 #[test]
 fn the_lists_name_what_there_is() {
     for (what, count) in [
-        ("faults", Fault::all().len()),
-        ("properties", PROGRESS.len() + Witness::table().len() + Property::all().len()),
+        ("faults", Fault::ALL.len()),
+        ("properties", PROGRESS.len() + Witness::TABLE.len() + Property::ALL.len()),
         ("cases", klog_studies::cases::cases().count()),
         ("scenarios", scenarios().len() + with_wrong_disks().len()),
-        ("actions", klog_terms::Action::kinds().len()),
+        ("actions", klog_terms::ActionKind::NAMES.len()),
         ("traces", recorded().len()),
     ] {
         let (code, out, err) = check(&["list", what]);
@@ -645,7 +645,7 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     // No scenario has an operator who forces elections; only this flag adds one.
     let forced = "run --brokers 2 --records 1 --forced-elections 1 --fences 1 --power-losses 1";
     let forced = self::document(&forced.split(' ').collect::<Vec<_>>());
-    for kind in klog_terms::Action::kinds() {
+    for kind in klog_terms::ActionKind::NAMES {
         let mut with_forced = runs.iter().chain([&forced["runs"][0]]);
         assert!(with_forced.any(|run| run["actions"][kind].as_u64() > Some(0)), "no {kind}");
     }

@@ -287,7 +287,7 @@ fn sizes_or_a_file_without_a_change_do_not_hide_a_loss() {
 #[test]
 #[ignore = "slow"]
 fn every_fault_meets_failures_whichever_size_is_given() {
-    for fault in Fault::all().iter().filter(|fault| fault.info().caught.hit().is_some()) {
+    for fault in Fault::ALL.iter().filter(|fault| fault.info().caught.hit().is_some()) {
         for (size, value) in [("brokers", 3), ("records", 1), ("min-isr", 2)] {
             let line = format!("run --fault {} --{size} {value}", fault.info().name);
             let document = document(&format!("{line} --max-states 400 --threads 1"));

@@ -18,7 +18,8 @@ use klog_protocol::Protocol;
 use klog_search::record::{Purpose, record};
 use klog_search::scenario;
 use klog_search::system::System;
-use klog_terms::{Action, Expect, Trace};
+use klog_terms::ActionKind;
+use klog_terms::{Expect, Trace};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -206,7 +207,7 @@ fn the_core_set_has_the_steps_of_an_old_and_large_cluster() {
     let images = || steps().filter_map(|step| Some(&step.controller.as_ref()?.image));
     let histories = || images().filter_map(|image| image.history);
 
-    let mut absent = Action::kinds().to_vec();
+    let mut absent = ActionKind::NAMES.to_vec();
     absent.retain(|kind| !steps().any(|step| step.action.kind() == *kind));
     assert_eq!(absent, ["truncate"], "klog truncates in the step that shows the divergence");
 

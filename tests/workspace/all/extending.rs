@@ -135,7 +135,6 @@ fn events(me: Node, input: Input<'_>, clock: Clock) -> Vec<(Node, Event)> {
         Input::Crash => Event::Crash,
         Input::PowerLoss { keep } => Event::PowerLoss { keep },
         Input::Stop => Event::Stop,
-        _ => unreachable!("no step has the input {input:?}"),
     };
     vec![(me, event)]
 }

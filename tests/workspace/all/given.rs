@@ -180,7 +180,7 @@ fn a_resumed_search_knows_what_was_asked_before_it() {
 #[test]
 fn two_faults_are_accepted_only_if_both_are_in_force() {
     let mut refused = 0;
-    let pairs = Fault::all().iter().flat_map(|one| Fault::all().iter().map(|other| (*one, *other)));
+    let pairs = Fault::ALL.iter().flat_map(|one| Fault::ALL.iter().map(|other| (*one, *other)));
     for (one, other) in pairs {
         let protocol = Protocol::plain().with_faults(&[one, other]);
         let is_in_force = |(rule, line): &(&str, &str)| match Form::of(rule) {
@@ -259,7 +259,7 @@ fn a_pass_checks_or_names_each_invariant_that_can_be_asked_for() {
         let rows = document["runs"][0]["properties"].as_array().unwrap();
         let answer = document["answers"][0].as_str().unwrap();
 
-        for property in Property::all().iter().filter(|property| property.kind() == Kind::Always) {
+        for property in Property::ALL.iter().filter(|property| property.kind() == Kind::Always) {
             let id = property.id();
             // `one-copy-suffices` includes this one.
             let by =

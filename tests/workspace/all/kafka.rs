@@ -19,6 +19,7 @@ use klog_protocol::fault::Fault;
 use klog_protocol::{KAFKA_ALONE, Protocol};
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
+use klog_terms::ActionKind;
 use klog_terms::bounds::Bounds;
 use klog_terms::property::Property;
 use klog_terms::view::Session;
@@ -187,7 +188,7 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
 
     let steps = (0..68).flat_map(|seed| actions(&walk(seed)));
     let taken: BTreeSet<&str> = steps.map(|action| action.kind()).collect();
-    let mut missing = Action::kinds().to_vec();
+    let mut missing = ActionKind::NAMES.to_vec();
     missing.retain(|kind| !taken.contains(kind));
 
     let only_in_klog = [

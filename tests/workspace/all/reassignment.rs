@@ -121,7 +121,7 @@ fn a_trace_of_the_former_rules_drops_at_once_and_still_replays() {
         replayed(&System::new(Protocol::plain().with_former_rules(), bounds), &[reassign(&[2])]);
     assert_eq!((trace.header.version, trace.header.faults.len()), (1, 0));
     assert_eq!(trace.steps[0].controller.as_ref().unwrap().image.replica_count(), 1);
-    assert_eq!(Protocol::of_trace(&trace).unwrap().metadata_version(), MetadataVersion::V2);
+    assert_eq!(Protocol::of_trace(&trace).unwrap().rule_set().metadata, MetadataVersion::V2);
 }
 
 /// Takes a random walk, and checks that the real code agrees with it and keeps every property.

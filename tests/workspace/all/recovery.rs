@@ -35,7 +35,7 @@ fn trace(name: &str) -> Trace {
 
 #[test]
 fn the_suite_has_every_fault_of_recovery() {
-    let faults = Fault::all().iter().filter(|fault| fault.is_of_recovery());
+    let faults = Fault::ALL.iter().filter(|fault| fault.is_of_recovery());
     assert_eq!(faults.clone().count(), 8);
 
     let jobs: Vec<_> = suite().iter().map(SuiteRun::job).collect();
@@ -322,7 +322,7 @@ fn the_violations_that_take_four_failures_need_their_former_rules() {
 
             let is_violated = |property: &&Property| property.check(&system.view(&end)).is_some();
             let invariants =
-                Property::all().iter().filter(|property| property.kind() == Kind::Always);
+                Property::ALL.iter().filter(|property| property.kind() == Kind::Always);
             invariants.filter(is_violated).map(|property| property.id()).collect::<Vec<_>>()
         };
 

@@ -166,7 +166,7 @@ fn a_harmless_rule_exhausts_every_scenario() {
 #[test]
 #[ignore = "slow"]
 fn every_fault_that_the_suite_catches_is_caught_by_a_sweep() {
-    for &fault in Fault::all() {
+    for &fault in Fault::ALL {
         let caught = fault.info().caught;
         let Some((goal, _)) = caught.hit() else { continue };
         let (property, _) = goal.row();

@@ -59,7 +59,7 @@ fn the_edges_after_a_broken_assumption_are_counted() {
 #[ignore = "slow"]
 fn a_fault_is_no_step_of_klogs_proof_and_breaks_the_invariant_of_its_own() {
     let mut broken_clauses = 0;
-    for fault in Fault::all() {
+    for fault in Fault::ALL {
         let protocol = Protocol::klog_with(&[*fault]);
         let changes = changes(&protocol);
         // `is_read` says that the proof covers the rules that the fault replaces.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use klog_terms::ActionKind;
 use klog_terms::assignment::Assignment;
 use klog_terms::bounds::{Bounds, Interleaving};
 use klog_terms::trace::{DiscardedMessage, Header, Start, Step};
@@ -154,7 +155,7 @@ fn the_kind_in_json_is_the_kind_in_the_table() {
         Action::RollBack { broker: 1, end: 0 },
         Action::ForceElection { to: 1 },
     ];
-    assert_eq!(samples.len(), Action::kinds().len());
+    assert_eq!(samples.len(), ActionKind::NAMES.len());
     for (index, action) in samples.iter().enumerate() {
         let json = serde_json::to_value(action).unwrap();
         assert_eq!(action.kind_index(), index);

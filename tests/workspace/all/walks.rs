@@ -21,6 +21,7 @@ use klog_search::record::{Purpose, record, start_of};
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
 use klog_search::walks::wander;
+use klog_terms::ActionKind;
 use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
 use klog_terms::property::violations;
 use klog_terms::{Acks, Action, Expect, Trace};
@@ -76,7 +77,7 @@ fn model_proof_and_code_agree_on_many_long_walks() {
     assert!(failures.is_empty(), "{} clusters fail:\n{}", failures.len(), failures.join("\n\n"));
 
     // No disk is wrong, and klog truncates within the step in which it learns of the divergence.
-    let mut absent = Action::kinds().to_vec();
+    let mut absent = ActionKind::NAMES.to_vec();
     absent.retain(|kind| !total.replayed.contains_key(kind) && *kind != "object");
     assert_eq!(absent, ["truncate", "alter-disk", "snapshot", "roll-back"]);
     assert!(total.tie.edges * 10 > replayed * 9);
@@ -331,7 +332,7 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
             let hidden = faults.iter().filter(|fault| !diverges(Protocol::klog_with(&[**fault])));
             hidden.map(|fault| fault.info().name).collect::<Vec<_>>()
         };
-        let parts = Fault::all().chunks(Fault::all().len().div_ceil(cores));
+        let parts = Fault::ALL.chunks(Fault::ALL.len().div_ceil(cores));
         let parts: Vec<_> = parts.map(|part| scope.spawn(move || never_shown(part))).collect();
         parts
             .into_iter()
@@ -340,7 +341,7 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
     });
     // The remaining faults need a rare coincidence, or a step that these bounds lack. The committed
     // traces and the mutants of the real code cover them.
-    assert!(Fault::all().len() - never.len() >= 66, "no walk shows {never:?}");
+    assert!(Fault::ALL.len() - never.len() >= 66, "no walk shows {never:?}");
 }
 
 #[test]

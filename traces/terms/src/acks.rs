@@ -57,7 +57,6 @@ pub fn weak_acks(acks: &[Acks]) -> Option<Acks> {
 
 /// A record that a client relies on, and that a current leader lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Loss {
     pub value: u8,

@@ -1,5 +1,7 @@
 //! The actions of the system: the step labels that model and implementation share.
 
+mod kind;
+
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -7,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::assignment::BrokerSet;
 use crate::is_default;
-use crate::known::ActionKind;
+pub use kind::ActionKind;
 
 /// A node id: brokers are 1, 2, 3, ... and [`CONTROLLER`] is 0.
 pub type Node = u8;
@@ -71,7 +73,6 @@ pub enum Connection {
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Action {
     /// A Produce request with the next value reaches a broker that believes it is the leader
@@ -191,13 +192,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// The name of each kind of action. A later version may append some.
-    pub fn kinds() -> &'static [&'static str] {
-        ActionKind::NAMES
-    }
-
-    /// The index of this action's kind in [`Action::kinds`]. It is also one of [`Action::KINDS`],
-    /// unless the caller has asked for a kind of action that is newer than that list.
+    /// The index of this action's kind in [`ActionKind::ALL`].
     #[inline]
     pub fn kind_index(&self) -> usize {
         ActionKind::of(*self) as usize

@@ -28,7 +28,6 @@ use crate::view::{BrokerView, EpochStart, Record};
     JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct History {
     /// The latest leader epoch that began with an unclean election, or 0.
@@ -71,7 +70,6 @@ pub struct History {
 )]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "Horizon")]
-#[non_exhaustive]
 pub struct Horizon<E> {
     /// A log whose last record has an earlier epoch than this is *outdated*.
     pub oldest: E,
@@ -97,7 +95,6 @@ pub struct Horizon<E> {
     JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Checks {
     /// The broker keeps its committed records if the last of them has at least this leader epoch;
     /// none if it must obey its leader.
@@ -119,7 +116,6 @@ pub struct Checks {
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Grounds {
     /// The leader lacks the replica's last committed record. The fields are that record's epoch and
     /// the replica's high watermark (rule W1).
@@ -135,7 +131,6 @@ pub enum Grounds {
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename = "BrokerReport", rename_all = "kebab-case", deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant's doc covers its fields")]
 pub enum Report {
     /// The replica refuses to follow, or to lead (rule W5).
@@ -154,7 +149,6 @@ pub enum Report {
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Dispute {
     /// The leader that has lost its claim.
     pub accused: Node,
@@ -179,7 +173,6 @@ impl Dispute {
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Snapshot {
     /// The log, indexed by offset.
     pub log: Vec<Record>,

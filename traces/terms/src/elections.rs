@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 /// This matters only to a protocol with epoch starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Elections {
     /// How many epoch starts the controller keeps even if no replica needs them (rule EP4).
     pub kept_starts: NonZero<u8>,

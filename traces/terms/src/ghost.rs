@@ -17,9 +17,9 @@ mod guarantee;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::ActionKind;
 use crate::action::{Acks, Action, Node};
 use crate::bounds::{Elr, Unclean};
-use crate::known::ActionKind;
 use crate::message::{ClientResponse, Image};
 use crate::trace::CommittedRecord;
 use crate::view::{BrokerView, Policy, ProcessState, Record, World};
@@ -33,7 +33,6 @@ pub use guarantee::Exemption;
     Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Ghost {
     /// For each offset, the first value that was committed there. A value is committed when it is

@@ -19,7 +19,6 @@ mod elections;
 mod fixture;
 pub mod ghost;
 pub mod json;
-pub mod known;
 pub mod message;
 pub mod progress;
 pub mod property;
@@ -29,10 +28,7 @@ mod version;
 pub mod view;
 pub mod witness;
 
-#[doc(hidden)]
-pub mod compat;
-
-pub use action::{Acks, Action, Connection};
+pub use action::{Acks, Action, ActionKind, Connection};
 pub use elections::Elections;
 pub use ghost::Ghost;
 pub use message::{ClientResponse, Envelope, Image, Message};

@@ -144,7 +144,6 @@ pub struct Envelope {
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Image {
     /// The leader; none while the partition is offline.
     pub leader: Option<Node>,

@@ -11,15 +11,14 @@
 
 use std::sync::LazyLock;
 
+use crate::ActionKind;
 use crate::action::Node;
 use crate::ghost::Exemption;
-use crate::known::ActionKind;
 use crate::property::first_missing;
 use crate::view::{FollowerState, ProcessState, Role, Session, World};
 
 /// A reachability or liveness property. The discriminant indexes [`PROGRESS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each is described in `PROGRESS`")]
 pub enum Progress {
     CanSettle,

@@ -21,7 +21,6 @@ use crate::view::{BrokerView, Record, Role, World};
 
 /// When a search for all properties includes this one. A search can always ask for it alone.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Checked {
     /// In every search, and in every step of a replay.
     Everywhere,
@@ -62,22 +61,13 @@ macro_rules! properties {
     })+) => {
         /// A condition that is checked on single states.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
         pub enum Property {
             $(#[doc = $sentence] $name,)+
         }
 
         impl Property {
-            const LIVE: &[Self] = &[$(Self::$name),+];
-
-            /// The properties of release 0.4. This list never grows; [`Self::all`] does.
-            pub const ALL: &[Self] = Self::LIVE.split_at(26).0;
-
             /// Every property, in the order of the table.
-            #[inline]
-            pub fn all() -> &'static [Self] {
-                Self::LIVE
-            }
+            pub const ALL: &[Self] = &[$(Self::$name),+];
 
             /// The id used on the command line and in files.
             pub const fn id(self) -> &'static str {
@@ -128,7 +118,6 @@ macro_rules! properties {
 
         /// Why a property is violated.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
         #[expect(missing_docs, reason = "each variant's message explains its fields")]
         pub enum Reason {
             $($(#[doc = $message] $reason $({ $($field: $type),+ })?,)*)+
@@ -751,7 +740,7 @@ fn lacks_an_appended_record<W: World>(world: &W, leader: Node) -> bool {
 impl Property {
     /// The inverse of [`Property::id`].
     pub fn by_id(id: &str) -> Option<Self> {
-        Self::all().iter().copied().find(|property| property.id() == id)
+        Self::ALL.iter().copied().find(|property| property.id() == id)
     }
 
     /// Whether the property is checked [everywhere](Checked::Everywhere).
@@ -778,7 +767,7 @@ impl Property {
     /// The properties that are checked [everywhere](Checked::Everywhere).
     #[inline]
     pub fn invariants() -> impl Iterator<Item = Self> + Clone {
-        Self::all().iter().copied().filter(|property| property.is_invariant())
+        Self::ALL.iter().copied().filter(|property| property.is_invariant())
     }
 }
 
@@ -795,7 +784,7 @@ pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Re
         // This one is always checked, because it holds trivially without a forced election.
         *property == Property::ForcedChoiceStands || decided.unwrap_or(property.is_invariant())
     };
-    Property::all()
+    Property::ALL
         .iter()
         .copied()
         .filter(applies)
@@ -847,9 +836,9 @@ mod tests {
 
     #[test]
     fn rows_are_indexed_by_discriminant() {
-        assert!(Property::all().iter().all(|p| Property::by_id(p.id()) == Some(*p)));
+        assert!(Property::ALL.iter().all(|p| Property::by_id(p.id()) == Some(*p)));
         assert!(
-            Witness::table().iter().enumerate().all(|(i, w)| w.0 as usize == i && w.0.id() == w.1)
+            Witness::TABLE.iter().enumerate().all(|(i, w)| w.0 as usize == i && w.0.id() == w.1)
         );
         assert_eq!(Property::by_id("logs-match"), Some(Property::LogsMatch));
         assert_eq!(Witness::by_id("error-19"), Some(Witness::Error19));

@@ -76,7 +76,6 @@ pub enum Expect {
 /// Line 1 of a trace: where it comes from and what it shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Header {
     /// Always `klog-trace`.
     pub format: String,
@@ -143,7 +142,6 @@ impl Header {
 /// Line 2 of a trace: the initial state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Start {
     /// The state of every broker, by id.
     pub brokers: BTreeMap<Node, BrokerView>,
@@ -181,7 +179,6 @@ pub type CommittedRecord = (u8, u8);
 /// Line 3 onwards: one action and all its observable effects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Step {
     /// The step's number, from 1.
     pub step: usize,
@@ -232,7 +229,6 @@ impl Step {
 
 /// A parsed trace file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Trace {
     pub header: Header,

@@ -79,7 +79,6 @@ const LIBRARY_MESSAGES: [(&str, &str); 7] = [
 ///
 /// It works on text, because such errors arrive inside the messages of many libraries. The program
 /// `klog` does not depend on this crate, and has the same words in impl/src/program/wording.rs.
-#[doc(hidden)]
 pub fn in_plain_words(message: &str) -> String {
     let mut plain = message.to_owned();
 

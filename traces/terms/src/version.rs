@@ -25,7 +25,6 @@ pub const PLAIN: &str = "plain-isr";
 
 /// The rules of klog that a protocol is based on, before any fault or custom rule changes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RuleSet {
     /// How a partition recovers.
     pub metadata: MetadataVersion,
@@ -35,7 +34,6 @@ pub struct RuleSet {
 
 /// A metadata version of klog. This is not the format version of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum MetadataVersion {
     /// A partition recovers as in Kafka.
     V1,
@@ -52,7 +50,6 @@ pub enum MetadataVersion {
 /// When klog's two *safeguards* are in force: epoch starts (rules EP1 to EP6) and objections (rules
 /// W1 to W7). No other system has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Safeguards {
     /// Never, as in `plain-isr`.
     Off,
@@ -81,7 +78,6 @@ impl RuleSet {
 
     /// Translates the released spelling of the safeguards, which defend against wrong disks: any
     /// budget of those turns them on.
-    #[doc(hidden)]
     #[must_use]
     pub fn facing(self, wrong_disks: Option<u8>) -> Self {
         match wrong_disks {

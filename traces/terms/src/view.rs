@@ -22,7 +22,6 @@ use crate::trace::{CommittedRecord, Start, Step, Trace};
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct BrokerView {
     /// Whether the process runs.
     pub life: ProcessState,
@@ -380,7 +379,6 @@ impl From<EpochStart> for (u8, u8) {
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ControllerView {
     /// The image after the latest metadata record.
     pub image: Image,
@@ -567,7 +565,6 @@ pub trait World {
 
 /// A snapshot of every node, with the ghost state: the [`World`] of a trace or a replay.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct ClusterView {
     /// The state of every broker, broker 1 first.

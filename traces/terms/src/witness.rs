@@ -22,7 +22,6 @@ const UNKNOWN_LEADER_EPOCH: i16 = 75;
 const NEW_LEADER_ELECTED: i16 = 108;
 
 /// One step, with the states before and after it.
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Transition<'a, W> {
     pub before: &'a W,
@@ -70,23 +69,15 @@ macro_rules! witnesses {
         $(occurs: |$step:ident| $occurs:expr,)?
         $(reaches: |$world:ident| $reaches:expr,)?
     })+) => {
-        /// A situation to look for in a step. The discriminant indexes [`Self::table`].
+        /// A situation to look for in a step. The discriminant indexes [`Self::TABLE`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
         pub enum Witness {
             $(#[doc = $sentence] $name,)+
         }
 
-        const LIVE: &[(Witness, &str, &str)] = &[$((Witness::$name, $id, $sentence)),+];
-
-        /// The witnesses of release 0.4. This list never grows; [`Witness::table`] does.
-        pub const WITNESSES: &[(Witness, &str, &str)] = LIVE.split_at(30).0;
-
         impl Witness {
             /// Every witness with its id and description.
-            pub fn table() -> &'static [(Self, &'static str, &'static str)] {
-                LIVE
-            }
+            pub const TABLE: &[(Self, &str, &str)] = &[$((Self::$name, $id, $sentence)),+];
 
             /// Whether the situation occurs in this step.
             pub fn occurs_in<W: World>(self, step: &Transition<'_, W>) -> bool {
@@ -498,17 +489,17 @@ witnesses! {
 impl Witness {
     /// The id used on the command line and in files.
     pub const fn id(self) -> &'static str {
-        LIVE[self as usize].1
+        Self::TABLE[self as usize].1
     }
 
     /// The inverse of [`Witness::id`].
     pub fn by_id(id: &str) -> Option<Self> {
-        LIVE.iter().map(|(witness, ..)| *witness).find(|witness| witness.id() == id)
+        Self::TABLE.iter().map(|(witness, ..)| *witness).find(|witness| witness.id() == id)
     }
 
     /// The situation, in one sentence.
     pub const fn sentence(self) -> &'static str {
-        LIVE[self as usize].2
+        Self::TABLE[self as usize].2
     }
 }
 

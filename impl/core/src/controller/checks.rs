@@ -28,7 +28,6 @@ const LAST_SKIPPED_EPOCH: i32 = i32::MAX - (1 << 28);
 /// A replica's refusal to follow its leader or the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Objection {
     pub broker: BrokerId,
@@ -42,7 +41,6 @@ pub struct Objection {
 /// in the epoch that it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum CheckInput {
     /// A replica objects (rule W5).
@@ -169,7 +167,6 @@ impl Controller {
     }
 
     /// Whether [`Self::check`] would accept this input.
-    #[doc(hidden)]
     pub fn needs_check(&self, input: CheckInput) -> bool {
         let Some(history) = self.history() else { return false };
         match input {
@@ -263,7 +260,6 @@ impl Controller {
 
     /// Stops trusting this metadata, which may lack the latest changes (rule W9). Every broker is
     /// fenced, the logs decide the next leader, and no epoch of the lost changes is issued again.
-    #[doc(hidden)]
     pub fn distrust_history(&mut self) {
         self.sessions.clear();
         for broker in self.brokers.values_mut() {

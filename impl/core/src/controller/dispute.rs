@@ -11,7 +11,6 @@ use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
 
 /// Why the controller trusts no replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Dispute {
     /// The leader that a replica has objected to, or `None` after a loss of metadata.
     pub accused: Option<DeposedLeader>,
@@ -21,7 +20,6 @@ pub struct Dispute {
 
 /// A leader that a replica has objected to, with the epochs in which it led.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct DeposedLeader {
     pub broker: BrokerId,
@@ -32,7 +30,6 @@ pub struct DeposedLeader {
 /// The committed record that the leader is said to lack: the one of `epoch` just below `hw`. It is
 /// kept here, because the objector's high watermark may fall in a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct MissingRecord {
     pub objector: BrokerId,

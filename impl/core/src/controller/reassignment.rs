@@ -23,7 +23,6 @@ pub struct Reassignment {
 /// epoch (rule J12).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct FlushReport {
     pub broker: BrokerId,
@@ -40,7 +39,6 @@ impl FlushReport {
 
 /// Why a reassignment request was rejected. A rejected request changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum ReassignmentError {
     #[error("the target must name at least one broker, each registered and each once")]
@@ -164,7 +162,6 @@ impl Controller {
 
     /// Returns the ISR members that remain, if the reassignment waits only for them to flush
     /// (rule J11). A cancellation does not wait for an original replica to catch up.
-    #[doc(hidden)]
     pub fn relied_on(&self) -> BTreeSet<BrokerId> {
         let Reassignment { adding, removing } = &self.reassignment;
         if self.safeguards.is_none() || removing.is_empty() {
@@ -178,7 +175,7 @@ impl Controller {
         &self.partition.isr - removing
     }
 
-    #[doc(hidden)]
+    /// Whether the controller still needs this report.
     pub fn needs_flush(&self, report: FlushReport) -> bool {
         report.partition_epoch == self.partition.partition_epoch
             && self.awaits_flush_of(report.broker)
@@ -186,7 +183,6 @@ impl Controller {
 
     /// Whether the reassignment relies on this replica, which has not reported for the current
     /// partition epoch.
-    #[doc(hidden)]
     pub fn awaits_flush_of(&self, broker: BrokerId) -> bool {
         let Some(safeguards) = &self.safeguards else { return false };
         self.relied_on().contains(&broker)

@@ -18,7 +18,6 @@ use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
 /// epoch changes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct LogReport {
     pub broker: BrokerId,
@@ -37,7 +36,6 @@ pub struct LogReport {
 /// An event that can give a leaderless partition a leader when no eligible replica returns.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum RecoveryInput {
     /// A replica reports its log (rule Y4).
     Report(LogReport),
@@ -48,8 +46,6 @@ pub enum RecoveryInput {
 
 /// What a partition without a leader waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-#[non_exhaustive]
 pub enum Awaited {
     /// Any one of these eligible replicas.
     AnyOf(Vec<BrokerId>),
@@ -98,7 +94,6 @@ impl LogReport {
     /// Drops the epoch information below `base`, the offset of the log's first batch. That
     /// information may be wrong: if compaction left a gap before the batch, a follower assigns the
     /// gap to the batch's epoch (rule T1). Another log that ends in the gap would seem to diverge.
-    #[doc(hidden)]
     #[must_use]
     pub fn since(mut self, base: Offset) -> Self {
         if let Some(covering) = self.epochs.iter().rposition(|&(_, start)| start <= base) {
@@ -268,7 +263,6 @@ impl Controller {
 
     /// Whether `unclean.leader.election.enable` asks for a forced election. That is so in a dispute
     /// that the logs of all active replicas have not settled.
-    #[doc(hidden)]
     pub fn awaits_forced_election(&self) -> bool {
         self.is_disputed()
             && self.unclean == UncleanElection::Allowed
@@ -292,14 +286,13 @@ impl Controller {
 
     /// Whether the controller still needs this report. The report must come from the current
     /// incarnation of an active replica, and belong to the current leader epoch (rule Y4).
-    #[doc(hidden)]
     pub fn needs(&self, report: &LogReport) -> bool {
         self.needs_report_of(report.broker)
             && self.is_current_epoch(report.broker, report.broker_epoch)
             && report.leader_epoch == self.partition.leader_epoch
     }
 
-    #[doc(hidden)]
+    /// Whether the controller waits for a report of this broker's log.
     pub fn needs_report_of(&self, broker: BrokerId) -> bool {
         self.partition.leader.is_none()
             && self.is_active(broker)
@@ -365,7 +358,6 @@ impl Controller {
     }
 
     /// What the partition waits for, or `None` if it has a leader.
-    #[doc(hidden)]
     pub fn awaited(&self) -> Option<Awaited> {
         let partition = &self.partition;
         let unreported = self.unreported();

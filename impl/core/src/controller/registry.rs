@@ -11,7 +11,6 @@ impl Controller {
     /// input about a broker goes to all controllers.
     ///
     /// It is at metadata version 1, where every metadata log begins, and so are its partitions.
-    #[doc(hidden)]
     pub fn registry() -> Self {
         let mut registry = Self::at_version_1(vec![BrokerId(0)], 1, Elr::On);
         registry.brokers.clear();
@@ -24,14 +23,12 @@ impl Controller {
     }
 
     /// Removes a fenced broker from the registry.
-    #[doc(hidden)]
     pub fn forget(&mut self, broker: BrokerId) {
         self.brokers.remove(&broker);
     }
 
     /// Creates a partition on this registry's brokers. Its active replicas form the ISR, and the
     /// first of them leads epoch 0. Returns `None` if no replica is active.
-    #[doc(hidden)]
     pub fn new_partition(&self, replicas: Vec<BrokerId>, min_isr: u32) -> Option<Self> {
         let active = || replicas.iter().copied().filter(|id| self.is_active(*id));
         let leader = Some(active().next()?);
@@ -43,7 +40,6 @@ impl Controller {
 
     /// Creates a partition whose only replica has a log from another cluster. `broker` becomes the
     /// leader when it is next unfenced, in a leader epoch above `epoch`.
-    #[doc(hidden)]
     #[must_use]
     pub fn adopted_partition(&self, broker: BrokerId, min_isr: u32, epoch: Epoch) -> Self {
         let partition = PartitionImage {

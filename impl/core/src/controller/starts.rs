@@ -23,7 +23,6 @@ pub const KEPT_STARTS: NonZero<u8> = NonZero::new(32).expect("it is not 0");
 /// Where the log of an elected broker ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct LogEnd {
     /// The leader epoch of the last record, if the log has any.
@@ -34,7 +33,6 @@ pub struct LogEnd {
 
 /// What the controller has recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct EpochStarts {
     /// The latest leader epoch whose leader may lead.
     pub begun: Epoch,
@@ -46,8 +44,6 @@ pub struct EpochStarts {
 
 /// How far back the starts reach (rules EP4, EP5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[doc(hidden)]
-#[non_exhaustive]
 pub struct Horizon {
     /// The number of starts that are never forgotten.
     pub kept: NonZero<u8>,
@@ -186,13 +182,11 @@ impl Controller {
     }
 
     /// It is `None` below metadata version 4.
-    #[doc(hidden)]
     pub fn epoch_starts(&self) -> Option<&EpochStarts> {
         self.history()?.starts.as_ref()
     }
 
     /// It is `None` below metadata version 5.
-    #[doc(hidden)]
     pub fn horizon(&self) -> Option<Horizon> {
         self.history()?.horizon
     }
@@ -202,7 +196,6 @@ impl Controller {
     }
 
     /// Whether the elected broker has yet to say where its log ends.
-    #[doc(hidden)]
     pub fn awaits_start(&self) -> bool {
         let epoch = self.partition.leader_epoch;
         self.partition.leader.is_some()
@@ -210,7 +203,6 @@ impl Controller {
     }
 
     /// Whether the partition has had more epoch starts than it keeps in any case.
-    #[doc(hidden)]
     pub fn has_outgrown_kept_starts(&self) -> bool {
         let Some((starts, horizon)) = self.epoch_starts().zip(self.horizon()) else { return false };
         let has_forgotten = horizon.oldest > Epoch(0) && horizon.chosen.is_none();
@@ -219,7 +211,6 @@ impl Controller {
 
     /// Whether an unclean or forced election has chosen a leader whose epoch has no start yet. No
     /// election by logs takes the place of that choice (rule EP6).
-    #[doc(hidden)]
     pub fn is_choice_pending(&self) -> bool {
         self.horizon().is_some()
             && self.epoch_starts().is_some_and(|starts| starts.begun < self.unclean_epoch())

@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::checks::History;
 use super::recovery::Recovery;
 use super::{
-    Controller, Dispute, Elr, EpochStarts, LogReport, Reassignment, Safeguards, UncleanElection,
+    Controller, Dispute, Elr, EpochStarts, Horizon, LogReport, Reassignment, Safeguards,
+    UncleanElection,
 };
 use crate::replica::io::{BrokerImage, PartitionImage};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
 
 /// Every field of a [`Controller`]. The replay destructures this, so a new field breaks its build.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the private fields are documented")]
 pub struct WholeController {
     pub settings: (Elr, UncleanElection, i64),
     pub partition: PartitionImage,
@@ -32,11 +33,11 @@ pub struct WholeController {
     pub dispute: Option<Dispute>,
     pub must_follow: Option<(BrokerId, Epoch)>,
     pub starts: Option<EpochStarts>,
+    pub horizon: Option<Horizon>,
 }
 
 impl Controller {
     /// Copies every field. Those of a later metadata version have their defaults.
-    #[doc(hidden)]
     pub fn whole(&self) -> WholeController {
         let Self {
             elr,
@@ -52,7 +53,6 @@ impl Controller {
         } = self.clone();
         let Recovery { members, reports, has_forked, restored } = recovery.unwrap_or_default();
         let Safeguards { flushing, had_unclean_election, history } = safeguards.unwrap_or_default();
-        // A released type cannot grow, so the horizon has a method of its own.
         let History {
             unclean_epoch,
             deletable,
@@ -60,7 +60,7 @@ impl Controller {
             dispute,
             must_follow,
             starts,
-            horizon: _,
+            horizon,
         } = history;
         WholeController {
             settings: (elr, unclean, session_timeout_ms),
@@ -81,6 +81,7 @@ impl Controller {
             dispute,
             must_follow,
             starts,
+            horizon,
         }
     }
 }

@@ -5,9 +5,6 @@
 //! before the next step. An append always precedes its response. If a write fails, the shell drops
 //! the remaining effects and feeds [`ReplicaInput::AppendFailed`]. A record that was not written is
 //! therefore never acknowledged.
-//!
-//! Both enums and their variants are open to additions. The records that they embed are released
-//! and exhaustive, so a new fact becomes a field of the variant.
 
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use serde::{Deserialize, Serialize};
@@ -16,18 +13,15 @@ use std::collections::{BTreeMap, BTreeSet};
 /// An input to a replica. All `now_ms` values come from one clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
-#[non_exhaustive]
 pub enum ReplicaInput {
     /// A metadata update. Images arrive in order, but the caller may skip some.
-    #[non_exhaustive]
     Metadata {
         now_ms: i64,
         image: MetadataImage,
-        #[serde(default)]
+        #[serde(default, skip_serializing_if = "Notice::is_none")]
         notice: Notice,
     },
     /// A producer's batch (rules A1 to A5).
-    #[non_exhaustive]
     Produce {
         now_ms: i64,
         request: RequestId,
@@ -39,14 +33,11 @@ pub enum ReplicaInput {
         timeout_ms: i32,
     },
     /// A fetch arrived (rules F1 to F8).
-    #[non_exhaustive]
     Fetch { now_ms: i64, request: RequestId, fetch: FetchRequest },
     /// A fetch that the caller delayed is evaluated again. All checks run, but it does not count as
     /// follower progress (rules F8, F10).
-    #[non_exhaustive]
     Reread { request: RequestId, fetch: FetchRequest },
     /// The response to this replica's fetch.
-    #[non_exhaustive]
     FetchAnswer {
         now_ms: i64,
         from: BrokerId,
@@ -57,14 +48,12 @@ pub enum ReplicaInput {
     /// This replica's fetch will get no response: the connection broke or it timed out. Each
     /// [`ReplicaEffect::SendFetch`] ends in one `ReplicaInput::FetchAnswer` or one
     /// `ReplicaInput::FetchLost`, unless the leader epoch has changed meanwhile.
-    #[non_exhaustive]
     FetchLost {
         /// The broker that the fetch was sent to.
         from: BrokerId,
         request: FetchRequest,
     },
     /// OffsetForLeaderEpoch: the end offset of `epoch`.
-    #[non_exhaustive]
     EndOffset {
         request: RequestId,
         /// The sender's current leader epoch, if given.
@@ -72,7 +61,6 @@ pub enum ReplicaInput {
         epoch: Epoch,
     },
     /// ListOffsets from a consumer (rule N2).
-    #[non_exhaustive]
     ListOffset {
         request: RequestId,
         /// The sender's current leader epoch, if given.
@@ -80,7 +68,6 @@ pub enum ReplicaInput {
         wanted: OffsetSpec,
     },
     /// The response to an [`ReplicaEffect::SendAlterPartition`]. Each request gets exactly one.
-    #[non_exhaustive]
     AlterPartitionAnswer {
         now_ms: i64,
         /// The original request.
@@ -89,33 +76,25 @@ pub enum ReplicaInput {
     },
     /// Complete delayed produces (rules V1 to V3). The caller sends this input after each of the
     /// other inputs.
-    #[non_exhaustive]
     CompleteProduces { now_ms: i64 },
     /// Timer: shrink the ISR if followers lag (rule S1), and recompute the high watermark (gaps X4,
     /// X5).
-    #[non_exhaustive]
     CheckLag { now_ms: i64 },
     /// Timer: resend an AlterPartition request that was lost or failed with a retriable error
     /// (rule R4).
-    #[non_exhaustive]
     ResendProposal { now_ms: i64 },
     /// Timer: time out delayed produces (rule V4).
-    #[non_exhaustive]
     ExpireProduces { now_ms: i64 },
     /// Delete the records below `to` (retention, DeleteRecords; rule G5). Ignored unless
     /// `log start < to <= HW`.
-    #[non_exhaustive]
     AdvanceLogStart { to: Offset },
     /// The log is durable below `upto`. The caller never reports a flush of records that have been
     /// truncated since.
-    #[non_exhaustive]
     Flushed { upto: Offset },
     /// A write failed (rule D6): this replica appends nothing and leads nothing until it is
     /// restored.
-    #[non_exhaustive]
     AppendFailed,
     /// An idempotent producer has retried a batch that is already in the log at `base` (rule A8).
-    #[non_exhaustive]
     Retry { now_ms: i64, request: RequestId, base: Offset, records: u32, timeout_ms: i32 },
 }
 
@@ -235,35 +214,26 @@ impl ReplicaInput {
 /// An action for the caller to execute. The effects of a step must be executed in order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
-#[non_exhaustive]
 pub enum ReplicaEffect {
     /// Append the records of this produce at `base`, stamped with `epoch`.
-    #[non_exhaustive]
     Append { request: RequestId, base: Offset, epoch: Epoch },
     /// Append these batches of the current fetch response byte for byte, and drop the rest of the
     /// response (rule Q4b).
-    #[non_exhaustive]
     AppendReplicated { batches: Vec<BatchShape> },
     /// Drop every record at or above this offset (rule T6).
-    #[non_exhaustive]
     Truncate { to: Offset },
     /// Drop every record; the log is empty and begins here (rule T7).
-    #[non_exhaustive]
     TruncateFully {
         /// The new log start and LEO.
         start_at: Offset,
     },
     /// Records below this offset may be dropped; reads below it are out of range.
-    #[non_exhaustive]
     AdvanceLogStart { to: Offset },
     /// Replace the stored epoch cache.
-    #[non_exhaustive]
     StoreEpochs { entries: Vec<(Epoch, Offset)>, when: StoreWhen },
     /// Send a fetch to the leader. The caller may back off first after an error response.
-    #[non_exhaustive]
     SendFetch { to: BrokerId, fetch: FetchRequest },
     /// Send a Fetch response. The caller may delay an empty one instead (rule F9).
-    #[non_exhaustive]
     AnswerFetch {
         request: RequestId,
         error: ErrorCode,
@@ -278,7 +248,6 @@ pub enum ReplicaEffect {
     },
     /// Send a Produce response. With acks=0 this occurs only for an error, and the caller closes
     /// the connection instead, since the client expects no response.
-    #[non_exhaustive]
     AnswerProduce {
         request: RequestId,
         error: ErrorCode,
@@ -286,7 +255,6 @@ pub enum ReplicaEffect {
         base_offset: Option<Offset>,
     },
     /// Send an OffsetForLeaderEpoch response.
-    #[non_exhaustive]
     AnswerEndOffset {
         request: RequestId,
         error: ErrorCode,
@@ -295,7 +263,6 @@ pub enum ReplicaEffect {
         end: Option<(Epoch, Offset)>,
     },
     /// Send a ListOffsets response.
-    #[non_exhaustive]
     AnswerListOffset {
         request: RequestId,
         error: ErrorCode,
@@ -306,11 +273,13 @@ pub enum ReplicaEffect {
         epoch: Option<Epoch>,
     },
     /// Make the whole log durable (rule J11).
-    #[non_exhaustive]
     Flush,
     /// Request an ISR change from the controller.
-    #[non_exhaustive]
-    SendAlterPartition { proposal: AlterPartitionRequest },
+    SendAlterPartition {
+        // Process logs store the request without the field's name.
+        #[serde(flatten)]
+        proposal: AlterPartitionRequest,
+    },
 }
 
 /// Pairs a request with its response. The caller assigns it and does not reuse it while the request
@@ -450,7 +419,6 @@ pub struct MetadataImage {
 ///
 /// [`Controller::notice`]: crate::controller::Controller::notice
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Notice {
     /// A reassignment is about to drop another replica, and waits for this one to flush (rule J11).
     pub is_relied_on: bool,
@@ -463,7 +431,6 @@ pub struct Notice {
 
 /// The facts that explain why a leader may lack committed records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Checks {
     /// The replica keeps its committed records if the last of them has at least this leader epoch
     /// (rule W1). It is `None` if the replica must obey this leader (rule W8).
@@ -483,6 +450,11 @@ pub struct Checks {
 impl Notice {
     /// The notice of every image below metadata version 3.
     pub const NONE: Self = Self { is_relied_on: false, had_unclean_election: false, checks: None };
+
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    fn is_none(&self) -> bool {
+        *self == Self::NONE
+    }
 }
 
 /// The partition's registration in the metadata.

@@ -17,7 +17,6 @@ use crate::types::{Epoch, ErrorCode, Offset};
 /// Why a replica refuses to follow its leader or the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-#[non_exhaustive]
 pub enum Grounds {
     /// The leader lacks a record that this replica knows to be committed (rule W1).
     Committed {

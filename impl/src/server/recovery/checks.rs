@@ -130,7 +130,6 @@ fn warn_of_objection(shared: &Shared, (topic, index): PartitionId, objection: Ob
         Grounds::NewerEpoch(newer) => {
             format!("the log has records of leader epoch {newer}, which the metadata has forgotten")
         }
-        _ => unreachable!("a new variant needs an arm here"),
     };
 
     let message = format!("{}-{index}: {what}; this broker keeps its log, and objects", topic.name);

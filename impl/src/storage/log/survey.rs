@@ -42,7 +42,6 @@ pub type Visitor<'a> = dyn FnMut(&StoredBatch<'_>) -> ControlFlow<()> + 'a;
 
 /// The result of scanning a log's files.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Survey {
     /// Log start offset.
     pub start: Offset,

@@ -34,7 +34,7 @@ pub fn read_request(frame: &[u8], _version: i16) -> Read {
         Ok(reader) => reader,
         Err(error) => return (Err(error), 0),
     };
-    let result = read_request_header(&mut reader, |_| true)
+    let result = read_request_header(&mut reader)
         .and_then(|header| RequestBody::read(&mut reader, header.api, header.version).map(drop));
     let whole = RequestBody::decode(frame).map(drop);
     assert_eq!(whole, result);

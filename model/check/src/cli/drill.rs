@@ -175,7 +175,7 @@ pub fn drill(args: &Args) -> CommandResult {
 /// Each release and shipped file, and then each fault alone. In this order a fault shares the drill
 /// that also works on a release with that fault.
 fn every_protocol() -> Result<Vec<Protocol>, String> {
-    let faults = Fault::all().iter().map(|fault| Ok(Protocol::klog_with(&[*fault])));
+    let faults = Fault::ALL.iter().map(|fault| Ok(Protocol::klog_with(&[*fault])));
     let releases = LADDER.iter().map(|&(name, ..)| name);
     let shipped = SHIPPED.iter().map(|&(name, _)| name);
     releases.chain(shipped).map(names::protocol).chain(faults).collect()

@@ -17,6 +17,7 @@ use klog_search::scenario::{self, Scenario, Suite};
 use klog_studies::cases;
 use klog_studies::text;
 use klog_terms::Action;
+use klog_terms::ActionKind;
 use klog_terms::progress::{PROGRESS, Progress, Requirement};
 use klog_terms::property::{Checked, Kind, Property};
 use klog_terms::witness::Witness;
@@ -62,8 +63,8 @@ pub fn list(command: &List) -> CommandResult {
 fn entries(topic: Topic) -> Result<Vec<Entry>, String> {
     Ok(match topic {
         Topic::Protocols => protocols(),
-        Topic::Faults => Fault::all().iter().copied().map(fault).collect(),
-        Topic::Rules => Rules::table().iter().map(rule).collect(),
+        Topic::Faults => Fault::ALL.iter().copied().map(fault).collect(),
+        Topic::Rules => Rules::TABLE.iter().map(rule).collect(),
         Topic::Properties => properties(),
         Topic::Actions => actions(),
         Topic::Scenarios => [scenario::scenarios(), scenario::with_wrong_disks()]
@@ -82,8 +83,7 @@ fn entries(topic: Topic) -> Result<Vec<Entry>, String> {
 
 /// One line for each rule, since their details take over a thousand.
 fn index_of_rules() -> String {
-    let entries: Vec<_> =
-        Rules::table().iter().map(|info| Entry::new(info.name, info.doc)).collect();
+    let entries: Vec<_> = Rules::TABLE.iter().map(|info| Entry::new(info.name, info.doc)).collect();
     plain_text(&entries)
         + "\n`check list rules NAME` adds a rule's facts, expression and example.\n"
 }
@@ -119,7 +119,7 @@ fn entries_named(typed: &str) -> Result<Vec<Entry>, String> {
         found.extend(entry(topic, typed).map(|entry| entry.with("topic", &topic_name(topic))));
     }
     if found.is_empty() {
-        found.extend(Rules::table().iter().filter(|info| has_id(info, typed)).map(rule));
+        found.extend(Rules::TABLE.iter().filter(|info| has_id(info, typed)).map(rule));
     }
     if found.is_empty() {
         return Err(unknown("topic or name", typed, &known));
@@ -255,7 +255,6 @@ fn fault(fault: Fault) -> Entry {
             format!("{property} in {scenario}, {steps} steps, together with {other}")
         }
         Detection::Never(scenarios, why) => format!("nothing in {}: {why}", scenarios.join(", ")),
-        other => other.scenario().to_owned(),
     };
 
     Entry::new(info.name, info.sentence)
@@ -313,8 +312,8 @@ fn properties() -> Vec<Entry> {
     });
 
     let witnesses =
-        Witness::table().iter().map(|&(_, id, description)| entry(id, description, Kind::Witness));
-    let others = Property::all().iter().copied().filter(|property| !property.is_invariant());
+        Witness::TABLE.iter().map(|&(_, id, description)| entry(id, description, Kind::Witness));
+    let others = Property::ALL.iter().copied().filter(|property| !property.is_invariant());
     let invariants = Property::invariants().map(property);
     invariants.chain(progress).chain(witnesses).chain(others.map(property)).collect()
 }
@@ -344,7 +343,7 @@ fn actions() -> Vec<Entry> {
         let description = variant.and_then(|variant| variant["description"].as_str());
         Entry::new(kind, description.unwrap_or_default())
     };
-    Action::kinds().iter().copied().map(entry).collect()
+    ActionKind::NAMES.iter().copied().map(entry).collect()
 }
 
 fn scenario(scenario: &Scenario) -> Entry {

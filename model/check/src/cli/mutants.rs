@@ -82,7 +82,6 @@ fn document(verdicts: &[Verdict], code: u8) -> String {
             Outcome::Same => ("same", None, None),
             Outcome::NeverAsked => ("never-asked", None, None),
             Outcome::Survives { differs: (scenario, _), .. } => ("survives", Some(scenario), None),
-            other => unreachable!("the schema has no result for {other:?}"),
         };
         // A mutant that is known to survive has a stored entry, which says why.
         let reason = reason(&verdict.name);

@@ -39,7 +39,7 @@ pub fn alone(limits: &Limits) -> (u8, String) {
     let suite = format!(
         "The suite checks klog, each release of Kafka and {} known bugs, in about a minute:\n  \
          {} --suite ci\n\n",
-        Fault::all().len(),
+        Fault::ALL.len(),
         programs.check
     );
     (verdict.exit(), suite + &next(&programs))
@@ -197,7 +197,7 @@ fn bugs(runs: &[Report]) -> String {
     let violated = || runs.iter().filter(|run| is_violated(run));
     let planted = || violated().filter(|run| is_of_klog(run)).filter_map(|run| run.faults.first());
     let is_caught = |fault: &&Fault| planted().any(|name| name == fault.info().name);
-    let caught = Fault::all().iter().filter(is_caught).count();
+    let caught = Fault::ALL.iter().filter(is_caught).count();
 
     let mut releases: Vec<_> =
         violated().filter(|run| !is_of_klog(run)).map(|run| &run.protocol).collect();
@@ -206,7 +206,7 @@ fn bugs(runs: &[Report]) -> String {
     format!(
         "The rest catch {caught} planted bugs ({} others do no harm here), and bugs in {} releases \
          of Kafka.",
-        Fault::all().len() - caught,
+        Fault::ALL.len() - caught,
         releases.len()
     )
 }

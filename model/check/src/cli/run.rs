@@ -224,7 +224,7 @@ fn limits_after_a_violation(command: &args::Run) -> Vec<(Goal, u64)> {
         Property::CommittedSurvives => STATES_AFTER_A_LOSS,
         _ => STATES_AFTER_A_VIOLATION,
     };
-    let invariants = Property::all().iter().filter(|property| property.kind() == Kind::Always);
+    let invariants = Property::ALL.iter().filter(|property| property.kind() == Kind::Always);
     invariants.map(|&property| (Goal::Violate(property), limit(property))).collect()
 }
 

@@ -22,7 +22,6 @@ use crate::names::shown;
 use crate::screen::listed;
 
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Answer {
     /// One sentence for each kind of outage that is happening now.
     pub outages: Vec<String>,
@@ -41,7 +40,6 @@ pub struct Answer {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Verdict {
     /// No topic needs a change.
     Safe,
@@ -53,7 +51,6 @@ pub enum Verdict {
 
 /// A line of the answer. If it is wrapped, the rest is indented as far as its label reaches.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Line {
     pub label: String,
     pub text: String,

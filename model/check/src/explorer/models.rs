@@ -212,7 +212,7 @@ fn protocol_menu() -> Vec<Item> {
         LADDER.iter().map(|(name, sentence, _)| item(name, sentence)).collect();
     menu.sort_by_key(|version| version.name != KLOG);
     menu.insert(1, item(PLAIN, ABOUT_PLAIN));
-    for fault in Fault::all() {
+    for fault in Fault::ALL {
         let info = fault.info();
         menu.push(item(&format!("{PLAIN}+{}", info.name), info.sentence));
     }

@@ -518,7 +518,7 @@ fn witnessed(
     step: &Step,
 ) -> impl Iterator<Item = Witness> {
     let sent: Vec<&Envelope> = step.sent.iter().collect();
-    Witness::table().iter().map(|(witness, ..)| *witness).filter(move |witness| {
+    Witness::TABLE.iter().map(|(witness, ..)| *witness).filter(move |witness| {
         witness.occurs_in(&Transition::new([before, after], &step.action, &sent, &step.answers))
     })
 }

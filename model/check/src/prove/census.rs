@@ -97,7 +97,7 @@ fn count<T: Sync>(cases: &[T], judge: impl Fn(&T) -> (String, String) + Sync) {
 #[test]
 #[ignore = "long"]
 fn faults() {
-    let all: Vec<_> = Fault::all().iter().map(|fault| Protocol::klog_with(&[*fault])).collect();
+    let all: Vec<_> = Fault::ALL.iter().map(|fault| Protocol::klog_with(&[*fault])).collect();
     count(&all, |protocol| {
         let Change { name, lines, is_read } = changes(protocol).remove(0);
         (
@@ -115,7 +115,7 @@ fn no_fault_that_puts_a_committed_record_at_risk_is_proved() {
         matches!(fault.info().caught, Detection::By(_, goal, _)
             if ["committed-survives", "candidates-complete"].contains(&goal.row().0))
     };
-    let all: Vec<_> = Fault::all().iter().filter(is_risk).collect();
+    let all: Vec<_> = Fault::ALL.iter().filter(is_risk).collect();
     // The filter must not silently select too few faults.
     assert!(all.len() > 25, "{}", all.len());
 

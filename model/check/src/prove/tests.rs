@@ -12,7 +12,7 @@ use crate::rule::tests::decides_like;
 
 #[test]
 fn the_lines_of_each_fault_are_its_functions() {
-    for fault in Fault::all() {
+    for fault in Fault::ALL {
         let protocol = Protocol::klog_with(&[*fault]);
         let change = &changes(&protocol)[0];
         assert!(!change.is_read || !change.lines.is_empty(), "{fault:?}");

@@ -312,7 +312,7 @@ fn each_correct_expression_is_its_function_and_no_example_is() {
 /// `check list rules` prints the descriptions, so users will copy names from them into `--rule`.
 #[test]
 fn a_description_uses_only_names_that_its_rule_accepts() {
-    for (name, description) in Rules::table().iter().map(|rule| (rule.name, rule.doc)) {
+    for (name, description) in Rules::TABLE.iter().map(|rule| (rule.name, rule.doc)) {
         let Some(form) = Form::of(name) else { continue };
         // Every second piece is between backticks.
         for word in description.split('`').skip(1).step_by(2) {
@@ -351,7 +351,7 @@ fn a_line_reads_the_facts_of_the_node_that_decides() {
 /// `--rule`, suite files, links and the headers of traces all go through [`Line::parse`].
 #[test]
 fn an_alias_means_its_rule() {
-    for rule in Rules::table().iter().filter(|rule| rule.alias != rule.name) {
+    for rule in Rules::TABLE.iter().filter(|rule| rule.alias != rule.name) {
         let alias = rule.alias;
         let name = rule.name;
         let form = Form::of(alias).expect(alias);

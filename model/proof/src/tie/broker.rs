@@ -19,7 +19,6 @@ use klog_search::system::network::{image_of, unread};
 use klog_search::system::state::StateExt as _;
 use klog_terms::action::Node;
 use klog_terms::checks::Report;
-use klog_terms::known::Known;
 use klog_terms::view::{BrokerState, FollowerState, Proposal, Role};
 use klog_terms::{Acks, Action, BrokerView, Image, Message, ProcessState};
 
@@ -37,15 +36,15 @@ impl Twin<'_> {
     /// that broker's states before and after the transition.
     pub(super) fn follow_broker(&mut self, edge: &Edge<'_, '_>, n: Node) -> Followed {
         let (old, new) = edge.broker(n);
-        match Known::of(edge.action) {
+        match edge.action {
             // An idempotent producer always uses acks=all. Its retry may be acknowledged without
             // changing the broker, so this arm comes first.
-            Known::Send { broker, .. } if broker == n => self.produce(edge, n, true)?,
+            Action::Send { broker, .. } if broker == n => self.produce(edge, n, true)?,
             // The transition has left this broker as it was. States are interned, so equal ones
             // have the same address.
             _ if std::ptr::eq(old, new) => return Ok(()),
-            Known::Produce { acks, .. } => self.produce(edge, n, acks == Acks::All)?,
-            Known::ApplyMetadata { records, .. } => {
+            Action::Produce { acks, .. } => self.produce(edge, n, acks == Acks::All)?,
+            Action::ApplyMetadata { records, .. } => {
                 let record = unread(edge.before, n).nth(usize::from(records) - 1);
                 self.apply_metadata(edge, n, image_of(record.expect("it is unread")))?;
                 // The metadata may also have told the broker to begin or stop flushing each append.
@@ -53,13 +52,13 @@ impl Twin<'_> {
                     take!(self, switch_flushing, n = n)?;
                 }
             }
-            Known::DeliverFetch { from, .. } => self.count_fetch(edge, n, from)?,
-            Known::DeliverFetchAnswer { .. } => self.take_response(edge, n)?,
-            Known::DeliverAlterPartitionAnswer { .. } | Known::Reset { .. } => {
+            Action::DeliverFetch { from, .. } => self.count_fetch(edge, n, from)?,
+            Action::DeliverFetchAnswer { .. } => self.take_response(edge, n)?,
+            Action::DeliverAlterPartitionAnswer { .. } | Action::Reset { .. } => {
                 // A response or a broken connection may end the leader's pending ISR proposal.
                 self.close_proposal(edge, n)?;
             }
-            Known::DeleteRecords { to, .. } => {
+            Action::DeleteRecords { to, .. } => {
                 // Remember the longest deleted prefix, from which later logs are reconstructed. The
                 // model's brokers forget deleted records, but the specification's keep whole logs.
                 if i32::from(to) > get!(self, length(self.here.deleted)) {
@@ -67,11 +66,11 @@ impl Twin<'_> {
                 }
                 take!(self, delete_records, m = n, to = to, x = self.log_below(old, to)?)?;
             }
-            Known::Checkpoint { .. } => self.save_hw(n, old)?,
-            Known::Stop { .. } | Known::Crash { .. } | Known::PowerLoss { .. } => {
+            Action::Checkpoint { .. } => self.save_hw(n, old)?,
+            Action::Stop { .. } | Action::Crash { .. } | Action::PowerLoss { .. } => {
                 self.stop(edge, n)?;
             }
-            Known::Restart { .. } => {
+            Action::Restart { .. } => {
                 let image = &edge.outcome.row.controller().image;
                 // The step asks the rules whether the broker stays in the ELR. They need the ISR's
                 // size, the min ISR, and whether the disk is intact.
@@ -80,36 +79,36 @@ impl Twin<'_> {
                 take!(self, restart, n = n, next_life = new.broker_epoch)?;
             }
             // These actions have no step of their own at a broker.
-            Known::Verdict { .. }
-            | Known::LagCheck { .. }
-            | Known::DeliverAlterPartition { .. }
-            | Known::Fence { .. }
-            | Known::Unfence { .. }
-            | Known::Move { .. }
-            | Known::FenceRunning { .. }
-            | Known::ShutDown { .. }
-            | Known::Resend { .. }
-            | Known::ChangeMinIsr { .. }
-            | Known::TimeOut { .. }
-            | Known::Truncate { .. }
-            | Known::Tick { .. }
-            | Known::ClockJump
-            | Known::ClockSetback
-            | Known::ControllerFailover
-            | Known::AskOldController { .. }
-            | Known::StepDown
-            | Known::Flush { .. }
-            | Known::Reassign { .. }
-            | Known::Send { .. }
-            | Known::ElectByLogs
-            | Known::ForceElection { .. }
-            | Known::CompleteReassignment
-            | Known::AlterDisk { .. }
-            | Known::Object { .. }
-            | Known::ReportRecords { .. }
-            | Known::BeginEpoch { .. }
-            | Known::Snapshot { .. }
-            | Known::RollBack { .. } => {}
+            Action::Verdict { .. }
+            | Action::LagCheck { .. }
+            | Action::DeliverAlterPartition { .. }
+            | Action::Fence { .. }
+            | Action::Unfence { .. }
+            | Action::Move { .. }
+            | Action::FenceRunning { .. }
+            | Action::ShutDown { .. }
+            | Action::Resend { .. }
+            | Action::ChangeMinIsr { .. }
+            | Action::TimeOut { .. }
+            | Action::Truncate { .. }
+            | Action::Tick { .. }
+            | Action::ClockJump
+            | Action::ClockSetback
+            | Action::ControllerFailover
+            | Action::AskOldController { .. }
+            | Action::StepDown
+            | Action::Flush { .. }
+            | Action::Reassign { .. }
+            | Action::Send { .. }
+            | Action::ElectByLogs
+            | Action::ForceElection { .. }
+            | Action::CompleteReassignment
+            | Action::AlterDisk { .. }
+            | Action::Object { .. }
+            | Action::ReportRecords { .. }
+            | Action::BeginEpoch { .. }
+            | Action::Snapshot { .. }
+            | Action::RollBack { .. } => {}
         }
 
         // Whatever the event was, a leader may also have proposed, advanced its HW or responded.

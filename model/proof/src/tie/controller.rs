@@ -16,8 +16,8 @@ use klog_protocol::controller::reassignment::relied_on;
 use klog_protocol::rules::recovery::last_known_elr;
 use klog_protocol::rules::{ControllerFacts, NEW_LEADER_ELECTED};
 use klog_search::system::state::StateExt as _;
+use klog_terms::ActionKind;
 use klog_terms::bounds::Unclean;
-use klog_terms::known::ActionKind;
 use klog_terms::{Action, Envelope, Image, Message};
 
 use super::Edge;

@@ -88,7 +88,6 @@ pub fn may_propose(actor: &NodeActor, broker: &BrokerView, target: usize) -> boo
 }
 
 /// Returns the smaller ISR that a lag check would make this broker propose, if there is one.
-#[doc(hidden)]
 pub fn shrunk_isr(actor: &NodeActor, broker: &BrokerView) -> Option<Vec<Node>> {
     let Role::Leader { isr, .. } = &broker.role else { return None };
     let laggards = laggards(actor, broker);

@@ -225,7 +225,6 @@ pub(crate) fn send_among(
 }
 
 /// Returns a test for whether one of the broker's delayed produces is ready (rules V1, V2).
-#[doc(hidden)]
 pub fn readiness<'a>(
     actor: &'a NodeActor,
     broker: &BrokerView,

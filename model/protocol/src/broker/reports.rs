@@ -16,7 +16,6 @@ use super::{awaits_start, leaderless_epoch, leo};
 use crate::node::LogReport;
 
 /// Returns the report that is on its way from this broker, if there is one.
-#[doc(hidden)]
 pub fn report(broker: &BrokerView) -> Option<Report> {
     // A broker without a role sends nothing, but a report from before its death may still arrive.
     let Some(epoch) = broker.role.epoch() else { return broker.late_report.as_deref().cloned() };

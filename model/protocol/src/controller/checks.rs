@@ -44,7 +44,6 @@ pub(crate) fn are_heard(actor: &NodeActor) -> bool {
 }
 
 /// What a broker's report makes the controller do, unless it is too late or says nothing new.
-#[doc(hidden)]
 pub fn effect_of(image: &Image, broker: Node, report: &Report) -> Option<Event> {
     let history = image.history?;
     match *report {

@@ -15,7 +15,6 @@ use crate::rules::ControllerFacts;
 
 /// Lists the targets that the controller accepts and that change something. The empty set stands
 /// for a cancellation.
-#[doc(hidden)]
 pub fn targets(actor: &NodeActor, image: &Image) -> impl Iterator<Item = BrokerSet> + use<> {
     let assigned = image.assigned();
     let is_being_cancelled = is_cancellation(&assigned) && actor.rules.drops_after_flush();

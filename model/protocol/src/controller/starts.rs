@@ -89,7 +89,6 @@ pub(super) fn forget_needless(actor: &NodeActor, image: &mut Image) {
 }
 
 /// Says how an election by logs counts this report.
-#[doc(hidden)]
 pub fn count(actor: &NodeActor, image: &Image, report: &LogReport) -> Counted<u8> {
     let last_epoch = report.epochs.last().copied().flatten().map(|epoch| epoch as u8);
     let tail = Tail { last_epoch, leo: report.epochs.len() as u8, hw: report.hw };

@@ -14,7 +14,7 @@ fn has(release: &str, fault: Fault) -> bool {
 
 #[test]
 fn every_fault_that_cites_kafka_has_rows_or_a_note() {
-    for &fault in Fault::all() {
+    for &fault in Fault::ALL {
         let report = fault.info().report;
         let cites_kafka = ["KAFKA-", "KIP-", "Kafka", "as shipped"].map(|id| report.contains(id));
         let has_rows = spans(fault).next().is_some();

@@ -32,7 +32,6 @@ pub struct ReportedLog {
 
 /// What the controller knows in an election, apart from the logs.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Election {
     /// The leader that an objection has deposed.
     pub accused: Node,

@@ -8,7 +8,6 @@ use klog_terms::{BrokerView, Image};
 
 /// The state of the broker that decides.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct BrokerFacts {
     /// The broker believes that it is the leader.
     pub is_leader: bool,
@@ -67,7 +66,6 @@ impl BrokerFacts {
 
 /// The state of the partition at the controller.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct ControllerFacts {
     /// The partition has a leader.
     pub has_leader: bool,

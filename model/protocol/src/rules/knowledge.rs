@@ -13,7 +13,6 @@ use super::{BrokerFacts, ControllerFacts, Rules};
 
 /// A group of facts that are `None` unless a rule [declares](Rules::declare) it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Knowledge {
     /// [`BrokerFacts::id`].
     Id,

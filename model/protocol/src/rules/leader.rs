@@ -40,7 +40,6 @@ pub enum FetchCheck {
 
 /// The leader's log, as input of [`super::Rules::diverging()`].
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct LeaderLog<'a> {
     /// The leader epoch cache, oldest entry first.
     pub cache: &'a [EpochStart],

@@ -41,7 +41,6 @@ pub fn last_known_elr(
 
 /// Whether a replica is the last known leader, in the last known ELR, or neither.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Standing {
     /// The replica is the last known leader.
     LastLeader,

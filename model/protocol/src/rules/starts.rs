@@ -63,7 +63,6 @@ impl<E: Ord + Copy, O: Ord + Copy> Tail<E, O> {
 
 /// What the controller remembers of the starts.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Starts<E, O> {
     /// Each leader epoch with its start, oldest first.
     pub entries: Vec<(E, O)>,
@@ -75,8 +74,8 @@ pub struct Starts<E, O> {
 
 /// How an epoch begins.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Beginning<O> {
+    /// The offset at which the epoch starts.
     pub start: O,
     /// Whether the controller knows that the records below the start may be others than before.
     pub rewrites_history: bool,
@@ -84,7 +83,6 @@ pub struct Beginning<O> {
 
 /// How an election by logs counts a log.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Counted<O> {
     /// The part below this offset is compared.
     pub end: O,
@@ -98,6 +96,7 @@ pub(crate) fn is_outdated<E: Ord + Copy>(last_epoch: Option<E>, horizon: Horizon
 }
 
 impl<E: Ord + Copy, O: Ord + Copy> Starts<E, O> {
+    /// Whether the log ends in an epoch from before the horizon.
     pub fn is_outdated(&self, log: Tail<E, O>) -> bool {
         self.horizon.is_some_and(|horizon| is_outdated(log.last_epoch, horizon))
     }

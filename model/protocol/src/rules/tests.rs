@@ -447,7 +447,7 @@ fn a_method_calls_the_function_in_its_field() {
 
 #[test]
 fn no_name_or_alias_stands_for_two_rules() {
-    for rule in Rules::table() {
+    for rule in Rules::TABLE {
         for name in [rule.name, rule.alias] {
             assert_eq!(Rules::info(name).map(|found| found.name), Some(rule.name));
         }
@@ -456,7 +456,7 @@ fn no_name_or_alias_stands_for_two_rules() {
 
 #[test]
 fn every_rule_has_a_one_line_doc_that_starts_with_its_code() {
-    for RuleInfo { name, doc, .. } in Rules::table() {
+    for RuleInfo { name, doc, .. } in Rules::TABLE {
         let (code, text) = doc.split_once(": ").unwrap_or_else(|| panic!("{name}: no code"));
         assert!(code.len() < 30 && !code.starts_with(' '), "{name}: {doc}");
         assert!(text.ends_with('.') && !text.contains(['\n', '[']), "{name}: {doc}");

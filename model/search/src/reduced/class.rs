@@ -260,7 +260,6 @@ fn node_facts(me: Node, node: &NodeState) -> NodeFacts {
             is_up: broker.life == klog_terms::ProcessState::Up,
         },
         NodeState::Client(_) => NodeFacts::default(),
-        _ => unreachable!("a new variant needs an arm here"),
     }
 }
 

@@ -111,7 +111,6 @@ impl Traits {
             }
             NodeState::Broker(broker) => self.broker(me, broker.clone()),
             NodeState::Client(_) => self.remainder(node),
-            _ => unreachable!("a new variant needs an arm here"),
         }
     }
 

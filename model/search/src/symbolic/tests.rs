@@ -48,7 +48,7 @@ pub fn random_job(seed: u64, failures: u8) -> Job {
     // A quarter of the jobs have a release of Kafka, a quarter have one fault, and the others klog.
     let protocol = match draw("protocol", 4) {
         0 => Protocol::by_name(LADDER[draw("version", LADDER.len())].0).unwrap(),
-        1 => Protocol::klog_with(&[Fault::all()[draw("fault", Fault::all().len())]]),
+        1 => Protocol::klog_with(&[Fault::ALL[draw("fault", Fault::ALL.len())]]),
         _ => Protocol::klog(),
     };
     let cluster = Bounds {
@@ -104,7 +104,7 @@ fn name(job: &Job) -> String {
 /// Compares the successors and the goals of each state on random walks.
 fn compare_steps(job: &Job, walks: u64) {
     // Some properties are checked only on request, and only one at a time.
-    let requested = Property::all()[of_value(&name(job), 0) as usize % Property::all().len()];
+    let requested = Property::ALL[of_value(&name(job), 0) as usize % Property::ALL.len()];
     let system = Arc::new(job.system(false)).with_goal(Goal::Violate(requested));
     let limits = Limits::default();
     let mut sets = Explorer::stepwise(Parts::new(&system, &limits));
@@ -263,7 +263,7 @@ fn steps_and_views_agree_on_many_walks() {
 #[test]
 #[ignore = "slow"]
 fn searches_agree_for_every_fault() {
-    for &fault in Fault::all().iter().filter(|fault| !fault.info().is_unbounded) {
+    for &fault in Fault::ALL.iter().filter(|fault| !fault.info().is_unbounded) {
         // Search the scenario that catches the fault. Some faults show only with a second one.
         let caught = fault.info().caught;
         let protocol = match caught {

@@ -20,7 +20,6 @@ use klog_protocol::{controller, producers};
 use klog_terms::action::{Connection, Node};
 use klog_terms::bounds::{Budget, Clock, Flush, Metadata};
 use klog_terms::checks::Report;
-use klog_terms::known::Known;
 use klog_terms::message::Kind;
 use klog_terms::view::{ProcessState, Session};
 use klog_terms::{Action, BrokerView, ControllerView, Envelope, Image, Record};
@@ -387,57 +386,57 @@ impl Partition {
 
     /// What an action requires of brokers, given the controller's image.
     pub(crate) fn conditions(&self, image: &Image, action: Action) -> Vec<(Node, Condition)> {
-        match Known::of(action) {
-            Known::Unfence { broker } => {
+        match action {
+            Action::Unfence { broker } => {
                 vec![(broker, Condition::HasMetadata { epoch: image.registered(broker).epoch })]
             }
-            Known::Stop { broker } => vec![(broker, Condition::HasResigned)],
-            Known::DeleteRecords { broker, to } => {
+            Action::Stop { broker } => vec![(broker, Condition::HasResigned)],
+            Action::DeleteRecords { broker, to } => {
                 vec![(broker, Condition::MayDelete { to, leader_epoch: image.leader_epoch })]
             }
-            Known::CompleteReassignment => {
+            Action::CompleteReassignment => {
                 let flushes = Condition::Flushes { partition_epoch: image.partition_epoch };
                 let remaining = reassignment::relied_on(&self.actor, image);
                 remaining.into_iter().map(|n| (n, flushes)).collect()
             }
-            Known::Produce { .. }
-            | Known::DeliverFetch { .. }
-            | Known::DeliverFetchAnswer { .. }
-            | Known::Verdict { .. }
-            | Known::ApplyMetadata { .. }
-            | Known::LagCheck { .. }
-            | Known::DeliverAlterPartition { .. }
-            | Known::DeliverAlterPartitionAnswer { .. }
-            | Known::Crash { .. }
-            | Known::PowerLoss { .. }
-            | Known::Restart { .. }
-            | Known::Fence { .. }
-            | Known::Move { .. }
-            | Known::Checkpoint { .. }
-            | Known::FenceRunning { .. }
-            | Known::ShutDown { .. }
-            | Known::Reset { .. }
-            | Known::Resend { .. }
-            | Known::ChangeMinIsr { .. }
-            | Known::TimeOut { .. }
-            | Known::Truncate { .. }
-            | Known::Tick { .. }
-            | Known::ClockJump
-            | Known::ClockSetback
-            | Known::ControllerFailover
-            | Known::AskOldController { .. }
-            | Known::StepDown
-            | Known::Flush { .. }
-            | Known::Reassign { .. }
-            | Known::Send { .. }
-            | Known::ElectByLogs
-            | Known::ForceElection { .. }
-            | Known::AlterDisk { .. }
-            | Known::Object { .. }
-            | Known::ReportRecords { .. }
-            | Known::BeginEpoch { .. }
-            | Known::Snapshot { .. }
-            | Known::RollBack { .. } => Vec::new(),
+            Action::Produce { .. }
+            | Action::DeliverFetch { .. }
+            | Action::DeliverFetchAnswer { .. }
+            | Action::Verdict { .. }
+            | Action::ApplyMetadata { .. }
+            | Action::LagCheck { .. }
+            | Action::DeliverAlterPartition { .. }
+            | Action::DeliverAlterPartitionAnswer { .. }
+            | Action::Crash { .. }
+            | Action::PowerLoss { .. }
+            | Action::Restart { .. }
+            | Action::Fence { .. }
+            | Action::Move { .. }
+            | Action::Checkpoint { .. }
+            | Action::FenceRunning { .. }
+            | Action::ShutDown { .. }
+            | Action::Reset { .. }
+            | Action::Resend { .. }
+            | Action::ChangeMinIsr { .. }
+            | Action::TimeOut { .. }
+            | Action::Truncate { .. }
+            | Action::Tick { .. }
+            | Action::ClockJump
+            | Action::ClockSetback
+            | Action::ControllerFailover
+            | Action::AskOldController { .. }
+            | Action::StepDown
+            | Action::Flush { .. }
+            | Action::Reassign { .. }
+            | Action::Send { .. }
+            | Action::ElectByLogs
+            | Action::ForceElection { .. }
+            | Action::AlterDisk { .. }
+            | Action::Object { .. }
+            | Action::ReportRecords { .. }
+            | Action::BeginEpoch { .. }
+            | Action::Snapshot { .. }
+            | Action::RollBack { .. } => Vec::new(),
         }
     }
 

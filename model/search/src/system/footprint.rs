@@ -27,7 +27,6 @@ use klog_protocol::node::NodeState;
 use klog_protocol::rules::Knowledge;
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::bounds::Budget;
-use klog_terms::known::Known;
 use klog_terms::view::Role;
 use klog_terms::{Action, BrokerView, ClientResponse, ControllerView, ProcessState};
 use levelwise::fingerprint::{mix, of_value};
@@ -73,50 +72,50 @@ impl Partition {
         let mut consumes = None;
         let mut peers = 0;
 
-        let (actors, queues) = match Known::of(action) {
+        let (actors, queues) = match action {
             // If the response only makes the follower fetch again, it may be delivered within this
             // step, so the step also reads the follower's state.
-            Known::DeliverFetch { from, to, .. } => {
+            Action::DeliverFetch { from, to, .. } => {
                 peers = node_bit(from);
                 (node_bit(to), link(from, to) | link(to, from))
             }
-            Known::DeliverFetchAnswer { from, to } => {
+            Action::DeliverFetchAnswer { from, to } => {
                 // Under bug B08, the leader reads the records again at delivery.
                 let reads_again = !self.actor.rules.sends_what_was_read();
                 let leader = if reads_again { node_bit(from) } else { 0 };
                 (node_bit(to) | leader, link(from, to))
             }
-            Known::DeliverAlterPartitionAnswer { to } => {
+            Action::DeliverAlterPartitionAnswer { to } => {
                 // A reduction rewrites the metadata records that this response overtakes.
                 let overtaken = if self.erases_unread { link(to, to) } else { 0 };
                 (node_bit(to), link(CONTROLLER, to) | overtaken)
             }
-            Known::Produce { broker, .. } => {
+            Action::Produce { broker, .. } => {
                 let client = node_bit(self.bounds.brokers + 1);
                 (node_bit(broker) | client, 0)
             }
             // With the safeguards against wrong disks, the controller keeps a history of the
             // epochs. These actions then reach it too, and can make it publish metadata. Without
             // them, a deletion is a step of the leader alone, as in the next arm.
-            Known::BeginEpoch { broker }
-            | Known::Object { broker }
-            | Known::ReportRecords { broker }
-            | Known::DeleteRecords { broker, .. }
+            Action::BeginEpoch { broker }
+            | Action::Object { broker }
+            | Action::ReportRecords { broker }
+            | Action::DeleteRecords { broker, .. }
                 if self.actor.keeps_history =>
             {
                 (node_bit(broker) | controller, controller_queues)
             }
-            Known::Verdict { broker }
-            | Known::Send { broker, .. }
-            | Known::TimeOut { broker }
-            | Known::Checkpoint { broker }
-            | Known::Flush { broker }
-            | Known::DeleteRecords { broker, .. }
-            | Known::LagCheck { broker }
-            | Known::Tick { broker }
-            | Known::Resend { broker }
-            | Known::Truncate { broker } => (node_bit(broker), 0),
-            Known::ApplyMetadata { broker, records } => {
+            Action::Verdict { broker }
+            | Action::Send { broker, .. }
+            | Action::TimeOut { broker }
+            | Action::Checkpoint { broker }
+            | Action::Flush { broker }
+            | Action::DeleteRecords { broker, .. }
+            | Action::LagCheck { broker }
+            | Action::Tick { broker }
+            | Action::Resend { broker }
+            | Action::Truncate { broker } => (node_bit(broker), 0),
+            Action::ApplyMetadata { broker, records } => {
                 // The second mask stands for the image that the broker has applied last, which is
                 // stored as a queue to the dummy node `APPLIED`.
                 consumes = Some((network::records_of(broker), records.into()));
@@ -124,40 +123,40 @@ impl Partition {
             }
             // These actions break connections. They also read the controller's partition epoch,
             // which decides whether a proposal on a broken connection is stale.
-            Known::Crash { broker } | Known::PowerLoss { broker, .. } | Known::Stop { broker } => {
-                (node_bit(broker) | controller, touching(broker))
-            }
-            Known::Reset { one, other } => {
+            Action::Crash { broker }
+            | Action::PowerLoss { broker, .. }
+            | Action::Stop { broker } => (node_bit(broker) | controller, touching(broker)),
+            Action::Reset { one, other } => {
                 (node_bit(one) | node_bit(other), link(one, other) | link(other, one))
             }
-            Known::Restart { broker } => {
+            Action::Restart { broker } => {
                 (node_bit(broker) | controller, touching(broker) | controller_queues)
             }
-            Known::DeliverAlterPartition { .. }
-            | Known::AskOldController { .. }
-            | Known::Fence { .. }
-            | Known::FenceRunning { .. }
-            | Known::Unfence { .. }
-            | Known::ShutDown { .. }
-            | Known::Move { .. }
-            | Known::ChangeMinIsr { .. }
-            | Known::Reassign { .. }
-            | Known::ControllerFailover
-            | Known::StepDown => (controller, controller_queues),
-            Known::ClockJump | Known::ClockSetback => {
+            Action::DeliverAlterPartition { .. }
+            | Action::AskOldController { .. }
+            | Action::Fence { .. }
+            | Action::FenceRunning { .. }
+            | Action::Unfence { .. }
+            | Action::ShutDown { .. }
+            | Action::Move { .. }
+            | Action::ChangeMinIsr { .. }
+            | Action::Reassign { .. }
+            | Action::ControllerFailover
+            | Action::StepDown => (controller, controller_queues),
+            Action::ClockJump | Action::ClockSetback => {
                 let all_brokers = (1..=self.bounds.brokers).map(node_bit).sum();
                 (all_brokers, 0)
             }
             // These actions are not memoized.
-            Known::ElectByLogs
-            | Known::ForceElection { .. }
-            | Known::CompleteReassignment
-            | Known::AlterDisk { .. }
-            | Known::Object { .. }
-            | Known::ReportRecords { .. }
-            | Known::BeginEpoch { .. }
-            | Known::Snapshot { .. }
-            | Known::RollBack { .. } => return None,
+            Action::ElectByLogs
+            | Action::ForceElection { .. }
+            | Action::CompleteReassignment
+            | Action::AlterDisk { .. }
+            | Action::Object { .. }
+            | Action::ReportRecords { .. }
+            | Action::BeginEpoch { .. }
+            | Action::Snapshot { .. }
+            | Action::RollBack { .. } => return None,
         };
 
         // A step of the controller also reads the brokers and the tails of their metadata queues.
@@ -200,7 +199,6 @@ impl Partition {
                 Summary { enabling, ..Summary::default() }
             }
             NodeState::Broker(broker) => self.summary_of_broker(broker),
-            _ => unreachable!("a new variant needs an arm here"),
         }
     }
 
@@ -285,7 +283,6 @@ pub(super) fn judged(mut node: NodeState) -> u64 {
             }
         }
         NodeState::Client(_) => {}
-        _ => unreachable!("a new variant needs an arm here"),
     }
     of_value(&node, 0)
 }

@@ -34,7 +34,6 @@ pub struct InFlight {
 
 /// An element of one of the network's queues.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum QueueItem {
     /// A message between nodes.
     Message(InFlight),

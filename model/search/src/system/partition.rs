@@ -24,6 +24,7 @@ use klog_protocol::goal::Goal;
 use klog_protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use klog_protocol::order::Order;
 use klog_protocol::rules::{Knowledge, LogEnd};
+use klog_terms::ActionKind;
 use klog_terms::Elections;
 use klog_terms::action::{Acks, CONTROLLER, Node};
 use klog_terms::bounds::{Bounds, Elr, Interleaving, Metadata};
@@ -104,10 +105,8 @@ pub struct Partition {
 
 /// An input that reaches a node at once, without passing through the network.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum LocalEvent {
     /// An event for the node's actor, or from it.
-    #[non_exhaustive]
     Protocol {
         /// The sender of an incoming event, or the receiver of an outgoing one.
         peer: Node,
@@ -130,7 +129,6 @@ impl LocalEvent {
 
 /// The observable output of a step, with messages as interned numbers.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct StepOutput {
     /// Messages newly sent, in order.
     pub sent: SmallVec<[u32; 4]>,
@@ -296,7 +294,6 @@ impl Partition {
             // room: it needs the ELR off, and a forced election needs it on.
             Goal::Witness(Witness::LastMemberStands) => self.elections.forced == 0,
             Goal::Witness(_) | Goal::Lose(_) => true,
-            _ => unreachable!("a new variant needs an arm here"),
         };
         let mut goals: Vec<Goal> = Goal::all().filter(is_usual).collect();
 
@@ -362,7 +359,6 @@ impl Partition {
             Goal::Witness(witness) if !witness.is_of_state() => self.step_goals |= bit,
             Goal::Lose(_) => self.progress_goals |= bit,
             Goal::Violate(_) | Goal::Witness(_) => {}
-            _ => unreachable!("a new variant needs an arm here"),
         }
         self
     }
@@ -774,7 +770,7 @@ impl System for Partition {
     }
 
     fn kinds(&self) -> Vec<String> {
-        Action::kinds().iter().map(ToString::to_string).collect()
+        ActionKind::NAMES.iter().map(ToString::to_string).collect()
     }
 
     #[inline]
@@ -826,7 +822,6 @@ impl System for Partition {
             Goal::Violate(property) => property.check(&view).is_some(),
             Goal::Witness(witness) => witness.holds_in(&view),
             Goal::Lose(progress) => progress.is_done(&view),
-            _ => unreachable!("a new variant needs an arm here"),
         });
         hits | (Self::tallies(state.world()) & open)
     }

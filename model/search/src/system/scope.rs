@@ -5,13 +5,13 @@
 //! change the actors need searches of their own: the clock, and the kind of producer. The runs with
 //! a deletion are apart too, because all others allow one more reduction.
 
+use klog_protocol::Protocol;
 use klog_terms::action::Node;
 use klog_terms::bounds::{Bounds, Budget, Clock};
 use klog_terms::{Acks, Action, Elections, Trace};
 
 /// The bounds of one search.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Scope {
     /// The cluster, and a budget for each kind of failure.
     pub bounds: Bounds,
@@ -39,6 +39,17 @@ impl From<Bounds> for Scope {
 }
 
 impl Scope {
+    /// Returns the scope as a trace's header or a checkpoint states it.
+    #[must_use]
+    pub fn under(self, protocol: &Protocol) -> Self {
+        let has_safeguards = protocol.rule_set().within(&self.bounds).has_safeguards();
+        let wrong_disks = match self.wrong_disks {
+            None if has_safeguards => Some(0),
+            given => given,
+        };
+        Self { wrong_disks, ..self }
+    }
+
     /// Both modes of the clock.
     pub const CLOCKS: [Clock; 2] = [Clock::Slow, Clock::Exact];
 
@@ -60,7 +71,6 @@ impl Scope {
     }
 
     /// Returns the scope with these bounds, and no limit on all failures together.
-    #[doc(hidden)]
     #[must_use]
     pub fn rebounded(&self, bounds: Bounds) -> Self {
         Self { bounds, failures: None, ..*self }
@@ -211,7 +221,6 @@ pub fn never_together(scopes: &[Scope]) -> Vec<[Budget; 2]> {
 
 #[cfg(test)]
 mod tests {
-    use klog_protocol::Protocol;
     use klog_terms::Acks;
 
     use super::*;

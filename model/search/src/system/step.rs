@@ -8,7 +8,6 @@
 use klog_protocol::broker::{log_report, report};
 use klog_protocol::node::{Event, LastImage};
 use klog_terms::action::{CONTROLLER, Connection, Node};
-use klog_terms::known::Known;
 use klog_terms::message::Kind;
 use klog_terms::{Action, Ghost, Image, World as _};
 use smallvec::{SmallVec, smallvec};
@@ -184,50 +183,50 @@ impl Partition {
 
 /// The event of an action that concerns one node, with that node.
 pub(crate) fn event_of(action: Action) -> (Node, Event) {
-    match Known::of(action) {
-        Known::Send { broker, value } => (broker, Event::Send { value }),
-        Known::Verdict { broker } => (broker, Event::Verdict),
-        Known::TimeOut { broker } => (broker, Event::TimeOut),
-        Known::LagCheck { broker } => (broker, Event::LagCheck),
-        Known::Tick { broker } => (broker, Event::Tick),
-        Known::Resend { broker } => (broker, Event::Resend),
-        Known::Truncate { broker } => (broker, Event::Truncate),
-        Known::Checkpoint { broker } => (broker, Event::Checkpoint),
-        Known::Flush { broker } => (broker, Event::Flush),
-        Known::Crash { broker } => (broker, Event::Crash),
-        Known::Stop { broker } => (broker, Event::Stop),
-        Known::Restart { broker } => (broker, Event::Restart),
-        Known::Snapshot { broker } => (broker, Event::Snapshot),
-        Known::PowerLoss { broker, keep } => (broker, Event::PowerLoss { keep }),
-        Known::DeleteRecords { broker, to } => (broker, Event::DeleteRecords { to }),
-        Known::AlterDisk { broker, start, end } => (broker, Event::AlterDisk { start, end }),
-        Known::RollBack { broker, end } => (broker, Event::RollBack { end }),
-        Known::Fence { broker } | Known::FenceRunning { broker } => {
+    match action {
+        Action::Send { broker, value } => (broker, Event::Send { value }),
+        Action::Verdict { broker } => (broker, Event::Verdict),
+        Action::TimeOut { broker } => (broker, Event::TimeOut),
+        Action::LagCheck { broker } => (broker, Event::LagCheck),
+        Action::Tick { broker } => (broker, Event::Tick),
+        Action::Resend { broker } => (broker, Event::Resend),
+        Action::Truncate { broker } => (broker, Event::Truncate),
+        Action::Checkpoint { broker } => (broker, Event::Checkpoint),
+        Action::Flush { broker } => (broker, Event::Flush),
+        Action::Crash { broker } => (broker, Event::Crash),
+        Action::Stop { broker } => (broker, Event::Stop),
+        Action::Restart { broker } => (broker, Event::Restart),
+        Action::Snapshot { broker } => (broker, Event::Snapshot),
+        Action::PowerLoss { broker, keep } => (broker, Event::PowerLoss { keep }),
+        Action::DeleteRecords { broker, to } => (broker, Event::DeleteRecords { to }),
+        Action::AlterDisk { broker, start, end } => (broker, Event::AlterDisk { start, end }),
+        Action::RollBack { broker, end } => (broker, Event::RollBack { end }),
+        Action::Fence { broker } | Action::FenceRunning { broker } => {
             (CONTROLLER, Event::Fence { broker })
         }
-        Known::Unfence { broker } => (CONTROLLER, Event::Unfence { broker }),
-        Known::ShutDown { broker } => (CONTROLLER, Event::ShutDown { broker }),
-        Known::Move { to } => (CONTROLLER, Event::Move { to }),
-        Known::ChangeMinIsr { to } => (CONTROLLER, Event::ChangeMinIsr { to }),
-        Known::Reassign { to } => (CONTROLLER, Event::Reassign { to }),
-        Known::CompleteReassignment => (CONTROLLER, Event::CompleteReassignment),
-        Known::ControllerFailover => (CONTROLLER, Event::TakeOver),
-        Known::StepDown => (CONTROLLER, Event::StepDown),
-        Known::Produce { .. }
-        | Known::DeliverFetch { .. }
-        | Known::DeliverFetchAnswer { .. }
-        | Known::ApplyMetadata { .. }
-        | Known::DeliverAlterPartition { .. }
-        | Known::DeliverAlterPartitionAnswer { .. }
-        | Known::Reset { .. }
-        | Known::ClockJump
-        | Known::ClockSetback
-        | Known::AskOldController { .. }
-        | Known::ElectByLogs
-        | Known::ForceElection { .. }
-        | Known::Object { .. }
-        | Known::ReportRecords { .. }
-        | Known::BeginEpoch { .. } => {
+        Action::Unfence { broker } => (CONTROLLER, Event::Unfence { broker }),
+        Action::ShutDown { broker } => (CONTROLLER, Event::ShutDown { broker }),
+        Action::Move { to } => (CONTROLLER, Event::Move { to }),
+        Action::ChangeMinIsr { to } => (CONTROLLER, Event::ChangeMinIsr { to }),
+        Action::Reassign { to } => (CONTROLLER, Event::Reassign { to }),
+        Action::CompleteReassignment => (CONTROLLER, Event::CompleteReassignment),
+        Action::ControllerFailover => (CONTROLLER, Event::TakeOver),
+        Action::StepDown => (CONTROLLER, Event::StepDown),
+        Action::Produce { .. }
+        | Action::DeliverFetch { .. }
+        | Action::DeliverFetchAnswer { .. }
+        | Action::ApplyMetadata { .. }
+        | Action::DeliverAlterPartition { .. }
+        | Action::DeliverAlterPartitionAnswer { .. }
+        | Action::Reset { .. }
+        | Action::ClockJump
+        | Action::ClockSetback
+        | Action::AskOldController { .. }
+        | Action::ElectByLogs
+        | Action::ForceElection { .. }
+        | Action::Object { .. }
+        | Action::ReportRecords { .. }
+        | Action::BeginEpoch { .. } => {
             unreachable!("`Partition::act` and `Partition::events` handle `{action}`")
         }
     }

@@ -143,7 +143,6 @@ impl Partition {
                 flags
             }
             NodeState::Client(_) => 0,
-            _ => unreachable!("a new variant needs an arm here"),
         }
     }
 
@@ -322,7 +321,6 @@ fn oldest_held(node: &NodeState) -> Option<u8> {
             known.into_iter().chain(proposed).min()
         }
         NodeState::Client(_) => None,
-        _ => unreachable!("a new variant needs an arm here"),
     }
 }
 

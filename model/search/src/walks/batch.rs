@@ -10,8 +10,8 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klog_terms::Action;
+use klog_terms::ActionKind;
 use klog_terms::ghost::Exemption;
-use klog_terms::known::ActionKind;
 use levelwise::panic_message;
 
 use super::Reach;

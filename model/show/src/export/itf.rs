@@ -174,7 +174,6 @@ fn grounds(grounds: Grounds) -> Value {
         Grounds::Committed(end) => variant("Committed", pair(end.into())),
         Grounds::LogStart(start) => variant("LogStart", int(start)),
         Grounds::EmptyLog => variant("EmptyLog", json!({})),
-        _ => unreachable!("a new variant needs an arm here"),
     }
 }
 
@@ -203,7 +202,6 @@ fn report(report: &Report) -> Value {
             let epochs = list(log.iter().copied().map(optional));
             ("Log", json!({ "epoch": int(epoch), "log": epochs, "hw": int(hw) }))
         }
-        _ => unreachable!("a new variant needs an arm here"),
     };
     variant(tag, value)
 }

@@ -2,12 +2,12 @@
 //!
 //! The narrator builds one sentence per step of the model, such as "b3's fetch confirms v1, so b1
 //! commits it". `b3` is a broker, and `v1` a record, named by its value. A [`Change`] is the step
-//! with the states before and after it, and [`Known`] is its action. A *proposal* is a leader's
+//! with the states before and after it. A *proposal* is a leader's
 //! AlterPartition request. A message whose name ends in `Answer` is a response, and `EpochEnd` is
 //! Kafka's OffsetsForLeaderEpoch request. An `error` of 0 means success.
 
+use klog_terms::Action;
 use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::known::Known;
 use klog_terms::view::Session;
 use klog_terms::{Acks, Connection, Message, Role, World as _};
 
@@ -51,75 +51,75 @@ impl Event {
 /// Describes the step's action. The narrator appends the broker's reactions and the controller's
 /// decisions, so an event leaves out its consequences, such as who is elected.
 pub fn of(change: &Change<'_>) -> Event {
-    match Known::of(change.step.action) {
+    match change.step.action {
         // Producers and replication.
-        Known::Produce { broker, acks } => write(change, broker, acks),
-        Known::Send { broker, value } => send(change, broker, value),
+        Action::Produce { broker, acks } => write(change, broker, acks),
+        Action::Send { broker, value } => send(change, broker, value),
         // The leader responds to its waiting acks=all writes. Its reaction says how, so the event
         // is only its name. `named` gives "b1", or "the deposed leader b1" if it was replaced and
         // does not know it.
-        Known::Verdict { broker } => Event::new(change.named(broker)).linked(" "),
-        Known::TimeOut { broker } => Event::of(broker, "stops waiting for its followers"),
-        Known::DeliverFetch { from, to, connection } => fetch(change, from, to, connection),
-        Known::DeliverFetchAnswer { from, to } => fetch_response(change, from, to),
+        Action::Verdict { broker } => Event::new(change.named(broker)).linked(" "),
+        Action::TimeOut { broker } => Event::of(broker, "stops waiting for its followers"),
+        Action::DeliverFetch { from, to, connection } => fetch(change, from, to, connection),
+        Action::DeliverFetchAnswer { from, to } => fetch_response(change, from, to),
         // In some protocols, a follower truncates in a later step than it learns where to.
-        Known::Truncate { broker } => Event::of(broker, "acts on the divergence"),
-        Known::DeleteRecords { broker, .. } => deletion(change, broker),
+        Action::Truncate { broker } => Event::of(broker, "acts on the divergence"),
+        Action::DeleteRecords { broker, .. } => deletion(change, broker),
 
         // The ISR. `LagCheck` and `Tick` both run the leader's task that shrinks the ISR. In
         // `LagCheck`, the lag time passes first.
-        Known::LagCheck { broker } => Event::of(broker, "sees lag"),
-        Known::Tick { broker } => Event::of(broker, "checks for lag"),
-        Known::Resend { broker } => Event::of(broker, "sends its ISR proposal again"),
-        Known::DeliverAlterPartition { from, connection } => proposal(change, from, connection),
-        Known::AskOldController { from } => proposal_to_old_controller(change, from),
-        Known::DeliverAlterPartitionAnswer { to } => proposal_response(change, to),
-        Known::ApplyMetadata { broker, .. } => Event::of(broker, metadata(change, broker)),
+        Action::LagCheck { broker } => Event::of(broker, "sees lag"),
+        Action::Tick { broker } => Event::of(broker, "checks for lag"),
+        Action::Resend { broker } => Event::of(broker, "sends its ISR proposal again"),
+        Action::DeliverAlterPartition { from, connection } => proposal(change, from, connection),
+        Action::AskOldController { from } => proposal_to_old_controller(change, from),
+        Action::DeliverAlterPartitionAnswer { to } => proposal_response(change, to),
+        Action::ApplyMetadata { broker, .. } => Event::of(broker, metadata(change, broker)),
 
         // Brokers and their disks.
-        Known::Crash { broker } => Event::of(broker, "crashes"),
-        Known::PowerLoss { broker, .. } => power_loss(change, broker),
-        Known::ShutDown { broker } => Event::of(broker, "begins to shut down"),
-        Known::Stop { broker } => Event::of(broker, "stops cleanly"),
-        Known::Restart { broker } => restart(change, broker),
-        Known::Flush { broker } => Event::of(broker, "begins to flush its log"),
-        Known::Checkpoint { broker } => {
+        Action::Crash { broker } => Event::of(broker, "crashes"),
+        Action::PowerLoss { broker, .. } => power_loss(change, broker),
+        Action::ShutDown { broker } => Event::of(broker, "begins to shut down"),
+        Action::Stop { broker } => Event::of(broker, "stops cleanly"),
+        Action::Restart { broker } => restart(change, broker),
+        Action::Flush { broker } => Event::of(broker, "begins to flush its log"),
+        Action::Checkpoint { broker } => {
             Event::of(broker, format!("saves its high watermark of {}", change.after.hw(broker)))
         }
-        Known::Snapshot { broker } => Event::new(format!("b{broker}'s disk is backed up")),
-        Known::RollBack { broker, .. } => wrong_disk(change, broker, "goes back to an old state"),
-        Known::AlterDisk { broker, .. } => wrong_disk(change, broker, "is altered unnoticed"),
+        Action::Snapshot { broker } => Event::new(format!("b{broker}'s disk is backed up")),
+        Action::RollBack { broker, .. } => wrong_disk(change, broker, "goes back to an old state"),
+        Action::AlterDisk { broker, .. } => wrong_disk(change, broker, "is altered unnoticed"),
 
         // The controller and the operator.
-        Known::Fence { broker } => Event::of(broker, "is fenced"),
-        Known::FenceRunning { broker } => Event::of(broker, "is fenced while it still runs"),
-        Known::Unfence { broker } => Event::of(broker, "is unfenced"),
-        Known::Move { .. } => Event::new("the leadership moves"),
-        Known::ElectByLogs => Event::new("the controller compares the logs"),
-        Known::ForceElection { .. } => Event::new("an operator forces an election"),
+        Action::Fence { broker } => Event::of(broker, "is fenced"),
+        Action::FenceRunning { broker } => Event::of(broker, "is fenced while it still runs"),
+        Action::Unfence { broker } => Event::of(broker, "is unfenced"),
+        Action::Move { .. } => Event::new("the leadership moves"),
+        Action::ElectByLogs => Event::new("the controller compares the logs"),
+        Action::ForceElection { .. } => Event::new("an operator forces an election"),
         // These three are reports to the controller that guard against a disk which was altered or
         // has gone back. A broker objects if its leader lacks a committed record, for example.
-        Known::Object { broker } => Event::of(broker, "objects to the controller"),
-        Known::ReportRecords { broker } => Event::of(broker, "reports that records are committed"),
-        Known::BeginEpoch { broker } => Event::of(broker, "reports where its epoch starts"),
-        Known::ChangeMinIsr { to } => Event::new(format!("an operator sets the min ISR to {to}")),
-        Known::Reassign { to } => reassignment(&to.nodes().collect::<Vec<_>>()),
+        Action::Object { broker } => Event::of(broker, "objects to the controller"),
+        Action::ReportRecords { broker } => Event::of(broker, "reports that records are committed"),
+        Action::BeginEpoch { broker } => Event::of(broker, "reports where its epoch starts"),
+        Action::ChangeMinIsr { to } => Event::new(format!("an operator sets the min ISR to {to}")),
+        Action::Reassign { to } => reassignment(&to.nodes().collect::<Vec<_>>()),
         // The controller drops the old replicas only once the others have flushed.
-        Known::CompleteReassignment => Event::new("the remaining replicas have flushed"),
-        Known::ControllerFailover => Event::new("a new controller takes over, unknown to the old"),
-        Known::StepDown => Event::new("the old controller steps down"),
+        Action::CompleteReassignment => Event::new("the remaining replicas have flushed"),
+        Action::ControllerFailover => Event::new("a new controller takes over, unknown to the old"),
+        Action::StepDown => Event::new("the old controller steps down"),
 
         // The network and the clock.
-        Known::Reset { one: CONTROLLER, other } => {
+        Action::Reset { one: CONTROLLER, other } => {
             Event::new(format!("b{other}'s connection to the controller breaks"))
                 .linked(format!(", and b{other} "))
         }
-        Known::Reset { one, other } => {
+        Action::Reset { one, other } => {
             Event::new(format!("the connection between b{one} and b{other} breaks"))
                 .linked(format!(", and b{other} "))
         }
-        Known::ClockJump => Event::new("more than replica.lag.time.max.ms passes"),
-        Known::ClockSetback => Event::new("the clock is set back"),
+        Action::ClockJump => Event::new("more than replica.lag.time.max.ms passes"),
+        Action::ClockSetback => Event::new("the clock is set back"),
     }
 }
 

@@ -10,7 +10,7 @@ pub fn faults() -> Vec<(String, Protocol)> {
         let faults: Vec<_> = [*fault].into_iter().chain(fault.info().caught.partner()).collect();
         (fault.info().name.to_owned(), Protocol::klog_with(&faults))
     };
-    Fault::all().iter().map(with).collect()
+    Fault::ALL.iter().map(with).collect()
 }
 
 pub fn surviving_mutants() -> Vec<(String, Protocol)> {

@@ -84,7 +84,6 @@ pub const STATES: u64 = 500_000;
 
 /// What kills a mutant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Kill {
     /// This safety or progress property is violated, by a shortest counterexample of this length.
     Broken(Goal, usize),
@@ -96,7 +95,6 @@ pub enum Kill {
 
 /// The result of evaluating a mutant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Outcome {
     /// The mutant is killed, and this is the first scenario that kills it.
     Noticed(&'static str, Kill),
@@ -116,7 +114,6 @@ pub enum Outcome {
 
 /// A mutant, by its rule and name, with its outcome.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Verdict {
     pub rule: &'static str,

@@ -19,7 +19,7 @@ pub enum Assessment {
 /// Mutant names, their assessment, and why they survive.
 pub type Row = (&'static [&'static str], Assessment, &'static str);
 
-/// The survivors up to release 0.4. [`reason`] also knows the later ones.
+/// The mutants that no search kills.
 pub const SURVIVORS: &[Row] = &[
     (
         &["follower_hw/result/answered", "follower_hw/own/one-less", "follower_hw/own/zero"],
@@ -339,6 +339,16 @@ pub const SURVIVORS: &[Row] = &[
         Safe,
         "see the fault elr-cleared-without-leader",
     ),
+    (
+        &["refused/error/other"],
+        Weak,
+        "it can take another error for a final one, and random walks then violate isr-sound",
+    ),
+    (
+        &["knows_horizon/result/not", "knows_horizon/result/false"],
+        Weak,
+        "the fault forgotten-epoch-start needs few kept starts, or forced elections",
+    ),
 ];
 
 impl Assessment {
@@ -352,20 +362,7 @@ impl Assessment {
     }
 }
 
-const LATER_SURVIVORS: &[Row] = &[
-    (
-        &["refused/error/other"],
-        Weak,
-        "it can take another error for a final one, and random walks then violate isr-sound",
-    ),
-    (
-        &["knows_horizon/result/not", "knows_horizon/result/false"],
-        Weak,
-        "the fault forgotten-epoch-start needs few kept starts, or forced elections",
-    ),
-];
-
 /// The entry that lists this mutant, if any.
 pub fn reason(name: &str) -> Option<&'static Row> {
-    SURVIVORS.iter().chain(LATER_SURVIVORS).find(|(names, ..)| names.contains(&name))
+    SURVIVORS.iter().find(|(names, ..)| names.contains(&name))
 }

@@ -44,7 +44,6 @@ impl<D: Storage> Cluster<D> {
     }
 
     /// Like [`Self::observe`], but borrows a cached view.
-    #[doc(hidden)]
     pub fn view(&self, id: Id) -> Result<Cow<'_, BrokerView>, AdapterError> {
         let caching = if self.memo.is_some() { Caching::On } else { Caching::Off };
         let view = self.brokers[usize::from(id) - 1].view(self.time.exact_ms(), caching);
@@ -65,7 +64,6 @@ impl<D: Storage> Cluster<D> {
     }
 
     /// Like [`Self::observe_controller`], but borrows a cached view.
-    #[doc(hidden)]
     pub fn controller_view(&self) -> Result<Cow<'_, ControllerView>, AdapterError> {
         let old = self.old_controller.as_deref();
         let view = || controller_view(&self.controller, old);

@@ -83,7 +83,6 @@ pub(super) struct ControllerCache {
 /// The distinct nodes and messages of the stored clusters, keyed by a fingerprint of all their
 /// bytes. Sharing them saves memory, because the same ones occur in many clusters.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct Pool {
     brokers: BTreeMap<u64, Shared<Broker<MemDisk>, BrokerCache>>,
     controllers: BTreeMap<u64, Shared<ControllerNode, ControllerCache>>,
@@ -126,7 +125,6 @@ pub enum FingerprintScope {
 
 impl Cluster<MemDisk> {
     /// Shares equal nodes and messages with the pool's other clusters, without changing any state.
-    #[doc(hidden)]
     pub fn intern(&mut self, pool: &mut Pool) {
         for broker in &mut self.brokers {
             let state = *broker.cache().state.get_or_init(|| fingerprint::<Broker<_>>(broker));
@@ -290,7 +288,7 @@ impl Hash for WithoutCorrelationId<'_> {
     }
 }
 
-#[doc(hidden)]
+/// Hashes a value, with the same result in every run.
 pub fn fingerprint<T: Hash>(value: &T) -> u64 {
     fingerprint_with(|bytes| value.hash(bytes))
 }

@@ -362,7 +362,6 @@ impl CrashKind {
 
 /// What a new process finds on a disk.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Recovery {
     /// The recovered log, epoch cache and checkpoints.
     pub view: BrokerView,

@@ -64,7 +64,6 @@ pub struct Mismatch {
 impl Mismatch {
     /// # Panics
     /// If `differences` is empty.
-    #[doc(hidden)]
     pub fn new(trace: &Trace, step: usize, differences: Vec<NodeDifference>) -> Self {
         assert!(!differences.is_empty(), "a mismatch has a difference");
         let upto = step.min(trace.steps.len());
@@ -126,7 +125,6 @@ impl FailureKind {
 
 /// A failed replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Failure {
     /// The step; 0 is the start.
     pub step: usize,
@@ -139,7 +137,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    #[doc(hidden)]
+    /// A failure in this step.
     pub fn at(step: usize, action: Option<Action>, why: FailureKind) -> Box<Self> {
         // The header and the initial state come before the steps.
         Box::new(Self { step, line: step + 2, action, why })

@@ -107,7 +107,6 @@ pub struct Launcher {
 
 impl Launcher {
     /// Returns the command that runs a broker with this settings file.
-    #[doc(hidden)]
     pub fn command(&self, settings: &Path) -> std::process::Command {
         let mut command = std::process::Command::new(&self.program);
         command.args(&self.arguments).arg(settings);

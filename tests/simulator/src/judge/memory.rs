@@ -15,7 +15,6 @@ use serde::Serialize;
 /// The events that one process reported to [`Witness::to`](klog::witness::Witness::to), and how the
 /// process ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct ProcessLog {
     pub broker: BrokerId,

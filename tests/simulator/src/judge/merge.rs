@@ -12,7 +12,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use klog::controller::{ControllerEffect, ControllerInput};
-use klog::replica::io::{Effect, Input, MetadataImage};
+use klog::replica::io::{MetadataImage, ReplicaEffect, ReplicaInput};
 use klog::witness::line::{Ending, Line};
 use klog::witness::{Event, PartitionId};
 
@@ -285,7 +285,7 @@ fn supplies(later: &Event, waiting: &Event) -> bool {
             supplies_controller(later, &decision.took)
         }
         (Event::Recovering(_), Event::Line(Line::Step(step))) => {
-            matches!(step.took, Input::Metadata { .. })
+            matches!(step.took, ReplicaInput::Metadata { .. })
         }
         (Event::Compacted(_), Event::Compactable(_)) => true,
         _ => false,
@@ -293,19 +293,19 @@ fn supplies(later: &Event, waiting: &Event) -> bool {
 }
 
 /// Whether the `later` event may send or publish this input of a replica.
-fn supplies_replica(later: &Event, input: &Input) -> bool {
+fn supplies_replica(later: &Event, input: &ReplicaInput) -> bool {
     match (input, later) {
-        (Input::Metadata { image, .. }, _) => publishes(later, image),
-        (Input::Fetch { fetch: wanted, .. }, Event::Line(Line::Step(step))) => step
+        (ReplicaInput::Metadata { image, .. }, _) => publishes(later, image),
+        (ReplicaInput::Fetch { fetch: wanted, .. }, Event::Line(Line::Step(step))) => step
             .did
             .iter()
-            .any(|effect| matches!(effect, Effect::SendFetch { fetch, .. } if fetch == wanted)),
-        (Input::FetchAnswer { request, .. }, Event::Line(Line::Step(step))) => match &step.took {
-            Input::Fetch { fetch, .. } | Input::Reread { fetch, .. } => fetch == request,
+            .any(|effect| matches!(effect, ReplicaEffect::SendFetch { fetch, .. } if fetch == wanted)),
+        (ReplicaInput::FetchAnswer { request, .. }, Event::Line(Line::Step(step))) => match &step.took {
+            ReplicaInput::Fetch { fetch, .. } | ReplicaInput::Reread { fetch, .. } => fetch == request,
             _ => false,
         },
         (
-            Input::AlterPartitionAnswer { answer: wanted, .. },
+            ReplicaInput::AlterPartitionAnswer { answer: wanted, .. },
             Event::Line(Line::Decided(decision)),
         ) => decision.did.iter().any(|effect| match effect {
             ControllerEffect::AnswerAlterPartition { answer, .. } => answer == wanted,
@@ -336,7 +336,7 @@ fn supplies_controller(later: &Line, input: &ControllerInput) -> bool {
         (ControllerInput::AlterPartition { request, .. }, Line::Step(step)) => step
             .did
             .iter()
-            .any(|effect| matches!(effect, Effect::SendAlterPartition(sent) if sent == request)),
+            .any(|effect| matches!(effect, ReplicaEffect::SendAlterPartition { proposal: sent } if sent == request)),
         // A registration waits for the end of the broker's previous process.
         (ControllerInput::Register { .. }, Line::End { .. }) => true,
         _ => false,

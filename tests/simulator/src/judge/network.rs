@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use klog::controller::ControllerEffect;
 use klog::replica::io::{
-    AlterPartitionRequest, AlterPartitionResponse, BatchShape, Effect, FetchRequest, FetchResponse,
-    Input, RequestId,
+    AlterPartitionRequest, AlterPartitionResponse, BatchShape, FetchRequest, FetchResponse,
+    ReplicaEffect, ReplicaInput, RequestId,
 };
 use klog::types::{BrokerId, ErrorCode};
 use klog::witness::line::{Batch, Step};
@@ -80,7 +80,7 @@ impl Network {
     /// Consumes the step's input message, if it has one. Returns false if that is not in flight.
     pub fn deliver(&mut self, to: BrokerId, step: &Step) -> bool {
         match &step.took {
-            &Input::Fetch { request, fetch, .. } => {
+            &ReplicaInput::Fetch { request, fetch, .. } => {
                 // A consumer writes no process log, so its fetch is trusted.
                 let Some(follower) = follower_in(&fetch) else { return true };
                 let is_sent = self.fetches.take(&(to, fetch));
@@ -90,7 +90,7 @@ impl Network {
                 }
                 is_sent
             }
-            Input::FetchAnswer { from, request, answer, .. } => {
+            ReplicaInput::FetchAnswer { from, request, answer, .. } => {
                 let received = self.served.entry((*from, to)).or_default();
                 let explains_input = |candidate: &Candidate| {
                     is_prefix_of(answer, &candidate.response)
@@ -108,8 +108,8 @@ impl Network {
                 true
             }
             // `Lost` is no message. It says that the sender has given up waiting.
-            Input::AlterPartitionAnswer { answer: AlterPartitionResponse::Lost, .. } => true,
-            Input::AlterPartitionAnswer { proposal, answer, .. } => {
+            ReplicaInput::AlterPartitionAnswer { answer: AlterPartitionResponse::Lost, .. } => true,
+            ReplicaInput::AlterPartitionAnswer { proposal, answer, .. } => {
                 self.responses.take(&(proposal.clone(), answer.clone()))
             }
             _ => true,
@@ -121,11 +121,13 @@ impl Network {
     pub fn send(&mut self, from: BrokerId, step: &Step) {
         for effect in &step.did {
             match (effect, &step.took) {
-                (&Effect::SendFetch { to, fetch }, _) => self.fetches.put((to, fetch)),
-                (Effect::SendAlterPartition(proposal), _) => self.proposals.put(proposal.clone()),
+                (&ReplicaEffect::SendFetch { to, fetch }, _) => self.fetches.put((to, fetch)),
+                (ReplicaEffect::SendAlterPartition { proposal }, _) => {
+                    self.proposals.put(proposal.clone())
+                }
                 (
-                    Effect::AnswerFetch { read: None, .. },
-                    Input::Fetch { fetch, .. } | Input::Reread { fetch, .. },
+                    ReplicaEffect::AnswerFetch { read: None, .. },
+                    ReplicaInput::Fetch { fetch, .. } | ReplicaInput::Reread { fetch, .. },
                 ) => self.respond(from, fetch, effect, &[]),
                 _ => {}
             }
@@ -137,10 +139,11 @@ impl Network {
         &mut self,
         from: BrokerId,
         fetch: &FetchRequest,
-        effect: &Effect,
+        effect: &ReplicaEffect,
         read: &[Batch],
     ) {
-        let &Effect::AnswerFetch { request, error, hw, log_start, diverging, .. } = effect else {
+        let &ReplicaEffect::AnswerFetch { request, error, hw, log_start, diverging, .. } = effect
+        else {
             return;
         };
         let Some(follower) = follower_in(fetch) else { return };

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klog::controller::{CheckInput, ControllerEffect, ControllerInput, LogReport, RecoveryInput};
 use klog::replica::io::{
-    AlterPartitionResponse, BrokerState, Effect, FetchRequest, Input, RequestId,
+    AlterPartitionResponse, BrokerState, FetchRequest, ReplicaEffect, ReplicaInput, RequestId,
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::Event;
@@ -64,7 +64,7 @@ pub struct Partition {
     replicas: BTreeMap<BrokerId, Replica>,
     /// The fetch response of each replica's last step, if the broker has yet to read its records
     /// from disk.
-    to_read: BTreeMap<BrokerId, (FetchRequest, Effect)>,
+    to_read: BTreeMap<BrokerId, (FetchRequest, ReplicaEffect)>,
     /// The messages in flight.
     network: Network,
     /// Which batches were produced and acknowledged.
@@ -265,7 +265,7 @@ impl Partition {
         // Find the origin of the input. For an image, `extras` is what the model knows besides.
         let mut extras = &Extras::default();
         match &step.took {
-            Input::Metadata { image, .. } => {
+            ReplicaInput::Metadata { image, .. } => {
                 // A process may skip images, but never goes back. So search from the last one that
                 // it has read, for an equal image that gives it the checks in `notified`.
                 let unknown = "the controller has not published this image since the one before";
@@ -277,7 +277,7 @@ impl Partition {
                 extras = self.images.extras(position);
             }
             // A deleted partition has no controller steps, so this response is never in flight.
-            Input::AlterPartitionAnswer {
+            ReplicaInput::AlterPartitionAnswer {
                 answer: AlterPartitionResponse::Refused(ErrorCode::UnknownTopicId),
                 ..
             } if self.is_deleted => {}
@@ -304,18 +304,18 @@ impl Partition {
 
         // The log must have a checksum for each batch of the input.
         let batch_count = match &step.took {
-            Input::Produce { .. } | Input::Retry { .. } => 1,
-            Input::FetchAnswer { answer, .. } => answer.batches.len(),
+            ReplicaInput::Produce { .. } | ReplicaInput::Retry { .. } => 1,
+            ReplicaInput::FetchAnswer { answer, .. } => answer.batches.len(),
             _ => 0,
         };
         expect_same("has the checksum count", &step.crcs.len(), &batch_count)?;
 
         // A follower that copies compacted batches has a compacted log too.
-        if let Input::FetchAnswer { request, .. } = &step.took
+        if let ReplicaInput::FetchAnswer { request, .. } = &step.took
             && self.is_compactable
         {
             for effect in &step.did {
-                if let Effect::AppendReplicated { batches } = effect {
+                if let ReplicaEffect::AppendReplicated { batches } = effect {
                     // This is the end of the last gap or rewritten batch in the response.
                     let cleaned = self.records.cleaned_in(request.offset, batches, &step.crcs);
                     replica.note_cleaned(cleaned);
@@ -334,13 +334,13 @@ impl Partition {
         epoch: Option<Epoch>,
     ) -> Result<(), String> {
         let log = &self.replicas[&broker].state.log;
-        if let Input::Retry { base, records, .. } = step.took {
+        if let ReplicaInput::Retry { base, records, .. } = step.took {
             self.records.check_retry(log, base, records, step.crcs[0])?;
         }
 
         for effect in &step.did {
             match (effect, &step.took) {
-                (&Effect::Append { base, epoch, .. }, _) => {
+                (&ReplicaEffect::Append { base, epoch, .. }, _) => {
                     self.records.append(Batch {
                         base,
                         next: step.log.leo,
@@ -349,12 +349,12 @@ impl Partition {
                     });
                 }
                 (
-                    &Effect::AnswerProduce { base_offset: Some(base), .. },
-                    Input::CompleteProduces { .. },
+                    &ReplicaEffect::AnswerProduce { base_offset: Some(base), .. },
+                    ReplicaInput::CompleteProduces { .. },
                 ) => self.records.acknowledge(log, epoch.unwrap_or_default(), base),
                 (
-                    Effect::AnswerFetch { read: Some(_), .. },
-                    Input::Fetch { fetch, .. } | Input::Reread { fetch, .. },
+                    ReplicaEffect::AnswerFetch { read: Some(_), .. },
+                    ReplicaInput::Fetch { fetch, .. } | ReplicaInput::Reread { fetch, .. },
                 ) => drop(self.to_read.insert(broker, (*fetch, effect.clone()))),
                 _ => {}
             }
@@ -372,9 +372,10 @@ impl Partition {
         location: Location,
     ) -> Result<(), String> {
         match self.to_read.remove(&broker) {
-            Some((fetch, response @ Effect::AnswerFetch { request, read: Some(range), .. }))
-                if request == logged_request =>
-            {
+            Some((
+                fetch,
+                response @ ReplicaEffect::AnswerFetch { request, read: Some(range), .. },
+            )) if request == logged_request => {
                 let log = &self.replicas[&broker].state.log;
                 let is_for_follower = fetch.replica_id.is_some();
                 self.records.check_read(log, range, is_for_follower, batches, location)?;
@@ -580,7 +581,6 @@ impl Partition {
                 let sender = self.replicas.get(&objection.broker);
                 sender.is_some_and(|sender| sender.objections.contains(&made))
             }
-            _ => false,
         };
         if !has_cause {
             return Err(Obstacle::NotYet("no replica has had the cause to say this"));

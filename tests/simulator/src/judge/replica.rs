@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 
 use klog::replica::Grounds;
 use klog::replica::io::{
-    AlterPartitionRequest, BrokerState, Checks, Effect, FetchRequest, FetchResponse, Input,
+    AlterPartitionRequest, BrokerState, Checks, FetchRequest, FetchResponse, ReplicaEffect,
+    ReplicaInput,
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
 use klog::witness::line::{Ending, Offsets, Restored, Role, Standing, Step};
@@ -102,8 +103,8 @@ impl Replica {
         // Each request that the step has sent may get one response.
         for effect in effects {
             match effect {
-                Effect::SendFetch { to, fetch } => self.fetches.push((to, fetch)),
-                Effect::SendAlterPartition(proposal) => self.proposals.push(proposal),
+                ReplicaEffect::SendFetch { to, fetch } => self.fetches.push((to, fetch)),
+                ReplicaEffect::SendAlterPartition { proposal } => self.proposals.push(proposal),
                 _ => {}
             }
         }
@@ -111,14 +112,14 @@ impl Replica {
     }
 
     /// Checks that a step has the model's effects, and deletes only what the controller allows.
-    fn check_effects(&self, step: &Step, effects: &[Effect]) -> Result<(), String> {
+    fn check_effects(&self, step: &Step, effects: &[ReplicaEffect]) -> Result<(), String> {
         for position in 0..effects.len().max(step.did.len()) {
             expect_same("does", &step.did.get(position), &effects.get(position))?;
         }
 
         // A leader may delete only below the offset that the controller has allowed (rule W2).
         // `None` means that it has allowed nothing yet.
-        if let Input::AdvanceLogStart { to } = step.took
+        if let ReplicaInput::AdvanceLogStart { to } = step.took
             && let Some(checks) = self.state.checks
             && !effects.is_empty()
             && checks.deletable < Some(to)
@@ -195,14 +196,14 @@ impl Replica {
         }
 
         let offsets_after_full_truncation = step.did.iter().find_map(|effect| match *effect {
-            Effect::TruncateFully { start_at: start } => {
+            ReplicaEffect::TruncateFully { start_at: start } => {
                 Some(Offsets { start, leo: start, hw: start, flushed: start })
             }
             _ => None,
         });
         let advances_start =
-            step.did.iter().any(|effect| matches!(effect, Effect::AdvanceLogStart { .. }));
-        if let Input::FetchAnswer { now_ms, from, request, ref answer } = step.took
+            step.did.iter().any(|effect| matches!(effect, ReplicaEffect::AdvanceLogStart { .. }));
+        if let ReplicaInput::FetchAnswer { now_ms, from, request, ref answer } = step.took
             && advances_start
         {
             // Compute the log as it was between the append and the advance of the log start. To do
@@ -217,7 +218,7 @@ impl Replica {
                 standing: self.state.standing.clone(),
                 ..State::default()
             };
-            let append_only = Input::FetchAnswer { now_ms, from, request, answer };
+            let append_only = ReplicaInput::FetchAnswer { now_ms, from, request, answer };
             let extras = &Extras::default();
             Stepper { state: &mut state, fetch_max_bytes: 0, extras }.step(&append_only);
             self.disk.before_writes.push(state.log);
@@ -254,7 +255,7 @@ impl Replica {
     }
 
     /// Checks an input against this replica's clock, log and outstanding requests.
-    fn accept_input(&mut self, input: &Input) -> Result<(), String> {
+    fn accept_input(&mut self, input: &ReplicaInput) -> Result<(), String> {
         const NOT_AWAITED: &str = "it has not sent this request, or already knows its outcome";
         if let Some(now_ms) = time_of(input) {
             if now_ms < self.state.now_ms {
@@ -264,23 +265,24 @@ impl Replica {
         }
 
         match input {
-            Input::FetchAnswer { from, request, .. } | Input::FetchLost { from, request } => {
+            ReplicaInput::FetchAnswer { from, request, .. }
+            | ReplicaInput::FetchLost { from, request } => {
                 let position = self.fetches.iter().rposition(|sent| *sent == (*from, *request));
                 self.fetches.swap_remove(position.ok_or(NOT_AWAITED)?);
             }
-            Input::AlterPartitionAnswer { proposal, .. } => {
+            ReplicaInput::AlterPartitionAnswer { proposal, .. } => {
                 let position = self.proposals.iter().position(|sent| sent == proposal);
                 self.proposals.swap_remove(position.ok_or(NOT_AWAITED)?);
             }
-            Input::Metadata { image, .. } => {
+            ReplicaInput::Metadata { image, .. } => {
                 let registration = image.brokers.get(&self.state.id);
                 self.has_resigned =
                     registration.is_some_and(|known| known.state != BrokerState::Active);
             }
-            Input::Produce { records: 0, .. } | Input::Retry { records: 0, .. } => {
+            ReplicaInput::Produce { records: 0, .. } | ReplicaInput::Retry { records: 0, .. } => {
                 return Err("a batch has no records".to_owned());
             }
-            Input::Retry { base, records, .. }
+            ReplicaInput::Retry { base, records, .. }
                 if base.0.saturating_add((*records).into()) > self.state.log.offsets.leo.0 =>
             {
                 return Err("the first copy of a retry is not in its log".to_owned());
@@ -391,18 +393,18 @@ impl Replica {
     }
 }
 
-fn time_of(input: &Input) -> Option<i64> {
+fn time_of(input: &ReplicaInput) -> Option<i64> {
     match *input {
-        Input::Metadata { now_ms, .. }
-        | Input::Produce { now_ms, .. }
-        | Input::Retry { now_ms, .. }
-        | Input::Fetch { now_ms, .. }
-        | Input::FetchAnswer { now_ms, .. }
-        | Input::AlterPartitionAnswer { now_ms, .. }
-        | Input::CompleteProduces { now_ms }
-        | Input::CheckLag { now_ms }
-        | Input::ResendProposal { now_ms }
-        | Input::ExpireProduces { now_ms } => Some(now_ms),
+        ReplicaInput::Metadata { now_ms, .. }
+        | ReplicaInput::Produce { now_ms, .. }
+        | ReplicaInput::Retry { now_ms, .. }
+        | ReplicaInput::Fetch { now_ms, .. }
+        | ReplicaInput::FetchAnswer { now_ms, .. }
+        | ReplicaInput::AlterPartitionAnswer { now_ms, .. }
+        | ReplicaInput::CompleteProduces { now_ms }
+        | ReplicaInput::CheckLag { now_ms }
+        | ReplicaInput::ResendProposal { now_ms }
+        | ReplicaInput::ExpireProduces { now_ms } => Some(now_ms),
         _ => None,
     }
 }

@@ -12,8 +12,8 @@
 use std::sync::Arc;
 
 use klog::replica::io::{
-    AlterPartitionRequest, AlterPartitionResponse, BatchShape, Effect, FetchRequest, FetchResponse,
-    Input, MetadataImage, OffsetSpec, ReadRange, RequestId,
+    AlterPartitionRequest, AlterPartitionResponse, BatchShape, FetchRequest, FetchResponse,
+    MetadataImage, OffsetSpec, ReadRange, ReplicaEffect, ReplicaInput, RequestId,
 };
 use klog::types::{BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::line::{Offsets, Role};
@@ -64,81 +64,82 @@ pub struct Stepper<'a> {
 
 impl Stepper<'_> {
     /// Returns the model's effects for this input, in the order in which `replica.rs` emits them.
-    pub fn step(&mut self, input: &Input) -> Vec<Effect> {
+    pub fn step(&mut self, input: &ReplicaInput) -> Vec<ReplicaEffect> {
         match *input {
-            Input::Flushed { upto } => {
+            ReplicaInput::Flushed { upto } => {
                 let offsets = &mut self.state.log.offsets;
                 offsets.flushed = offsets.flushed.max(upto.min(offsets.leo));
                 Vec::new()
             }
-            Input::AppendFailed => self.fail(),
+            ReplicaInput::AppendFailed => self.fail(),
             // After a failed write, only the two inputs above still change the replica.
             _ if self.state.standing.role == Role::Failed => rejection_by_failed(input),
-            Input::Metadata { ref image, .. } => self.metadata(image),
-            Input::Produce { request, acks, records, timeout_ms, .. } => {
+            ReplicaInput::Metadata { ref image, .. } => self.metadata(image),
+            ReplicaInput::Produce { request, acks, records, timeout_ms, .. } => {
                 self.produce(request, acks, records, timeout_ms)
             }
-            Input::Retry { request, base, records, timeout_ms, .. } => {
+            ReplicaInput::Retry { request, base, records, timeout_ms, .. } => {
                 let next = Offset(base.0 + u64::from(records));
                 let deadline_ms = self.state.now_ms.saturating_add(timeout_ms.into());
                 self.retry(Waiting { request, base, next, deadline_ms })
             }
-            Input::Fetch { request, ref fetch, .. } if follower_in(fetch).is_some() => {
+            ReplicaInput::Fetch { request, ref fetch, .. } if follower_in(fetch).is_some() => {
                 self.serve_follower(request, fetch)
             }
             // This is a consumer's fetch, or a parked fetch that is evaluated again.
-            Input::Fetch { request, ref fetch, .. } | Input::Reread { request, ref fetch } => {
+            ReplicaInput::Fetch { request, ref fetch, .. }
+            | ReplicaInput::Reread { request, ref fetch } => {
                 vec![self.read_only_fetch(request, fetch)]
             }
-            Input::FetchAnswer { from, ref request, ref answer, .. } => {
+            ReplicaInput::FetchAnswer { from, ref request, ref answer, .. } => {
                 self.replicate(from, request, answer)
             }
             // Losing a fetch of an earlier epoch has no effect: the model has already dropped it.
-            Input::FetchLost { request, .. }
+            ReplicaInput::FetchLost { request, .. }
                 if request.current_epoch != self.state.standing.role.epoch() =>
             {
                 Vec::new()
             }
-            Input::FetchLost { from, .. } => {
+            ReplicaInput::FetchLost { from, .. } => {
                 self.handle(|window| (CONTROLLER, Event::Disconnected { from: window.node(from) }))
             }
-            Input::EndOffset { request, current_epoch, epoch } => {
+            ReplicaInput::EndOffset { request, current_epoch, epoch } => {
                 let (_, error, end) = self.epoch_end(current_epoch, epoch);
-                vec![Effect::AnswerEndOffset { request, error, end }]
+                vec![ReplicaEffect::AnswerEndOffset { request, error, end }]
             }
-            Input::ListOffset { request, current_epoch, wanted } => {
+            ReplicaInput::ListOffset { request, current_epoch, wanted } => {
                 vec![self.list_offset(request, current_epoch, wanted)]
             }
             // Ignore an AlterPartition response that is meant for an earlier replica of this
             // partition, which the broker has since deleted.
-            Input::AlterPartitionAnswer { ref proposal, .. }
+            ReplicaInput::AlterPartitionAnswer { ref proposal, .. }
                 if self.state.standing.proposed_at
                     != Some((proposal.leader_epoch, proposal.partition_epoch)) =>
             {
                 Vec::new()
             }
-            Input::AlterPartitionAnswer { ref proposal, ref answer, .. } => {
+            ReplicaInput::AlterPartitionAnswer { ref proposal, ref answer, .. } => {
                 self.handle(|window| (CONTROLLER, response_event(proposal, answer, window)))
             }
             // In the model, `Verdict` completes the delayed produces that are ready, and `Tick`
             // runs the task that shrinks the ISR.
-            Input::CompleteProduces { .. } => self.handle(|_| (CONTROLLER, Event::Verdict)),
-            Input::CheckLag { .. } => self.handle(|_| (CONTROLLER, Event::Tick)),
-            Input::ResendProposal { .. } => self.handle(|_| (CONTROLLER, Event::Resend)),
-            Input::ExpireProduces { .. } => self.handle(|_| (CONTROLLER, Event::TimeOut)),
-            Input::AdvanceLogStart { to } => self.handle(|window| {
+            ReplicaInput::CompleteProduces { .. } => self.handle(|_| (CONTROLLER, Event::Verdict)),
+            ReplicaInput::CheckLag { .. } => self.handle(|_| (CONTROLLER, Event::Tick)),
+            ReplicaInput::ResendProposal { .. } => self.handle(|_| (CONTROLLER, Event::Resend)),
+            ReplicaInput::ExpireProduces { .. } => self.handle(|_| (CONTROLLER, Event::TimeOut)),
+            ReplicaInput::AdvanceLogStart { to } => self.handle(|window| {
                 (CONTROLLER, Event::DeleteRecords { to: window.offsets.small(to) })
             }),
         }
     }
 
     /// Handles an event that appends nothing, and returns its writes and messages.
-    fn handle(&mut self, event_of: impl Fn(&mut Window) -> (Node, Event)) -> Vec<Effect> {
+    fn handle(&mut self, event_of: impl Fn(&mut Window) -> (Node, Event)) -> Vec<ReplicaEffect> {
         self.write_and_send(self.state.prepare(event_of))
     }
 
     /// Runs the model, and returns the writes that its step implies, followed by its messages.
-    fn write_and_send(&mut self, reaction: Reaction) -> Vec<Effect> {
+    fn write_and_send(&mut self, reaction: Reaction) -> Vec<ReplicaEffect> {
         let before = self.state.log.offsets;
         let messages = self.react(reaction);
         let mut effects = self.writes(before, &[]);
@@ -147,7 +148,7 @@ impl Stepper<'_> {
     }
 
     /// Runs the model, adopts its state, and returns its messages.
-    fn react(&mut self, mut reaction: Reaction) -> Vec<Effect> {
+    fn react(&mut self, mut reaction: Reaction) -> Vec<ReplicaEffect> {
         let mut responses = Vec::new();
         let mut requests = Vec::new();
         for (to, event) in reaction.run() {
@@ -162,7 +163,7 @@ impl Stepper<'_> {
         self.state.adopt(&reaction);
 
         responses.sort_unstable();
-        let response = |Completed { request, error, base_offset }| Effect::AnswerProduce {
+        let response = |Completed { request, error, base_offset }| ReplicaEffect::AnswerProduce {
             request,
             error,
             base_offset,
@@ -199,7 +200,7 @@ impl Stepper<'_> {
     }
 
     /// Converts a request of the model's broker to the effect expected of the real replica.
-    fn real_request(&self, to: Node, message: &Message, window: &Window) -> Effect {
+    fn real_request(&self, to: Node, message: &Message, window: &Window) -> ReplicaEffect {
         match *message {
             Message::Fetch { epoch, offset, last_epoch, broker_epoch, log_start } => {
                 let fetch = FetchRequest {
@@ -211,23 +212,24 @@ impl Stepper<'_> {
                     log_start: window.offsets.real(log_start),
                     max_bytes: self.fetch_max_bytes,
                 };
-                Effect::SendFetch { to: window.broker(to), fetch }
+                ReplicaEffect::SendFetch { to: window.broker(to), fetch }
             }
             Message::AlterPartition { broker_epoch, leader_epoch, partition_epoch, ref isr } => {
-                Effect::SendAlterPartition(AlterPartitionRequest {
+                let proposal = AlterPartitionRequest {
                     broker: self.state.id,
                     broker_epoch: window.broker_epochs.real(broker_epoch),
                     leader_epoch: window.epochs.real(leader_epoch),
                     partition_epoch: window.partition_epochs.real(partition_epoch),
                     isr: window.real_members(isr),
-                })
+                };
+                ReplicaEffect::SendAlterPartition { proposal }
             }
             _ => unreachable!("under the correct rules a broker requests no {message:?}"),
         }
     }
 
     /// The writes that turn the log `before` into the present one.
-    fn writes(&mut self, before: Offsets, fetched: &[BatchShape]) -> Vec<Effect> {
+    fn writes(&mut self, before: Offsets, fetched: &[BatchShape]) -> Vec<ReplicaEffect> {
         let after = &mut self.state.log.offsets;
         // No truncation or append explains a log that ends below its old start, or that starts
         // above its old end without fetched records. It was emptied, and begins again.
@@ -235,25 +237,25 @@ impl Stepper<'_> {
         let restarts_above = after.start > before.leo && fetched.is_empty();
         if restarts_below || restarts_above {
             after.flushed = after.start;
-            return vec![Effect::TruncateFully { start_at: after.start }];
+            return vec![ReplicaEffect::TruncateFully { start_at: after.start }];
         }
 
         let mut effects = Vec::new();
         if after.leo < before.leo {
-            effects.push(Effect::Truncate { to: after.leo });
+            effects.push(ReplicaEffect::Truncate { to: after.leo });
         } else if after.leo > before.leo {
             let batches = fetched.iter().copied().filter(|batch| batch.next <= after.leo).collect();
-            effects.push(Effect::AppendReplicated { batches });
+            effects.push(ReplicaEffect::AppendReplicated { batches });
         }
         if after.start > before.start {
-            effects.push(Effect::AdvanceLogStart { to: after.start });
+            effects.push(ReplicaEffect::AdvanceLogStart { to: after.start });
         }
         effects
     }
 
     /// Applies a metadata image. Images from before the broker's registration are ignored, because
     /// the model never delivers them.
-    fn metadata(&mut self, image: &MetadataImage) -> Vec<Effect> {
+    fn metadata(&mut self, image: &MetadataImage) -> Vec<ReplicaEffect> {
         let registration = image.brokers.get(&self.state.id);
         if registration.is_none_or(|registration| registration.epoch != self.state.broker_epoch) {
             return Vec::new();
@@ -291,21 +293,21 @@ impl Stepper<'_> {
         let had_log = log.offsets.leo > Offset(0) || !log.epochs.is_empty();
         let mut effects = self.react(reaction);
         if had_log {
-            effects.push(Effect::TruncateFully { start_at: self.state.log.offsets.leo });
+            effects.push(ReplicaEffect::TruncateFully { start_at: self.state.log.offsets.leo });
         }
         effects
     }
 
     /// Handles a failed write, which the model treats as a crash (rule D6). The only effect is that
     /// the delayed produces fail.
-    fn fail(&mut self) -> Vec<Effect> {
+    fn fail(&mut self) -> Vec<ReplicaEffect> {
         let state = &mut *self.state;
         state.standing.role = Role::Failed;
         state.flushes_appends = false;
         state.followers.clear();
 
         state.waiting.make_contiguous().sort_by_key(|produce| produce.request);
-        let response = |produce: Waiting| Effect::AnswerProduce {
+        let response = |produce: Waiting| ReplicaEffect::AnswerProduce {
             request: produce.request,
             error: ErrorCode::KafkaStorageError,
             base_offset: None,
@@ -323,8 +325,9 @@ impl Stepper<'_> {
         acks: i16,
         records: u32,
         timeout_ms: i32,
-    ) -> Vec<Effect> {
-        let response = |error, base_offset| Effect::AnswerProduce { request, error, base_offset };
+    ) -> Vec<ReplicaEffect> {
+        let response =
+            |error, base_offset| ReplicaEffect::AnswerProduce { request, error, base_offset };
         let acks = match acks {
             -1 => Acks::All,
             0 => Acks::None,
@@ -353,7 +356,7 @@ impl Stepper<'_> {
         if let Some(epoch) = state.standing.role.epoch()
             && state.log.offsets.leo > base
         {
-            effects.push(Effect::Append { request, base, epoch });
+            effects.push(ReplicaEffect::Append { request, base, epoch });
         }
         for (_, event) in sent {
             let Event::Answer(answer) = event else {
@@ -366,7 +369,7 @@ impl Stepper<'_> {
 
     /// Handles an idempotent retry (rule A8). The model recognizes a duplicate by its value, so the
     /// retry and the original batch get the value 1, and all other records get the value 2.
-    fn retry(&mut self, retry: Waiting) -> Vec<Effect> {
+    fn retry(&mut self, retry: Waiting) -> Vec<ReplicaEffect> {
         let mut reaction = self.state.prepare(|window| {
             window.offsets.small(retry.next);
             (CONTROLLER, Event::Send { value: 1 })
@@ -386,7 +389,7 @@ impl Stepper<'_> {
         }
 
         let response = |(_, event)| match event {
-            Event::Answer(answer) => Effect::AnswerProduce {
+            Event::Answer(answer) => ReplicaEffect::AnswerProduce {
                 request: retry.request,
                 error: error_code(answer.error),
                 base_offset: answer.offset.map(|_| retry.base),
@@ -397,7 +400,7 @@ impl Stepper<'_> {
     }
 
     /// Handles a follower's fetch.
-    fn serve_follower(&mut self, request: RequestId, fetch: &FetchRequest) -> Vec<Effect> {
+    fn serve_follower(&mut self, request: RequestId, fetch: &FetchRequest) -> Vec<ReplicaEffect> {
         let mut reaction = self.state.prepare(|window| fetch_event(fetch, window));
         let mut effects = Vec::new();
         for (to, event) in reaction.run() {
@@ -411,8 +414,9 @@ impl Stepper<'_> {
         self.state.adopt(&reaction);
 
         // Only a fetch that succeeds without divergence shows the follower's progress.
-        if let Some(Effect::AnswerFetch { error: ErrorCode::None, diverging: None, .. }) =
-            effects.last()
+        if let Some(ReplicaEffect::AnswerFetch {
+            error: ErrorCode::None, diverging: None, ..
+        }) = effects.last()
         {
             self.update_timestamps(fetch);
         }
@@ -445,7 +449,7 @@ impl Stepper<'_> {
 
     /// Responds to a consumer's fetch or re-evaluates a parked fetch, without changing state. Both
     /// are passed to the model as a follower's fetch, with progress tracking switched off.
-    fn read_only_fetch(&self, request: RequestId, fetch: &FetchRequest) -> Effect {
+    fn read_only_fetch(&self, request: RequestId, fetch: &FetchRequest) -> ReplicaEffect {
         let mut reaction = self.state.prepare(|window| fetch_event(fetch, window));
         let rules = &mut reaction.actor.rules;
         rules.counts_as_progress = Arc::new(|_, _| false);
@@ -499,9 +503,9 @@ impl Stepper<'_> {
         request: RequestId,
         current: Option<Epoch>,
         wanted: OffsetSpec,
-    ) -> Effect {
+    ) -> ReplicaEffect {
         let failure =
-            |error| Effect::AnswerListOffset { request, error, offset: None, epoch: None };
+            |error| ReplicaEffect::AnswerListOffset { request, error, offset: None, epoch: None };
         let (Reaction { window, view, .. }, error, _) = self.epoch_end(current, Epoch(0));
         if error != ErrorCode::None {
             return failure(error);
@@ -518,7 +522,12 @@ impl Stepper<'_> {
             let log = &self.state.log;
             (log.offsets.start, log.epoch_at(log.offsets.start))
         };
-        Effect::AnswerListOffset { request, error: ErrorCode::None, offset: Some(offset), epoch }
+        ReplicaEffect::AnswerListOffset {
+            request,
+            error: ErrorCode::None,
+            offset: Some(offset),
+            epoch,
+        }
     }
 
     // ---- As a follower ----
@@ -530,7 +539,7 @@ impl Stepper<'_> {
         from: BrokerId,
         fetch: &FetchRequest,
         answer: &FetchResponse,
-    ) -> Vec<Effect> {
+    ) -> Vec<ReplicaEffect> {
         if let Some(effects) = self.effects_of_objection(from, fetch, answer) {
             return effects;
         }
@@ -589,7 +598,7 @@ impl Stepper<'_> {
             // the fetch after the last chunk is expected of the real replica, which takes one step.
             let has_appended_all = self.state.log.offsets.leo == position.offset;
             if remaining.is_empty() || is_stale || !has_appended_all {
-                let restart = restart.map(|start_at| Effect::TruncateFully { start_at });
+                let restart = restart.map(|start_at| ReplicaEffect::TruncateFully { start_at });
                 let writes = self.writes(before, &answer.batches);
                 return restart.into_iter().chain(writes).chain(messages).collect();
             }
@@ -603,7 +612,7 @@ impl Stepper<'_> {
         from: BrokerId,
         fetch: &FetchRequest,
         answer: &FetchResponse,
-    ) -> Option<Vec<Effect>> {
+    ) -> Option<Vec<ReplicaEffect>> {
         // A replica without checks never objects.
         let checks = self.state.checks?;
         let position =
@@ -700,7 +709,7 @@ fn fetch_response(
     event: &Event,
     reaction: &Reaction,
     is_consumer: bool,
-) -> Effect {
+) -> ReplicaEffect {
     let Reaction { window, actor, view, .. } = reaction;
     let Event::Peer(message) = event else { unreachable!("a fetch causes no {event:?}") };
     let Message::FetchAnswer { of_offset, error, hw, log_start, ref records, diverging, .. } =
@@ -720,7 +729,7 @@ fn fetch_response(
         OFFSET_OUT_OF_RANGE => (Some(real(view.hw)), Some(real(log_start))),
         _ => (None, None),
     };
-    Effect::AnswerFetch {
+    ReplicaEffect::AnswerFetch {
         request,
         error: error_code(error),
         hw,
@@ -784,23 +793,28 @@ fn response_event(
 }
 
 /// Rule D6: a replica whose disk has failed rejects every request, and does nothing else.
-fn rejection_by_failed(input: &Input) -> Vec<Effect> {
+fn rejection_by_failed(input: &ReplicaInput) -> Vec<ReplicaEffect> {
     let error = ErrorCode::KafkaStorageError;
     let rejection = match *input {
-        Input::Produce { request, acks: -1..=1, .. } | Input::Retry { request, .. } => {
-            Effect::AnswerProduce { request, error, base_offset: None }
+        ReplicaInput::Produce { request, acks: -1..=1, .. }
+        | ReplicaInput::Retry { request, .. } => {
+            ReplicaEffect::AnswerProduce { request, error, base_offset: None }
         }
-        Input::Fetch { request, .. } | Input::Reread { request, .. } => Effect::AnswerFetch {
-            request,
-            error,
-            hw: None,
-            log_start: None,
-            diverging: None,
-            read: None,
-        },
-        Input::EndOffset { request, .. } => Effect::AnswerEndOffset { request, error, end: None },
-        Input::ListOffset { request, .. } => {
-            Effect::AnswerListOffset { request, error, offset: None, epoch: None }
+        ReplicaInput::Fetch { request, .. } | ReplicaInput::Reread { request, .. } => {
+            ReplicaEffect::AnswerFetch {
+                request,
+                error,
+                hw: None,
+                log_start: None,
+                diverging: None,
+                read: None,
+            }
+        }
+        ReplicaInput::EndOffset { request, .. } => {
+            ReplicaEffect::AnswerEndOffset { request, error, end: None }
+        }
+        ReplicaInput::ListOffset { request, .. } => {
+            ReplicaEffect::AnswerListOffset { request, error, offset: None, epoch: None }
         }
         _ => return Vec::new(),
     };

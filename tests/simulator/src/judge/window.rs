@@ -253,7 +253,6 @@ impl Window {
             }
             checks::Grounds::LogStart(start) => Grounds::LogStart(self.offsets.real(start)),
             checks::Grounds::EmptyLog => Grounds::EmptyLog,
-            other => unreachable!("the model does not object with {other:?}"),
         }
     }
 

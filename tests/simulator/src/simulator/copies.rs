@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klog::controller::{CheckInput, RecoveryInput};
-use klog::replica::io::Effect;
+use klog::replica::io::ReplicaEffect;
 use klog::storage::log::batch::BatchHeader;
 use klog::types::Epoch;
 use klog::witness::event::{FlushConfirmed, Reassigned};
@@ -38,7 +38,6 @@ use logs::{Batch, Log, Logs};
 
 /// Counts how a run's failures affected the committed records that had not been deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Survival {
     /// Records that were down to one copy, and survived.
     pub records_with_one_copy: u64,
@@ -804,8 +803,8 @@ impl Partition {
         let written = self.written.entry(broker).or_default();
         for effect in &step.did {
             match effect {
-                Effect::Append { base, epoch, .. } => written.write(base.0, *epoch),
-                Effect::AppendReplicated { batches } => {
+                ReplicaEffect::Append { base, epoch, .. } => written.write(base.0, *epoch),
+                ReplicaEffect::AppendReplicated { batches } => {
                     for batch in batches {
                         written.write(batch.base.0, batch.epoch);
                     }

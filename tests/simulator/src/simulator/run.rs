@@ -42,7 +42,6 @@ use failures::{Focus, Start};
 
 /// The result of a run.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Outcome {
     /// The counts and findings, in the same form as for a run of real processes.
     pub report: Report,
@@ -56,7 +55,7 @@ pub struct Outcome {
     pub survival: Survival,
     /// How often the brokers reached each of their fixed limits, by name.
     pub limits_reached: BTreeMap<&'static str, u64>,
-    #[doc(hidden)]
+    /// The kinds of failure that the run planned and tried.
     pub reach: Reach,
     pub(super) plan: Plan,
     pub(super) story: Story,

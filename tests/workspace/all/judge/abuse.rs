@@ -12,7 +12,8 @@
 //! writer of a broker's process log. A *proposal* is a leader's request to change the ISR.
 
 use klog::controller::{ControllerInput, LogReport, UncleanElection};
-use klog::replica::io::{AlterPartitionResponse, Effect, FetchRequest, Input};
+use klog::replica::io::Notice;
+use klog::replica::io::{AlterPartitionResponse, FetchRequest, ReplicaEffect, ReplicaInput};
 use klog::types::{BrokerId, ErrorCode, Offset};
 use klog::witness::End;
 use klog_sim::judge::JudgeError;
@@ -57,12 +58,12 @@ fn serve(shell: &mut Shell, most: usize) -> Response {
 }
 
 /// Steps the leader, but applies `change` to the effects before logging them.
-fn forge(shell: &mut Shell, input: &Input, change: impl Fn(&mut Vec<Effect>)) {
+fn forge(shell: &mut Shell, input: &ReplicaInput, change: impl Fn(&mut Vec<ReplicaEffect>)) {
     let leader = shell.broker(LEADER);
     let mut effects = Vec::new();
-    leader.replica.step(input.clone(), &mut effects);
+    leader.replica.handle(input.clone(), &mut effects);
     change(&mut effects);
-    leader.watch().step(input, &[], &effects, &leader.replica);
+    leader.watch().handled(input, &[], &effects, &leader.replica);
 }
 
 #[test]
@@ -110,7 +111,7 @@ fn a_consumer_gets_nothing_above_the_high_watermark() {
         let now_ms = shell.now_ms;
         let (_, sent) = shell.broker(FOLLOWER).fetch.unwrap();
         let fetch = FetchRequest { replica_id: None, offset: Offset(1), ..sent };
-        shell.step(LEADER, Input::Fetch { now_ms, request, fetch }, &[]);
+        shell.step(LEADER, ReplicaInput::Fetch { now_ms, request, fetch }, &[]);
 
         let leader = shell.broker(LEADER);
         let end = if is_honest { 2 } else { 3 };
@@ -146,7 +147,7 @@ fn a_fetch_arrives_once_and_ends_once() {
     only_honestly(NOT_SENT, |shell, is_honest| {
         let Response { from, fetch: request, .. } = serve(shell, 1);
         if is_honest {
-            shell.step(FOLLOWER, Input::FetchLost { from, request }, &[]);
+            shell.step(FOLLOWER, ReplicaInput::FetchLost { from, request }, &[]);
         }
         shell.serve((from, request), None, 1);
     });
@@ -155,7 +156,7 @@ fn a_fetch_arrives_once_and_ends_once() {
         let Response { from, fetch: request, .. } = response;
         shell.receive(response);
         if !is_honest {
-            shell.step(FOLLOWER, Input::FetchLost { from, request }, &[]);
+            shell.step(FOLLOWER, ReplicaInput::FetchLost { from, request }, &[]);
         }
     });
 }
@@ -176,14 +177,14 @@ fn a_rejection_without_a_replica_tells_nothing() {
 fn a_proposal_arrives_once_and_only_the_controller_responds() {
     let proposal = |shell: &mut Shell| {
         shell.now_ms += LAG_MS + 1;
-        shell.step(LEADER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+        shell.step(LEADER, ReplicaInput::CheckLag { now_ms: shell.now_ms }, &[]);
         shell.broker(LEADER).proposal.take().unwrap()
     };
     only_honestly(NOT_SENT, |shell, is_honest| {
         let request = proposal(shell);
         shell.settle(request.clone(), AlterPartitionResponse::Lost);
         if is_honest {
-            shell.step(LEADER, Input::ResendProposal { now_ms: shell.now_ms }, &[]);
+            shell.step(LEADER, ReplicaInput::ResendProposal { now_ms: shell.now_ms }, &[]);
         }
         (0..2).for_each(|_| drop(shell.propose(&request)));
     });
@@ -203,22 +204,22 @@ fn a_produce_times_out_at_its_deadline() {
         let leader = shell.broker(LEADER);
         let now_ms = START_MS + LAG_MS;
         let mut effects = Vec::new();
-        leader.replica.step(Input::ExpireProduces { now_ms }, &mut effects);
+        leader.replica.handle(ReplicaInput::ExpireProduces { now_ms }, &mut effects);
 
         let logged_ms = if is_honest { now_ms } else { now_ms - 1 };
-        let logged = Input::ExpireProduces { now_ms: logged_ms };
-        leader.watch().step(&logged, &[], &effects, &leader.replica);
+        let logged = ReplicaInput::ExpireProduces { now_ms: logged_ms };
+        leader.watch().handled(&logged, &[], &effects, &leader.replica);
     });
 }
 
 #[test]
 fn a_failed_replica_acknowledges_nothing() {
     only_honestly("the model expects nothing", |shell, is_honest| {
-        shell.step(LEADER, Input::AppendFailed, &[]);
+        shell.step(LEADER, ReplicaInput::AppendFailed, &[]);
         let request = shell.request();
-        forge(shell, &Input::CompleteProduces { now_ms: shell.now_ms }, |effects| {
+        forge(shell, &ReplicaInput::CompleteProduces { now_ms: shell.now_ms }, |effects| {
             if !is_honest {
-                effects.push(Effect::AnswerProduce {
+                effects.push(ReplicaEffect::AnswerProduce {
                     request,
                     error: ErrorCode::None,
                     base_offset: Some(Offset(2)),
@@ -239,14 +240,14 @@ fn a_crash_takes_only_the_last_write_and_a_power_loss_nothing_that_is_flushed() 
 
     // After a later step, only a power loss may take that batch.
     only_honestly("recovers", |shell, is_honest| {
-        shell.step(LEADER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+        shell.step(LEADER, ReplicaInput::CheckLag { now_ms: shell.now_ms }, &[]);
         shell.kill(LEADER, if is_honest { End::PowerLoss } else { End::Crash });
         shell.restart(LEADER, 1);
     });
 
     // A power loss may take three of the four batches, but not the flushed one.
     only_honestly("recovers", |shell, is_honest| {
-        shell.step(LEADER, Input::Flushed { upto: Offset(1) }, &[]);
+        shell.step(LEADER, ReplicaInput::Flushed { upto: Offset(1) }, &[]);
         shell.kill(LEADER, End::PowerLoss);
         shell.restart(LEADER, if is_honest { 3 } else { 4 });
     });
@@ -269,7 +270,7 @@ fn a_truncation_is_undone_only_by_a_crash_in_its_step() {
         shell.replicate(LEADER);
         assert_eq!(shell.broker(LEADER).replica.leo(), Offset(2));
         if !is_honest {
-            shell.step(LEADER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+            shell.step(LEADER, ReplicaInput::CheckLag { now_ms: shell.now_ms }, &[]);
         }
         shell.kill(LEADER, End::Crash);
         shell.broker(LEADER).batches = batches;
@@ -281,10 +282,10 @@ fn a_truncation_is_undone_only_by_a_crash_in_its_step() {
 fn a_crash_may_come_between_the_writes_of_one_step() {
     // The follower has appended, but has not yet advanced its log start.
     only_honestly("recovers", |shell, is_honest| {
-        shell.step(LEADER, Input::AdvanceLogStart { to: Offset(1) }, &[]);
+        shell.step(LEADER, ReplicaInput::AdvanceLogStart { to: Offset(1) }, &[]);
         shell.replicate(FOLLOWER);
         if !is_honest {
-            shell.step(FOLLOWER, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+            shell.step(FOLLOWER, ReplicaInput::CheckLag { now_ms: shell.now_ms }, &[]);
         }
         shell.kill(FOLLOWER, End::Crash);
         shell.restart(FOLLOWER, 0);
@@ -297,10 +298,10 @@ fn a_crash_may_come_between_the_writes_of_one_step() {
             shell.announce(ControllerInput::SessionExpired { broker: THIRD });
             shell.produce(LEADER, 1, 3);
             (0..2).for_each(|_| shell.replicate(FOLLOWER));
-            shell.step(LEADER, Input::AdvanceLogStart { to: Offset(5) }, &[]);
+            shell.step(LEADER, ReplicaInput::AdvanceLogStart { to: Offset(5) }, &[]);
             (0..2).for_each(|_| shell.replicate(THIRD));
             if !is_honest {
-                shell.step(THIRD, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+                shell.step(THIRD, ReplicaInput::CheckLag { now_ms: shell.now_ms }, &[]);
             }
             shell.kill(THIRD, End::Crash);
             shell.broker(THIRD).start = Offset(4);
@@ -395,12 +396,12 @@ fn images_come_in_order_and_clocks_go_on() {
         let image = shell.controller.image();
         shell.announce(ControllerInput::MoveLeader { to: THIRD });
         if !is_honest {
-            shell.step(LEADER, Input::Metadata { now_ms, image }, &[]);
+            shell.step(LEADER, ReplicaInput::metadata(now_ms, image, Notice::NONE), &[]);
         }
     });
     only_honestly("clock goes back", |shell, is_honest| {
         let now_ms = if is_honest { shell.now_ms } else { shell.now_ms - 1 };
-        shell.step(LEADER, Input::CheckLag { now_ms }, &[]);
+        shell.step(LEADER, ReplicaInput::CheckLag { now_ms }, &[]);
     });
 }
 

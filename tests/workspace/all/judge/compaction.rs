@@ -5,7 +5,7 @@
 //! judge must accept the honest run, and reject the other with the given words.
 
 use klog::controller::ControllerInput;
-use klog::replica::io::Input;
+use klog::replica::io::ReplicaInput;
 use klog::types::{BrokerId, Epoch, Offset};
 use klog::witness::End;
 
@@ -96,7 +96,7 @@ fn a_log_may_begin_in_a_gap() {
 
     shell.broker(LEADER).watch().compacted(Offset(4));
     shell.broker(LEADER).batches.drain(1..3);
-    shell.step(LEADER, Input::AdvanceLogStart { to: Offset(1) }, &[]);
+    shell.step(LEADER, ReplicaInput::AdvanceLogStart { to: Offset(1) }, &[]);
 
     (0..2).for_each(|_| shell.replicate(THIRD));
     let log = shell.broker(THIRD).replica.log();
@@ -123,7 +123,7 @@ fn a_cleaning_shows_that_the_last_write_is_complete_unless_it_has_failed() {
     only_honestly("recovers", |shell, is_honest| {
         shell.compactable();
         if is_honest {
-            shell.step(LEADER, Input::AppendFailed, &[]);
+            shell.step(LEADER, ReplicaInput::AppendFailed, &[]);
         }
         shell.broker(LEADER).watch().compacted(Offset(2));
         shell.kill(LEADER, End::Crash);

@@ -6,7 +6,7 @@
 //! judge must accept the honest run, and reject the other with the given words.
 
 use klog::controller::{CheckInput, ControllerInput, LogReport};
-use klog::replica::io::Input;
+use klog::replica::io::ReplicaInput;
 use klog::types::{BrokerId, Epoch, Offset};
 use klog::witness::{End, Event};
 
@@ -58,7 +58,7 @@ fn a_leader_deletes_only_what_the_controller_has_allowed() {
         let below = Offset(if is_honest { 2 } else { 1 });
         shell.check(CheckInput::AllowDeletion { leader_epoch: Epoch(0), below });
         shell.spread_metadata();
-        shell.step(LEADER, Input::AdvanceLogStart { to: Offset(2) }, &[]);
+        shell.step(LEADER, ReplicaInput::AdvanceLogStart { to: Offset(2) }, &[]);
     });
 }
 

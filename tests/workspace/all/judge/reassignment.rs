@@ -9,7 +9,7 @@
 //! its last `n` batches.
 
 use klog::controller::{ControllerInput, UncleanElection};
-use klog::replica::io::Input;
+use klog::replica::io::ReplicaInput;
 use klog::types::{BrokerId, Offset};
 use klog::witness::{End, Event};
 
@@ -107,7 +107,7 @@ fn a_replica_is_hosted_again_only_when_it_is_assigned_and_with_an_empty_log() {
     only_honestly("before it is restored", |shell, is_honest| {
         reassign(shell, &BROKERS[..2]);
         if !is_honest {
-            shell.step(THIRD, Input::CheckLag { now_ms: shell.now_ms }, &[]);
+            shell.step(THIRD, ReplicaInput::CheckLag { now_ms: shell.now_ms }, &[]);
         }
     });
 }

@@ -13,8 +13,8 @@ use klog::controller::{
     CheckInput, Controller, ControllerEffect, ControllerInput, Elr, LogReport, RecoveryInput,
 };
 use klog::replica::io::{
-    AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerState, Effect, FetchRequest,
-    FetchResponse, Input, LogShape, MetadataImage, Notice, ReplicaInput, RequestId,
+    AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerState, FetchRequest,
+    FetchResponse, LogShape, MetadataImage, Notice, ReplicaEffect, ReplicaInput, RequestId,
 };
 use klog::replica::{Config, Replica};
 use klog::storage::log::batch::{self, NewRecord};
@@ -389,7 +389,7 @@ impl Shell {
         let latest = (image.clone(), self.controller.notice(id));
         let previous = self.broker(id).image.replace(latest.clone());
         if previous != Some(latest) {
-            self.step(id, Input::Metadata { now_ms: self.now_ms, image }, &[]);
+            self.step(id, ReplicaInput::metadata(self.now_ms, image, Notice::NONE), &[]);
         }
 
         if !self.is_assigned(id) {
@@ -411,7 +411,7 @@ impl Shell {
     pub fn settle(&mut self, proposal: AlterPartitionRequest, answer: AlterPartitionResponse) {
         let id = proposal.broker;
         let now_ms = self.now_ms;
-        self.step(id, Input::AlterPartitionAnswer { now_ms, proposal, answer }, &[]);
+        self.step(id, ReplicaInput::AlterPartitionAnswer { now_ms, proposal, answer }, &[]);
     }
 
     // ---- Replicas ----
@@ -421,12 +421,10 @@ impl Shell {
     pub fn step(
         &mut self,
         id: BrokerId,
-        input: Input,
+        mut input: ReplicaInput,
         payload: &[(BatchShape, Vec<u8>)],
-    ) -> Vec<Effect> {
-        // `Input` and `Effect` are the released forms of what the replica takes and returns. An
-        // `Input` has no room for the controller's notice to this broker, so that is added here.
-        let mut input = ReplicaInput::from(input);
+    ) -> Vec<ReplicaEffect> {
+        // Metadata comes with the controller's notice to this broker.
         if let ReplicaInput::Metadata { notice, .. } = &mut input {
             *notice = self.controller.notice(id);
         }
@@ -437,23 +435,24 @@ impl Shell {
         broker.watch().handled(&input, &bytes(payload), &effects, &broker.replica);
 
         // Play the broker: change its disk, and hold each request until the test delivers it.
-        let effects: Vec<Effect> = effects.into_iter().flat_map(Effect::try_from).collect();
         for effect in &effects {
             match *effect {
-                Effect::Append { base, epoch, .. } => {
+                ReplicaEffect::Append { base, epoch, .. } => {
                     // A leader gives the produced batch its offsets and its epoch.
                     let next = broker.replica.leo();
                     let (_, mut bytes) = payload[0].clone();
                     batch::stamp(&mut bytes, base, epoch);
                     broker.batches.push((BatchShape { base, next, epoch }, bytes));
                 }
-                Effect::AppendReplicated { ref batches } => {
+                ReplicaEffect::AppendReplicated { ref batches } => {
                     broker.batches.extend_from_slice(&payload[..batches.len()]);
                 }
-                Effect::Truncate { to } => broker.batches.retain(|(batch, _)| batch.next <= to),
-                Effect::TruncateFully { .. } => broker.batches.clear(),
-                Effect::SendFetch { to, fetch } => broker.fetch = Some((to, fetch)),
-                Effect::SendAlterPartition(ref proposal) => {
+                ReplicaEffect::Truncate { to } => {
+                    broker.batches.retain(|(batch, _)| batch.next <= to)
+                }
+                ReplicaEffect::TruncateFully { .. } => broker.batches.clear(),
+                ReplicaEffect::SendFetch { to, fetch } => broker.fetch = Some((to, fetch)),
+                ReplicaEffect::SendAlterPartition { ref proposal } => {
                     broker.proposal = Some(proposal.clone());
                 }
                 _ => {}
@@ -471,7 +470,7 @@ impl Shell {
         // This shape is a placeholder, which `step` replaces when it appends the batch.
         let shape = BatchShape { base: Offset(0), next: Offset(0), epoch: klog::types::Epoch(0) };
 
-        let input = Input::Produce {
+        let input = ReplicaInput::Produce {
             now_ms: self.now_ms,
             request,
             acks,
@@ -490,10 +489,10 @@ impl Shell {
         max_batches: usize,
     ) -> Response {
         let input = match again {
-            Some(request) => Input::Reread { request, fetch },
-            None => Input::Fetch { now_ms: self.now_ms, request: self.request(), fetch },
+            Some(request) => ReplicaInput::Reread { request, fetch },
+            None => ReplicaInput::Fetch { now_ms: self.now_ms, request: self.request(), fetch },
         };
-        let Some(Effect::AnswerFetch { request, error, hw, log_start, diverging, read }) =
+        let Some(ReplicaEffect::AnswerFetch { request, error, hw, log_start, diverging, read }) =
             self.step(from, input, &[]).pop()
         else {
             panic!("a fetch has a response")
@@ -518,7 +517,7 @@ impl Shell {
     /// Delivers a response to the follower that sent the fetch.
     pub fn receive(&mut self, response: Response) {
         let Response { from, fetch: request, answer, batches, .. } = response;
-        let input = Input::FetchAnswer { now_ms: self.now_ms, from, request, answer };
+        let input = ReplicaInput::FetchAnswer { now_ms: self.now_ms, from, request, answer };
         self.step(request.replica_id.unwrap(), input, &batches);
     }
 
@@ -565,6 +564,6 @@ impl Shell {
         for &id in followers.iter().chain(followers) {
             self.replicate(id);
         }
-        self.step(leader, Input::CompleteProduces { now_ms: self.now_ms }, &[]);
+        self.step(leader, ReplicaInput::CompleteProduces { now_ms: self.now_ms }, &[]);
     }
 }

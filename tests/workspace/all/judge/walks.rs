@@ -6,7 +6,9 @@
 
 use klog::controller::{ControllerInput, UncleanElection};
 use klog::replica::Role;
-use klog::replica::io::{AlterPartitionResponse, BrokerState, FetchRequest, Input, OffsetSpec};
+use klog::replica::io::{
+    AlterPartitionResponse, BrokerState, FetchRequest, OffsetSpec, ReplicaInput,
+};
 use klog::types::{BrokerId, Epoch, Offset};
 use klog::witness::End;
 use klog_sim::rng::SplitMix64;
@@ -54,11 +56,11 @@ impl Walk {
             65..73 => return self.consume(id),
             73..77 => return self.operate(id),
             77 => return self.end(id),
-            78..88 => Input::CompleteProduces { now_ms },
-            88..92 => Input::CheckLag { now_ms },
-            92..95 => Input::ExpireProduces { now_ms },
-            95..99 => Input::ResendProposal { now_ms },
-            _ => Input::Flushed { upto: leo },
+            78..88 => ReplicaInput::CompleteProduces { now_ms },
+            88..92 => ReplicaInput::CheckLag { now_ms },
+            92..95 => ReplicaInput::ExpireProduces { now_ms },
+            95..99 => ReplicaInput::ResendProposal { now_ms },
+            _ => ReplicaInput::Flushed { upto: leo },
         };
         self.shell.step(id, input, &[]);
     }
@@ -78,7 +80,7 @@ impl Walk {
                 }
                 1 => {
                     self.parked.remove(index);
-                    self.shell.step(id, Input::FetchLost { from, request: fetch }, &[]);
+                    self.shell.step(id, ReplicaInput::FetchLost { from, request: fetch }, &[]);
                 }
                 _ => self.shell.receive(self.parked.remove(index)),
             }
@@ -86,7 +88,7 @@ impl Walk {
             if self.shell.broker(from).is_hosted {
                 self.parked.push(self.shell.serve((from, request), None, most));
             } else {
-                self.shell.step(id, Input::FetchLost { from, request }, &[]);
+                self.shell.step(id, ReplicaInput::FetchLost { from, request }, &[]);
             }
         }
     }
@@ -160,9 +162,9 @@ impl Walk {
         };
         self.shell.serve((id, fetch), None, 3);
 
-        self.shell.step(id, Input::EndOffset { request, current_epoch, epoch }, &[]);
+        self.shell.step(id, ReplicaInput::EndOffset { request, current_epoch, epoch }, &[]);
         let wanted = [OffsetSpec::Earliest, OffsetSpec::Latest][self.below(2) as usize];
-        self.shell.step(id, Input::ListOffset { request, current_epoch, wanted }, &[]);
+        self.shell.step(id, ReplicaInput::ListOffset { request, current_epoch, wanted }, &[]);
     }
 
     /// Takes a step of the controller, or changes whether it allows unclean elections.
@@ -207,7 +209,7 @@ impl Walk {
         }
 
         if choice == 0 && self.shell.broker(id).is_hosted {
-            self.shell.step(id, Input::AppendFailed, &[]);
+            self.shell.step(id, ReplicaInput::AppendFailed, &[]);
             assert_eq!(*self.shell.broker(id).replica.role(), Role::Failed);
             self.consume(id);
             self.shell.produce(id, 1, 1);
@@ -265,7 +267,7 @@ fn more_epochs_and_delayed_produces_than_the_model_can_count_are_allowed() {
         shell.produce(one, ACKS_ALL, 2);
     }
     let now_ms = shell.now_ms + LAG_MS - 1;
-    assert_eq!(shell.step(one, Input::ExpireProduces { now_ms }, &[]).len(), 200);
+    assert_eq!(shell.step(one, ReplicaInput::ExpireProduces { now_ms }, &[]).len(), 200);
 
     // The other 400 produces, of two records each, are acknowledged.
     shell.now_ms = now_ms;

@@ -17,7 +17,6 @@ use crate::view::{BrokerView, Record};
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Choice {
     /// The leader epoch that began with the election.
     pub epoch: u8,

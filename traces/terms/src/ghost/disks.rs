@@ -20,7 +20,6 @@ use crate::view::{BrokerView, Record, World};
     Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Disks {
     /// Whether a disk has been altered.

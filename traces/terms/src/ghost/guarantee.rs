@@ -23,7 +23,6 @@ use crate::view::{BrokerView, Record};
 
 /// Why a property leaves out a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Exemption {
     /// At least min ISR brokers lost the record in power losses.
     MinIsrCopiesLostPower,

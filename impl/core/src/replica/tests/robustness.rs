@@ -16,7 +16,7 @@ use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr, Uncl
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerImage, BrokerState,
     FetchRequest, FetchResponse, LogShape, MetadataImage, Notice, OffsetSpec, PartitionImage,
-    ReplicaEffect, ReplicaInput, RequestId,
+    ReplicaInput, RequestId,
 };
 use crate::replica::{Config, Replica, Role};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
@@ -264,8 +264,7 @@ fn led_epoch(replica: &Replica) -> Option<Epoch> {
 fn feed_arbitrary(bytes: &[u8]) -> BTreeSet<&'static str> {
     let mut rng = ByteRng(bytes.iter());
     let mut replica = some_replica(&mut rng);
-    // The copy takes the same inputs through `step`, the interface of release 0.2, and must behave
-    // in the same way.
+    // The copy takes the same inputs, and must behave in the same way.
     let mut copy = replica.clone();
     let mut coverage = BTreeSet::new();
     while rng.0.len() > 0 {
@@ -276,8 +275,7 @@ fn feed_arbitrary(bytes: &[u8]) -> BTreeSet<&'static str> {
         let epoch_before = led_epoch(&replica);
 
         replica.handle(input.clone(), &mut effects);
-        copy.step(input.try_into().expect("it is a released input"), &mut again);
-        let again: Vec<_> = again.into_iter().map(ReplicaEffect::from).collect();
+        copy.handle(input, &mut again);
         assert_eq!((&replica, &effects), (&copy, &again), "same input, same step");
 
         // Rule H3: a leader's high watermark does not fall within its epoch.

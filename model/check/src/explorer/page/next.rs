@@ -8,8 +8,8 @@
 use klog_search::system::scope::Scope;
 use klog_show::narrator::narrate;
 use klog_studies::text::any_failures;
+use klog_terms::ActionKind;
 use klog_terms::bounds::Budget;
-use klog_terms::known::ActionKind;
 use maud::{Markup, html};
 
 use crate::explorer::link::StepCode;

@@ -22,7 +22,6 @@ pub(super) const REGISTERED: u8 = 100;
 
 /// How to rewrite the components of a state. The default clears dead values only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct Renaming {
     /// The partition epoch that becomes `base`.
     pub(crate) oldest: u8,
@@ -35,11 +34,6 @@ pub struct Renaming {
 }
 
 impl Renaming {
-    /// Renumbers only the partition epochs.
-    pub(crate) fn from_epoch(oldest: u8) -> Self {
-        Self { oldest, ..Self::default() }
-    }
-
     /// Identifies the renaming in caches.
     pub(super) fn key(self) -> u32 {
         u32::from(self.oldest) << 4
@@ -76,7 +70,6 @@ impl Renaming {
             }
             NodeState::Broker(broker) => self.broker(broker),
             NodeState::Client(_) => {}
-            _ => unreachable!("a new variant needs an arm here"),
         }
         local
     }
@@ -183,7 +176,6 @@ pub(super) fn broker_epochs_of_node(me: Node, local: &mut NodeState, renumber: R
             }
         }
         NodeState::Client(_) => {}
-        _ => unreachable!("a new variant needs an arm here"),
     }
 }
 

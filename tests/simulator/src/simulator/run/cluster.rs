@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use klog::replica::io::{BrokerState, Effect, PartitionImage};
+use klog::replica::io::{BrokerState, PartitionImage, ReplicaEffect};
 use klog::server::metadata::{Command, Metadata};
 use klog::server::settings::Settings;
 use klog::server::{Process, ServerError};
@@ -646,9 +646,11 @@ fn cue_in(event: &Event) -> Option<Cue> {
         Event::Line(Line::Restored(_)) => Some(Cue::Start),
         Event::Line(Line::Decided(_)) => Some(Cue::Change),
         Event::Line(Line::Step(step)) => step.did.iter().find_map(|effect| match effect {
-            Effect::SendAlterPartition(_) => Some(Cue::Proposal),
-            Effect::Truncate { .. } | Effect::TruncateFully { .. } => Some(Cue::Truncation),
-            Effect::AdvanceLogStart { .. } => Some(Cue::Deletion),
+            ReplicaEffect::SendAlterPartition { .. } => Some(Cue::Proposal),
+            ReplicaEffect::Truncate { .. } | ReplicaEffect::TruncateFully { .. } => {
+                Some(Cue::Truncation)
+            }
+            ReplicaEffect::AdvanceLogStart { .. } => Some(Cue::Deletion),
             _ => None,
         }),
         _ => None,

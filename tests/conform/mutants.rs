@@ -3,7 +3,7 @@
 //! Each fault of the model that the implementation can have is written a second time, from its
 //! description, as a mutant in `impl/mutated`. [`kill`] finds which checks kill (detect) each
 //! mutant. [`bugs`] checks that a mutant reproduces the faulty model's trace, down to the lost
-//! record. [`reasons`] lists the exceptions. [`syntax`] tests generated mutants instead.
+//! record. [`reasons`] lists the exceptions.
 //!
 //! A *fault* is a deliberately broken rule. Each mutant is behind a *switch*, which has the fault's
 //! name and is turned on at run time.
@@ -12,7 +12,6 @@ pub mod bugs;
 pub mod kill;
 pub mod reasons;
 pub mod report;
-pub mod syntax;
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};

@@ -3,11 +3,7 @@
 //!
 //! `klog` itself is compiled from the unchanged files.
 
-#[cfg(feature = "syntax")]
-mod syntax;
-#[cfg(not(feature = "syntax"))]
 mod table;
-#[cfg(not(feature = "syntax"))]
 mod weave;
 
 use std::fs;
@@ -75,7 +71,6 @@ fn within_one_crate(owner: &str, text: &str) -> String {
 }
 
 /// Weaves the mutants of `table.rs` into these files and returns their names.
-#[cfg(not(feature = "syntax"))]
 fn mutate(texts: &mut [(String, String)]) -> Result<Vec<&'static str>, String> {
     let changes = table::CHANGES;
     let names = table::names(changes);
@@ -86,16 +81,6 @@ fn mutate(texts: &mut [(String, String)]) -> Result<Vec<&'static str>, String> {
     }
     for (file, text) in texts {
         *text = weave::weave(file, text, changes, &names)?;
-    }
-    Ok(names)
-}
-
-/// Inserts the syntax mutants into these files, and returns the mutants' names.
-#[cfg(feature = "syntax")]
-fn mutate(texts: &mut [(String, String)]) -> Result<Vec<String>, String> {
-    let mut names = Vec::new();
-    for (file, text) in texts.iter_mut().filter(|(file, _)| syntax::is_mutated(file)) {
-        *text = syntax::mutate(file, text, &mut names).map_err(|e| format!("{file}: {e}"))?;
     }
     Ok(names)
 }

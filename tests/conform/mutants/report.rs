@@ -22,7 +22,6 @@ export CARGO_PROFILE_DEV_OPT_LEVEL=2
 cargo run --features mutants --bin conform -- mutants --format markdown
 ```
 
-With `--features syntax`, the same command tests hundreds of generated mutants instead.
 ";
 
 const BUGS: &str = "\

@@ -8,7 +8,7 @@
 //!
 //! The step functions in `steps.rs` decide what happens to records. The async tasks that call them
 //! access time, sockets and files through a [`klog_host::Host`]. In `klog serve` each task has its
-//! own thread. In `conform chaos --simulated` all brokers share one thread.
+//! own thread. In `conform simulate` all brokers share one thread.
 //!
 //! A *shard* is a subset of the broker's partitions, served by one task. It works in *rounds*: it
 //! handles the queued requests, flushes, and responds. A partition's *core* is its replication

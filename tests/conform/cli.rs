@@ -1,7 +1,6 @@
 //! The command line: dispatch, exit codes, and the options and output that commands share.
 
 mod accept;
-mod anomalies;
 mod chaos;
 mod core_set;
 mod corrupt;
@@ -11,12 +10,15 @@ mod drill;
 mod edges;
 mod explore;
 mod help;
+#[cfg(feature = "mutants")]
+mod hunt;
 mod kafka;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod progress;
 mod replay;
 mod results;
+mod runs;
 mod simulate;
 mod verdict;
 
@@ -102,9 +104,9 @@ enum Command {
     #[cfg(feature = "mutants")]
     #[command(after_help = help::MUTANTS)]
     Mutants(mutants::Args),
-    /// Run the implementation on a seeded random schedule, with one log per process.
+    /// Run whole brokers under failures, on a simulated clock, network and disk.
     #[command(after_help = help::SIMULATE)]
-    Simulate(simulate::Args),
+    Simulate(runs::Args),
     /// Step through a scenario in the browser, comparing the model with the implementation.
     #[command(after_help = help::EXPLORE)]
     Explore(explore::Explore),
@@ -117,9 +119,6 @@ enum Command {
     /// Run one broker process for `conform chaos`.
     #[command(hide = true)]
     ChaosBroker(chaos::BrokerArgs),
-    /// Find client-visible anomalies, named as in Jepsen's Kafka workload.
-    #[command(after_help = help::ANOMALIES)]
-    Anomalies(anomalies::Args),
     /// Test Apache Kafka: reproduce data loss on its brokers, replay traces on its classes.
     #[command(after_help = help::KAFKA)]
     Kafka(kafka::Args),
@@ -186,12 +185,15 @@ fn dispatch(args: &Args) -> u8 {
         Command::Corrupt(args) => corrupt::run(args),
         #[cfg(feature = "mutants")]
         Command::Mutants(args) => mutants::run(args),
+        #[cfg(feature = "mutants")]
+        Command::Simulate(args) if hunt::is_asked(args) => hunt::in_simulation(args),
+        #[cfg(feature = "mutants")]
+        Command::Chaos(args) if hunt::is_asked(&args.runs) => hunt::among_processes(args),
         Command::Simulate(args) => simulate::run(args),
         Command::Explore(args) => explore::run(args),
         Command::Accept(args) => accept::run(args),
         Command::Chaos(args) => chaos::run(args),
         Command::ChaosBroker(args) => chaos::run_broker(args),
-        Command::Anomalies(args) => anomalies::run(args),
         Command::Kafka(args) => kafka::run(args),
         Command::Results(args) => results::run(args),
     }

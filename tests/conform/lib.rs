@@ -7,7 +7,6 @@
 #[cfg(feature = "mutants")]
 extern crate klog_mutated as klog;
 
-pub mod anomalies;
 pub mod class;
 mod cli;
 pub mod core_set;
@@ -22,7 +21,7 @@ pub mod files;
 pub mod graph;
 pub mod kafka;
 pub mod lockstep;
-pub mod log_validation;
+pub mod logs_v1;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 pub mod nearest;

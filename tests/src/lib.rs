@@ -20,18 +20,14 @@
 /// - [`own`](open::own) runs a third-party broker instead of `klog`; [`kafka`](open::kafka) runs
 ///   Apache Kafka.
 ///
-/// From the implementation to the model, [`log_validation`](open::log_validation) checks that the
-/// model allows what a simulated cluster did, and [`judge`] what real processes
-/// did.
-/// [`anomalies`](open::anomalies) checks the client histories of both directions.
 pub mod open {
     #[cfg(feature = "mutants")]
     #[doc(inline)]
     pub use klog_harness::mutants;
     #[doc(inline)]
     pub use klog_harness::{
-        anomalies, class, core_set, corrupt, cover, crash_points, explore, files, graph, kafka,
-        lockstep, log_validation, nearest, own, script,
+        class, core_set, corrupt, cover, crash_points, explore, files, graph, kafka, lockstep,
+        nearest, own, script,
     };
     #[doc(inline)]
     pub use klog_replay::{adapter, exempt, replay};

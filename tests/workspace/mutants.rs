@@ -191,22 +191,6 @@ fn model_and_mutant_with_the_same_fault_agree_on_every_edge() {
     }
 }
 
-#[test]
-fn clients_of_a_mutant_see_the_anomalies_of_the_faulty_model() {
-    for (fault, class) in [
-        ("elect-outside-isr", "lost-write"),
-        ("check-min-isr-not-before-append", "G1a"),
-        ("acknowledge-on-append", "unseen"),
-        ("serve-consumer-past-hw", "nonmonotonic-poll"),
-    ] {
-        let report = json(&format!("anomalies --broken --fault {fault} --places 100000 --runs 60"));
-        let result = &report["rules"][0];
-        assert!(result["steps"][class].is_number(), "in the model: {result}");
-        assert_eq!(result["code"], "the same", "along the model's traces: {result}");
-        assert!(result["runs"][class].is_number(), "in simulations: {result}");
-    }
-}
-
 /// Tests one mutant. `conform chaos --mutants` runs the whole table, which takes minutes.
 #[test]
 fn clients_of_real_processes_lose_what_was_acknowledged_on_append() {
@@ -219,9 +203,8 @@ fn clients_of_real_processes_lose_what_was_acknowledged_on_append() {
 /// Correct brokers lose nothing that the simulator does not excuse, so this control needs a mutant.
 #[test]
 fn the_simulator_finds_the_loss_of_what_was_acknowledged_on_append() {
-    let report = json(
-        "chaos --simulated --mutant acknowledge-on-append --episode kill --episode cut --seed 1",
-    );
+    let report =
+        json("simulate --mutant acknowledge-on-append --episode kill --episode cut --seed 1");
     assert_eq!(report["mutants"][0]["finding"]["kind"], "lost", "{report}");
 }
 

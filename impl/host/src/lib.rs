@@ -1,7 +1,7 @@
 //! A broker's interface to its machine: time, tasks, randomness, sockets and files.
 //!
 //! The broker and its quorum access these only through a [`Host`]. The same code therefore runs on
-//! an operating system ([`os`]) and in the simulator of `conform chaos --simulated`.
+//! an operating system ([`os`]) and in the simulator of `conform simulate`.
 
 mod files;
 pub mod limit;

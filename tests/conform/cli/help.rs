@@ -86,8 +86,9 @@ Examples:
 
 pub const SIMULATE: &str = "\
 Examples:
-  conform simulate --seed 7 --out run   run one random schedule, and write its logs
-  conform simulate --runs 100 --accept  validate 100 runs against the model
+  conform simulate --runs 100             simulate 100 seeds, and explain the first failure
+  conform simulate --episode power-loss   allow only one kind of failure
+  conform simulate --seed 7 --out run     repeat one seed exactly, and keep its logs
 ";
 
 pub const EXPLORE: &str = "\
@@ -105,13 +106,6 @@ pub const CHAOS: &str = "\
 Examples:
   conform chaos --runs 20        run real brokers under failures, 20 times
   conform chaos --episode storm  run only one kind of episode
-  conform chaos --simulated      run brokers on a simulated clock, network and disk
-";
-
-pub const ANOMALIES: &str = "\
-Examples:
-  conform anomalies           list the anomalies that clients see in each trace
-  conform anomalies --broken  ... that each fault can cause
 ";
 
 pub const KAFKA: &str = "\

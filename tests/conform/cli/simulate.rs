@@ -1,311 +1,395 @@
-//! `conform simulate`: runs the implementation on a seeded random schedule and logs each process.
+//! `conform simulate`: runs seeds in the simulator, and explains the first failed run.
 //!
-//! The *bounds* of a run are its cluster and its budget for each kind of failure. The logs are
-//! written to files, or validated at once: the model must be able to take the logged steps, with
-//! the same results. A run's *reach* is the kinds of failure that it has really tried. The *core
-//! set* is the stored traces that cover every class of step.
+//! A loss is *excused*, and does not fail the run, if no broker is to blame for it: failures have
+//! destroyed every copy, or an operator had to force an election among diverging logs.
 
-use std::collections::BTreeSet;
-use std::env::current_dir;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
-use std::{fs, io};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
-use klog_check::screen::wrap;
-use klog_replay::adapter::AdapterError;
-use klog_sim::reach::named;
-use klog_terms::ActionKind;
-use klog_terms::bounds::{Bounds, Budget};
-use klog_terms::usage::print_error;
+use klog_check::cli::invocation::quoted;
+use klog_sim::chaos::{Counts, Finding, Report, SCHEDULE_FILE};
+use klog_sim::simulator::{self, EVERYTHING, Outcome, Plan, Survival};
+use serde::Serialize;
 use serde_json::json;
 
-use super::{
-    DIFFERS, Format, INTERNAL, Threads, USAGE, Verdict, complain, exit_after_output, print_text,
-};
-use crate::core_set;
-use crate::log_validation::batch::{self, Batch, RejectedRun, Tally};
-use crate::log_validation::bounds;
-use crate::log_validation::coverage::{Coverage, Schedule, measure};
-use crate::log_validation::logs::{Logs, log_file_name};
+use super::runs::{Args, RunResult, create_writable, fail, in_parallel, name, reach};
+use super::runs::{summary, unwritable, verdict};
+use super::{Format, complain, progress};
 
-const SCHEMA: &str = "klog-conform-simulate/1";
+/// The number of failed runs that are listed and keep their folder. The others can be repeated from
+/// their seeds.
+const MAX_LISTED_FAILURES: usize = 8;
 
-/// Why the command ends early, with its exit code.
-struct Failure {
-    what: String,
-    exit: u8,
+/// The default value of `--patience`.
+const DEFAULT_PATIENCE_SECONDS: u16 = 60;
+
+const EXCUSED: &str =
+    "records with no copy left, or lost in a forced election, are GONE but not counted as lost\n";
+
+/// The settings that all runs of one command share.
+pub struct Simulation<'a> {
+    pub args: &'a Args,
+    /// The plan of `--schedule`, which then replaces those of the seeds.
+    plan: Option<Plan>,
+    /// The folder in which kept runs get their own folders.
+    out: PathBuf,
 }
 
-impl Failure {
-    fn usage(what: String) -> Self {
-        Self { what, exit: USAGE }
-    }
-
-    fn internal(seed: u64, error: &AdapterError) -> Self {
-        Self { what: format!("seed {seed}: {error}; this is an internal error"), exit: INTERNAL }
-    }
-}
-
-#[derive(Debug, clap::Args)]
-pub struct Args {
-    /// The seed of the first run; later runs count up from it.
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    #[arg(help_heading = "What is run")]
-    seed: u64,
-    /// The number of runs.
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    #[arg(help_heading = "What is run")]
-    runs: u64,
-    /// Steps per run. A run ends early if an epoch reaches 250.
-    #[arg(long, value_name = "N", default_value_t = 1000)]
-    #[arg(help_heading = "What is run")]
-    steps: usize,
-    /// Use the bounds of this scenario (see `check list scenarios`).
-    #[arg(long, value_name = "NAME", help_heading = "What is run")]
-    scenario: Option<String>,
-    /// Override a bound, such as crashes=3 or clock=exact; repeatable.
-    #[arg(long = "bound", value_name = "NAME=VALUE")]
-    #[arg(help_heading = "What is run")]
-    bounds: Vec<String>,
-    /// Write the logs to this folder, in one subfolder per run if there are several.
-    #[arg(long, value_name = "FOLDER", required_unless_present_any = ["accept", "coverage"])]
-    out: Option<PathBuf>,
-    /// Validate each run against the model, and write only the logs of rejected runs.
-    #[arg(long, help_heading = "What is checked")]
-    accept: bool,
-    /// Also poll with consumers after every step, and check for client-visible anomalies.
-    #[arg(long, requires = "accept", help_heading = "What is checked")]
-    clients: bool,
-    /// Count the classes of step covered by a random and by a coverage-guided schedule.
-    #[arg(long, conflicts_with = "accept", help_heading = "What is checked")]
-    coverage: bool,
-    #[command(flatten)]
-    threads: Threads,
-    /// The output format.
-    #[arg(long, default_value = "human")]
-    format: Format,
-}
-
-impl Args {
-    fn seeds(&self) -> Range<u64> {
-        self.seed..self.seed.saturating_add(self.runs)
-    }
+#[derive(Serialize)]
+pub struct SimulatedRun {
+    #[serde(flatten)]
+    pub result: RunResult,
+    simulated_seconds: f64,
+    /// A hash of all network and disk writes, which is equal for identical runs.
+    digest: String,
+    #[serde(flatten)]
+    survival: Survival,
+    /// How often the brokers reached each of their fixed limits, by name.
+    limits_reached: BTreeMap<&'static str, u64>,
+    /// The counts of client operations and observations, by name.
+    #[serde(skip)]
+    tally: BTreeMap<&'static str, u64>,
+    #[serde(skip)]
+    real_seconds: f64,
 }
 
 pub fn run(args: &Args) -> u8 {
-    let bounds = match all_bounds(args.scenario.as_deref(), &args.bounds) {
-        Ok(bounds) => bounds,
+    let simulation = match Simulation::new(args) {
+        Ok(simulation) => simulation,
         Err(what) => return complain(&what),
     };
 
-    super::progress::status(format!("simulating {} runs of {} steps", args.runs, args.steps));
-    let result = if args.coverage {
-        compare_coverage(args, &bounds)
-    } else if args.accept {
-        validate(args, bounds)
-    } else {
-        record(args, &bounds)
-    };
-    result.unwrap_or_else(|Failure { what, exit }| {
-        print_error(&what);
-        exit
-    })
-}
-
-/// The bounds that the runs cycle through.
-fn all_bounds(scenario: Option<&str>, changes: &[String]) -> Result<Vec<Bounds>, String> {
-    let base = match scenario {
-        None if changes.is_empty() => return Ok(bounds::all()),
-        None => bounds::usual(),
-        Some(name) => super::scenario(name)?.bounds,
-    };
-    Ok(vec![with_changes(base, changes)?])
-}
-
-/// Applies the values of `--bound` in order.
-fn with_changes(base: Bounds, changes: &[String]) -> Result<Bounds, String> {
-    changes.iter().try_fold(base, |so_far, change| bounds::change(&so_far, change))
-}
-
-/// The kinds of failure that `--scenario` and `--bound` ask for.
-fn requested(args: &Args) -> Result<BTreeSet<&'static str>, String> {
-    let mut kinds = BTreeSet::new();
-    let base = match &args.scenario {
-        Some(name) => {
-            let scenario = super::scenario(name)?;
-            // This is false for `None`, a scenario without a budget for wrong disks.
-            if scenario.scope().wrong_disks > Some(0) {
-                kinds.insert("wrong disks");
-            }
-            scenario.bounds
-        }
-        // The user has not asked for the failures that the usual bounds allow.
-        None => bounds::usual().with_budgets(|_| 0),
-    };
-
-    let asked = with_changes(base, &args.bounds)?;
-    for kind in Budget::ALL {
-        if asked.budget(kind) > 0 {
-            kinds.insert(kind.label());
-        }
-    }
-    Ok(kinds)
-}
-
-/// Writes the logs of one run.
-fn write(folder: &Path, logs: &Logs) -> Result<(), String> {
-    let unwritable = |e: io::Error| format!("{}: {e}; name a folder to write to", folder.display());
-    fs::create_dir_all(folder).map_err(unwritable)?;
-    for (process, log) in logs.iter().enumerate() {
-        fs::write(folder.join(log_file_name(process)), log).map_err(unwritable)?;
-    }
-    Ok(())
-}
-
-/// Writes the logs of each run.
-fn record(args: &Args, bounds: &[Bounds]) -> Result<u8, Failure> {
-    let out = args.out.clone().unwrap_or_default();
-    let mut steps = 0;
-    let mut fingerprint = 0_u64;
-    for seed in args.seeds() {
-        let bounds = batch::bounds_of(bounds, seed);
-        let result = batch::simulate(seed, bounds, args.steps);
-        let (logs, taken) = result.map_err(|error| Failure::internal(seed, &error))?;
-        steps += taken;
-        fingerprint = fingerprint.wrapping_add(batch::fingerprint(&logs));
-
-        let folder = if args.runs == 1 { out.clone() } else { out.join(format!("seed-{seed}")) };
-        write(&folder, &logs).map_err(Failure::usage)?;
-    }
-
-    let runs = args.runs;
-    let fingerprint = format!("{fingerprint:016x}");
-    let line = match args.format {
-        Format::Json => json!({
-            "schema": SCHEMA, "runs": runs, "steps": steps, "fingerprint": fingerprint, "exit": 0,
-        })
-        .to_string(),
-        Format::Human => format!(
-            "{runs} runs, {steps} steps written to {}, fingerprint {fingerprint}",
-            out.display()
-        ),
-    };
-    Ok(exit_after_output(print_text(&(line + "\n")), 0))
-}
-
-/// Validates each run and writes the logs of the rejected ones.
-fn validate(args: &Args, bounds: Vec<Bounds>) -> Result<u8, Failure> {
-    let requested = requested(args).map_err(Failure::usage)?;
-    let batch = Batch {
-        seeds: args.seeds(),
-        steps: args.steps,
-        bounds,
-        threads: args.threads.count(),
-        clients: args.clients,
-    };
     let started = Instant::now();
-    // This simulates each seed, and has the model follow its logs. `anomalies` are what consumers
-    // saw go wrong, such as a lost write, and `refused` are the runs that the model does not allow.
-    let (tally, reach) =
-        batch::run_with_reach(&batch).map_err(|error| Failure::internal(args.seed, &error))?;
-    let seconds = started.elapsed().as_secs_f64();
-
-    for (seed, anomaly) in &tally.anomalies {
-        print_error(&format!("seed {seed}: {anomaly}"));
-    }
-    for RejectedRun { seed, logs, report } in &tally.refused {
-        print_error(report.trim_end());
-        if let Some(out) = &args.out {
-            write(&out.join(format!("seed-{seed}")), logs).map_err(Failure::usage)?;
+    let failed_runs = AtomicUsize::new(0);
+    let is_kept = |report: &Report| {
+        if args.keep || args.out.is_some() {
+            return true;
         }
+        let has_failed = !report.findings.is_empty();
+        has_failed && failed_runs.fetch_add(1, Ordering::SeqCst) < MAX_LISTED_FAILURES
+    };
+
+    // Only the first failed run is explained, so only its outcome is held. Runs finish in any
+    // order, which is why a lower number replaces a higher one.
+    let first_failure = Mutex::new(BTreeMap::new());
+    let job = |nth| {
+        let (run, outcome) = simulation.run(nth, is_kept)?;
+        if run.result.has_failed() {
+            let mut first_failure = first_failure.lock().expect("no job panics");
+            first_failure.insert(nth, outcome);
+            if first_failure.len() > 1 {
+                first_failure.pop_last();
+            }
+        }
+        Ok::<_, String>(run)
+    };
+    let runs = in_parallel(args, "runs", simulation.count(1), job, |_| false);
+    let seconds = started.elapsed().as_secs_f64();
+    let mut runs = match runs {
+        Ok(runs) => runs,
+        Err(what) => return fail(&what),
+    };
+
+    let first_failure = first_failure.into_inner().expect("no job panics").into_values().next();
+    simulation.conclude(&mut runs, first_failure, seconds)
+}
+
+impl<'a> Simulation<'a> {
+    pub fn new(args: &'a Args) -> Result<Self, String> {
+        let plan = args.schedule.as_deref().map(Plan::read).transpose()?;
+        // Making a plan rejects an unknown episode before any run starts.
+        Plan::of_seed(0, &args.episode)?;
+        if let Some(out) = &args.out {
+            create_writable(out).map_err(|error| unwritable(out, &error))?;
+        }
+        let out = args.out.clone().unwrap_or_else(std::env::temp_dir);
+        Ok(Self { args, plan, out })
     }
 
-    // A run is `reordered` if the model allows it only in another order than was tried first.
-    // `judging` is the CPU time of the validation, and `looked` counts the steps with a poll.
-    let Tally { runs, steps, events, reordered, judging, looked, acknowledged, .. } = tally;
-    let refused = tally.refused.len();
-    let anomalies = tally.anomalies.len();
-    let fingerprint = format!("{:016x}", tally.fingerprint);
-    let clients = args
-        .clients
-        .then(|| json!({"looked": looked, "acknowledged": acknowledged, "anomalies": anomalies}));
-    #[expect(clippy::cast_precision_loss, reason = "only for display")]
-    let rate = (events as f64 / judging.as_secs_f64().max(1e-9)) as u64;
-    let document = json!({
-        "schema": SCHEMA, "runs": runs, "steps": steps, "events": events, "refused": refused,
-        "reordered": reordered, "fingerprint": fingerprint, "seconds": seconds,
-        "judged_per_second": rate, "clients": clients, "failures_tried": reach.tried,
-    });
+    /// The number of runs. Unless `--runs` says otherwise, a `--schedule` is run once.
+    pub fn count(&self, default: u64) -> u64 {
+        self.args.runs.unwrap_or(if self.plan.is_some() { 1 } else { default })
+    }
+
+    fn patience(&self) -> Duration {
+        Duration::from_secs(self.args.patience.into())
+    }
+
+    /// Simulates one run, and saves it in a folder if `is_kept` returns true for its report.
+    pub fn run(
+        &self,
+        nth: u64,
+        is_kept: impl Fn(&Report) -> bool,
+    ) -> Result<(SimulatedRun, Outcome), String> {
+        let plan = match &self.plan {
+            Some(plan) => plan.clone(),
+            None => Plan::of_seed(self.args.seed.wrapping_add(nth), &self.args.episode)?,
+        };
+        let seed = plan.seed();
+
+        let started = Instant::now();
+        let outcome =
+            simulator::run(&plan, self.patience()).map_err(|why| format!("seed {seed}: {why}"))?;
+        let real_seconds = started.elapsed().as_secs_f64();
+
+        let folder = if is_kept(&outcome.report) { Some(self.keep(seed, &outcome)?) } else { None };
+        // An episode is a kind of failure, except for `everything`, which lets the seed choose. A
+        // `--schedule` requests nothing, so that it gives the verdict of the seed that it came from.
+        let mut requested = self.args.episode.clone();
+        requested.retain(|name| name != EVERYTHING);
+
+        let result = RunResult {
+            requested,
+            seed,
+            brokers: plan.brokers(),
+            report: outcome.report.clone(),
+            folder,
+            reach: outcome.reach.clone(),
+        };
+        let run = SimulatedRun {
+            result,
+            simulated_seconds: outcome.simulated.as_secs_f64(),
+            digest: format!("{:016x}", outcome.digest),
+            survival: outcome.survival,
+            limits_reached: outcome.limits_reached.clone(),
+            tally: outcome.tally.clone(),
+            real_seconds,
+        };
+        Ok((run, outcome))
+    }
+
+    /// Saves the outcome in a new folder, and returns the folder's path.
+    fn keep(&self, seed: u64, outcome: &Outcome) -> Result<String, String> {
+        let prefix = format!("simulated-{seed}-");
+        let folder = tempfile::Builder::new().prefix(&prefix).tempdir_in(&self.out);
+        let folder = folder.map_err(|error| unwritable(&self.out, &error))?;
+        outcome.keep(folder.path()).map_err(|error| unwritable(&self.out, &error))?;
+        Ok(folder.keep().display().to_string())
+    }
+
+    /// Prints the summary as text or JSON, and returns the exit code. `seconds` is the wall time of
+    /// the whole command, while `real_seconds` adds up the time of runs that went on in parallel.
+    fn conclude(
+        &self,
+        runs: &mut [SimulatedRun],
+        first_failure: Option<Outcome>,
+        seconds: f64,
+    ) -> u8 {
+        // `total` adds up records and failures, and `tally` the clients' operations by name.
+        let mut total = Counts::default();
+        let mut tally = BTreeMap::<_, u64>::new();
+        for run in &*runs {
+            total += run.result.report.counts;
+            for (name, count) in &run.tally {
+                *tally.entry(*name).or_default() += count;
+            }
+        }
+        let simulated_seconds: f64 = runs.iter().map(|run| run.simulated_seconds).sum();
+        let real_seconds: f64 = runs.iter().map(|run| run.real_seconds).sum();
+        let speed = simulated_seconds / real_seconds;
+
+        let failures = if self.args.format == Format::Human {
+            match self.list_runs(runs, first_failure) {
+                Ok(text) => text,
+                Err(what) => return fail(&what),
+            }
+        } else {
+            String::new()
+        };
+
+        let results: Vec<_> = runs.iter().map(|run| &run.result).collect();
+        // The runs pass if none has a finding, a record was acknowledged, and the failures that the
+        // user asked for have happened.
+        let verdict = verdict(self.args, &results);
+        let at_limits = runs_at_limits(runs);
+        let pace = format!("{speed:.0} times as fast as real time on each core");
+        let mut text = summary(&verdict, &results, &total, seconds);
+        text += &describe_extremes(runs, &at_limits);
+        let _ = writeln!(text, "simulated time: {simulated_seconds:.0} s, {pace}");
+        text += &failures;
+
+        // For each counter of `Survival`, the document has the number of runs in which it is not 0.
+        // `one_copy` counts near misses, and `forced_election` the operator's interventions. Each
+        // of the others counts a case that the checks excuse, such as records without any copy
+        // left, or deleted records that came back. docs/results.md reports them, so that a pass
+        // cannot rest on excuses unseen.
+        let count = |counter| runs_with(runs, counter);
+        let document = json!({
+            "schema": "klog-conform-chaos/1",
+            "total": total,
+            "failures_tried": reach(&results).tried,
+            "work": tally,
+            "runs_with_one_copy": count(|run| run.records_with_one_copy),
+            "runs_with_no_copy": count(|run| run.records_with_no_copy),
+            "runs_with_forced_election": count(|run| run.forced_elections),
+            "runs_with_records_given_up": count(|run| run.records_given_up),
+            "runs_with_batches_at_risk": count(|run| run.batches_at_risk_in_a_reassignment),
+            "runs_with_records_after_a_destroyed_batch":
+                count(|run| run.records_after_a_destroyed_batch),
+            "runs_with_lowered_log_start": count(|run| run.lowered_log_starts),
+            "runs_with_lowered_log_end": count(|run| run.lowered_log_ends),
+            "runs_with_claimed_tail": count(|run| run.claimed_tails),
+            "runs_with_inherited_compaction": count(|run| run.inherited_compactions),
+            "runs_with_regained_front": count(|run| run.regained_fronts),
+            "runs_with_finished_deletion": count(|run| run.finished_deletions),
+            "runs_with_lost_majority": count(|run| run.lost_majorities),
+            "runs_with_outdated_logs": count(|run| run.outdated_logs),
+            "runs_that_reached_a_limit": at_limits,
+            "runs": runs,
+            "seconds": seconds,
+            "simulated_seconds": simulated_seconds,
+            "times_real_time": speed,
+        });
+        verdict.report(self.args.format, &text, &document)
+    }
+
+    /// Returns the report lines for failed and kept runs, then the timeline of the first failed
+    /// run.
+    fn list_runs(
+        &self,
+        runs: &mut [SimulatedRun],
+        mut first_failure: Option<Outcome>,
+    ) -> Result<String, String> {
+        let mut lines = String::new();
+        let mut timeline = String::new();
+        let mut failed = 0;
+        for SimulatedRun { result: run, .. } in runs {
+            let Some(finding) = run.report.findings.first().cloned() else {
+                if let Some(folder) = &run.folder {
+                    let result = run.result(self.args);
+                    let _ = writeln!(lines, "seed {}: {result}; kept in {folder}", run.seed);
+                }
+                continue;
+            };
+            failed += 1;
+            if failed > MAX_LISTED_FAILURES {
+                continue;
+            }
+
+            if let Some(outcome) = first_failure.take() {
+                // The failed runs that finished first were kept, and this may not be one of them.
+                if run.folder.is_none() {
+                    run.folder = Some(self.keep(run.seed, &outcome)?);
+                }
+                timeline = self.describe(run, outcome)?;
+            } else {
+                let line = format!("seed {}: FAILED; {}", run.seed, sentence(&finding));
+                let shortened: String = line.chars().take(100).collect();
+                let _ = writeln!(lines, "{shortened}");
+            }
+        }
+
+        if failed > MAX_LISTED_FAILURES {
+            let unlisted = failed - MAX_LISTED_FAILURES;
+            let _ = writeln!(lines, "{unlisted} more failed; --format json lists them");
+        }
+        Ok(lines + &timeline)
+    }
+
+    /// Returns the timeline of a failed run. A run generated from a seed is shrunk first, and the
+    /// shrunk run is saved in the subfolder `shrunk`.
+    fn describe(&self, run: &RunResult, mut outcome: Outcome) -> Result<String, String> {
+        let seed = run.seed;
+        let folder = run.folder.as_deref().unwrap_or_default();
+        let mut text = format!("\nseed {seed}: FAILED; kept in {folder}\n");
+        let again = match &self.args.schedule {
+            Some(file) => self.command_for_schedule(file),
+            None => self.command_for_seed(seed),
+        };
+        let mut commands = format!("again: {again}\n");
+
+        progress::status(format!("shrinking seed {seed}"));
+        // A plan from `--schedule` is shown as the user gave it.
+        if self.plan.is_none()
+            && let Some(shrunk) = simulator::shrink(&outcome, self.patience())
+        {
+            let subfolder = Path::new(folder).join("shrunk");
+            shrunk.keep(&subfolder).map_err(|error| unwritable(&subfolder, &error))?;
+            let command = self.command_for_schedule(&subfolder.join(SCHEDULE_FILE));
+            let _ = writeln!(commands, "shrunk: {command}");
+            text += "shrunk to ";
+            outcome = shrunk;
+        }
+
+        text += &outcome.story();
+        for finding in outcome.report.findings.iter().take(3) {
+            let _ = writeln!(text, "{}", sentence(finding));
+        }
+        Ok(text + &commands)
+    }
+
+    /// The command that repeats the run of this seed.
+    fn command_for_seed(&self, seed: u64) -> String {
+        let mut command = self.base_command();
+        for episode in &self.args.episode {
+            let _ = write!(command, " --episode {episode}");
+        }
+        format!("{command} --seed {seed}")
+    }
+
+    /// The command that repeats the run in this file.
+    fn command_for_schedule(&self, file: &Path) -> String {
+        format!("{} --schedule {}", self.base_command(), quoted(file))
+    }
+
+    /// The start of a command that repeats a run. It leaves out the default `--patience`.
+    fn base_command(&self) -> String {
+        let program = std::env::args_os().next().map_or("conform".into(), PathBuf::from);
+        let mut command = format!("{} simulate", quoted(&program));
+        if self.args.patience != DEFAULT_PATIENCE_SECONDS {
+            let _ = write!(command, " --patience {}", self.args.patience);
+        }
+        command
+    }
+}
+
+fn sentence(Finding { kind, text }: &Finding) -> String {
+    format!("{}: {text}", name(*kind))
+}
+
+/// Counts the runs in which this counter is not zero.
+fn runs_with(runs: &[SimulatedRun], counter: fn(Survival) -> u64) -> usize {
+    runs.iter().filter(|run| counter(run.survival) > 0).count()
+}
+
+/// Says how many runs came close to losing records or lost some with an excuse, and how many of the
+/// brokers' fixed limits were reached.
+fn describe_extremes(runs: &[SimulatedRun], at_limits: &BTreeMap<&'static str, u64>) -> String {
+    let one_copy = runs_with(runs, |run| run.records_with_one_copy);
+    let no_copy = runs_with(runs, |run| run.records_with_no_copy);
+    let forced = runs_with(runs, |run| run.forced_elections);
+    let given_up = runs_with(runs, |run| run.records_given_up);
+    let at_risk = runs_with(runs, |run| run.batches_at_risk_in_a_reassignment);
+    let unjudged = runs_with(runs, |run| run.lost_majorities);
+    let limits_reached = at_limits.values().filter(|count| **count > 0).count();
 
     let mut text = format!(
-        "{runs} runs, {steps} steps, {events} events, {refused} runs rejected, {reordered} \
-         reordered, fingerprint {fingerprint}  {seconds:.1} s, {rate} events validated per CPU \
-         second\n"
+        "runs in which a record had one copy left: {one_copy}, no copy left: {no_copy}\n\
+         runs with a forced election: {forced}, in which it lost records: {given_up}\n\
+         runs in which a dropped replica put a damaged batch outside the guarantee: {at_risk}\n\
+         runs that lost most voters, which the model does not judge: {unjudged}\n\
+         fixed limits that some run reached: {limits_reached} of {}\n",
+        at_limits.len(),
     );
-    if args.clients {
-        let _ = writeln!(
-            text,
-            "consumers polled after {looked} steps, {acknowledged} records were acknowledged, \
-             {anomalies} anomalies"
-        );
+    if no_copy + given_up > 0 {
+        text += EXCUSED;
     }
-    text += &wrap("failures tried: ", &named(&reach.tried));
-
-    // Runs that pass are still vacuous if they have not tried the failures that were requested.
-    let verdict = Verdict::of((refused + anomalies > 0).then_some(DIFFERS));
-    let remedy = "give more --runs or --steps, or other bounds";
-    Ok(verdict.reaching(&reach, &requested, remedy).report(args.format, &text, &document))
+    text
 }
 
-/// Compares the coverage of the two schedules over the same number of steps.
-fn compare_coverage(args: &Args, bounds: &[Bounds]) -> Result<u8, Failure> {
-    let mut random = Coverage::default();
-    let mut guided = Coverage::default();
-    // The steps of all runs are divided evenly among the bounds.
-    let steps = args.steps * args.runs as usize / bounds.len();
-    for (seed, bounds) in (args.seed..).zip(bounds) {
-        let failed = |error| Failure::internal(seed, &error);
-        // `Chance` picks each step at random, and `Unseen` steers towards a class not yet covered.
-        measure(bounds, Schedule::Chance, seed, steps, &mut random).map_err(failed)?;
-        measure(bounds, Schedule::Unseen, seed, steps, &mut guided).map_err(failed)?;
+/// Counts the runs that have reached each of the brokers' fixed limits.
+fn runs_at_limits(runs: &[SimulatedRun]) -> BTreeMap<&'static str, u64> {
+    let mut counts = BTreeMap::new();
+    for (limit, times) in runs.iter().flat_map(|run| &run.limits_reached) {
+        // A limit that no run has reached is listed too, with a count of zero.
+        let count = counts.entry(*limit).or_default();
+        if *times > 0 {
+            *count += 1;
+        }
     }
-
-    // Outside a checkout there is no core set to compare with.
-    let core = current_dir().ok().and_then(|here| core_set::committed(&here).ok());
-    let core = core.unwrap_or_default();
-    let classes_in_core = |coverage: &Coverage| coverage.classes.intersection(&core).count();
-    let as_json = |coverage: &Coverage| {
-        json!({
-            "steps": coverage.steps,
-            "kinds": coverage.kinds.len(),
-            "classes": coverage.classes.len(),
-            "of_core_set": classes_in_core(coverage),
-        })
-    };
-    let as_text = |coverage: &Coverage| {
-        format!(
-            "{} steps, {} of {} kinds, {} classes of steps, {} of the {} of the core set",
-            coverage.steps,
-            coverage.kinds.len(),
-            ActionKind::NAMES.len(),
-            coverage.classes.len(),
-            classes_in_core(coverage),
-            core.len(),
-        )
-    };
-
-    let text = match args.format {
-        Format::Json => json!({
-            "schema": "klog-conform-coverage/1",
-            "core_set": core.len(),
-            "blind": as_json(&random),
-            "guided": as_json(&guided),
-            "exit": 0,
-        })
-        .to_string(),
-        Format::Human => format!("random: {}\nguided: {}", as_text(&random), as_text(&guided)),
-    };
-    Ok(exit_after_output(print_text(&(text + "\n")), 0))
+    counts
 }

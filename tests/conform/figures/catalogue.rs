@@ -135,45 +135,6 @@ pub const FIGURES: &[Figure] = &[
         ..COUNT
     },
     Figure {
-        name: "simulate --runs 8000 --accept",
-        commands: &["conform simulate --runs 8000 --accept"],
-        sentence: "**{/0/runs} runs, {/0/events} events, {/0/refused} rejected.**",
-        ..COUNT
-    },
-    Figure {
-        name: "accept RUNS --controls",
-        commands: &[
-            "conform simulate --runs 14 --steps 60 --out RUNS",
-            "conform accept RUNS --controls",
-        ],
-        sentence: "Of {/1/controls/changes} single changes to the logs of {/1/runs} runs, the \
-                   parser rejects {/1/controls/unreadable} and the model {/1/controls/refused}.",
-        ..COUNT
-    },
-    Figure {
-        name: "simulate --runs 14 --coverage",
-        commands: &[
-            "conform simulate --runs 14 --steps 250 --coverage",
-            "conform simulate --runs 14 --steps 1000 --coverage",
-            "conform simulate --runs 14 --steps 5000 --coverage",
-        ],
-        total: "In {/2/blind/steps} steps, a random schedule covers {/2/blind/of_core_set} of the \
-                core set's {/2/core_set} classes, a guided one {/2/guided/of_core_set}.",
-        table: Some(Table {
-            list: "",
-            columns: &[
-                ("steps", "/blind/steps"),
-                ("classes, random", "/blind/classes"),
-                ("guided", "/guided/classes"),
-                ("classes of the core set", "/core_set"),
-                ("random", "/blind/of_core_set"),
-                ("guided", "/guided/of_core_set"),
-            ],
-            sums: false,
-        }),
-        ..COUNT
-    },
-    Figure {
         name: "edges --threads 1",
         commands: &["conform edges --threads 1 --scenario three-lag --scenario clock-jump"],
         kind: Kind::Time,
@@ -227,21 +188,6 @@ pub const FIGURES: &[Figure] = &[
                 ("steps", "/runs/0/executions"),
                 ("steps a second", "/runs/0/steps_per_second"),
             ],
-            sums: false,
-        }),
-        ..COUNT
-    },
-    Figure {
-        name: "simulate --accept",
-        commands: &[
-            "conform simulate --runs 1 --seed 5 --steps 20000 --bound min_isr=2 --accept",
-            "conform simulate --runs 1 --seed 5 --steps 200000 --bound min_isr=2 --accept",
-        ],
-        kind: Kind::Time,
-        total: "{range /judged_per_second} events validated a second.",
-        table: Some(Table {
-            list: "",
-            columns: &[("events", "/events"), ("validated a second", "/judged_per_second")],
             sums: false,
         }),
         ..COUNT
@@ -407,7 +353,7 @@ pub const FIGURES: &[Figure] = &[
     },
     Figure {
         name: "chaos",
-        commands: &["conform chaos --simulated --runs 5000"],
+        commands: &["conform simulate --runs 5000"],
         kind: Kind::Long,
         sentence: "**No committed record is lost without one of those excuses, and no run \
                    stalls.** The runs have {/0/total/kills} kills, \

@@ -1,7 +1,7 @@
 //! Reproduces known bugs: a mutant must behave like the model with the same fault.
 //!
-//! With its mutants on, the implementation follows a faulty trace to the end and gives clients the
-//! same history. With them off, it diverges at the step that the header predicts.
+//! With its mutants on, the implementation follows a faulty trace to the end.
+//! With them off, it diverges at the step that the header predicts.
 //!
 //! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code,
 //! behind a switch of the same name. The further switch `UNWATCHED` turns the code's own assertions
@@ -19,13 +19,6 @@ use klog_terms::{Action, Expect, Trace};
 
 use super::kill::NamedTrace;
 use super::{catch_panic, silence_panics, switches};
-use crate::anomalies::checker::{Class, check};
-use crate::anomalies::clients::{code_history, model_history, system_of};
-use crate::log_validation::batch::bounds_of;
-use crate::log_validation::bounds;
-use crate::log_validation::simulator::Simulation;
-
-const STEPS_PER_RUN: usize = 1000;
 
 /// A trace of a faulty protocol, and how the implementation behaves along it.
 #[derive(Clone, Debug)]
@@ -96,47 +89,4 @@ fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
     let property = header.property.clone();
     let steps = trace.steps.len();
     Bug { trace: name.clone(), faults, property, steps, followed, stopped, parted }
-}
-
-/// Checks that the implementation, mutated with the trace's faults, gives the same client history
-/// as the model.
-pub fn compare_histories(trace: &Trace) -> Result<(), String> {
-    let system = system_of(trace)?;
-    // Some of the model's faults only stand for the rules of an older metadata version, among them
-    // those that the trace's version implies. The code runs that version, so they need no mutants.
-    let protocol = system.protocol.without_former_rules();
-    let implied = Protocol::implied_by(trace);
-    let names = switches(&protocol.keeping(|fault| !implied.contains(fault)).faults)?;
-
-    let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
-    let expected = model_history(&system, &actions)?;
-    let activate = || drop(mutant::enable(&names));
-    let actual = silence_panics(|| catch_panic(|| code_history::<MemDisk>(trace, activate)));
-    mutant::enable(&[]);
-    // The outer error is a panic, and the inner one a step that the code could not take.
-    if actual?? == expected { Ok(()) } else { Err("the client histories differ".to_owned()) }
-}
-
-/// Simulates the mutated implementation and counts the runs with each class of anomaly; `None` if a
-/// fault has no mutant. A run that panics or fails is checked up to that point.
-pub fn count_anomalies(faults: &[Fault], runs: u64) -> Option<BTreeMap<Class, usize>> {
-    let names = switches(faults).ok()?;
-    let all_bounds = bounds::all();
-    let mut counts = BTreeMap::new();
-    silence_panics(|| {
-        for seed in 1..=runs {
-            let run = Simulation::unlogged(bounds_of(&all_bounds, seed))
-                .and_then(Simulation::with_clients);
-            let Ok(mut run) = run else { continue };
-            mutant::enable(&names);
-            drop(catch_panic(|| run.run(&mut SplitMix64::new(seed), STEPS_PER_RUN)));
-            mutant::enable(&[]);
-
-            let Some(clients) = run.clients() else { continue };
-            for anomaly in check(clients.history()) {
-                *counts.entry(anomaly.class).or_default() += 1;
-            }
-        }
-    });
-    Some(counts)
 }

@@ -80,25 +80,9 @@ fn replay_needs_a_step_but_no_record() {
 }
 
 #[test]
-fn crash_points_and_anomalies_need_a_write() {
-    for (command, passed, reason) in [
-        ("crash-points", ", 0 failed", "no broker has a record"),
-        ("anomalies", "clients of 0 see an anomaly", "no client writes a record"),
-    ] {
-        expect(&conform(root(), &format!("{command} {WITH_A_RECORD}")), exit::OK, passed);
-        expect_vacuous(root(), &format!("{command} {WITHOUT_A_RECORD}"), reason);
-    }
-}
-
-#[test]
-fn a_search_for_anomalies_that_is_cut_short_does_not_pass() {
-    let search = "anomalies --broken --fault acknowledge-on-append --runs 1 --places";
-    expect(&conform(root(), &format!("{search} 100")), exit::OK, "1 visible to clients");
-    expect(
-        &conform(root(), &format!("{search} 1")),
-        exit::INCOMPLETE,
-        "INCOMPLETE: --places ended 1 of",
-    );
+fn crash_points_need_a_write() {
+    expect(&conform(root(), &format!("crash-points {WITH_A_RECORD}")), exit::OK, ", 0 failed");
+    expect_vacuous(root(), &format!("crash-points {WITHOUT_A_RECORD}"), "no broker has a record");
 }
 
 #[test]
@@ -299,25 +283,14 @@ fn accept_needs_an_acknowledged_record() {
     let end = json!({"end": {"how": "stop", "events": 0}});
     let idle = folder_with("broker-1.1.jsonl", &format!("{header}\n{end}\n"));
     expect_vacuous(idle, "accept .", "no record was acknowledged with acks=all");
-    let folder = tempdir().unwrap();
-    for flags in ["--steps 0", "--steps 100 --bound records=0"] {
-        conform(&folder, &format!("simulate --seed 7 --out . {flags}"));
-        expect_vacuous(&folder, "accept .", "no record was acknowledged");
-    }
-    conform(&folder, "simulate --seed 7 --out . --steps 100");
-    expect(&conform(&folder, "accept ."), exit::OK, "1 accepted");
+    expect_vacuous(root(), "accept tests/released/d1216bd/idle-logs", "no record was acknowledged");
 }
 
 #[test]
-fn simulate_needs_an_acknowledged_record_and_each_requested_failure() {
-    let line = |flags| format!("simulate --accept --seed 7 --steps 300 {flags}");
-    expect(
-        &conform(root(), &line("--bound clock_jumps=9 --bound clock=exact")),
-        exit::OK,
-        "clock jumps",
-    );
-    expect_vacuous(root(), &line("--bound clock_jumps=9"), "never happened: clock jumps;");
-    expect_vacuous(root(), &line("--runs 0"), "no record was acknowledged");
+fn accept_takes_what_simulate_has_kept() {
+    let folder = tempdir().unwrap();
+    expect(&conform(&folder, "simulate --seed 7 --out run"), exit::OK, "kept in run");
+    expect(&conform(&folder, "accept run"), exit::OK, "1 accepted");
 }
 
 // ---- Chaos ----
@@ -360,7 +333,7 @@ fn chaos_needs_each_kind_of_failure_in_its_schedule() {
 
 #[test]
 fn a_simulated_plan_needs_an_acknowledged_record_and_a_failure_that_strikes() {
-    let line = "chaos --simulated --schedule plan --out .";
+    let line = "simulate --schedule plan --out .";
     // Three brokers run for a second. For the first 900 ms, a flush of broker 1 fails once this
     // many have succeeded.
     let failing_after =
@@ -383,7 +356,7 @@ fn a_simulated_plan_needs_an_acknowledged_record_and_a_failure_that_strikes() {
 #[test]
 #[ignore = "slow"]
 fn the_simulator_needs_each_requested_kind_of_failure() {
-    let line = "chaos --simulated --runs 1 --episode lasting-cut";
+    let line = "simulate --runs 1 --episode lasting-cut";
     expect(&conform(root(), line), exit::OK, "lasting-cut");
     let both = format!("{line} --episode lasting-cut-of-followers");
     expect_vacuous(root(), &both, "never happened: lasting-cut;");
@@ -392,10 +365,10 @@ fn the_simulator_needs_each_requested_kind_of_failure() {
 #[test]
 #[ignore = "slow"]
 fn every_kind_of_simulated_failure_is_reported_as_tried() {
-    let refusal = conform(root(), "chaos --simulated --episode none").err;
+    let refusal = conform(root(), "simulate --episode none").err;
     for kind in refusal.split_once("use one of ").expect(&refusal).1.trim().split(", ") {
         let passes = |seed| {
-            let line = format!("chaos --simulated --runs 1 --seed {seed} --episode {kind}");
+            let line = format!("simulate --runs 1 --seed {seed} --episode {kind}");
             conform(root(), &line).code == Some(exit::OK)
         };
         assert!((0..5).any(passes), "{kind}");

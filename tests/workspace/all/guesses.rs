@@ -125,7 +125,6 @@ fn an_uncertain_guess_gets_a_hint() {
         ("check suite ci", "run `check --suite ci`"),
         ("check find b1.hw = 1", "the whole predicate in quotes"),
         ("conform loss.jsonl", "run `conform replay loss.jsonl`"),
-        ("conform simulate --brokers 3", "--bound brokers=3"),
         ("klog start", "`klog cluster` starts a cluster"),
         ("klog cluster --brokers=0", "for '--nodes <NODES>'"),
         ("klog serve absent.properties", "cannot read absent.properties"),

@@ -61,17 +61,7 @@ fn every_page_says_what_the_command_is_and_fits_a_screen_with_its_own_examples()
 #[test]
 fn the_commands_of_maintainers_are_listed_apart() {
     let page = run("conform", &["help"]).out;
-    let users = [
-        "replay",
-        "drill",
-        "edges",
-        "simulate",
-        "explore",
-        "accept",
-        "chaos",
-        "anomalies",
-        "kafka",
-    ];
+    let users = ["replay", "drill", "edges", "simulate", "explore", "accept", "chaos", "kafka"];
     assert_eq!(listed(&page, "Commands:"), users);
     let maintainers = ["crash-points", "cover", "core", "corrupt", "results"];
     assert_eq!(listed(&page, "For maintainers:"), maintainers);

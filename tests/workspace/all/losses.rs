@@ -173,16 +173,10 @@ fn a_loss_that_no_fault_causes_is_named_by_its_setting() {
 #[test]
 fn a_trace_that_loses_an_acks_1_record_says_so() {
     let folder = tempdir().unwrap();
-    let lost = "value 1 was acknowledged (acks=1) at offset 0, and the current leader b2 lacks it";
     output_in(&folder, &format!("{ACKS_1} --property truncation --record out"), exit::OK);
     let explained =
         output_in(&folder, "check explain out/one-crash-klog-truncation.jsonl", exit::OK);
     assert!(explained.contains("not at fault: the producer uses acks=1"), "{explained}");
-    assert_near_end(&output_in(&folder, "conform anomalies out", exit::OK), lost);
-    // With acks=all the same truncation removes only a record that was not acknowledged.
-    let all = ACKS_1.replace("acks 1", "acks all");
-    output_in(&folder, &format!("{all} --property truncation --record all"), exit::OK);
-    assert!(!output_in(&folder, "conform anomalies all", exit::OK).contains("LOST"));
 }
 
 #[test]

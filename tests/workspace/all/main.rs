@@ -4,7 +4,6 @@
 extern crate klog_mutated as klog;
 
 mod actor_model;
-mod anomalies;
 mod answers;
 mod cases;
 mod changes;
@@ -38,7 +37,8 @@ mod judge;
 mod kafka;
 mod klog_cli;
 mod layout;
-mod log_validation;
+mod logs_v1;
+mod long_bounds;
 mod losses;
 mod mutated;
 mod narration;

@@ -100,11 +100,9 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
     assert!(ran.out.contains("&rules=plain-isr%2Bown%3A%28joins%3A%20leo%20%2B"), "{}", ran.out);
 
     // The other commands read that trace, although its rule is not built in.
-    for (program, command, says) in [
-        ("check", "explain", LOSES),
-        ("conform", "replay", "does not follow it in step"),
-        ("conform", "anomalies", "1 trace"),
-    ] {
+    for (program, command, says) in
+        [("check", "explain", LOSES), ("conform", "replay", "does not follow it in step")]
+    {
         let ran = run_in(folder.path(), program, &[command, file]);
         assert!(ran.code == Some(exit::OK) && ran.out.contains(says), "{}{}", ran.out, ran.err);
     }

@@ -7,7 +7,6 @@
 use klog::storage::disk::MemDisk;
 use klog_harness::crash_points;
 use klog_harness::kafka::driver::check_size;
-use klog_harness::log_validation::bounds;
 use klog_protocol::Protocol;
 use klog_replay::replay::{StaleCheck, replay};
 use klog_search::record::{Purpose, record, split_enabled};
@@ -162,7 +161,7 @@ fn completions(trace: &Trace) -> usize {
 #[ignore = "slow"]
 fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
     let mut systems = Vec::new();
-    for usual in bounds::all() {
+    for usual in crate::long_bounds::all() {
         for interleaving in [Interleaving::Merged, Interleaving::Full] {
             // Allow a power loss only with the ELR, because records can be lost otherwise.
             let power_losses = u8::from(usual.elr == Elr::On);
@@ -220,5 +219,4 @@ fn the_comparison_of_models_has_the_counts_of_the_suite() {
 fn bounds_that_cannot_be_run_are_refused() {
     let ran = run("check", &["run", "--scenario", "reassign", "--spares", "3"]);
     assert!(ran.code != Some(exit::OK) && ran.err.contains("lower --spares"), "{}", ran.err);
-    assert!(bounds::change(&bounds::usual(), "reassignments=1").is_err());
 }

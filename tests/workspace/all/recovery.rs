@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 
 use klog::controller::{Controller, ControllerInput, Elr, RecoveryInput};
 use klog::types::BrokerId;
-use klog_harness::anomalies::clients::system_of;
 use klog_harness::kafka::driver::Run;
 use klog_harness::kafka::findings::{Finding, findings};
 use klog_protocol::Protocol;
@@ -301,7 +300,8 @@ fn a_log_that_was_emptied_before_a_forced_election_does_not_displace_later_recor
 #[test]
 fn a_trace_is_explained_under_the_rules_that_its_format_implies() {
     let drops_at_once = |name| {
-        let system = system_of(&trace(&format!("traces/{name}.jsonl"))).unwrap();
+        let recorded = trace(&format!("traces/{name}.jsonl"));
+        let system = System::new(Protocol::of_trace(&recorded).unwrap(), &recorded);
         system.protocol.faults.contains(&Fault::ReassignmentWithoutFlush)
     };
     assert!(drops_at_once("conform/reassigned-to-lost-copy"));

@@ -6,7 +6,6 @@
 //! A *walk* is a random path through the model. `replayed` and `walked_in_each` take paths on the
 //! real code too, and panic unless it agrees with the model.
 
-use klog_harness::log_validation::bounds;
 use klog_protocol::Protocol;
 use klog_search::system::System;
 use klog_terms::bounds::{Bounds, Elr};
@@ -23,7 +22,7 @@ const STEPS_PER_WALK: usize = 150;
 #[ignore = "slow"]
 fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
     let mut systems = Vec::new();
-    for usual in bounds::all() {
+    for usual in crate::long_bounds::all() {
         let power_losses = u8::from(usual.elr == Elr::On);
         let acks = vec![Acks::All];
         let bounds = Bounds { sends: 200, records: 7, deletions: 0, acks, power_losses, ..usual };
@@ -42,7 +41,7 @@ fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
 #[ignore = "slow"]
 fn beside_deletions_too_the_properties_hold_and_the_code_agrees() {
     let mut systems = Vec::new();
-    for usual in bounds::all() {
+    for usual in crate::long_bounds::all() {
         let power_losses = u8::from(usual.elr == Elr::On);
         let acks = vec![Acks::All];
         let bounds = Bounds { sends: 30, records: 5, deletions: 6, acks, power_losses, ..usual };
@@ -111,5 +110,4 @@ fn every_edge_with_retries_agrees() {
 fn bounds_that_cannot_be_run_are_refused() {
     let ran = run("check", &["run", "--scenario", "deletion", "--sends", "3", "--records", "6"]);
     assert!(ran.code != Some(exit::OK) && ran.err.contains("use --sends 0"), "{}", ran.err);
-    assert!(bounds::change(&bounds::usual(), "sends=1").is_err());
 }

@@ -322,7 +322,6 @@ fn a_password_in_the_wrong_place_of_a_command_line_is_not_shown() {
         "check config --failures",
         "conform",
         "conform simulate",
-        "conform simulate --accept --bound",
     ];
     let mut trial = Trial::new();
     for command in commands {
@@ -471,7 +470,7 @@ fn a_command_that_expects_another_file_shows_no_password() {
         "conform replay",
         "conform accept",
         "conform drill --drills",
-        "conform chaos --simulated --schedule",
+        "conform simulate --schedule",
         "klog dump-log",
         "klog serve --config",
     ];

@@ -1,4 +1,4 @@
-//! `conform chaos --simulated`: seeds pass and repeat exactly, and a failure is reported and
+//! `conform simulate`: seeds pass and repeat exactly, and a failure is reported and
 //! shrunk.
 //!
 //! The command runs whole brokers with a simulated clock, network and disks. A *plan* has a header
@@ -12,13 +12,15 @@ use std::time::Duration;
 
 use klog_sim::simulator::{self, Plan};
 use serde_json::{Value, json};
+use std::process::Command;
 
 use crate::regressions::REGRESSIONS;
-use crate::support::{CommandResult, exit, files, root, run};
+use crate::support::{CommandResult, binary, exit, files, root, run};
 
 fn simulate(out: &Path, words: &str) -> CommandResult {
-    let first = ["chaos", "--simulated", "--out", out.to_str().expect("UTF-8")];
-    run("conform", &first.into_iter().chain(words.split(' ')).collect::<Vec<_>>())
+    let mut conform = Command::new(binary("conform"));
+    conform.arg("simulate").args(words.split(' ')).env("TMPDIR", out).current_dir(root());
+    conform.output().expect("it starts").into()
 }
 
 /// Simulates, checks the exit code, and returns the JSON report.
@@ -82,7 +84,7 @@ fn the_plans_of_earlier_releases_are_read_and_pass() {
         let out = out.path().to_str().expect("UTF-8");
         let plan = root().join(plan);
         let plan = plan.to_str().expect("UTF-8");
-        let ran = run("conform", &["chaos", "--simulated", "--out", out, "--schedule", plan]);
+        let ran = run("conform", &["simulate", "--out", out, "--schedule", plan]);
         assert_eq!(ran.code, Some(exit::OK), "{plan}: {}{}", ran.out, ran.err);
     }
 }
@@ -288,5 +290,5 @@ fn a_wrong_command_or_plan_is_one_line() {
     }
 
     let real = run("conform", &["chaos", "--schedule", file.to_str().expect("UTF-8")]);
-    assert!(real.err.contains("add --simulated"), "{}", real.err);
+    assert!(real.err.contains("give it to `conform simulate`"), "{}", real.err);
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
+use crate::support::root;
 use klog_launch::process::Supervised;
 use serde_json::{Value, json};
 use tempfile::tempdir;
@@ -83,7 +84,11 @@ fn a_file_reads_like_the_clean_one_however_it_was_saved() {
     let row = r#"{"bounds": {"Min ISR": 2, "acks": -1}, "expect": "Holds"}"#;
     fs::write(here.join("Suite"), format!("{{\"rows\": [\n{row}\n]}}\n")).expect("a file");
     fs::write(here.join("t"), read("traces/diverge/kip101-scenario-1.jsonl")).expect("a file");
-    run_in(here, "conform", &["simulate", "--steps=300", "--bound", "ACKS=-1", "--out=run"]);
+    fs::create_dir(here.join("run")).expect("a folder");
+    for log in fs::read_dir(root().join("tests/released/d1216bd/process-logs/usual")).unwrap() {
+        let log = log.unwrap();
+        fs::copy(log.path(), here.join("run").join(log.file_name())).expect("a copy");
+    }
 
     // Save each file in every form, and run a command that reads it. Then restore it.
     for (file, program, arguments) in [

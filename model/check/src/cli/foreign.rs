@@ -34,7 +34,7 @@ const MARKS: [(&str, FileKind); 11] = [
     ("\"klog-process\"", FileKind::new("the log of a process", "conform accept")),
     ("\"klog-drills\"", FileKind::new("a file of drills", "conform drill --drills")),
     ("\"klog-chaos\"", FileKind::new("a schedule of failures", "conform chaos --schedule")),
-    ("\"klog-simulation\"", FileKind::new("a plan", "conform chaos --simulated --schedule")),
+    ("\"klog-simulation\"", FileKind::new("a plan", "conform simulate --schedule")),
     ("\"rows\":", FileKind::SUITE),
     ("\"base\":", FileKind::PROTOCOL),
     ("min.insync.replicas", FileKind::CONFIGURATION),

@@ -205,7 +205,9 @@ impl Header {
         let header = match serde_json::from_str::<Self>(line) {
             Ok(header) if header.format == FORMAT && header.version == VERSION => header,
             _ if line.contains("\"klog-simulation\"") => {
-                return Err("this is the plan of a simulated run; add --simulated".to_owned());
+                return Err(
+                    "this is the plan of a simulated run; give it to `conform simulate`".to_owned()
+                );
             }
             _ => {
                 let remedy = "name the schedule.jsonl of a run";

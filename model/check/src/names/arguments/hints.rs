@@ -25,7 +25,7 @@ use crate::names::shown;
 const MAX_COMMANDS: usize = 3;
 
 /// A command with all below it, some flags that it lacks, and the hint for them.
-const FLAGS: [(&str, &str, &str); 12] = [
+const FLAGS: [(&str, &str, &str); 11] = [
     (
         "check",
         "bootstrap-server bootstrap-servers broker-list zookeeper",
@@ -40,11 +40,6 @@ const FLAGS: [(&str, &str, &str); 12] = [
     ("check export", "o out output", "it prints to standard output; redirect that to a file"),
     ("check show", "o out output", "it prints to standard output; redirect that to a file"),
     ("conform explore", "port", "write --address 127.0.0.1:PORT"),
-    (
-        "conform simulate",
-        "brokers replication-factor min-isr min-insync-replicas acks crashes records unclean elr",
-        "write a bound as in --bound brokers=3",
-    ),
     (
         "conform",
         "bootstrap-server bootstrap-servers broker-list",
@@ -196,7 +191,6 @@ impl<'a> Context<'a> {
             ("check" | "check run", _) if word.contains('=') => {
                 "`check config` reads Kafka's settings".to_owned()
             }
-            ("conform simulate", _) if word.contains('=') => format!("write --bound {argument}"),
             ("check run", _) if word.contains(':') => format!("write --rule {argument}"),
             ("check run", _) => "name it with a flag, such as --fault or --scenario".to_owned(),
             _ => return None,

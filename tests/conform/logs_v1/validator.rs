@@ -60,9 +60,6 @@ pub enum Verdict {
     Unreadable(String),
 }
 
-/// A callback that gets each step of the model just before it is taken.
-pub type StepVisitor<'s, 'a> = dyn FnMut(&Walk<'a>, Action, &WalkOutput<'a>) + 's;
-
 /// Validates runs of one system, caching the model's states from run to run.
 pub struct Validator<'a> {
     walk: Walk<'a>,
@@ -82,20 +79,8 @@ impl<'a> Validator<'a> {
         Self { start: walk.row(), walk, bounds: &system.bounds, json }
     }
 
-    /// The bounds that every validated run must have.
-    pub fn bounds(&self) -> &'a Bounds {
-        self.bounds
-    }
-
-    /// The size of the cache of node states, which only grows.
-    pub fn cached_states(&self) -> usize {
-        self.json.0.iter().map(Vec::len).sum()
-    }
-
     /// Validates a run up to its end or its first rejected event.
-    ///
-    /// `visit` is not called for steps taken while events are being reordered.
-    pub fn validate(&mut self, run: &Run, visit: &mut StepVisitor<'_, 'a>) -> Verdict {
+    pub fn validate(&mut self, run: &Run) -> Verdict {
         // First check the logs against each other, and then their first events against the model.
         if let Err(rejection) = run.cross_check() {
             return Verdict::Refused(Box::new(rejection));
@@ -115,7 +100,7 @@ impl<'a> Validator<'a> {
 
         let mut searched = 0;
         loop {
-            match self.advance(run, &mut progress, visit) {
+            match self.advance(run, &mut progress) {
                 Ok(()) if progress.cursor.taken() == run.events() => {
                     return Verdict::Allowed { events: progress.cursor.taken(), searched };
                 }
@@ -147,16 +132,11 @@ impl<'a> Validator<'a> {
     }
 
     /// Takes events until every process is blocked or finished.
-    fn advance(
-        &mut self,
-        run: &Run,
-        progress: &mut Progress,
-        visit: &mut StepVisitor<'_, 'a>,
-    ) -> Result<(), Verdict> {
+    fn advance(&mut self, run: &Run, progress: &mut Progress) -> Result<(), Verdict> {
         loop {
             // An exit is taken only when no other event can be.
-            let has_moved = self.take_some(run, progress, Events::AllButExits, visit)?
-                || self.take_some(run, progress, Events::OneExit, visit)?;
+            let has_moved = self.take_some(run, progress, Events::AllButExits)?
+                || self.take_some(run, progress, Events::OneExit)?;
             if !has_moved {
                 return Ok(());
             }
@@ -170,7 +150,6 @@ impl<'a> Validator<'a> {
         run: &Run,
         progress: &mut Progress,
         events: Events,
-        visit: &mut StepVisitor<'_, 'a>,
     ) -> Result<bool, Verdict> {
         let wants_exit = events == Events::OneExit;
         let mut moved = false;
@@ -179,7 +158,7 @@ impl<'a> Validator<'a> {
                 && ends_incarnation(did.took) == wants_exit
             {
                 let event = progress.cursor.next[usize::from(process)] as usize;
-                match self.try_event(run, &mut progress.cursor, process, visit) {
+                match self.try_event(run, &mut progress.cursor, process) {
                     Attempt::Taken if wants_exit => return Ok(true),
                     Attempt::Taken => moved = true,
                     Attempt::Later(..) => break,
@@ -212,7 +191,7 @@ impl<'a> Validator<'a> {
                 continue;
             }
             let event = cursor.next[usize::from(process)] as usize;
-            let attempt = self.try_event(run, cursor, process, &mut |_, _, _| {});
+            let attempt = self.try_event(run, cursor, process);
             let (Attempt::Later(why, action) | Attempt::Never(why, action)) = attempt else {
                 continue;
             };
@@ -232,13 +211,7 @@ impl<'a> Validator<'a> {
     /// Takes the next event of a process if the model allows it. An event that cannot happen in the
     /// current state may do so `Later`. One that happens with another result than in the model is
     /// `Never` valid.
-    fn try_event(
-        &mut self,
-        run: &Run,
-        cursor: &mut Cursor,
-        process: Node,
-        visit: &mut StepVisitor<'_, 'a>,
-    ) -> Attempt {
+    fn try_event(&mut self, run: &Run, cursor: &mut Cursor, process: Node) -> Attempt {
         let Some(EventData { took, .. }) = cursor.head(run, process) else {
             return Attempt::Later(Reason::Waits("its log has ended".to_owned()), None);
         };
@@ -292,7 +265,6 @@ impl<'a> Validator<'a> {
         }
 
         // Everything agrees, so the step is taken.
-        visit(&self.walk, action, &output);
         self.walk.go();
         cursor.take(run, process, *took);
         Attempt::Taken
@@ -749,7 +721,7 @@ impl Snapshots {
                 for process in 0..run.logs.len() as Node {
                     validator.walk.go_to(&row);
                     let mut next = cursor.clone();
-                    let taken = validator.try_event(run, &mut next, process, &mut |_, _, _| {});
+                    let taken = validator.try_event(run, &mut next, process);
                     if matches!(taken, Attempt::Taken) {
                         let state = (next, validator.walk.row());
                         if visited.insert(state.clone()) {

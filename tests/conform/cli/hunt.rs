@@ -1,8 +1,5 @@
-//! `conform chaos --mutants`: runs brokers that have a known bug, and reports which check finds it.
-//!
-//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the broker, behind
-//! a switch. Each mutant runs under random failures, one seed after another. A *finding* is
-//! something that went wrong in a run, and `KINDS` lists the kinds from the most serious down.
+//! `--mutant` of `conform simulate` and `conform chaos`: runs brokers that have a known bug, one
+//! seed after another, and reports which check finds it.
 
 use std::fmt::Write as _;
 use std::io;
@@ -12,10 +9,10 @@ use klog_sim::chaos::{Finding, Kind, Report};
 use serde::Serialize;
 use serde_json::json;
 
-use super::simulated::Simulation;
-use super::{Plan, RunResult, fail, in_parallel};
-use crate::cli::{Format, NO_REPLAY, complain, exit_after_output, faults};
-use crate::cli::{print_document, print_text};
+use super::chaos::{self, Plan};
+use super::runs::{Args, RunResult, fail, in_parallel};
+use super::simulate::Simulation;
+use super::{Format, NO_REPLAY, complain, exit_after_output, faults, print_document, print_text};
 use crate::mutants::{self, mutants, switches};
 
 /// The default limit on real runs per mutant.
@@ -24,29 +21,9 @@ const REAL_RUNS: u64 = 28;
 /// The default limit on simulated runs per mutant.
 const SIMULATED_RUNS: u64 = 200;
 
-#[derive(Debug, clap::Args)]
-#[group(id = "mutant-args")]
-pub struct Args {
-    /// Inject this fault into the brokers (see `check list faults`), and run until a record is
-    /// lost, or with --simulated until any check fails. Repeat the flag to test several, each on
-    /// its own. Exits with 18 if a mutant goes undetected.
-    #[arg(long, value_name = "NAME")]
-    mutant: Vec<String>,
-    /// Test every mutant as --mutant does; some cannot be detected in a running broker.
-    #[arg(long, conflicts_with = "mutant")]
-    mutants: bool,
-}
-
-impl Args {
-    pub fn are_asked(&self) -> bool {
-        self.mutants || !self.mutant.is_empty()
-    }
-}
-
-/// Switches these mutants on in this process. If there are any, the assertions of the replica and
-/// the controller are switched off.
-pub fn activate(names: &[String]) -> Result<(), String> {
-    if names.is_empty() { Ok(()) } else { mutants::activate(&faults(names)?) }
+/// Whether the flags name any mutant.
+pub fn is_asked(args: &Args) -> bool {
+    args.mutants || !args.mutant.is_empty()
 }
 
 /// What the runs of one mutant have found.
@@ -139,7 +116,11 @@ impl Verdict {
     }
 }
 
-pub fn run(plan: &Plan<'_>) -> u8 {
+pub fn among_processes(args: &chaos::Args) -> u8 {
+    let plan = &match Plan::new(args) {
+        Ok(plan) => plan,
+        Err(what) => return complain(&what),
+    };
     report(plan.args, |chosen| {
         plan.in_parallel("mutants", chosen.len() as u64, |nth| {
             let verdict = Verdict::of(plan, chosen[nth as usize].info().name)?;
@@ -151,7 +132,11 @@ pub fn run(plan: &Plan<'_>) -> u8 {
 
 /// Simulates each mutant until its first finding. Mutants run one at a time, because a mutant's
 /// switch affects the whole process.
-pub fn simulate(simulation: &Simulation<'_>) -> u8 {
+pub fn in_simulation(args: &Args) -> u8 {
+    let simulation = &match Simulation::new(args) {
+        Ok(simulation) => simulation,
+        Err(what) => return complain(&what),
+    };
     let judge_one = |fault: &Fault| {
         let verdict = Verdict::of_simulation(simulation, *fault)?;
         verdict.print(simulation.args.format);
@@ -168,8 +153,8 @@ fn chosen_faults(args: &Args) -> Result<Vec<Fault>, String> {
 }
 
 /// Calls `judge` on the chosen mutants, prints the summary, and returns the exit code.
-fn report(args: &super::Args, judge: impl Fn(&[Fault]) -> Result<Vec<Verdict>, String>) -> u8 {
-    let chosen = match chosen_faults(&args.mutants) {
+fn report(args: &Args, judge: impl Fn(&[Fault]) -> Result<Vec<Verdict>, String>) -> u8 {
+    let chosen = match chosen_faults(args) {
         Ok(chosen) => chosen,
         Err(what) => return complain(&what),
     };
@@ -180,7 +165,7 @@ fn report(args: &super::Args, judge: impl Fn(&[Fault]) -> Result<Vec<Verdict>, S
 
     let count = |kind| verdicts.iter().filter(|verdict| verdict.kind() == kind).count();
     // Some mutants cannot be detected in a running broker, so a test of all may miss some.
-    let tests_all = args.mutants.mutants;
+    let tests_all = args.mutants;
     // A verdict without a kind of finding is a mutant that no run has detected.
     let undetected = count(None);
     let exit = if tests_all || undetected == 0 { 0 } else { NO_REPLAY };

@@ -24,7 +24,7 @@ use super::validator::{Reason, Rejection};
 
 /// The `format` of every header.
 pub const FORMAT: &str = "klog-process";
-/// The version this program writes, and the only one it reads.
+/// The version of these logs.
 pub const VERSION: u32 = 1;
 
 /// The first line of a log.
@@ -195,31 +195,8 @@ pub struct Footer {
 /// What precedes the state in an event's line, byte for byte. The state must be the last field.
 pub const STATE_KEY: &str = ",\"shows\":";
 
-/// Appends an event's line. `state` is JSON text.
-pub fn write_event(text: &mut String, data: &EventData, state: &str) {
-    let line = serde_json::to_string(data).expect("an event is plain data");
-    text.push_str(line.strip_suffix('}').expect("an object"));
-    text.push_str(STATE_KEY);
-    text.push_str(state);
-    text.push_str("}\n");
-}
-
-/// Appends a header or footer.
-pub fn write_line(text: &mut String, line: &impl Serialize) {
-    text.push_str(&serde_json::to_string(line).expect("a line is plain data"));
-    text.push('\n');
-}
-
-/// The logs of a run, by process: the controller's, then each broker's.
-pub type Logs = Vec<String>;
-
-/// The file name of a process's log.
-pub fn log_file_name(process: usize) -> String {
-    if process == 0 { "controller.jsonl".to_owned() } else { format!("broker-{process}.jsonl") }
-}
-
-const SIMULATE: &str = "generate logs with `conform simulate`";
-const RESTORE: &str = "restore the log, or repeat the run with `conform simulate`";
+const NAME_LOGS: &str = "name the process logs of a run";
+const RESTORE: &str = "restore the log";
 
 /// A parsed event. Its state stays text; see [`Log::state`].
 #[derive(Debug)]
@@ -353,12 +330,12 @@ fn read_header(name: &str, line: &str) -> Result<Header, String> {
                 name,
                 1,
                 &format!("format `{format}`, expected `{FORMAT}`"),
-                SIMULATE,
+                NAME_LOGS,
             ));
         }
         if version != VERSION {
             let what = format!("version {version}, this program reads version {VERSION}");
-            return Err(error_at(name, 1, &what, SIMULATE));
+            return Err(error_at(name, 1, &what, NAME_LOGS));
         }
     }
     let header: Header =
@@ -366,7 +343,7 @@ fn read_header(name: &str, line: &str) -> Result<Header, String> {
     let Bounds { brokers, min_isr, .. } = header.bounds;
     if brokers == 0 || min_isr == 0 || header.process > brokers || brokers > MAX_BROKERS {
         let what = format!("a log of process {} among {brokers} brokers", header.process);
-        return Err(error_at(name, 1, &what, SIMULATE));
+        return Err(error_at(name, 1, &what, NAME_LOGS));
     }
     Ok(header)
 }
@@ -390,7 +367,7 @@ impl Run {
     pub fn join(mut logs: Vec<Log>) -> Result<Self, String> {
         logs.sort_by_key(|log| log.header.process);
         let Some(first) = logs.first() else {
-            return Err(format!("no log; {SIMULATE}"));
+            return Err(format!("no log; {NAME_LOGS}"));
         };
         let Header { run, bounds, .. } = first.header.clone();
         for log in &logs {
@@ -440,11 +417,6 @@ impl Run {
     /// The log of a process.
     pub fn log(&self, process: Node) -> &Log {
         &self.logs[usize::from(process)]
-    }
-
-    /// The logs as they were read.
-    pub fn texts(&self) -> Vec<String> {
-        self.logs.iter().map(|log| log.text.clone()).collect()
     }
 
     /// The number of events in all logs.
@@ -542,14 +514,6 @@ impl Run {
             None => Some(Reason::Impossible("this event belongs to other processes".into())),
         }
     }
-}
-
-/// Parses in-memory logs as if they were files in the folder `run`.
-pub fn parse_run(run: &str, logs: &Logs) -> Result<Run, String> {
-    let logs = (0..).zip(logs).map(|(process, text)| {
-        Log::read(&format!("{run}/{}", log_file_name(process)), text.clone())
-    });
-    Run::join(logs.collect::<Result<_, _>>()?)
 }
 
 /// Whether this event may also be logged by processes that only observe it. That holds for a

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt::Write as _;
 use std::{env, fs};
 
-/// The folders that `check record` and `conform core` write.
+/// The folders that `cargo xtask record` and `cargo xtask core` write.
 const FOLDERS: [&str; 3] = ["conform", "core", "diverge"];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -16,7 +16,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for folder in FOLDERS {
         let dir = format!("{root}/{folder}");
         println!("cargo::rerun-if-changed={dir}");
-        // `check record` must still build after the traces were deleted.
+        // `cargo xtask record` must still build after the traces were deleted.
         if !fs::exists(&dir)? {
             continue;
         }

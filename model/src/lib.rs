@@ -22,7 +22,7 @@ pub mod open {
     /// The suites, the recorded traces, bug reports, mutants, benchmarks and a TLA+ port.
     pub mod studies {
         #[doc(inline)]
-        pub use klog_studies::{bench, cases, catalogue, mutants, scripts, suite, twin};
+        pub use klog_studies::{cases, scripts, suite};
     }
 
     /// The rules, the brokers and the controller that apply them, and the faults.

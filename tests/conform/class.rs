@@ -20,7 +20,7 @@ use klog_terms::{
     Acks, Action, BrokerView, ClientResponse, Envelope, Image, Message, ProcessState, Role,
 };
 
-/// Defines enums with a label for each value. Labels are part of the JSON keys of `conform core`.
+/// Defines enums with a label for each value. Labels are part of the JSON keys of `cargo xtask core`.
 ///
 /// The entry `LogChange { Same = "same", Longer = "longer", }` expands to:
 ///
@@ -195,7 +195,8 @@ impl Class {
     }
 
     /// Returns the class without the conditions that decided the step.
-    pub(crate) fn by_effects(self) -> Self {
+    #[must_use]
+    pub fn by_effects(self) -> Self {
         Self { isr: None, epoch: None, position: None, last: None, ..self }
     }
 

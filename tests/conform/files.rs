@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use klog_check::cli::traces as embedded;
 use klog_terms::Trace;
 
-/// The subfolders that `check record` writes.
+/// The subfolders that `cargo xtask record` writes.
 const FOLDERS: [&str; 3] = ["conform", "core", "diverge"];
 
 /// The folders of committed traces, from the workspace root.
@@ -70,7 +70,7 @@ fn traces_in(folder: &Path) -> Result<Vec<PathBuf>, String> {
     if traces.is_empty() {
         let path = folder.display();
         return Err(format!(
-            "{path}: the folder has no trace (*.{SUFFIX}); record some with `check record`"
+            "{path}: the folder has no trace (*.{SUFFIX}); record some with `check run --record`"
         ));
     }
     Ok(traces)

@@ -7,18 +7,16 @@
 #[cfg(feature = "mutants")]
 extern crate klog_mutated as klog;
 
+pub mod budgets;
 pub mod class;
-mod cli;
-pub mod core_set;
+#[expect(missing_docs, reason = "an inner module, which xtask shares")]
+pub mod cli;
 pub mod corrupt;
-pub mod cover;
 pub mod crash_points;
 mod drill;
 mod drivers;
 pub mod explore;
-pub mod figures;
 pub mod files;
-pub mod graph;
 pub mod kafka;
 pub mod lockstep;
 pub mod logs_v1;

@@ -1,5 +1,6 @@
 //! Builds traces of the correct protocol from sequences of actions.
 
+use crate::class::Class;
 use klog_search::record::{Purpose, record, step_of};
 use klog_search::system::state::State;
 use klog_search::system::{Outcome, System};
@@ -53,4 +54,13 @@ impl<'a> TraceBuilder<'a> {
 pub fn with_fingerprint(mut trace: Trace) -> Trace {
     trace.header.fingerprint = trace.fingerprint();
     trace
+}
+
+/// The class of each step of a path.
+pub fn classes_along(system: &System, actions: impl IntoIterator<Item = Action>) -> Vec<Class> {
+    let mut classes = Vec::new();
+    TraceBuilder::new(system, "script").build(actions, |before, action, after| {
+        classes.push(Class::of_step(before, action, after));
+    });
+    classes
 }

@@ -25,10 +25,7 @@ pub mod open {
     #[doc(inline)]
     pub use klog_harness::mutants;
     #[doc(inline)]
-    pub use klog_harness::{
-        class, core_set, corrupt, cover, crash_points, explore, files, graph, kafka, lockstep,
-        nearest, own, script,
-    };
+    pub use klog_harness::{class, corrupt, explore, files, kafka, lockstep, nearest, own, script};
     #[doc(inline)]
     pub use klog_replay::{adapter, exempt, replay};
     #[doc(inline)]

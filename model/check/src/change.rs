@@ -189,7 +189,7 @@ impl Comparison<'_> {
             return Some(run);
         }
 
-        let scope = run.scope().expect("walks are no TLA+ module");
+        let scope = run.scope();
         let shown = self.with_fewest_closed(&gaps, &run, &scope);
         run.faults = shown.fault_names();
         run.added = shown.added();

@@ -11,7 +11,6 @@ pub mod model_args;
 pub mod traces;
 
 // Subcommands.
-mod bench;
 mod compare;
 mod comparison;
 mod config;
@@ -19,15 +18,12 @@ pub mod drill;
 mod find;
 mod inspect;
 mod list;
-mod mutants;
 mod overview;
 mod prove;
-mod record;
 mod run;
 mod site;
 pub mod suite;
 mod together;
-mod twin;
 
 // Output.
 mod answer;
@@ -36,7 +32,7 @@ pub mod exit;
 pub mod formats;
 pub mod invocation;
 mod progress;
-mod saving;
+pub mod saving;
 pub mod verdict;
 mod walks;
 
@@ -52,7 +48,7 @@ use levelwise::panic_message;
 use crate::names::arguments::{hints, respell};
 use crate::screen::write_out;
 use crate::{help, refusal};
-use command::{Args, COMMON, Command, MAINTAINERS, Suite};
+use command::{Args, COMMON, Command, Suite};
 use exit::CommandResult;
 
 /// Parses the arguments, runs the command and prints its result.
@@ -60,7 +56,7 @@ pub fn main() -> ExitCode {
     report_panics_in_one_line();
 
     let words = respell(&Args::command(), std::env::args_os());
-    let args = match help::parse::<Args>(&words, &COMMON, &MAINTAINERS) {
+    let args = match help::parse::<Args>(&words, &COMMON) {
         Ok(args) => args,
         Err(error) if error.use_stderr() => {
             print_error(&hints::refusal(&Args::command(), &words, &error));
@@ -108,11 +104,7 @@ fn dispatch(args: Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
             run::validate_engine(&command.options)?;
             suite::custom(&command, interrupted)
         }
-        Some(Command::Twin(command)) => twin::twin(&command, interrupted),
-        Some(Command::Mutants(command)) => mutants::mutants(&command, interrupted),
-        Some(Command::Bench(command)) => bench::bench(&command),
         Some(Command::List(command)) => list::list(&command),
-        Some(Command::Record(command)) => record::record_catalogue(&command),
         Some(Command::Show(command)) => inspect::show(&command),
         Some(Command::Export(command)) => inspect::export(&command),
         Some(Command::Site(command)) => site::site(&command),
@@ -154,7 +146,7 @@ fn print(text: &str, code: u8) -> ExitCode {
 
 /// Makes a termination signal stop the search, so that the partial result is printed. Errors are
 /// ignored, because without a handler the signal still ends the process.
-fn handle_signals(interrupted: &Arc<AtomicBool>) {
+pub fn handle_signals(interrupted: &Arc<AtomicBool>) {
     use signal_hook::consts::{SIGINT, SIGTERM};
     let register = |signal, flag: &Arc<AtomicBool>| {
         let _ = signal_hook::flag::register(signal, Arc::clone(flag));

@@ -129,8 +129,7 @@ pub fn require_searched(protocol: &Protocol, changes: &[Replaced], runs: &mut [R
     for run in runs {
         run.unreached.extend(&unasked);
 
-        let interleaving = run.scope().map(|scope| scope.bounds.interleaving);
-        if is_hidden && interleaving == Some(Interleaving::Merged) {
+        if is_hidden && run.bounds.interleaving == Interleaving::Merged {
             run.bound_by(MERGED_STEPS);
         }
     }

@@ -15,21 +15,13 @@ use crate::screen::{LINES, WIDTH, wrap};
 const MOST_FLAGS: usize = 12;
 
 /// Parses a command line like [`Parser::try_parse_from`]. `--help` describes only the `common`
-/// subcommands. `help` describes all, with those of `maintainers` under a separate heading.
-pub fn parse<T: Parser>(
-    words: &[OsString],
-    common: &[&str],
-    maintainers: &[&str],
-) -> Result<T, clap::Error> {
+/// subcommands. `help` describes all.
+pub fn parse<T: Parser>(words: &[OsString], common: &[&str]) -> Result<T, clap::Error> {
     T::try_parse_from(words).map_err(|error| match error.kind() {
         // `arrange` renders every help page, so call it only when help is needed.
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let wants_all = words.get(1).is_some_and(|word| word == "help");
-            let command = if wants_all {
-                list_apart(&T::command(), maintainers)
-            } else {
-                list_only(&T::command(), common)
-            };
+            let command = if wants_all { T::command() } else { list_only(&T::command(), common) };
             arrange(command, "").try_get_matches_from(words).err().unwrap_or(error)
         }
         _ => error,
@@ -44,16 +36,6 @@ fn list_only(command: &Command, common: &[&str]) -> Command {
     let heading = format!("More commands, which `{} help` describes:\n", command.get_name());
     let list = heading + &wrap("  ", &others.join(" "));
     replace_subcommands(command.clone(), &others, &list)
-}
-
-fn list_apart(command: &Command, maintainers: &[&str]) -> Command {
-    let width = maintainers.iter().map(|name| name.len()).max().unwrap_or_default();
-    let mut list = "For maintainers:\n".to_owned();
-    for subcommand in maintainers.iter().filter_map(|name| command.find_subcommand(name)) {
-        let about = subcommand.get_about().map(ToString::to_string).unwrap_or_default();
-        list += &wrap(&format!("  {:width$}  ", subcommand.get_name()), &about);
-    }
-    replace_subcommands(command.clone(), maintainers, &list)
 }
 
 /// Hides these subcommands, and puts the list above the examples.

@@ -179,8 +179,9 @@ pub fn require(requested: &[Failure], runs: &mut [Report]) {
 
 /// Requires every kind of failure that the run allows, unless it is one of any N failures.
 pub fn require_all(run: &mut Report) {
-    let Some(scope) = run.scope().filter(|scope| scope.failures.is_none()) else { return };
-    require(&Failure::allowed_in(&scope), std::slice::from_mut(run));
+    if run.failures.is_none() {
+        require(&Failure::allowed_in(&run.scope()), std::slice::from_mut(run));
+    }
 }
 
 /// What a run has not reached if `--failures` allows some, and none can happen.
@@ -188,7 +189,7 @@ const ANY_FAILURE: &str = "failure";
 
 /// Says why a run is vacuous, if it is.
 pub fn vacuity(run: &Report) -> Option<String> {
-    let scope = run.scope()?;
+    let scope = run.scope();
     let bounds = &scope.bounds;
     let mut reasons = Vec::new();
     if run.unreached.contains(&Acknowledged.id()) {
@@ -225,7 +226,7 @@ pub fn unasked_rules(run: &Report) -> impl Iterator<Item = &'static str> {
 
 /// Returns the invariants that say something about a run, and that it has not checked.
 pub fn unchecked_invariants(run: &Report) -> Vec<&'static str> {
-    let Some(scope) = run.scope() else { return Vec::new() };
+    let scope = run.scope();
     let is_checked = |property: Property| run.properties.iter().any(|row| row.id == property.id());
     let has_safeguards = is_checked(Property::KnownCommittedKept);
 
@@ -247,7 +248,7 @@ pub fn unchecked_invariants(run: &Report) -> Vec<&'static str> {
 /// Names the failures that happened in the searches of one question, as in "with up to 2 crashes".
 pub fn with_failures(runs: &[Report]) -> String {
     let failures = failures_of(runs);
-    match runs[0].scope().map_or(0, |scope| scope.bounds.leader_epochs) {
+    match runs[0].bounds.leader_epochs {
         0 => failures,
         1 => format!("{failures}, as long as the leader NEVER changes"),
         epochs => format!("{failures}, in the first {epochs} leader epochs"),
@@ -260,7 +261,7 @@ fn failures_of(runs: &[Report]) -> String {
     // The largest budget for this kind among the searches in which it happened, or else 0.
     let budget_of = |kind: Failure| {
         let trying = runs.iter().filter(|run| run.tried.contains(&kind.action()));
-        trying.filter_map(Report::scope).map(|scope| kind.most(&scope)).max().unwrap_or(0)
+        trying.map(Report::scope).map(|scope| kind.most(&scope)).max().unwrap_or(0)
     };
     let budgets = |kinds: &[Failure]| {
         listed(&kinds.iter().map(|kind| count_of(*kind, budget_of(*kind))).collect::<Vec<_>>())
@@ -300,7 +301,7 @@ fn failures_of(runs: &[Report]) -> String {
         clauses.push(format!("at most {}", budgets(&tried)));
     }
     if let [run] = runs {
-        let required = run.scope().as_ref().and_then(text::required);
+        let required = text::required(&run.scope());
         clauses.extend(required.map(|required| format!("including {required}")));
     }
     if !outside_total.is_empty() {
@@ -330,7 +331,7 @@ fn has_written(run: &Report, bounds: &Bounds) -> bool {
 /// its verdict says nothing about a loss.
 pub fn is_about_metadata(run: &Report) -> bool {
     let named = scenario::by_name(&run.scenario).map(|named| named.bounds.records);
-    named == Some(0) && run.scope().is_some_and(|scope| scope.bounds.records == 0)
+    named == Some(0) && run.bounds.records == 0
 }
 
 /// Whether the question is if a write can succeed, to which "no" is an answer.

@@ -16,7 +16,6 @@ mod outcome;
 mod predecessors;
 mod relabel;
 mod replay;
-pub mod samples;
 mod search;
 mod space;
 mod spill;

@@ -93,7 +93,6 @@ impl fmt::Display for Identity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::RunBounds;
     use crate::scenario;
 
     fn identity() -> Identity {
@@ -103,7 +102,7 @@ mod tests {
             protocol: "klog".to_owned(),
             faults: vec!["truncate-to-hw".to_owned()],
             added: Vec::new(),
-            bounds: RunBounds::Scenario(bounds),
+            bounds: bounds,
             failures: None,
             wrong_disks: None,
             elections: Elections::USUAL,

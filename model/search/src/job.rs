@@ -5,7 +5,6 @@
 //! *explicit* if it stores each state, and *symbolic* if it stores sets of them as decision
 //! diagrams.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klog_protocol::Protocol;
@@ -16,8 +15,6 @@ use klog_terms::bounds::Bounds;
 use klog_terms::property::{Kind, Property};
 use klog_terms::witness::Witness;
 use levelwise::{Bound, ResumeError};
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use crate::system::System;
 use crate::system::scope::Scope;
@@ -241,17 +238,6 @@ pub struct Expectation {
     pub witnesses: Vec<Witness>,
 }
 
-/// The bounds of a run.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(untagged)]
-#[schemars(rename = "Within")]
-pub enum RunBounds {
-    /// The bounds of a scenario.
-    Scenario(Bounds),
-    /// The constants of a ported TLA+ module, by name.
-    Twin(BTreeMap<&'static str, u8>),
-}
-
 /// What a run checks.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
@@ -262,7 +248,7 @@ pub struct Subject {
     pub faults: Vec<String>,
     /// Those of `faults` that the protocol's name does not stand for.
     pub added: Vec<String>,
-    pub bounds: RunBounds,
+    pub bounds: Bounds,
     pub failures: Option<u8>,
     pub wrong_disks: Option<u8>,
     pub elections: Elections,
@@ -275,28 +261,10 @@ pub fn subject(job: &Job) -> Subject {
         protocol: job.protocol.name.clone(),
         faults: job.protocol.fault_names(),
         added: job.protocol.added(),
-        bounds: RunBounds::Scenario(job.bounds.clone()),
+        bounds: job.bounds.clone(),
         failures: job.failures,
         wrong_disks: job.wrong_disks,
         elections: job.elections,
-    }
-}
-
-/// What a search of a ported TLA+ module checks.
-pub fn twin_subject(
-    module: &str,
-    faults: Vec<String>,
-    constants: BTreeMap<&'static str, u8>,
-) -> Subject {
-    Subject {
-        scenario: "twin".to_owned(),
-        protocol: module.to_owned(),
-        added: faults.clone(),
-        faults,
-        bounds: RunBounds::Twin(constants),
-        failures: None,
-        wrong_disks: None,
-        elections: Elections::USUAL,
     }
 }
 

@@ -17,8 +17,6 @@ pub mod bfs;
 pub mod by_stateright;
 mod diagram;
 pub mod distinct;
-#[cfg(test)]
-mod exact;
 pub mod failure;
 mod identity;
 pub mod job;
@@ -28,7 +26,6 @@ pub mod scenario;
 mod symbolic;
 #[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 pub mod system;
-pub mod twin;
 mod undecided;
 pub mod walks;
 

@@ -7,14 +7,10 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
-pub mod bench;
 pub mod cases;
-pub mod catalogue;
-mod memory;
-pub mod mutants;
+pub mod memory;
 pub mod report;
 pub mod scripts;
 pub mod suite;
 pub mod text;
-pub mod twin;
 pub mod walks;

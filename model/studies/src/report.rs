@@ -19,7 +19,7 @@ use serde::Serialize;
 use crate::memory::peak_rss_bytes;
 pub use klog_search::Counts;
 use klog_search::job::Findings;
-pub use klog_search::job::{Expectation, Job, Method, RunBounds, Subject};
+pub use klog_search::job::{Expectation, Job, Method, Subject};
 use klog_search::system::Partition;
 use klog_search::system::scope::Scope;
 use klog_search::{Files, Goal, Limits, ModelPanic, SearchResult, Statistics, job};
@@ -112,7 +112,7 @@ pub struct Report {
     #[serde(skip)]
     pub added: Vec<String>,
     /// The results apply only within these bounds.
-    pub bounds: RunBounds,
+    pub bounds: Bounds,
     /// A limit on all failures together (`--failures`). The first send of a batch is no failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failures: Option<u8>,
@@ -258,11 +258,10 @@ impl Report {
         }
     }
 
-    /// What the search covered; `None` for a TLA+ module.
-    pub fn scope(&self) -> Option<Scope> {
-        let RunBounds::Scenario(bounds) = &self.bounds else { return None };
-        let scope = Scope::new(bounds.clone(), self.failures);
-        Some(scope.with_wrong_disks(self.wrong_disks).with_elections(self.elections))
+    /// What the search covered.
+    pub fn scope(&self) -> Scope {
+        let scope = Scope::new(self.bounds.clone(), self.failures);
+        scope.with_wrong_disks(self.wrong_disks).with_elections(self.elections)
     }
 
     /// Whether every row that has an expected result shows that result.

@@ -10,7 +10,7 @@ use klog_terms::Acks;
 use klog_terms::Elections;
 use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
 
-use crate::report::{Audit, Outcome, Report, Row, RunBounds, WalkFigures};
+use crate::report::{Audit, Outcome, Report, Row, WalkFigures};
 use crate::walks::ALL_TAKEN;
 use klog_search::system::scope::{Scope, never_together};
 use klog_search::{DISAGREEMENT, ModelPanic};
@@ -317,13 +317,7 @@ pub fn notes(report: &Report) -> String {
 
 /// The bounds of a run in words.
 pub fn bounds_text(report: &Report) -> String {
-    match &report.bounds {
-        RunBounds::Scenario(_) => report.scope().as_ref().map(scope).unwrap_or_default(),
-        RunBounds::Twin(constants) => {
-            let each = constants.iter().map(|(name, value)| format!("{name} {value}"));
-            each.collect::<Vec<_>>().join(", ")
-        }
-    }
+    scope(&report.scope())
 }
 
 /// Describes a search's bounds in words. If it has a total, single kinds are named only if they

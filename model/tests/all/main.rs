@@ -1,10 +1,7 @@
 //! The tests of the model's public API, in one binary so that it links once.
 
 mod across;
-#[path = "../../search/src/exact.rs"]
-mod exact;
 mod failures;
-mod mutants;
 mod own_rules;
 mod reductions;
 mod search;

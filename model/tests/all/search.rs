@@ -27,7 +27,7 @@ use klog_terms::{Acks, Action, Connection};
 use levelwise::Bound;
 use levelwise::system::System as _;
 
-use crate::exact;
+use klog_model_tests::exact;
 
 fn explore(protocol: &Protocol, bounds: &Bounds, limits: &Limits) -> SearchResult {
     search(&Arc::new(System::new(protocol.clone(), bounds.clone())), None, limits)

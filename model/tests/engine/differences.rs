@@ -11,7 +11,7 @@
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 
-use levelwise::samples::grid::Grid;
+use klog_model_tests::samples::grid::Grid;
 use levelwise::{Bound, InternedSpace, Limits, Options, check};
 use siphasher::sip::SipHasher13;
 use stateright::actor::{Actor, ActorModel, ActorModelState, Id, Out, model_timeout};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 
-use levelwise::samples::grid::Grid;
-use levelwise::samples::slide::Slide;
+use klog_model_tests::samples::grid::Grid;
+use klog_model_tests::samples::slide::Slide;
 use siphasher::sip::SipHasher13;
 use stateright::{Checker, Expectation, Model, Property};
 

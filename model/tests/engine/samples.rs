@@ -10,7 +10,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::ops::Range;
 
-use levelwise::samples::{
+use klog_model_tests::samples::{
     Wire, beacons, dice, election, grid, jugs, mutex, parcels, relay, slide, tickets, tides,
 };
 use levelwise::stateright_actors::Stateright;

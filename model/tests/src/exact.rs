@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+/// What a search has visited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Counts {
     /// Distinct states.

@@ -14,7 +14,8 @@ use klog_sim::judge::{self, Allowed, JudgeError};
 use klog_terms::usage::{in_plain_words, plain_text, print_error};
 use serde::Serialize;
 
-use super::{DIFFERS, Format, USAGE, Verdict};
+use super::shared::{DIFFERS, Format, USAGE};
+use super::verdict::Verdict;
 use crate::logs_v1::logs::{Log, Run};
 use crate::logs_v1::validator::{Validator, Verdict as Validation};
 
@@ -59,7 +60,7 @@ pub fn run(args: &Args) -> u8 {
     let mut document = Document { schema, ..Document::default() };
     let runs = match find_runs(&args.logs) {
         Ok(runs) => runs,
-        Err(what) => return super::complain(&what),
+        Err(what) => return super::shared::complain(&what),
     };
 
     let started = Instant::now();

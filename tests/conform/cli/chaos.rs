@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::runs::{self, RunResult, create_writable, fail, in_parallel, name, reach};
 use super::runs::{summary, unwritable, verdict};
-use super::{Format, complain, print_text};
+use super::shared::{Format, complain, print_text};
 
 /// The default number of runs. Seven real runs cover every episode.
 const DEFAULT_RUNS: u64 = 7;
@@ -41,7 +41,8 @@ pub struct BrokerArgs {
 pub fn run_broker(args: &BrokerArgs) -> u8 {
     #[cfg(feature = "mutants")]
     if !args.mutant.is_empty()
-        && let Err(what) = super::faults(&args.mutant).and_then(|on| crate::mutants::activate(&on))
+        && let Err(what) =
+            super::shared::faults(&args.mutant).and_then(|on| crate::mutants::activate(&on))
     {
         return complain(&what);
     }

@@ -28,7 +28,8 @@ use klog_protocol::Protocol;
 use klog_protocol::rules::Knowledge;
 use klog_sim::chaos::Launcher;
 
-use super::{Format, INTERNAL, complain, exit_after_output, print_text, progress};
+use super::progress;
+use super::shared::{Format, INTERNAL, complain, exit_after_output, print_text};
 use crate::drill::attempt::Script;
 use crate::drill::driver::Driver;
 use crate::drill::protocol::schema;
@@ -161,7 +162,7 @@ impl BuiltIn {
             }
             System::Klog => {
                 #[cfg(feature = "mutants")]
-                crate::mutants::switches(&super::faults(&self.mutant)?)?;
+                crate::mutants::switches(&super::shared::faults(&self.mutant)?)?;
                 [vec!["klog".to_owned()], self.mutant_flags()].concat()
             }
         };

@@ -27,8 +27,10 @@ use klog_terms::bounds::Bounds;
 use klog_terms::usage::print_error;
 use serde::Serialize;
 
+use super::progress;
 use super::replay::nearest_step;
-use super::{Format, INTERNAL, Threads, Verdict, complain, faults, progress, scenarios};
+use super::shared::{Format, INTERNAL, Threads, complain, faults, scenarios};
+use super::verdict::Verdict;
 use crate::lockstep::{Difference, WalkSummary, walk_paths, walk_with_progress};
 
 const ANY: &str = "Every combination of failures";
@@ -376,11 +378,7 @@ impl Run {
 }
 
 /// Reports a difference, records its trace if asked to, and returns the exit code.
-pub(super) fn report_difference(
-    scenario: &str,
-    difference: &Difference,
-    folder: Option<&Path>,
-) -> u8 {
+pub fn report_difference(scenario: &str, difference: &Difference, folder: Option<&Path>) -> u8 {
     let Difference { trace, failure } = difference;
     let nearest = nearest_step(trace, failure);
     let Some(folder) = folder else {

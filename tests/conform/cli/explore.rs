@@ -8,10 +8,10 @@ use klog_check::explorer::library::Library as _;
 use klog_check::explorer::models::Models;
 use klog_check::explorer::serve::Server;
 
-use super::complain;
-use super::scenario;
+use super::shared::complain;
 use crate::explore::{CODE, WithCode};
 use crate::files;
+use klog_check::names::scenario;
 
 /// The arguments of `conform explore`.
 #[derive(Debug, clap::Args)]

@@ -1,8 +1,6 @@
 //! The examples and exit codes that follow the flags in each command's help.
 
 pub const CONFORM: &str = "\
-The command `mutants`, which puts bugs into the code, needs a build with `--features mutants`.
-
 Examples:
   conform replay         replay the model's traces on the real code
   conform drill --list   the losses that it can try on any real system
@@ -13,8 +11,7 @@ Exit codes:
   2   usage error or unreadable input
   3   INCOMPLETE: a drill did not run its course, or a limit ended a search
   15  VACUOUS: the check never reached its subject, such as an acknowledged record
-  16  the core set or a figure is out of date, or an altered trace passes for no known reason
-  17  the model and the implementation differ, or clients of the implementation see an anomaly
+  17  the model and the implementation differ, or clients see an anomaly
   18  a trace does not replay (a step is not enabled, or a predicted divergence is missing),
       or a mutant has an unexpected result
   70  internal error
@@ -55,35 +52,6 @@ Examples:
   conform edges --all               ... of the standard suite (slow)
 ";
 
-pub const CRASH_POINTS: &str = "\
-Examples:
-  conform crash-points          crash brokers along every committed trace
-  conform crash-points x.jsonl  ... along one trace
-";
-
-pub const COVER: &str = "\
-Examples:
-  conform cover --scenario lag  cover every transition of one scenario
-";
-
-pub const CORE: &str = "\
-Examples:
-  conform core          rewrite traces/core (minutes)
-  conform core --check  check that the core set is up to date
-";
-
-pub const CORRUPT: &str = "\
-Examples:
-  conform corrupt  check that altered traces of the core set are rejected
-";
-
-#[cfg(feature = "mutants")]
-pub const MUTANTS: &str = "\
-Examples:
-  conform mutants                          test every mutant
-  conform mutants --mutant truncate-to-hw  test the mutant of one fault
-";
-
 pub const SIMULATE: &str = "\
 Examples:
   conform simulate --runs 100             simulate 100 seeds, and explain the first failure
@@ -109,9 +77,6 @@ Examples:
 ";
 
 pub const KAFKA: &str = "\
-For maintainers:
-  record  Regenerate the committed traces of the protocol kafka-4.x; needs no Java
-
 Examples:
   conform kafka lose X1  make stock brokers lose an acknowledged record
   conform kafka replay   replay the committed traces on Kafka's own classes
@@ -125,7 +90,7 @@ Exit codes:
   2   usage error, unreadable trace, no Java, or no checkout
   3   lose: the scenario could not be set up
   15  replay: no step was compared, or --corrupt had nothing to alter
-  16  an altered field is not detected, a class of step is not covered, or traces are out of date
+  16  an altered field is not detected, or a class of step is not covered
   17  Kafka differs from the model for no known reason
   70  internal error
 ";
@@ -147,30 +112,4 @@ pub const KAFKA_WALK: &str = "\
 Examples:
   conform kafka walk               compare the model's protocol kafka-4.x with Kafka
   conform kafka walk --walks 2000  ... on more random walks
-";
-
-pub const KAFKA_RECORD: &str = "\
-Examples:
-  conform kafka record          rewrite traces/kafka
-  conform kafka record --check  check that those traces are up to date
-";
-
-pub const RESULTS: &str = "\
-Examples:
-  conform results                        update the quicker figures in docs/results.md
-  conform results --long                 update all of them, for a release
-  conform results --check                check that they are current
-  conform results --only crash-points    update one figure
-  conform results --print 'edges --all'  print a figure in full
-
-In the page, a figure is the text between a line with one of these marks and <!-- end -->:
-  <!-- conform FIGURE -->                the full figure, with its table
-  <!-- conform FIGURE: total -->         its total, in one line
-In a git repository, a note below it has the commit and the commands. --check ignores the note.
-
-Exit codes:
-  0   the figures were updated or are current
-  2   usage error, a missing or malformed mark, or a measurement failed
-  16  with --check: a figure is out of date
-  70  internal error
 ";

@@ -11,8 +11,10 @@ use serde_json::json;
 
 use super::chaos::{self, Plan};
 use super::runs::{Args, RunResult, fail, in_parallel};
+use super::shared::{
+    Format, NO_REPLAY, complain, exit_after_output, faults, print_document, print_text,
+};
 use super::simulate::Simulation;
-use super::{Format, NO_REPLAY, complain, exit_after_output, faults, print_document, print_text};
 use crate::mutants::{self, mutants, switches};
 
 /// The default limit on real runs per mutant.

@@ -18,8 +18,8 @@ use klog_terms::Trace;
 use klog_terms::diff::Difference;
 use klog_terms::usage::print_error;
 
-use super::core_set::sync_folder;
-use super::{DIFFERS, INTERNAL, Threads, UNEXPECTED, complain, exit_after_output, help};
+use super::help;
+use super::shared::{DIFFERS, INTERNAL, UNEXPECTED, complain, exit_after_output};
 use crate::class::Class;
 use crate::files;
 use crate::kafka::driver::{Driver as _, Kafka, checkout, java_command, obstacle};
@@ -28,8 +28,9 @@ use crate::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of
 use crate::kafka::traces::{self, classes};
 
 /// The scripted traces and the core set of `kafka-4.x`, relative to the checkout.
-const TRACES: &str = "traces/kafka";
-const CORE_SET: &str = "traces/kafka-core";
+pub const TRACES: &str = "traces/kafka";
+/// See [`TRACES`].
+pub const CORE_SET: &str = "traces/kafka-core";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -48,10 +49,6 @@ enum Command {
     /// Replay the core set and random walks of kafka-4.x, and check Kafka's states for violations.
     #[command(after_help = help::KAFKA_WALK)]
     Walk(WalkArgs),
-    /// Regenerate the committed traces of the protocol kafka-4.x; needs no Java.
-    // Hidden from the list of commands, because `help::KAFKA` lists it separately.
-    #[command(after_help = help::KAFKA_RECORD, hide = true)]
-    Record(RecordArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -93,18 +90,6 @@ struct WalkArgs {
     /// Write each differing walk, and a short trace of each violation, to this folder.
     #[arg(long, value_name = "FOLDER")]
     out: Option<PathBuf>,
-}
-
-#[derive(Debug, clap::Args)]
-struct RecordArgs {
-    /// Also regenerate the core set, which explores the whole standard suite (slow).
-    #[arg(long)]
-    core: bool,
-    /// Write nothing; exit with 16 if anything would change.
-    #[arg(long)]
-    check: bool,
-    #[command(flatten)]
-    threads: Threads,
 }
 
 fn gap(name: &str) -> Result<String, String> {
@@ -158,7 +143,6 @@ fn run_command(command: &Command) -> Result<u8, Failure> {
         Command::Lose(args) => lose(args),
         Command::Replay(args) => replay_traces(args, root, out),
         Command::Walk(args) => walk(args, root, out),
-        Command::Record(args) => record(args, root, out),
     }
 }
 
@@ -246,7 +230,7 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
     // A trace that differs in its first step has no agreeing step, but was compared all the same.
     let compared_nothing = folders.values().all(|totals| totals.steps + totals.differ == 0);
     let unaltered = "no field was altered, because Kafka matches no trace; name other traces";
-    let verdict = super::Verdict::of(failure)
+    let verdict = super::verdict::Verdict::of(failure)
         .vacuous_if(compared_nothing, "no step was compared; name other traces")
         .vacuous_if(args.corrupt && altered == 0, unaltered);
     write!(out, "{}", verdict.warning())?;
@@ -443,7 +427,7 @@ fn walk(args: &WalkArgs, root: &Path, out: &mut impl Write) -> Result<u8, Failur
     } else {
         None
     };
-    Ok(super::Verdict::of(failure).exit())
+    Ok(super::verdict::Verdict::of(failure).exit())
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {
@@ -558,28 +542,4 @@ impl Survey<'_> {
         }
         Ok(())
     }
-}
-
-fn record(args: &RecordArgs, root: &Path, out: &mut impl Write) -> Result<u8, Failure> {
-    let named = traces::scripted().into_iter().map(|(name, trace)| (name.to_owned(), trace));
-    let mut folders = vec![(TRACES, named.collect::<Vec<_>>())];
-    if args.core {
-        let (classes, traces) = traces::core_set(args.threads.count());
-        writeln!(out, "{} steps in {} classes", classes.values().sum::<u64>(), classes.len())?;
-        let numbers = (1..).map(|number: u32| format!("{number:03}"));
-        folders.push((CORE_SET, numbers.zip(traces).collect()));
-    }
-
-    let mut exit = 0;
-    for (folder, traces) in folders {
-        let texts = traces.iter().map(|(name, trace)| (format!("{name}.jsonl"), trace.to_text()));
-        let texts: BTreeMap<String, String> = texts.collect();
-        let changed = sync_folder(&root.join(folder), &texts, args.check);
-        let changed = changed.map_err(Failure::Usage)?.len();
-        writeln!(out, "{folder}: {} traces; {changed} files changed", texts.len())?;
-        if args.check && changed > 0 {
-            exit = UNEXPECTED;
-        }
-    }
-    Ok(exit)
 }

@@ -19,9 +19,8 @@ use klog_terms::usage::print_error;
 use klog_terms::{Trace, check_header};
 use serde::Serialize;
 
-use super::{
-    DIFFERS, DiskKind, Format, INTERNAL, NO_REPLAY, USAGE, Verdict, complain, find_traces,
-};
+use super::shared::{DIFFERS, DiskKind, Format, INTERNAL, NO_REPLAY, USAGE, complain, find_traces};
+use super::verdict::Verdict;
 use crate::files;
 use crate::nearest::nearest;
 

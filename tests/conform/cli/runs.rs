@@ -12,7 +12,9 @@ use klog_sim::reach::{Reach, named};
 use klog_terms::usage::print_error;
 use serde::Serialize;
 
-use super::{DIFFERS, Format, INTERNAL, Verdict, progress};
+use super::progress;
+use super::shared::{DIFFERS, Format, INTERNAL};
+use super::verdict::Verdict;
 
 #[derive(Debug, clap::Args)]
 #[group(id = "run-flags")]
@@ -165,7 +167,7 @@ pub fn in_parallel<T: Send, E: Send>(
         }
     };
 
-    let threads = args.jobs.map_or_else(super::cores, usize::from);
+    let threads = args.jobs.map_or_else(super::shared::cores, usize::from);
     thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(work);

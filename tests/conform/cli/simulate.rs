@@ -16,9 +16,10 @@ use klog_sim::simulator::{self, EVERYTHING, Outcome, Plan, Survival};
 use serde::Serialize;
 use serde_json::json;
 
+use super::progress;
 use super::runs::{Args, RunResult, create_writable, fail, in_parallel, name, reach};
 use super::runs::{summary, unwritable, verdict};
-use super::{Format, complain, progress};
+use super::shared::{Format, complain};
 
 /// The number of failed runs that are listed and keep their folder. The others can be repeated from
 /// their seeds.

@@ -6,7 +6,7 @@ use klog_check::screen::wrap;
 use klog_sim::reach::Reach;
 use serde::Serialize;
 
-use super::{Format, INCOMPLETE, VACUOUS, exit_after_output, print_document, print_text};
+use super::shared::{Format, INCOMPLETE, VACUOUS, exit_after_output, print_document, print_text};
 
 /// A check starts with [`Self::of`] its failures, and then states what it must have reached. Of
 /// several variants that apply, the first wins.

@@ -11,7 +11,7 @@ use klog_protocol::fault::{Detection, Fault};
 use klog_studies::cases::{self, Case, Coverage, cases};
 use klog_studies::scripts::scripts;
 
-use crate::support::{edited, files, read, root};
+use crate::support::{files, read, root};
 
 const LONGEST_TITLE: usize = 90;
 
@@ -121,7 +121,7 @@ fn every_name_in_the_table_exists_and_every_absence_has_a_reason() {
 #[test]
 fn a_case_that_says_nothing_true_is_found() {
     let any = cases().next().expect("a case");
-    let case = |how| edited(any, |case: &mut Case| (case.code, case.how) = ("X0", how));
+    let case = |how| Case { code: "X0", how, ..*any };
     let test = "impl/src/storage/log/tests/suite.rs::truncation_works_at_every_offset";
 
     // Each of these names something that exists.

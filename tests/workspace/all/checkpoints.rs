@@ -34,8 +34,8 @@ const LARGE: [&str; 9] = [
     "--max-depth",
     "18",
 ];
-/// A search of the twin, which is the Rust port of a TLA+ specification of Kafka.
-const TWIN: [&str; 3] = ["twin", "--module", "kip320"];
+/// A search that needs more memory than [`LITTLE`], and violates nothing.
+const SAFE: [&str; 3] = ["run", "--scenario", "wrong-disk"];
 const SMALL: [&str; 5] = ["run", "--scenario", "fast-failover", "--protocol", "kafka-0.11"];
 
 /// Returns `arguments` followed by `more`.
@@ -103,7 +103,7 @@ fn copy(from: &str, to: &str) {
 fn a_search_that_spills_says_the_same() {
     let (_folder, path) = folder();
     let spill = path("spill");
-    for arguments in [&TWIN[..], &LARGE] {
+    for arguments in [&SAFE[..], &LARGE] {
         let whole = summary(arguments);
         assert_eq!((whole.spilled, whole.resumed), (0, 0));
 
@@ -124,7 +124,7 @@ fn a_search_that_spills_says_the_same() {
             assert!(!Path::new(&spill).exists(), "the folder was made and is left");
         }
     }
-    let human = run("check", &joined(&joined(&TWIN, &LITTLE), &["--spill", &spill]));
+    let human = run("check", &joined(&joined(&SAFE, &LITTLE), &["--spill", &spill]));
     assert!(human.out.contains("\nspilled to files: "), "{}", human.out);
 }
 
@@ -183,36 +183,25 @@ fn a_search_that_is_resumed_says_the_same() {
     for levels in [2, 13, 27] {
         assert_same_when_resumed_after(levels, &clean, &["--threads", "2"], &whole);
     }
-
-    // These search other models.
-    let two_replicas = joined(&TWIN, &["--replicas", "2", "--symmetry"]);
-    let async_isr = ["twin", "--module", "async-isr"];
-    for arguments in [&two_replicas[..], &async_isr] {
-        let whole = summary(arguments);
-        assert_eq!(whole.code, Some(exit::OK));
-        for levels in [1, 4, 11] {
-            assert_same_when_resumed_after(levels, arguments, &[], &whole);
-        }
-    }
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_search_that_spills_and_is_resumed_says_the_same() {
-    let whole = summary(&TWIN);
+    let whole = summary(&SAFE);
     let little = joined(&LITTLE, &["--spill", "SPILL"]);
     for levels in [12, 22] {
-        assert_same_when_resumed_after(levels, &TWIN, &little, &whole);
+        assert_same_when_resumed_after(levels, &SAFE, &little, &whole);
     }
 
     // A search that has run out of memory can be resumed too.
     let (_folder, path) = folder();
     let kept = path("kept");
-    let cut = summary(&joined(&joined(&TWIN, &TOO_LITTLE), &["--checkpoint", &kept]));
+    let cut = summary(&joined(&joined(&SAFE, &TOO_LITTLE), &["--checkpoint", &kept]));
     assert_bounded_by(&cut, "memory", exit::INCOMPLETE);
-    let again = summary(&joined(&TWIN, &["--resume", &kept]));
+    let again = summary(&joined(&SAFE, &["--resume", &kept]));
     assert_eq!((again.code, &again.document), (whole.code, &whole.document));
-    let human = run("check", &joined(&TWIN, &["--resume", &kept]));
+    let human = run("check", &joined(&SAFE, &["--resume", &kept]));
     assert!(human.out.contains("\nresumed after level 26 of a checkpoint\n"), "{}", human.out);
 }
 
@@ -262,31 +251,26 @@ fn flags_that_do_not_go_together_are_refused() {
     let limit = ["--memory-limit", "1G"];
     for (arguments, words) in [
         (joined(&SMALL, &["--spill", none]), "--spill requires --memory-limit"),
-        (joined(&TWIN, &["--spill", none]), "--spill requires --memory-limit"),
         (joined(&SMALL, &["--spill", none, "--memory-limit", "1M"]), "give 16777216 or more"),
         (joined(&SMALL, &["--checkpoint", none, "--resume", none]), "cannot be used with"),
         (joined(&SMALL, &["--checkpoint", none, "--audit"]), "--audit searches twice"),
-        (joined(&TWIN, &["--resume", none, "--audit"]), "--audit searches twice"),
+        (joined(&SMALL, &["--resume", none, "--audit"]), "--audit searches twice"),
         (joined(&SMALL, &["--spill", ""]), "a value is required"),
         (vec!["--spill", none], "unexpected argument '--spill'"),
         (vec!["--checkpoint", none], "unexpected argument '--checkpoint'"),
-        (vec!["bench", "--resume", none], "unexpected argument '--resume'"),
     ] {
         let err = refused(&arguments);
         assert!(err.contains(words), "{err}");
     }
     for flag in ["--spill", "--checkpoint", "--resume"] {
-        for command in [&SMALL[..], &TWIN] {
-            for engine in ["stateright", "timely"] {
-                // `check twin` rejects the engine before it checks the other flags.
-                let flags = [flag, none, "--engine", engine];
-                let err = refused(&joined(command, &joined(&flags, &limit)));
-                assert!(err.contains("remove --engine"), "{err}");
-            }
-            let across = [flag, none, "--hosts", none, "--process", "0"];
-            let err = refused(&joined(command, &joined(&across, &limit)));
-            assert!(err.contains("cannot be used with"), "{err}");
+        for engine in ["stateright", "timely"] {
+            let flags = [flag, none, "--engine", engine];
+            let err = refused(&joined(&SMALL, &joined(&flags, &limit)));
+            assert!(err.contains("remove --engine"), "{err}");
         }
+        let across = [flag, none, "--hosts", none, "--process", "0"];
+        let err = refused(&joined(&SMALL, &joined(&across, &limit)));
+        assert!(err.contains("cannot be used with"), "{err}");
     }
     assert!(!root().join(none).exists(), "a refused command made a folder");
 }
@@ -307,8 +291,8 @@ fn stateright_is_asked_for_nothing_that_it_cannot_do() {
 fn an_audit_may_spill() {
     let (_folder, path) = folder();
     let more = ["--memory-limit", "16M", "--audit", "--spill", &path("spill")];
-    let whole = summary(&joined(&TWIN, &["--audit"]));
-    let spilled = summary(&joined(&TWIN, &more));
+    let whole = summary(&joined(&SAFE, &["--audit"]));
+    let spilled = summary(&joined(&SAFE, &more));
     assert!(whole.document.contains("\"audit\":\"same\"") && spilled.spilled > 0);
     assert_eq!((spilled.code, &spilled.document), (Some(exit::OK), &whole.document));
 }
@@ -371,7 +355,6 @@ fn a_checkpoint_of_another_search_is_refused_with_what_differs() {
     for (err, differs) in [
         (resume(&lag), "scenario is fast-failover there and lag here"),
         (resume(&SMALL[..3]), "protocol is kafka-0.11 there and klog here"),
-        (resume(&TWIN), "scenario is fast-failover there and twin here"),
         (resume(&joined(&SMALL, &["--moves", "1"])), "moves is 2 there and 1 here"),
         (resume(&joined(&SMALL, &["--property", "logs-match"])), "property is all there and logs-"),
         (resume(&joined(&SMALL, &["--fault", "truncate-to-hw"])), "faults is crash-counts-as-"),
@@ -450,18 +433,18 @@ fn on_a_small_disk(arguments: &[&str]) -> Summary {
 fn a_disk_that_is_full_bounds_a_search_and_keeps_its_checkpoint() {
     let (_folder, path) = folder();
     let (spill, kept) = (path("spill"), path("kept"));
-    let whole = summary(&TWIN);
+    let whole = summary(&SAFE);
     let flags = joined(&LITTLE, &["--spill", &spill, "--checkpoint", &kept]);
     for (cut, place) in [
-        (on_a_small_disk(&joined(&TWIN, &joined(&LITTLE, &["--spill", &spill]))), &spill),
-        (on_a_small_disk(&joined(&TWIN, &flags)), &kept),
+        (on_a_small_disk(&joined(&SAFE, &joined(&LITTLE, &["--spill", &spill]))), &spill),
+        (on_a_small_disk(&joined(&SAFE, &flags)), &kept),
     ] {
         assert_bounded_by(&cut, "disk", exit::INCOMPLETE);
         assert!(cut.err.starts_with(&format!("check: {place}")), "{}", cut.err);
         assert!(cut.err.contains(": can't write ") && cut.err.contains("; raise the limit on"));
         assert_eq!(cut.err.lines().count(), 1);
     }
-    let again = summary(&joined(&TWIN, &["--resume", &kept]));
+    let again = summary(&joined(&SAFE, &["--resume", &kept]));
     assert_eq!((again.code, &again.document), (whole.code, &whole.document));
     assert!(again.resumed > 0);
     // A violation that was found before the disk filled up is still reported.

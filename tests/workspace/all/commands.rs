@@ -3,13 +3,11 @@
 use std::fs;
 use std::process::Command;
 
-use klog_check::question::TRACE_WITH_EPOCHS;
 use klog_host::os::ReservedPort;
-use serde_json::Value;
 use tempfile::tempdir;
 
 use crate::process::Process;
-use crate::support::{binary, exit, run, run_in, run_with_input};
+use crate::support::{binary, exit, run_in, run_with_input};
 
 /// Runs a command line, and checks its exit code and a part of its output.
 #[track_caller]
@@ -112,47 +110,4 @@ fn check_config_calls_the_files_of_klog_cluster_safe() {
 #[test]
 fn scram_user_prints_a_line_of_the_users_file() {
     assert_prints("klog scram-user alice", "secret\n", exit::OK, "alice=SCRAM-SHA-256$");
-}
-
-/// A *twin* is a port of a TLA+ module to Rust.
-#[test]
-fn twin_exhausts_a_small_module() {
-    assert_prints(
-        "check twin --module kip320 --replicas 2",
-        "",
-        exit::OK,
-        "exhausted: 5,973 states",
-    );
-}
-
-/// A *mutant* is a small change to a rule of the model. It is *killed* if a search notices it.
-#[test]
-fn mutants_kills_those_of_one_rule() {
-    assert_prints("check mutants --rule raised", "", exit::OK, "11 killed");
-}
-
-#[test]
-fn bench_measures_a_search() {
-    let ran = run("check", &["bench", "--case", "partition/1"]);
-    let measured: Value = serde_json::from_str(&ran.out).expect(&ran.err);
-    assert!(measured["unique"].as_u64() > Some(1_000), "{measured}");
-    assert!(measured["seconds"].as_f64() > Some(0.0), "{measured}");
-}
-
-#[test]
-fn crash_points_recovers_along_a_trace() {
-    assert_prints(&format!("conform crash-points {TRACE_WITH_EPOCHS}"), "", exit::OK, ", 0 failed");
-}
-
-/// `conform core` replaces the traces in a folder with a new *core set*, which covers every class
-/// of step. Even the smallest scenario takes ten seconds, so edges.rs generates one in a slow test.
-#[test]
-fn core_deletes_no_trace_if_it_refuses_a_scenario() {
-    let folder = tempdir().expect("a folder");
-    let trace = folder.path().join("kept.jsonl");
-    fs::write(&trace, "").expect("a file");
-    let to = folder.path().to_str().expect("UTF-8");
-    let ran = run("conform", &["core", "--scenario", "nowhere", "--to", to]);
-    assert_eq!(ran.code, Some(exit::BAD_INPUT), "{}", ran.err);
-    assert!(ran.err.contains("nowhere") && trace.exists(), "{}", ran.err);
 }

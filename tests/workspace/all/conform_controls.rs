@@ -79,21 +79,6 @@ fn replay_needs_a_step_but_no_record() {
     );
 }
 
-#[test]
-fn crash_points_need_a_write() {
-    expect(&conform(root(), &format!("crash-points {WITH_A_RECORD}")), exit::OK, ", 0 failed");
-    expect_vacuous(root(), &format!("crash-points {WITHOUT_A_RECORD}"), "no broker has a record");
-}
-
-#[test]
-#[ignore = "slow"]
-fn corrupt_needs_a_trace_that_replays_before_it_is_altered() {
-    let mut trace = Trace::parse(&read(WITHOUT_A_RECORD)).unwrap();
-    expect(&conform(folder_with("x.jsonl", &trace.to_text()), "corrupt ."), exit::OK, "rejected");
-    trace.start.brokers.values_mut().for_each(|view| view.hw_checkpoint += 9);
-    expect_vacuous(folder_with("x.jsonl", &trace.to_text()), "corrupt .", "even without a change");
-}
-
 // ---- A user's replica. These tests need Python ----
 
 /// Replays traces on the example replica, in which `old` is replaced.

@@ -6,8 +6,7 @@
 //! trace is its header, and line 2 its first state, so step n is on line n + 2.
 
 use klog::storage::disk::MemDisk;
-use klog_harness::core_set;
-use klog_harness::corrupt::{self, Detection, reason, survey};
+use klog_harness::corrupt;
 use klog_replay::replay::{Failure, FailureKind, StaleCheck, replay};
 use klog_terms::bounds::Bounds;
 use klog_terms::trace::Start;
@@ -15,7 +14,7 @@ use klog_terms::{Acks, Action, Step, Trace, check_header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::support::{NamedTrace, committed, conforming, edited, exit, run};
+use crate::support::{NamedTrace, committed, conforming, exit};
 
 /// Returns corrupted copies of `value`, each with a single change.
 fn corruptions<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Vec<T> {
@@ -78,7 +77,7 @@ fn anything_else_in_a_broker_is_refused() {
 fn anything_else_in_the_controller_is_refused() {
     over_all_traces(|step| {
         let views = step.controller.iter().flat_map(corruptions);
-        let with_controller = |view| edited(step, |step| step.controller = Some(view));
+        let with_controller = |view| Step { controller: Some(view), ..step.clone() };
         views.map(with_controller).collect()
     });
 }
@@ -87,7 +86,7 @@ fn anything_else_in_the_controller_is_refused() {
 #[ignore = "slow"]
 fn anything_else_in_a_message_is_refused() {
     over_all_traces(|step| {
-        let with_sent = |sent| edited(step, |step| step.sent = sent);
+        let with_sent = |sent| Step { sent, ..step.clone() };
         corruptions(&step.sent).into_iter().map(with_sent).collect()
     });
 }
@@ -96,7 +95,7 @@ fn anything_else_in_a_message_is_refused() {
 #[ignore = "slow"]
 fn anything_else_in_an_answer_is_refused() {
     over_all_traces(|step| {
-        let with_answers = |answers| edited(step, |step| step.answers = answers);
+        let with_answers = |answers| Step { answers, ..step.clone() };
         corruptions(&step.answers).into_iter().map(with_answers).collect()
     });
 }
@@ -105,7 +104,7 @@ fn anything_else_in_an_answer_is_refused() {
 #[ignore = "slow"]
 fn anything_else_in_a_commit_is_refused() {
     over_all_traces(|step| {
-        let with_committed = |committed| edited(step, |step| step.committed = committed);
+        let with_committed = |committed| Step { committed, ..step.clone() };
         corruptions(&step.committed).into_iter().map(with_committed).collect()
     });
 }
@@ -162,7 +161,7 @@ fn a_trace_that_names_what_is_not_there_is_refused_and_nothing_panics() {
     let mut refused = 0;
     for NamedTrace { name, trace } in conforming().step_by(7) {
         let starts = corruptions(&trace.start);
-        let starts = starts.into_iter().map(|start| edited(&trace, |trace| trace.start = start));
+        let starts = starts.into_iter().map(|start| Trace { start, ..trace.clone() });
         let steps = (0..trace.steps.len()).flat_map(|index| {
             let with_step = |step| {
                 let mut changed = trace.clone();
@@ -200,67 +199,11 @@ fn a_start_with_anything_else_is_refused_before_any_step() {
             if sorted(&start) == sorted(&trace.start) {
                 continue;
             }
-            let changed = edited(&trace, |trace| trace.start = start);
+            let changed = Trace { start, ..trace.clone() };
             let failure = refused(&changed);
             assert_eq!((failure.step, failure.line), (0, 2), "{name}");
         }
     }
-}
-
-/// `conform corrupt` covers all of `traces/core`. This test covers five of the shortest traces
-/// there, and the three shortest with a snapshot of a disk. A *survey* makes every single change to
-/// a trace, and notes how each was detected.
-#[test]
-#[ignore = "slow"]
-fn whatever_is_accepted_has_a_reason() {
-    let mut traces: Vec<NamedTrace> = conforming().collect();
-    traces.sort_by_key(|named| named.trace.steps.len());
-    let plain = traces.iter().filter(|named| named.trace.header.scenario == core_set::NAME);
-    let is_snapshot = |step: &Step| matches!(step.action, Action::Snapshot { .. });
-    let with_snapshot = traces.iter().filter(|named| named.trace.steps.iter().any(is_snapshot));
-
-    let mut refused = 0;
-    let mut total = 0;
-    for NamedTrace { name, trace } in plain.take(5).chain(with_snapshot.take(3)) {
-        let found = survey(trace);
-        for ((_, noticed), count) in found.counts {
-            total += count;
-            // The variants before `True` are the ways in which a change is rejected.
-            if noticed < Detection::True {
-                refused += count;
-            }
-        }
-        for ((place, change), noticed) in found.unnoticed.into_keys() {
-            assert!(reason(&place, noticed).is_some(), "{name}: {place} {}", change.name());
-        }
-    }
-    assert!(total > 1_000 && refused * 100 >= total * 95, "{refused} of {total}");
-}
-
-/// A corrected trace lists the faulty protocol's actions that it has skipped. No replay reads them.
-#[test]
-fn a_changed_action_is_excused_if_it_was_skipped_and_not_if_it_was_taken() {
-    let corrected = conforming().filter(|named| !named.trace.header.skipped.is_empty());
-    let shortest = corrected.min_by_key(|named| named.trace.steps.len()).expect("a trace");
-
-    let accepted = survey(&shortest.trace).unnoticed;
-    assert!(accepted.keys().any(|((place, _), _)| place == "header.skipped"));
-    for ((place, change), noticed) in accepted.into_keys() {
-        assert!(reason(&place, noticed).is_some(), "{place} {}", change.name());
-    }
-
-    for place in ["step.action.broker", "header.steps", "header.expect"] {
-        assert_eq!(reason(place, Detection::Never), None, "{place}");
-    }
-}
-
-/// `conform corrupt` skips traces that are expected to diverge. It must fail if it skips every
-/// trace, because success would suggest that all corruptions were detected.
-#[test]
-fn traces_that_the_code_must_diverge_from_are_no_use() {
-    let ran = run("conform", &["corrupt", "traces/diverge/truncate-to-hw.jsonl"]);
-    assert_eq!((ran.code, ran.out.as_str()), (Some(exit::BAD_INPUT), ""));
-    assert!(ran.err.starts_with("all of these traces are expected to diverge"), "{}", ran.err);
 }
 
 fn failure_of(trace: &Trace) -> Box<Failure> {

@@ -1,7 +1,7 @@
 //! `check` on several processes gives the same result as on one, and reports a lost process.
 //!
 //! The processes find each other through a *hosts file*, and share the search with the engine
-//! `timely`. `check twin` searches a TLA+ module that was ported to Rust.
+//! `timely`.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
@@ -68,22 +68,15 @@ fn document(out: &str) -> Value {
 #[ignore = "slow"]
 fn two_processes_print_the_document_of_one() {
     let folder = TempDir::new().expect("a folder");
-    let twin = ["twin", "--module", "kip320", "--replicas", "2", "--format", "json"];
-    let symmetric = [
-        &["twin", "--module", "kip101", "--symmetry", "--property", "strong-isr"][..],
-        &["--format", "json"],
-    ];
+    let safe = ["run", "--scenario", "lag", "--format", "json"];
     let violated = [
         &["run", "--scenario", "fast-failover", "--protocol", "kafka-0.11"][..],
         &["--format", "json"],
     ];
     let bounded = ["run", "--scenario", "one-crash", "--max-depth", "8", "--format", "json"];
-    for (arguments, code) in [
-        (&twin[..], exit::OK),
-        (&symmetric.concat(), exit::VIOLATION),
-        (&violated.concat(), exit::VIOLATION),
-        (&bounded, exit::INCOMPLETE),
-    ] {
+    for (arguments, code) in
+        [(&safe[..], exit::OK), (&violated.concat(), exit::VIOLATION), (&bounded, exit::INCOMPLETE)]
+    {
         let one = run("check", arguments);
 
         // Each of two processes prints what a single one does.
@@ -121,9 +114,8 @@ fn wait_for_cpu_time(process: u32) {
 fn a_process_that_is_killed_is_reported_and_nothing_holds() {
     let folder = TempDir::new().expect("a folder");
     // This search is too large to finish before the kill.
-    let large = ["--log-size", "3", "--max-records", "3", "--max-leader-epoch", "3"];
-    let twin = ["twin", "--module", "kip320", "--format", "json", "--max-seconds", "60"];
-    let arguments = [&twin[..], &large].concat();
+    let large = ["run", "--scenario", "three-power", "--records", "3", "--no-symmetry"];
+    let arguments = [&large[..], &["--format", "json", "--max-seconds", "60"]].concat();
     for victim in [0, 1] {
         let (hosts, _ports) = hosts(&folder);
         let mut both = [0, 1].map(|n| Process::start(&arguments, &hosts, n));
@@ -150,8 +142,8 @@ fn a_process_that_is_killed_is_reported_and_nothing_holds() {
         // The results must equal those of a search that stops at the last completed depth.
         let depth = run["depth"].to_string();
         assert_ne!(depth, "0", "it was killed too early");
-        let twin = [&arguments[..], &["--max-depth", &depth]].concat();
-        let shallow = &document(&self::run("check", &twin).out)["runs"][0];
+        let shorter = [&arguments[..], &["--max-depth", &depth]].concat();
+        let shallow = &document(&self::run("check", &shorter).out)["runs"][0];
         for key in ["unique", "generated", "boundary_cut", "actions", "refused"] {
             assert_eq!(run[key], shallow[key], "{key} at depth {depth}");
         }

@@ -1,22 +1,16 @@
-//! Whole state graphs on the real code: `conform edges`, `conform cover` and the core set.
+//! Whole state graphs on the real code: `conform edges` and the core set.
 //!
 //! The *core set* is the few traces in `traces/core` that together cover every class of step. An
 //! *edge* is one step of the model from one state. A *class* groups steps that do the same kind of
 //! thing.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::sync::LazyLock;
 
-use klog_harness::class::Class;
-use klog_harness::core_set::shipped::SHIPPED;
-use klog_harness::core_set::{NAME, classes_of};
 use klog_harness::files;
-use klog_harness::graph::Graph;
 use klog_harness::script::{TraceBuilder, with_fingerprint};
 use klog_protocol::Protocol;
 use klog_search::record::{Purpose, record};
-use klog_search::scenario;
 use klog_search::system::System;
 use klog_terms::ActionKind;
 use klog_terms::{Expect, Trace};
@@ -24,6 +18,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::{committed, exit, root, run};
+
+/// The scenarios in the headers of the covering traces, and of the walks of klog as it ships.
+const NAME: &str = "core";
+const SHIPPED: &str = "shipped";
 
 fn count(value: &Value) -> u64 {
     value.as_u64().expect("a number")
@@ -121,42 +119,12 @@ fn what_is_not_there_is_refused_in_one_line() {
     }
 }
 
-/// Scenarios that are quick to search. They cover leader changes, lag, sessions, deletion and time.
-const SMALL: [&str; 6] = ["fast-failover", "lag", "fenced", "timeout", "round-behind", "deletion"];
-
 /// Returns the traces in `traces/core`: first those that cover the classes, then all others. The
 /// others are counterexamples, and walks of klog as it ships.
 fn core_set() -> (Vec<Trace>, Vec<Trace>) {
     let paths = files::find(&[root().join("traces/core")]).expect("the core set is committed");
     let traces = paths.iter().map(|path| files::read(path).expect("a trace"));
     traces.partition(|trace| trace.header.scenario == NAME)
-}
-
-#[test]
-fn every_edge_is_covered_in_the_least_number_of_steps() {
-    let ran = run("conform", &["cover", "--scenario", "round-behind", "--format", "json"]);
-    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
-    let document: Value = serde_json::from_str(&ran.out).expect("one document");
-    let run = &document["runs"][0];
-    let count = |field: &str| run[field].as_u64().expect("a number");
-    assert_eq!(count("covered"), count("edges"), "{run}");
-    assert_eq!((count("executions"), count("differences")), (count("steps"), 0), "{run}");
-    assert!(count("edges") > 1_000 && count("least_steps") >= count("edges"), "{run}");
-    // The cover takes at most 5 % more steps than the lower bound.
-    assert!(count("steps") * 100 <= count("least_steps") * 105, "{run}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn what_is_recorded_replays() {
-    let folder = TempDir::new().expect("a folder");
-    let to = folder.path().to_str().expect("a name");
-    let ran = run("conform", &["cover", "--scenario", "round-behind", "--record", to]);
-    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
-    let recorded = folder.path().join("round-behind");
-    let recorded = recorded.to_str().expect("a name");
-    let replayed = run("conform", &["replay", recorded, "--disk", "memory"]);
-    assert_eq!((replayed.code, replayed.err.as_str()), (Some(exit::OK), ""));
 }
 
 #[test]
@@ -216,37 +184,4 @@ fn the_core_set_has_the_steps_of_an_old_and_large_cluster() {
     assert!(histories().any(|history| history.reused > 0));
     assert!(histories().any(|history| history.unclean_epoch > 0));
     assert!(histories().any(|history| history.horizon.oldest > 0));
-}
-
-/// `conform core --check` runs the same check on the whole suite, which takes minutes.
-#[test]
-#[ignore = "slow"]
-fn the_core_set_shows_every_class_of_the_small_scenarios() {
-    let (covering, _) = core_set();
-    let shown: BTreeSet<Class> = covering.iter().flat_map(classes_of).collect();
-    let mut reached = BTreeSet::new();
-    for name in SMALL {
-        let bounds = scenario::by_name(name).expect("a scenario").bounds;
-        let system = System::new(Protocol::plain(), bounds);
-        Graph::explore(&system, 1, Class::of_step, |class| {
-            reached.insert(class);
-        });
-    }
-    let missing: Vec<String> = reached.difference(&shown).map(ToString::to_string).collect();
-    assert!(reached.len() > 150, "only {} classes", reached.len());
-    assert_eq!(missing, Vec::<String>::new());
-}
-
-/// `conform core` must also work on a small scenario, where short paths reach every class of step.
-#[test]
-#[ignore = "slow"]
-fn few_scenarios_have_a_core_set_of_their_own() {
-    let folder = TempDir::new().expect("a folder");
-    let to = folder.path().to_str().expect("a name");
-    let ran = run("conform", &["core", "--scenario", "fast-failover", "--to", to]);
-    assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
-    assert!(folder.path().join("001.jsonl").is_file());
-    // No leader deletes records in this scenario, so none of its paths exposes the fault
-    // `delete-past-hw`. The command must add that fault's counterexample.
-    assert!(folder.path().join("delete-past-hw.jsonl").is_file());
 }

@@ -180,12 +180,11 @@ fn listed<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
 fn every_help_fits_a_screen_and_names_every_flag() {
     let top = run("check", &["help"]).out;
     let users = listed(&top, "\nCommands:\n");
-    let maintainers = listed(&top, "\nFor maintainers:\n");
-    assert!(top.starts_with("A model checker") && maintainers.contains(&"mutants"), "{top}");
-    assert_eq!(users.len() + maintainers.len(), 19, "{top}");
+    assert!(top.starts_with("A model checker"), "{top}");
+    assert_eq!(users.len(), 15, "{top}");
 
     // Check the help of each command, and with no words that of `check` itself.
-    let commands = users.iter().chain(&maintainers).filter(|name| **name != "help");
+    let commands = users.iter().filter(|name| **name != "help");
     for words in commands.map(|name| vec![*name]).chain([Vec::new()]) {
         let help = run("check", &[&words[..], &["--help"]].concat()).out;
         assert_fits(&help);

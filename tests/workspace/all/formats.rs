@@ -18,10 +18,9 @@ use serde_json::{Value, json};
 
 use crate::support::{exit, files, golden, read, run};
 
-// Commands whose search finds a loss, is cut short, is of a port of a TLA+ module, or has no end.
+// Commands whose search finds a loss, is cut short, or has no end.
 const LOSS: [&str; 5] = ["run", "--scenario", "one-crash", "--protocol", "kafka-0.10"];
 const CUT: [&str; 5] = ["run", "--scenario", "one-crash", "--max-states", "500"];
-const TWIN: [&str; 5] = ["twin", "--module", "kip101", "--replicas", "2"];
 const ENDLESS: [&str; 5] =
     ["run", "--scenario", "both-lose-power", "--fault", "elect-inactive-last-leader"];
 
@@ -197,7 +196,7 @@ fn has_type(value: &Value, kind: &str) -> bool {
 #[ignore = "slow"]
 fn what_is_printed_fits_the_schema() {
     let schema = schema();
-    for command in [LOSS, CUT, TWIN, ENDLESS] {
+    for command in [LOSS, CUT, ENDLESS] {
         let document = run("check", &[&command[..], &["--format", "json"]].concat()).out;
         let document: Value = serde_json::from_str(&document).expect("one document");
         assert_eq!(refused(&schema, &schema, &document, ""), Vec::<String>::new());

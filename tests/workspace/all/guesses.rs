@@ -118,7 +118,6 @@ fn an_uncertain_guess_gets_a_hint() {
         ("check run --brokers three", "write a whole number"),
         ("check run --timeout 10", "--max-seconds limits the search"),
         ("check run --flush.messages 1", "it is a flag of `check config`"),
-        ("check record --format json", "unexpected argument '--format'"),
         ("check --brokers 3", "it is a flag of `check run`"),
         ("check server.properties", "run `check config server.properties`"),
         ("check loss.jsonl", "run `check explain loss.jsonl`"),

@@ -55,20 +55,16 @@ fn check_pages(command: &str) -> usize {
 #[test]
 fn every_page_says_what_the_command_is_and_fits_a_screen_with_its_own_examples() {
     // The numbers of pages show that no subcommand was skipped.
-    assert_eq!((check_pages("conform"), check_pages("klog")), (19, 29));
+    assert_eq!((check_pages("conform"), check_pages("klog")), (12, 29));
 }
 
 #[test]
-fn the_commands_of_maintainers_are_listed_apart() {
+fn the_help_lists_only_the_commands_of_users() {
     let page = run("conform", &["help"]).out;
     let users = ["replay", "drill", "edges", "simulate", "explore", "accept", "chaos", "kafka"];
     assert_eq!(listed(&page, "Commands:"), users);
-    let maintainers = ["crash-points", "cover", "core", "corrupt", "results"];
-    assert_eq!(listed(&page, "For maintainers:"), maintainers);
-    assert!(page.contains("`mutants`"), "{page}");
     let kafka = run("conform", &["kafka", "--help"]).out;
     assert_eq!(listed(&kafka, "Commands:"), ["lose", "replay", "walk"]);
-    assert_eq!(listed(&kafka, "For maintainers:"), ["record"]);
 }
 
 #[test]

@@ -9,12 +9,14 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use std::path::Path;
+
 use klog_harness::files;
 use klog_harness::kafka::driver::{Driver, Run, instruction, obstacle};
 use klog_harness::kafka::findings::{Finding, cause, findings, gap_of};
 use klog_harness::kafka::limits::LIMITS;
 use klog_harness::kafka::replay::{Replay, Verdict, compare, corrupt, replay};
-use klog_harness::kafka::traces::{actions, follow, scripted, stored, walk};
+use klog_harness::kafka::traces::{actions, follow, stored, walk};
 use klog_protocol::fault::Fault;
 use klog_protocol::{KAFKA_ALONE, Protocol};
 use klog_search::record::{Purpose, record};
@@ -145,9 +147,17 @@ fn kafka_is_not_told_what_to_expect() {
     }
 }
 
+/// The stored trace of each gap and each further finding, with its name.
+fn scripted() -> Vec<(String, Trace)> {
+    let paths = files::find(&[root().join("traces/kafka")]).unwrap();
+    let name = |path: &Path| path.file_stem().unwrap().to_string_lossy().into_owned();
+    paths.iter().map(|path| (name(path), files::read(path).unwrap())).collect()
+}
+
 #[test]
 fn the_trace_of_each_gap_goes_wrong_by_that_gap_alone() {
     for (name, trace) in scripted() {
+        let name = name.as_str();
         let (finding, _) = findings(&trace, &Run::of(&trace)).pop_first().expect(name);
         let mut answers = trace.steps.iter().flat_map(|step| &step.answers);
         let is_loss = finding == Finding::Violated(Property::CommittedSurvives);
@@ -168,7 +178,6 @@ fn the_trace_of_each_gap_goes_wrong_by_that_gap_alone() {
 
 #[test]
 fn the_committed_traces_of_the_kafka_model_are_what_it_does() {
-    assert_eq!(run("conform", &["kafka", "record", "--check"]).code, Some(exit::OK));
     let folders = ["traces/kafka", "traces/kafka-core"].map(|folder| root().join(folder));
     for path in files::find(&folders).unwrap() {
         let kept = files::read(&path).unwrap();
@@ -176,7 +185,7 @@ fn the_committed_traces_of_the_kafka_model_are_what_it_does() {
         let system = System::new(Protocol::kafka(), bounds.clone());
         let possible = actions(&follow(&system, &actions(&kept)));
         let is_same = stored(&kept.header.scenario, bounds, &possible) == kept;
-        assert!(is_same, "{}: run `conform kafka record --core`", path.display());
+        assert!(is_same, "{}: run `cargo xtask kafka-traces --core`", path.display());
         check_header(&kept).unwrap();
     }
 }

@@ -27,6 +27,7 @@ mod edges;
 mod explorer;
 mod extending;
 mod failures;
+mod figures;
 mod first_screen;
 mod formats;
 mod free_play;
@@ -54,7 +55,6 @@ mod released;
 mod released_designs;
 mod releases;
 mod replicas;
-mod results;
 mod retries;
 mod rule_sets;
 mod secrets;
@@ -72,6 +72,16 @@ mod walk_cli;
 mod walker;
 mod walks;
 mod wrong_disks;
+
+/// The programs and examples that these tests run.
+const PROGRAMS: &[(&str, &str)] = &[
+    ("check", env!("CARGO_BIN_EXE_tested-check")),
+    ("conform", env!("CARGO_BIN_EXE_tested-conform")),
+    ("klog", env!("CARGO_BIN_EXE_tested-klog")),
+    ("actor_model", env!("CARGO_BIN_EXE_tested-actor_model")),
+    ("naive", env!("CARGO_BIN_EXE_tested-naive")),
+    ("own_rule", env!("CARGO_BIN_EXE_tested-own_rule")),
+];
 
 /// The allocator that `conform` uses. With the system allocator, a replay spends a sixth of its
 /// time allocating.

@@ -338,7 +338,7 @@ fn check_config_gives_the_account_that_explain_gives_of_its_traces() {
 
 #[test]
 fn an_exported_finding_has_its_title_cause_legend_and_source() {
-    let x1 = concat!(env!("CARGO_MANIFEST_DIR"), "/../traces/kafka/x1.jsonl");
+    let x1 = concat!(env!("CARGO_MANIFEST_DIR"), "/../../traces/kafka/x1.jsonl");
     let page = check(&["export", "--to=html", x1]);
     for part in [
         "<title>A re-elected leader trusts a stale follower offset (X1, in Kafka 4)",

@@ -7,7 +7,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::support::{CommandResult, metadata, read, root};
+use crate::support::{CommandResult, files, read, root};
 
 /// The exit code with which `.ci/run` fails.
 const FAILED: i32 = 1;
@@ -119,12 +119,11 @@ fn a_change_runs_the_stages_that_it_can_affect() {
 #[test]
 fn a_stage_runs_each_test_target_that_cargo_test_leaves_out() {
     let script = read(".ci/run");
-    let metadata = metadata();
-    let packages = metadata["packages"].as_array().expect("a list");
-    let targets =
-        packages.iter().flat_map(|package| package["targets"].as_array().expect("a list"));
-    let left_out = targets.filter(|target| target["kind"][0] == "test" && target["test"] == false);
-    let names: Vec<_> = left_out.map(|target| target["name"].as_str().expect("a name")).collect();
+    let manifests: String = files("/Cargo.toml").iter().map(|file| read(file)).collect();
+    let targets = manifests.split("[[test]]\nname = \"").skip(1);
+    let tables = targets.filter_map(|rest| rest.split("\n\n").next());
+    let left_out = tables.filter(|table| table.contains("test = false"));
+    let names: Vec<_> = left_out.filter_map(|table| table.split('"').next()).collect();
     assert!(names.contains(&"server"), "{names:?}");
 
     for name in names {

@@ -5,16 +5,17 @@
 //! the code must part from it. A *golden file* is a committed copy of what the code writes.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::io::Write as _;
+use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::sync::OnceLock;
+use std::sync::LazyLock;
 use std::{env, fs};
 
-use klog_harness::{core_set, files};
+use klog_harness::files;
 use klog_terms::{Expect, Trace};
-use serde_json::Value;
 
 /// The exit codes that docs/checking.md promises. They are not imported from the programs, so that
 /// a test fails if a program changes one.
@@ -57,46 +58,33 @@ pub mod exit {
 
 /// Returns the root of the workspace.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package lies in the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the workspace")
 }
 
-/// Returns the path of a workspace binary (`klog`, `check`, `conform`) or example. The first call
-/// builds them all, in the profile and target folder of this test run.
+/// Returns the path of a program or an example, which cargo has built for these tests. Each is
+/// linked into one folder under its usual name, because the programs look for each other.
 pub fn binary(name: &str) -> &'static Path {
-    static BUILT: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
-    let built = BUILT.get_or_init(build);
-    built.get(name).unwrap_or_else(|| panic!("no binary {name} among {:?}", built.keys()))
+    static LINKS: LazyLock<BTreeMap<&str, PathBuf>> = LazyLock::new(|| {
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(profile());
+        fs::create_dir_all(&folder).expect("a folder");
+
+        let mut links = BTreeMap::new();
+        for &(name, program) in crate::PROGRAMS {
+            let link = folder.join(name);
+            // An earlier run may have made the link. It is relative, so it survives a move.
+            let built = Path::new(program).file_name().expect("a file");
+            symlink(Path::new("../..").join(profile()).join(built), &link).ok();
+            links.insert(name, link);
+        }
+        links
+    });
+    LINKS.get(name).unwrap_or_else(|| panic!("no program {name} among {:?}", LINKS.keys()))
 }
 
-/// Builds every binary and example, and returns their paths by name.
-fn build() -> BTreeMap<String, PathBuf> {
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(root()).args(["build", "--bins", "--examples", "--message-format=json"]);
-    // ring's build script watches these variables, so inheriting them would cause a rebuild.
-    let is_of_package =
-        |name: &String| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for name in names.filter(is_of_package) {
-        cargo.env_remove(name);
-    }
-    if klog_check::cli::invocation::IS_RELEASE {
-        cargo.arg("--release");
-    }
-
-    let output = cargo.output().expect("cargo runs");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "the binaries build: {errors}");
-
-    // Cargo prints a JSON line for each target. Those of programs have the key `executable`.
-    let messages = String::from_utf8(output.stdout).expect("cargo speaks UTF-8");
-    let messages =
-        messages.lines().map(|line| serde_json::from_str::<Value>(line).expect("a JSON line"));
-    messages
-        .filter_map(|message| {
-            let path = message["executable"].as_str()?;
-            Some((message["target"]["name"].as_str()?.to_owned(), path.into()))
-        })
-        .collect()
+/// The name of the folder that has the programs, such as `debug`.
+fn profile() -> &'static OsStr {
+    let (_, program) = crate::PROGRAMS[0];
+    Path::new(program).parent().and_then(Path::file_name).expect("a folder")
 }
 
 /// Runs a binary from the root of the workspace.
@@ -125,7 +113,7 @@ pub fn run_with_input(line: &str, input: &str) -> CommandResult {
 
 /// Returns a command that starts `program` as if the workspace's binaries were installed on `PATH`.
 pub fn installed(program: &Path) -> Command {
-    let binaries = binary("check").parent().expect("a folder").to_owned();
+    let binaries = binary(crate::PROGRAMS[0].0).parent().expect("a folder").to_owned();
     let path = env::var_os("PATH").unwrap_or_default();
     let path = env::join_paths([binaries].into_iter().chain(env::split_paths(&path)));
     let mut command = Command::new(program);
@@ -193,9 +181,8 @@ pub fn is_conform(trace: &Trace) -> bool {
 /// Returns the committed traces that the code must agree with, except those in `traces/core`, which
 /// have their own tests.
 pub fn conforming() -> impl Iterator<Item = NamedTrace> {
-    let is_core = |stored: &NamedTrace| {
-        [core_set::NAME, core_set::shipped::SHIPPED].contains(&&*stored.trace.header.scenario)
-    };
+    let is_core =
+        |stored: &NamedTrace| ["core", "shipped"].contains(&&*stored.trace.header.scenario);
     committed().into_iter().filter(move |stored| is_conform(&stored.trace) && !is_core(stored))
 }
 
@@ -256,17 +243,6 @@ fn walk(folder: &str, found: &mut Vec<String>) {
     }
 }
 
-/// Returns the output of `cargo metadata` for the workspace's members.
-pub fn metadata() -> Value {
-    let arguments = ["metadata", "--format-version", "1", "--no-deps"];
-    let mut cargo = Command::new(env!("CARGO"));
-    let output = cargo.args(arguments).current_dir(root()).output();
-    let output = output.expect("cargo runs, since it ran this test");
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "cargo {arguments:?}: {error}");
-    serde_json::from_slice(&output.stdout).expect("cargo prints JSON")
-}
-
 /// Compares a text with a committed file; with `UPDATE_GOLDEN=1` writes the file instead.
 pub fn golden(file: &str, text: &str) {
     let path = root().join(file);
@@ -279,12 +255,4 @@ pub fn golden(file: &str, text: &str) {
         committed == text,
         "{file} is not what the code writes; look at the difference after `{UPDATE}=1 cargo test`"
     );
-}
-
-/// Returns a changed copy of a struct. It stands in for `..original`, which a `#[non_exhaustive]`
-/// struct of another crate does not allow.
-pub fn edited<T: Clone>(original: &T, edit: impl FnOnce(&mut T)) -> T {
-    let mut copy = original.clone();
-    edit(&mut copy);
-    copy
 }

@@ -12,8 +12,6 @@ use klog_terms::{
     Trace,
 };
 
-use crate::support::edited;
-
 /// Kafka's error code.
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 
@@ -42,7 +40,7 @@ fn sample() -> Trace {
     step.published_to.push(1);
     step.answers.push(ClientResponse { value: 1, error: NOT_ENOUGH_REPLICAS, offset: None });
     step.committed.push((0, 1));
-    let second = edited(&step, |step| step.step = 2);
+    let second = Step { step: 2, ..step.clone() };
 
     let brokers = BTreeMap::from([(1, view)]);
     let start = Start::new(brokers, ControllerView::new(image, 1), vec![envelope]);

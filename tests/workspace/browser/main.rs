@@ -31,7 +31,7 @@ const STORY: &str = "?of=kip101-scenario-1";
 const REFUSED_RULE: &str = "?rules=klog&go=loss&rule=truncate:+hw";
 
 fn target() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").join("target")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("a workspace").join("target")
 }
 
 /// Returns the path at which a test saves a screenshot.
@@ -43,7 +43,7 @@ fn screenshot_path(name: &str) -> PathBuf {
 
 impl Explorer {
     fn start() -> Self {
-        Self::spawn(env!("CARGO_BIN_EXE_conform").as_ref())
+        Self::spawn(env!("CARGO_BIN_EXE_tested-conform").as_ref())
     }
 
     /// Opens the KIP-101 example at its first step, in a new browser.
@@ -108,7 +108,8 @@ fn a_story_is_stepped_by_keyboard_and_downloaded_as_a_trace() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("trace.jsonl");
     fs::write(&path, trace).expect("the trace can be written");
-    let replay = Command::new(env!("CARGO_BIN_EXE_conform")).arg("replay").arg(path).output();
+    let replay =
+        Command::new(env!("CARGO_BIN_EXE_tested-conform")).arg("replay").arg(path).output();
     let replay = replay.expect("conform starts");
     assert_eq!(replay.status.code(), Some(0), "{}", String::from_utf8_lossy(&replay.stderr));
     assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());

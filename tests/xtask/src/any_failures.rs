@@ -1,25 +1,22 @@
-//! Counts the known faults, and the mutants that survive `check mutants`, which a search for every
+//! Counts the known faults, and the mutants that survive `cargo xtask rule-mutants`, which a search for every
 //! combination of failures catches. No scenario is chosen for any of them.
 //!
 //! ```text
-//! cargo run --example any_failures -- [faults | mutants | NAME]...    # over two CPU hours for all
+//! cargo xtask any-failures [faults | mutants | NAME]...    # over two CPU hours for all
 //! ```
 //!
 //! A *change* is a protocol with one fault, which is a known broken rule, or with one mutant, which
 //! is a rule with an argument or its result changed.
 
-mod changes;
-
-use std::process::ExitCode;
-
+use klog_check::cli::exit;
 use klog_protocol::Protocol;
 use klog_search::job::Method;
 use klog_search::{Checks, Files, Limits};
-use klog_studies::report::{Job, Report, run};
+use klog_studies::report::{self, Job, Report};
 use klog_studies::suite::{ANY_FAILURES, any_failures, standard_topic};
 use rayon::prelude::*;
 
-use changes::{faults, surviving_mutants};
+use crate::changes::{faults, surviving_mutants};
 
 /// The limits of an explicit search and of any search, since a broken rule can make the states
 /// infinite. The correct rules reach neither.
@@ -60,7 +57,7 @@ fn search(job: Job) -> Report {
     if !job.may_use_sets(&limits, &Files::default()) {
         limits.states = Some(STATES);
     }
-    run(&job, &limits, &Files::default()).expect("it has no files")
+    report::run(&job, &limits, &Files::default()).expect("it has no files")
 }
 
 fn finding(report: &Report) -> Option<&'static str> {
@@ -108,8 +105,7 @@ fn names_group(name: &str, title: &str) -> bool {
     title.rsplit(' ').next() == Some(name)
 }
 
-fn main() -> ExitCode {
-    let names: Vec<String> = std::env::args().skip(1).collect();
+pub fn run(names: &[String]) -> u8 {
     let mut groups = [("known faults", faults()), ("surviving mutants", surviving_mutants())];
 
     let all_changes = groups.iter().flat_map(|(_, changes)| changes);
@@ -117,7 +113,7 @@ fn main() -> ExitCode {
     let is_group = |name: &str| groups.iter().any(|(title, _)| names_group(name, title));
     if let Some(name) = names.iter().find(|name| !known.contains(name) && !is_group(name)) {
         eprintln!("{name:?} is neither a fault nor a surviving mutant; see `check list faults`");
-        return ExitCode::from(2);
+        return exit::USAGE;
     }
 
     // A panic of the model is a verdict here.
@@ -129,7 +125,7 @@ fn main() -> ExitCode {
         && !matches!(verdict(&Protocol::klog()), Verdict::Passes)
     {
         eprintln!("klog's own rules do not pass, so no count would mean anything");
-        return ExitCode::FAILURE;
+        return exit::UNEXPECTED;
     }
 
     for (title, changes) in &mut groups {
@@ -138,5 +134,5 @@ fn main() -> ExitCode {
     let asked = groups.iter().filter(|(_, changes)| !changes.is_empty());
     let totals: Vec<String> = asked.map(|(title, changes)| count(title, changes)).collect();
     println!("\n{}", totals.join("\n"));
-    ExitCode::SUCCESS
+    exit::OK
 }

@@ -1,22 +1,25 @@
-//! The benchmarks of `check bench`: each case is one search, run in a process of its own.
+//! The benchmarks of `cargo xtask bench`: each case is one search, run in a process of its own.
 
+pub mod command;
 pub mod packed_log;
+mod peers;
 
 use std::sync::Arc;
 use std::time::Instant;
 
+use klog_model_tests::samples::election;
 use klog_protocol::Protocol;
 use levelwise::stateright_actors::Stateright;
 use levelwise::system::Actors;
-use levelwise::{Options, Outcome, PackedSpace, Space, samples::election};
+use levelwise::{Options, Outcome, PackedSpace, Space};
 use serde::{Deserialize, Serialize};
 use stateright::{Checker, Model};
 
-use crate::memory::peak_rss_bytes;
 use crate::twin::{Constants, Module, Twin};
 use klog_search::scenario;
 use klog_search::system::System;
 use klog_search::{Engine, Limits, search};
+use klog_studies::memory::peak_rss_bytes;
 use packed_log::PackedLog;
 
 /// A model and the checker that searches it.

@@ -10,38 +10,32 @@
 //! happen. A *scenario* is a named set of bounds that is small enough to search exhaustively.
 
 mod cases;
+pub mod command;
 mod search;
 pub mod shipped;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::collections::BTreeMap;
 
+use crate::record::{Entry, TraceFile, catalogue};
 use klog_protocol::Protocol;
 use klog_search::record::{Purpose, record};
-use klog_search::scenario::{Scenario, standard};
+use klog_search::scenario::Scenario;
 use klog_search::system::state::StateExt as _;
 use klog_search::system::{Outcome, System};
-use klog_studies::catalogue::{Entry, TraceFile, catalogue};
 use klog_terms::action::Node;
 use klog_terms::bounds::{Bounds, Budget};
 use klog_terms::trace::Divergence;
 use klog_terms::{Acks, Action, Expect, Trace};
 
-use crate::class::Class;
-use crate::files;
 use crate::graph::Graph;
-use crate::script::{TraceBuilder, with_fingerprint};
+use klog_harness::budgets::{widened, with_budgets};
+use klog_harness::class::Class;
+use klog_harness::script::{TraceBuilder, classes_along, with_fingerprint};
 pub(crate) use search::WalkOptions;
 use search::{ClassifiedStep, PathFinder, greedy_walk};
 
 /// The scenario name in the headers of core-set traces, whose bounds belong to no scenario.
 pub const NAME: &str = "core";
-
-/// The maximum number of records on one path.
-const RECORDS: u8 = 5;
-
-/// The budget for each kind of failure on one path.
-const BUDGET: u8 = 20;
 
 /// The minimum efficiency of a path in each pass, in percent. At 600, replaying the path must be
 /// six times cheaper than replaying a separate trace for each of its new classes. The thresholds
@@ -96,12 +90,6 @@ pub struct CoreSet {
     /// The faulty protocols that behave like the correct one on all these paths. Each is listed by
     /// name, with a trace on which it differs.
     pub untold: Vec<(String, Trace)>,
-}
-
-/// Returns the scenarios of the committed core sets: the standard ones without reassignments or an
-/// idempotent producer. The Kafka driver supports neither.
-pub fn default_scenarios() -> Vec<Scenario> {
-    standard().into_iter().filter(|scenario| scenario.bounds.is_plain()).collect()
 }
 
 /// Classifies every edge of these scenarios, and finds paths that cover every class.
@@ -230,49 +218,6 @@ fn distinct_widened(scenarios: &[Scenario]) -> Vec<Bounds> {
     distinct
 }
 
-/// Returns bounds for the same cluster, with budgets far too large for an exhaustive search.
-pub(crate) fn widened(bounds: &Bounds) -> Bounds {
-    let full = with_budgets(bounds, RECORDS, vec![Acks::Leader, Acks::All], |_| BUDGET);
-    // Some budgets cannot be spent in this cluster, such as clock jumps under the slow clock.
-    let never: Vec<Budget> = full.never_spent().collect();
-    let budget = |budget| if never.contains(&budget) { 0 } else { BUDGET };
-    with_budgets(bounds, RECORDS, full.acks, budget)
-}
-
-/// Returns bounds for the same cluster with other budgets.
-pub(crate) fn with_budgets(
-    bounds: &Bounds,
-    records: u8,
-    acks: Vec<Acks>,
-    amount: impl Fn(Budget) -> u8,
-) -> Bounds {
-    Bounds {
-        records,
-        acks,
-        moves: amount(Budget::Moves),
-        crashes: amount(Budget::Crashes),
-        power_losses: amount(Budget::PowerLosses),
-        lag_checks: amount(Budget::LagChecks),
-        checkpoints: amount(Budget::Checkpoints),
-        fences: amount(Budget::Fences),
-        shutdowns: amount(Budget::Shutdowns),
-        resets: amount(Budget::Resets),
-        min_isr_changes: amount(Budget::MinIsrChanges),
-        timeouts: amount(Budget::Timeouts),
-        clock_jumps: amount(Budget::ClockJumps),
-        clock_setbacks: amount(Budget::ClockSetbacks),
-        deletions: amount(Budget::Deletions),
-        controller_failovers: amount(Budget::ControllerFailovers),
-        flushes: amount(Budget::Flushes),
-        // An idempotent producer and reassignments stay off in a cluster that does not have them.
-        sends: if bounds.sends == 0 { 0 } else { amount(Budget::Sends) },
-        reassignments: if bounds.has_fixed_replicas() { 0 } else { amount(Budget::Reassignments) },
-        // Zero means that the leader epoch has no limit.
-        leader_epochs: 0,
-        ..bounds.clone()
-    }
-}
-
 /// Removes the paths and path suffixes whose classes are covered elsewhere.
 fn prune(paths: &mut Vec<ClassifiedPath>) {
     let mut counts: BTreeMap<Class, usize> = BTreeMap::new();
@@ -373,23 +318,4 @@ fn observably_equal(one: &Outcome<'_>, other: &Outcome<'_>, brokers: Node) -> bo
 pub fn classes_of(trace: &Trace) -> Vec<Class> {
     let system = System::new(Protocol::klog_for(trace), trace);
     classes_along(&system, trace.steps.iter().map(|step| step.action))
-}
-
-pub(crate) fn classes_along(
-    system: &System,
-    actions: impl IntoIterator<Item = Action>,
-) -> Vec<Class> {
-    let mut classes = Vec::new();
-    TraceBuilder::new(system, NAME).build(actions, |before, action, after| {
-        classes.push(Class::of_step(before, action, after));
-    });
-    classes
-}
-
-/// Returns the classes that the committed core set covers. Looks for the core set in `here` and its
-/// ancestors. An error is a one-line message.
-pub fn committed(here: &Path) -> Result<BTreeSet<Class>, String> {
-    let traces = files::committed(here)?.into_iter().map(|path| files::read(&path));
-    let traces = traces.collect::<Result<Vec<Trace>, String>>()?;
-    Ok(traces.iter().filter(|trace| trace.header.scenario == NAME).flat_map(classes_of).collect())
 }

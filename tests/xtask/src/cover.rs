@@ -4,6 +4,7 @@
 //! min-cost flow says how often each edge must be taken, and an Euler circuit puts those steps in
 //! order.
 
+pub mod command;
 mod flow;
 
 use std::collections::BTreeSet;
@@ -15,8 +16,8 @@ use klog_replay::replay::{StaleCheck, replay};
 use klog_search::system::System;
 use klog_terms::Action;
 
-use crate::lockstep::Difference;
-use crate::script::{TraceBuilder, with_fingerprint};
+use klog_harness::lockstep::Difference;
+use klog_harness::script::{TraceBuilder, with_fingerprint};
 
 /// Paths from the initial state that together take every edge.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,88 +1,23 @@
-//! Ties the stateright model of `actor_model.rs` to the rest of the project.
-//!
-//! ```text
-//! cargo run --example cross_check -- trace > loss.jsonl    # its loss, for `conform replay`
-//! cargo run --example cross_check -- faults [FAULT...]     # its verdicts against our engine's
-//! ```
-//!
-//! A *fault* is a known change that breaks one of the protocol's rules. For each fault, both
-//! checkers search a few small scenarios, and must find the same invariants violated.
+//! Compares plain stateright with our engine. For each fault, both search a few small scenarios,
+//! and must find the same invariants violated.
 
 use std::collections::BTreeSet;
-use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 
+use klog_check::cli::exit;
+use klog_harness::cli::shared::{complain, faults};
 use klog_protocol::Protocol;
-use klog_protocol::actor_model::{self, Host, Msg, model};
+use klog_protocol::actor_model::{Host, model};
 use klog_protocol::fault::Fault;
-use klog_protocol::node::{Event, node};
-use klog_search::record::{Purpose, record, split_enabled};
 use klog_search::system::System;
 use klog_search::{Goal, Limits, search};
 use klog_terms::action::CONTROLLER;
-use klog_terms::bounds::{Bounds, Interleaving, Metadata};
-use klog_terms::message::Kind;
+use klog_terms::bounds::{Bounds, Metadata};
 use klog_terms::property::Property;
-use klog_terms::{Acks, Action, ClusterView, Connection, ProcessState, Role, Trace};
+use klog_terms::{Acks, ClusterView, ProcessState, Role};
 use rayon::prelude::*;
-use stateright::actor::{ActorModel, ActorModelAction, ActorModelState};
+use stateright::actor::{ActorModel, ActorModelState};
 use stateright::{Checker, Expectation, Model};
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// Returns the actions that a step of the stateright model may stand for. Our system enables at
-/// most one of them, or none for a step that only forwards a message.
-///
-/// A step there is a crash, a timer that raises an event at one actor, or the delivery of an event
-/// from one actor to another. The caller tries each candidate, and skips those that are not
-/// enabled.
-fn candidates(step: ActorModelAction<Msg, Event, ()>) -> Vec<Action> {
-    let (from, to, event) = match step {
-        ActorModelAction::Crash(broker) => return vec![Action::Crash { broker: node(broker) }],
-        ActorModelAction::Timeout(me, event) => (node(me), node(me), event),
-        ActorModelAction::Deliver { dst, msg, .. } => (node(msg.broker), node(dst), msg.event),
-        _ => return Vec::new(),
-    };
-    let connection = Connection::Open;
-    vec![match event {
-        Event::Peer(message) => match Kind::of(&message) {
-            Kind::Fetch => Action::DeliverFetch { from, to, connection },
-            Kind::FetchAnswer => Action::DeliverFetchAnswer { from, to },
-            Kind::AlterPartition => Action::DeliverAlterPartition { from, connection },
-            Kind::AlterPartitionAnswer => Action::DeliverAlterPartitionAnswer { to },
-        },
-        Event::Metadata(_) => Action::ApplyMetadata { broker: to, records: 1 },
-        Event::Produce { acks, .. } => Action::Produce { broker: to, acks },
-        Event::Unfence { broker } => Action::Unfence { broker },
-        // Here a restart is one action, and the old session must have ended before it.
-        Event::Register { .. } => {
-            return vec![Action::Fence { broker: from }, Action::Restart { broker: from }];
-        }
-        // Here fencing a dead broker and fencing a running one are different actions.
-        Event::Fence { broker } => {
-            return vec![Action::Fence { broker }, Action::FenceRunning { broker }];
-        }
-        _ => return Vec::new(),
-    }]
-}
-
-/// Finds the loss without leader epochs in stateright, and records it as a trace.
-fn trace() -> Trace {
-    let property = Property::CommittedSurvives.id();
-    let protocol = Protocol::klog_with(&[Fault::TruncateToHw]);
-    let bounds = Bounds { interleaving: Interleaving::Full, ..actor_model::bounds() };
-    let loss =
-        model(&protocol, &bounds).checker().spawn_bfs().join().assert_any_discovery(property);
-
-    let script: Vec<_> = loss.into_actions().into_iter().flat_map(candidates).collect();
-    let system = System::new(protocol, bounds);
-    let (path, _) = split_enabled(&system, &script);
-    let trace =
-        record(&system, &path, &Purpose { scenario: "actor-model", property, verdict: "violated" });
-    klog_terms::check_header(&trace).expect("the trace loses the record too");
-    trace
-}
 
 /// The invariants that need no history but the committed records.
 const COMPARED: [Property; 6] = [
@@ -214,7 +149,7 @@ fn compare(fault: Fault, differences: &Mutex<BTreeSet<String>>) -> Comparison {
 }
 
 /// Compares these faults, and prints the totals. Fails if the checkers disagree on any.
-fn compare_all(faults: &[Fault]) -> ExitCode {
+fn compare_all(faults: &[Fault]) -> u8 {
     let differences = Mutex::default();
     let results: Vec<_> = faults.par_iter().map(|fault| compare(*fault, &differences)).collect();
     let names_with = |wanted| {
@@ -247,20 +182,13 @@ fn compare_all(faults: &[Fault]) -> ExitCode {
     for difference in &differences {
         println!("{difference}");
     }
-    if differences.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if differences.is_empty() { exit::OK } else { exit::UNEXPECTED }
 }
 
-fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let faults: Option<Vec<_>> = words.iter().skip(1).map(|name| Fault::by_name(name)).collect();
-    match (words.first().map(String::as_str), faults.as_deref()) {
-        (Some("trace"), Some([])) => print!("{}", trace().to_text()),
-        (Some("faults"), Some([])) => return compare_all(Fault::ALL),
-        (Some("faults"), Some(faults)) => return compare_all(faults),
-        _ => {
-            eprintln!("cross_check: say `trace`, or `faults` and any names of `check list faults`");
-            return ExitCode::from(2);
-        }
+pub fn run(names: &[String]) -> u8 {
+    match faults(names) {
+        Ok(named) if named.is_empty() => compare_all(Fault::ALL),
+        Ok(named) => compare_all(&named),
+        Err(what) => complain(&what),
     }
-    ExitCode::SUCCESS
 }

@@ -9,6 +9,9 @@
 //! the defences against a *wrong disk* that was rolled back or altered unnoticed. The *former
 //! rules* are those that klog had before later fixes.
 
+pub mod command;
+mod scripts;
+
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
@@ -23,13 +26,13 @@ use klog_terms::property::{Kind, Property};
 use klog_terms::witness::Witness;
 use klog_terms::{Action, RuleSet, Trace};
 
-use crate::scripts::{self, Script};
 use klog_search::bfs::Bfs;
 use klog_search::record::{Purpose, diverges_at, record, record_corrected};
 use klog_search::scenario::{self, Scenario, Suite};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::{Goal, Limits, search};
+use klog_studies::scripts::Script;
 
 /// A path to record. A counterexample yields two traces: one under the faulty rules, and one with
 /// the same actions under the correct rules.
@@ -174,7 +177,7 @@ fn scripted_entries() -> Vec<Entry> {
 
     let mut entries = Vec::new();
     for (scenario, wrong_disks, scripts) in [
-        ("script", None, scripts::scripts()),
+        ("script", None, klog_studies::scripts::scripts()),
         ("script", None, scripts::corners()),
         ("wrong-disk", Some(1), scripts::wrong_disks()),
         (scripts::OUTAGE, None, vec![scripts::min_isr_lowered_without_leader()]),

@@ -3,6 +3,7 @@
 //! Mutants are generated from the list of rules by the [`operators`]. The suite should kill every
 //! mutant that behaves differently from its rule ([`evaluate`]), or [`survivors`] says why not.
 
+pub mod command;
 pub mod evaluate;
 pub mod page;
 pub mod survivors;

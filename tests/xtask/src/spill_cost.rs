@@ -1,7 +1,5 @@
 //! Measures the cost of spilling, checkpointing and resuming on a space of ten million states.
 //!
-//! `cargo run --release -p levelwise --example spill_cost -- THREADS [grid|random] [FOLDER]`
-//!
 //! The space is written by hand. A state is a *row* of three words, and `visit` passes each
 //! successor with its fingerprint to the search's `Sink`.
 
@@ -72,11 +70,22 @@ fn mib(bytes: u64) -> u64 {
     bytes >> 20
 }
 
-fn main() {
-    let mut args = std::env::args().skip(1);
-    let threads = args.next().map_or(1, |n| n.parse().expect("a number of threads"));
-    let space = Synthetic { random: args.next().as_deref() == Some("random") };
-    let folder = args.next().map_or_else(std::env::temp_dir, PathBuf::from).join("spill_cost");
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The number of threads.
+    #[arg(default_value_t = 1)]
+    threads: usize,
+    /// Number the states at random, so that neighbours lie far apart.
+    #[arg(long)]
+    random: bool,
+    /// The folder for the files [default: the temporary folder].
+    #[arg(long)]
+    folder: Option<PathBuf>,
+}
+
+pub fn run(&Args { threads, random, ref folder }: &Args) {
+    let space = Synthetic { random };
+    let folder = folder.clone().unwrap_or_else(std::env::temp_dir).join("spill_cost");
 
     // Runs a search, prints a line about it, and returns its peak memory.
     let measure = |what: &str, run: &dyn Fn() -> Outcome| {

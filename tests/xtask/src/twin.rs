@@ -10,7 +10,7 @@
 //! `ladder` lists the modules, `state` has their variables, `next` their actions and `properties`
 //! their invariants. This file connects them to the checkers.
 
-pub mod async_isr;
+pub mod command;
 mod ladder;
 mod next;
 mod pack;

@@ -1,20 +1,19 @@
 //! Measures random walks. Each change gets one thread, and no scenario is chosen for it.
 //!
 //! ```text
-//! cargo run --release --example walks -- faults [SEED]   # fails unless 70 faults are caught
-//! cargo run --release --example walks -- mutants         # those that survive `check mutants`
-//! cargo run --release --example walks -- speed           # beside stateright's `spawn_simulation`
+//! cargo xtask walks faults [SEED]   # fails unless 70 faults are caught
+//! cargo xtask walks mutants         # those that survive `cargo xtask rule-mutants`
+//! cargo xtask walks speed           # beside stateright's `spawn_simulation`
 //! ```
 //!
 //! A *change* is a protocol with one fault, which is a known broken rule, or with one mutant. For
 //! each fault, the goal that it violates and the length of the shortest path to that are known.
 
-mod changes;
-
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::changes;
+use klog_check::cli::exit;
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
 use klog_search::by_stateright::Search;
@@ -27,9 +26,6 @@ use klog_terms::bounds::{Bounds, Clock};
 use klog_terms::property::Property::CommittedSurvives;
 use rayon::prelude::*;
 use stateright::{Checker as _, Model as _, UniformChooser};
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const LOSS: Goal = Goal::Violate(CommittedSurvives);
 
@@ -92,7 +88,7 @@ fn catch(name: &str, protocol: &Protocol, known: (Goal, usize), seed: u64) -> Op
 }
 
 /// Tries each fault that violates a property of states. The exit code depends on no time.
-fn faults(seed: u64) -> ExitCode {
+fn faults(seed: u64) -> u8 {
     let of_states = |(name, protocol): (String, Protocol)| {
         // This is the goal at which a search catches the fault, with the length of its shortest
         // path. A fault that no search catches has none, and is left out.
@@ -118,7 +114,7 @@ fn faults(seed: u64) -> ExitCode {
         median(lengths.clone()),
         lengths.iter().max().unwrap_or(&0),
     );
-    if caught.len() >= MIN_CAUGHT { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if caught.len() >= MIN_CAUGHT { exit::OK } else { exit::UNEXPECTED }
 }
 
 fn mutants() {
@@ -197,8 +193,7 @@ fn speed() {
     println!("Each time is the median of three seeds. A search gives up after 10 s.");
 }
 
-fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
+pub fn run(words: &[String]) -> u8 {
     match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["faults"] => return faults(0),
         ["faults", seed] if seed.parse::<u64>().is_ok() => {
@@ -208,8 +203,8 @@ fn main() -> ExitCode {
         ["speed"] => speed(),
         _ => {
             eprintln!("say what to measure: faults [SEED], mutants or speed");
-            return ExitCode::from(2);
+            return exit::USAGE;
         }
     }
-    ExitCode::SUCCESS
+    exit::OK
 }

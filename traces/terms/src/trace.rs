@@ -259,7 +259,7 @@ impl fmt::Display for TraceError {
     }
 }
 
-const RECORD_AGAIN: &str = "record it again with `check record`";
+const RECORD_AGAIN: &str = "record it again with `check run --record`";
 const FIX_LINE: &str = "fix the line, or record the trace again";
 
 impl Trace {
@@ -276,7 +276,12 @@ impl Trace {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, TraceError> {
         let text = crate::usage::plain_text(bytes).map_err(|line| {
             let what = "not UTF-8 text".to_owned();
-            TraceError { line, column: 0, what, remedy: "name a trace written by `check record`" }
+            TraceError {
+                line,
+                column: 0,
+                what,
+                remedy: "name a trace written by `check run --record`",
+            }
         })?;
         Self::parse(&text)
     }
@@ -285,7 +290,8 @@ impl Trace {
     /// and a line that is incomplete, missing or extra.
     pub fn parse(text: &str) -> Result<Self, TraceError> {
         let fail = |line, what: String, remedy| TraceError { line, column: 0, what, remedy };
-        let truncated = "the file is truncated: restore it, or record it again with `check record`";
+        let truncated =
+            "the file is truncated: restore it, or record it again with `check run --record`";
         let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());
         let mut lines = lines.filter(|(_, line)| !line.trim().is_empty());
 
@@ -554,7 +560,7 @@ fn parse_header(line: &str) -> Result<Header, TraceError> {
         let fail = |what, remedy| Err(TraceError { line: 1, column: 0, what, remedy });
         if label.format != FORMAT {
             let what = format!("format `{}`, expected `{FORMAT}`", label.format);
-            return fail(what, "name a trace written by `check record`");
+            return fail(what, "name a trace written by `check run --record`");
         }
         if !(VERSION..=LATEST_VERSION).contains(&label.version) {
             let what = format!(

@@ -163,7 +163,7 @@ mod tests {
                        more information, try '--help'.\n";
         let line = |subcommand| one_line("check", subcommand, printed);
         let what = "check: invalid value '0' for '--runs <RUNS>': 0 is not in 1..=99; see";
-        assert_eq!(line(Some("bench")), format!("{what} `check bench --help`"));
+        assert_eq!(line(Some("bench")), format!("{what} `cargo xtask bench --help`"));
         assert_eq!(line(None), format!("{what} `check --help`"));
     }
 }

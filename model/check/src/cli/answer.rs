@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 
 use klog_protocol::PLAIN;
 use klog_search::system::System;
-use klog_studies::report::{Outcome, Report, Row, RunBounds, WalkFigures};
+use klog_studies::report::{Outcome, Report, Row, WalkFigures};
 use klog_studies::text::{self, counted};
 use klog_terms::acks::{Loss, weak_acks};
 use klog_terms::ghost::Exemption;
@@ -106,8 +106,8 @@ pub fn answer_among(
 
 /// Warns that finding nothing does not clear a release of Kafka, or another faulty protocol.
 pub fn known_losses(run: &Report) -> Option<String> {
-    // A TLA+ module has no scope. `run.faults` also lists what the user has added.
-    let has_known_faults = run.scope().is_some() && run.faults.len() > run.added.len();
+    // `run.faults` also lists what the user has added.
+    let has_known_faults = run.faults.len() > run.added.len();
     (has_known_faults && run.panic.is_none())
         .then(|| format!("{} has known losses beyond these bounds.", run.protocol))
 }
@@ -366,7 +366,7 @@ fn loss(
 
 /// With acks=0 or acks=1, the shortest loss may hide one of a committed record.
 fn readable_loss(run: &Report, shown: &Row) -> Option<String> {
-    let RunBounds::Scenario(bounds) = &run.bounds else { return None };
+    let bounds = &run.bounds;
     if weak_acks(&bounds.acks).is_none() || shown.id != Property::DataLoss.id() {
         return None;
     }
@@ -448,7 +448,7 @@ pub fn unchecked(run: &Report) -> Option<String> {
 /// Says that a search for all invariants has not checked progress, if that is so.
 fn unchecked_progress(run: &Report) -> Option<String> {
     let has_progress = run.properties.iter().any(|row| row.kind == Kind::Progress.name());
-    let is_said = run.scope().is_some() && !has_progress && !asks_for_one_property(run);
+    let is_said = !has_progress && !asks_for_one_property(run);
     is_said.then(|| "Progress was not checked; --progress adds it.".to_owned())
 }
 
@@ -457,11 +457,7 @@ fn what_holds(runs: &[Report]) -> Option<String> {
     // A search for a witness ends the question when it finds one.
     let run = runs.last()?;
     let has_loss = runs.iter().any(|run| run.loss().is_some());
-    // A TLA+ module has no budgets of failures.
-    let failures = match run.scope() {
-        Some(_) => format!(" {}", with_failures(runs)),
-        None => String::new(),
-    };
+    let failures = format!(" {}", with_failures(runs));
 
     let is_property = |row: &&Row| row.kind != Kind::Witness.name();
     let properties: Vec<&Row> = run.properties.iter().filter(is_property).collect();
@@ -521,9 +517,9 @@ fn cause_of(run: &Report, row: &Row) -> Option<Cause> {
     Cause::of(loss, record, &view)
 }
 
-/// Rebuilds the run's model. Returns `None` for a TLA+ module and for rules written in Rust.
+/// Rebuilds the run's model. Returns `None` for rules written in Rust.
 fn system(run: &Report) -> Option<System> {
-    let searched = run.scope()?;
+    let searched = run.scope();
     // Drop the limit on all failures together, which a replay does not need.
     let scope = searched.rebounded(searched.bounds.clone());
     Some(System::new(names::protocol(&text::protocol(run)).ok()?, scope))

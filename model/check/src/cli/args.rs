@@ -13,7 +13,7 @@ use klog_show::predicate::HELP;
 use klog_terms::Elections;
 
 use super::formats::{FORMATS, Format};
-use super::model_args::{ModelArgs, WHAT, in_range};
+use super::model_args::{ModelArgs, WHAT};
 use crate::names::arguments::{BYTES, quantity};
 
 /// The headings of the help.
@@ -108,91 +108,9 @@ pub struct CustomSuite {
     pub options: SearchOptions,
 }
 
-#[derive(Debug, ClapArgs)]
-pub struct Twin {
-    /// The module: hw, kip101, kip279, kip320-first-try, kip320 or async-isr.
-    #[arg(long)]
-    pub module: String,
-    /// Number of replicas.
-    #[arg(long, default_value_t = 3, allow_negative_numbers = true)]
-    pub replicas: u8,
-    /// Maximum number of records in a log [default: 2].
-    #[arg(long, allow_negative_numbers = true)]
-    pub log_size: Option<u8>,
-    /// Total number of records written [default: 2].
-    #[arg(long, allow_negative_numbers = true)]
-    pub max_records: Option<u8>,
-    /// The largest leader epoch; the first is 0 [default: 2].
-    #[arg(long, allow_negative_numbers = true)]
-    pub max_leader_epoch: Option<u8>,
-    /// For async-isr: skip states with a larger offset [default: 1].
-    #[arg(long, allow_negative_numbers = true)]
-    pub max_offset: Option<u8>,
-    /// For async-isr: skip states with a larger ISR version [default: 2].
-    #[arg(long, allow_negative_numbers = true)]
-    pub max_version: Option<u8>,
-    /// Check only this property, and stop at its shortest counterexample.
-    #[arg(long)]
-    pub property: Option<String>,
-    /// Remove this guard from the module.
-    #[arg(long, value_name = "GUARD")]
-    pub without: Option<String>,
-    /// Merge states that differ only by a permutation of the replicas.
-    #[arg(long)]
-    pub symmetry: bool,
-    #[command(flatten)]
-    pub options: SearchOptions,
-    #[command(flatten)]
-    pub files: FileOptions,
-    #[command(flatten)]
-    pub hosts: HostOptions,
-}
-
-#[derive(Debug, ClapArgs)]
-pub struct Mutants {
-    /// Mutate only this rule (`check list rules`).
-    #[arg(long, value_name = "NAME")]
-    pub rule: Option<String>,
-    /// Output format.
-    #[arg(long, value_enum, default_value_t = MutantFormat::Human)]
-    pub format: MutantFormat,
-    /// Number of mutants to check in parallel. Does not affect the result.
-    #[arg(long, value_name = "N", allow_negative_numbers = true,
-        value_parser = clap::value_parser!(u16).range(1..=256))]
-    pub threads: Option<u16>,
-}
-
-/// Output formats of `check mutants`.
+/// The formats of a command that runs no search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum MutantFormat {
-    /// Plain text.
-    Human,
-    /// Markdown tables.
-    Markdown,
-    /// One JSON document.
-    Json,
-}
-
-#[derive(Debug, ClapArgs)]
-pub struct Bench {
-    /// Run only this benchmark. `rules` selects all benchmarks of one-line rules.
-    #[arg(long, value_name = "NAME")]
-    pub only: Option<String>,
-    /// Runs per benchmark; the median is reported.
-    #[arg(long, default_value_t = 5, allow_negative_numbers = true,
-        value_parser = in_range(1..=99))]
-    pub runs: u8,
-    /// Output format.
-    #[arg(long, value_enum, default_value_t = BenchFormat::Human)]
-    pub format: BenchFormat,
-    /// Run one benchmark case, such as election/1, once in this process.
-    #[arg(long, conflicts_with_all = ["only", "runs", "format"])]
-    pub case: Option<String>,
-}
-
-/// Output formats of `check bench`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum BenchFormat {
+pub enum TextOrJson {
     /// Plain text.
     Human,
     /// One JSON document.
@@ -260,16 +178,6 @@ pub enum Topic {
     Cases,
     /// Other public models of Kafka's replication, compared with this one.
     Models,
-}
-
-#[derive(Debug, ClapArgs)]
-pub struct Record {
-    /// The output folder; traces go into its `conform/` and `diverge/`.
-    #[arg(long, default_value = "traces")]
-    pub to: PathBuf,
-    /// Write nothing, only report which files differ (exit 16 if any does).
-    #[arg(long)]
-    pub check: bool,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -425,7 +333,7 @@ pub enum Engine {
     /// The explicit engine: this project's parallel breadth-first checker.
     #[value(alias = "explicit")]
     Levelwise,
-    /// stateright's breadth-first checker, for comparison (not for `check twin`).
+    /// stateright's breadth-first checker, for comparison.
     Stateright,
     /// The same search as a timely dataflow. --hosts uses this engine.
     Timely,

@@ -4,15 +4,11 @@ use clap::{Parser, Subcommand, ValueEnum};
 use klog_show::predicate;
 
 use super::args::{
-    Bench, Compare, CustomSuite, Explain, Explore, Export, Find, List, Mutants, Record, Run,
-    SearchOptions, Show, Twin,
+    Compare, CustomSuite, Explain, Explore, Export, Find, List, Run, SearchOptions, Show,
 };
 
 /// The commands that `--help` describes.
 pub const COMMON: [&str; 5] = ["run", "prove", "explore", "config", "list"];
-/// The commands that `help` lists under "For maintainers".
-pub const MAINTAINERS: [&str; 4] = ["twin", "mutants", "bench", "record"];
-
 const ABOUT: &str = "\
 A model checker for Kafka-style log replication: does any interleaving lose a committed record?
 Without a command it checks this with and without leader epochs, in a few seconds.";
@@ -31,11 +27,6 @@ Examples:
   check run --protocol kafka-0.10                   # the shortest loss in an old Kafka release
   check run --fault KIP-101                         # a known bug, tried in each scenario
   check run --brokers 3 --min-isr 2 --crashes 1     # your own bounds: no failures but these
-";
-
-const TWIN_EXAMPLES: &str = "\
-Examples:
-  check twin --module kip320 --replicas 3 --log-size 2 --max-records 2 --max-leader-epoch 2
 ";
 
 #[derive(Debug, Parser)]
@@ -76,8 +67,8 @@ impl Args {
 
     /// Whether the command prints a partial result when it is interrupted.
     pub fn searches(&self) -> bool {
-        use Command::{Mutants, Run, Suite, Twin};
-        matches!(self.command, None | Some(Run(_) | Suite(_) | Twin(_) | Mutants(_)))
+        use Command::{Run, Suite};
+        matches!(self.command, None | Some(Run(_) | Suite(_)))
     }
 }
 
@@ -116,13 +107,4 @@ pub enum Command {
         /// The shell to generate it for.
         shell: clap_complete::Shell,
     },
-    /// Check a port of one of Kafka's public TLA+ modules, for comparison with TLC.
-    #[command(after_help = TWIN_EXAMPLES)]
-    Twin(Twin),
-    /// Mutate each rule of the model and report which check kills each mutant.
-    Mutants(Mutants),
-    /// Benchmark the search engine against other model checkers.
-    Bench(Bench),
-    /// Regenerate the committed counterexample and witness traces.
-    Record(Record),
 }

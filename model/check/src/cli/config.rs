@@ -19,7 +19,7 @@ use klog_terms::property::Property;
 use klog_terms::usage::print_error;
 use serde_json::json;
 
-use super::args::{BenchFormat as Format, ShowProgress, count};
+use super::args::{ShowProgress, TextOrJson as Format, count};
 use super::exit::{self, CommandResult, UsageError};
 use super::formats::colourize;
 use super::model_args::in_range;

@@ -63,10 +63,10 @@ struct Replay {
 }
 
 impl Replay {
-    /// Returns `None` for a TLA+ module and for rules written in Rust.
+    /// Returns `None` for rules written in Rust.
     fn of(run: &Report, row: &Row) -> Option<Self> {
         let actions = row.path.as_ref()?;
-        let searched = run.scope()?;
+        let searched = run.scope();
         let scope = searched.rebounded(searched.bounds_for(actions));
         let side = ModelSide::new(&text::protocol(run), &run.scenario, scope).ok()?;
 
@@ -117,7 +117,8 @@ impl Repetition {
 
 /// Formats the one command with which to go on from a path.
 pub fn next(run: &Report, row: &Row) -> String {
-    let (Some(scope), Some(path)) = (run.scope(), &row.path) else { return String::new() };
+    let Some(path) = &row.path else { return String::new() };
+    let scope = run.scope();
     let Repetition { flags, record, file } = Repetition::of(run, row, &scope, path);
 
     // The Explorer has no wrong disks, and by itself finds only what a search finds. So open a file
@@ -134,7 +135,8 @@ pub fn next(run: &Report, row: &Row) -> String {
 
 /// Formats the commands that open, record and replay the path of a result row.
 pub fn follow_up_commands(run: &Report, row: &Row) -> String {
-    let (Some(scope), Some(path)) = (run.scope(), &row.path) else { return String::new() };
+    let Some(path) = &row.path else { return String::new() };
+    let scope = run.scope();
     let Repetition { flags, record, file } = Repetition::of(run, row, &scope, path);
     let Invocation { check, conform, install_conform } = Invocation::current();
     let mut text = String::new();

@@ -24,7 +24,7 @@ use klog_protocol::{LADDER, PLAIN, Protocol};
 use klog_studies::text::{align, counted};
 use serde::Serialize;
 
-use super::args::BenchFormat as Format;
+use super::args::TextOrJson as Format;
 use super::exit::{self, CommandResult};
 use super::invocation::{Invocation, quoted};
 use super::model_args::{ProtocolArgs, WHAT};

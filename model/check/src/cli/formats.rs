@@ -27,7 +27,7 @@ use super::counterexample::counterexample;
 use super::verdict::{Criterion, RowStatus, Verdict};
 use crate::change::Change;
 
-/// The results of `check run`, `check twin` or a suite.
+/// The results of `check run` or a suite.
 #[derive(Clone, Copy, Debug)]
 pub struct Results<'a> {
     /// The reports; there is at least one.

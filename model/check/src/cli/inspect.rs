@@ -63,7 +63,9 @@ pub fn export(command: &Export) -> CommandResult {
     traces.sort_by_key(|(trace, _)| trace.header.verdict != "violated");
 
     let text = match (&traces[..], command.to) {
-        ([], _) => return Err("the folder has no traces; `check record` writes some".to_owned()),
+        ([], _) => {
+            return Err("the folder has no traces; `check run --record` writes some".to_owned());
+        }
         (traces, Format { name: "html", .. }) => {
             let parts =
                 traces.iter().map(|(trace, file)| annotate(trace, origin(trace, file), None));

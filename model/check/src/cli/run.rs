@@ -1,4 +1,4 @@
-//! `check run`, and the setup of a search that it shares with `check twin` and the suites.
+//! `check run`, and the setup of a search that it shares with the suites.
 //!
 //! A `Job` describes one search, and a *run* is its `Report`. A `Scope` is the bounds of a search,
 //! with an optional limit on all failures together. `--failures` can need several scopes, and each

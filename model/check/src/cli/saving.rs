@@ -34,7 +34,7 @@ pub fn record_paths(
     report: &mut Report,
     folder: &Path,
 ) -> Result<(), UsageError> {
-    let Some(scope) = report.scope() else { return Ok(()) };
+    let scope = report.scope();
     let system = System::new(rules.clone(), scope);
     let protocol = text::protocol(report);
     let scenario = scenario_of(report).to_owned();

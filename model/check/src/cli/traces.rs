@@ -16,7 +16,7 @@ use super::exit::UsageError;
 use super::foreign::{FileKind, of_kafka};
 pub use named::story;
 
-/// The folders that `check record` writes.
+/// The folders that `cargo xtask record` writes.
 pub const FOLDERS: [&str; 2] = ["conform", "diverge"];
 
 /// The remedy if something is no trace.

@@ -10,7 +10,7 @@
 //! happened, and `unreached` then lists what is missing.
 
 use klog_search::scenario;
-use klog_studies::report::{Audit, Outcome, Report, Row, RunBounds};
+use klog_studies::report::{Audit, Outcome, Report, Row};
 use klog_terms::property::Kind;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -169,7 +169,7 @@ fn is_loss_in_own_bounds(run: &Report, row: &Row) -> bool {
 
 /// Whether the run has the bounds of the scenario whose name it has.
 pub fn is_named_scenario(run: &Report) -> bool {
-    let RunBounds::Scenario(bounds) = &run.bounds else { return true };
+    let bounds = &run.bounds;
     scenario::by_name(&run.scenario).is_some_and(|named| named.bounds == *bounds)
 }
 

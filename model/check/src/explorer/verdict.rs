@@ -138,7 +138,7 @@ fn counterexample(protocol: &Protocol, report: &Report) -> Option<Counterexample
     let row = violation.or(sweep::new_loss(report))?;
     let actions = row.path.as_ref()?;
 
-    let scope = report.scope()?;
+    let scope = report.scope();
     let system = System::new(protocol.clone(), scope.clone());
     let purpose = Purpose { scenario: &report.scenario, property: row.id, verdict: "violated" };
     let account = account::of_trace(&system, &record(&system, actions, &purpose));

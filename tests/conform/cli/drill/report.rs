@@ -26,7 +26,8 @@ use maud::{PreEscaped, html};
 use serde_json::{Value, json};
 
 use super::Args;
-use crate::cli::{DIFFERS, USAGE, Verdict};
+use crate::cli::shared::{DIFFERS, USAGE};
+use crate::cli::verdict::Verdict;
 use crate::drill::attempt::Script;
 use crate::drill::record::{Event, Outcome, Record, number};
 use crate::drill::trial::Trial;

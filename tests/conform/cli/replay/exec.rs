@@ -17,7 +17,8 @@ use klog_terms::property::Property;
 use klog_terms::{Safeguards, Trace};
 use serde_json::{Value, json};
 
-use crate::cli::{DIFFERS, Format, NO_REPLAY, Verdict, complain};
+use crate::cli::shared::{DIFFERS, Format, NO_REPLAY, complain};
+use crate::cli::verdict::Verdict;
 use crate::files;
 use crate::own::free_run::JUDGED;
 use crate::own::milestones::Milestone;

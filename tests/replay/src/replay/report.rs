@@ -188,12 +188,12 @@ impl Failure {
             }
             FailureKind::NotEnabled(what) => write!(
                 text,
-                "{place} is not enabled: {what}; record the trace again with `check record`"
+                "{place} is not enabled: {what}; record the trace again with `check run --record`"
             ),
             FailureKind::NotParted { predicted } => write!(
                 text,
                 "{place}: the code agrees, and {} of {} was predicted to diverge from the trace in \
-                 step {}; record the trace again with `check record`",
+                 step {}; record the trace again with `check run --record`",
                 predicted.field,
                 name(predicted.node),
                 predicted.step

@@ -1,10 +1,8 @@
-//! `check bench`: compares the search engine with others, each run in a separate process.
+//! `cargo xtask bench`: compares the search engine with others, each run in a separate process.
 //!
 //! A benchmark has two *sides*, ours and a reference. The reference is another engine, another
 //! checker (a *peer*), our own engine on another task, or a stored figure. To measure a side, the
 //! program starts itself with `--case`.
-
-mod peers;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,20 +10,37 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
 
+use crate::bench::{BENCHES, Case, Measurement, Reference, Searcher, partition};
+use klog_harness::cli::shared::Format;
 use klog_protocol::Protocol;
 use klog_search::system::System;
 use klog_search::{Limits, search};
-use klog_studies::bench::{BENCHES, Case, Measurement, Reference, Searcher, partition};
 use klog_terms::usage::{print_error, spelled};
 use serde::Serialize;
 
-use super::args::{self, BenchFormat};
-use super::exit::{self, CommandResult, UsageError};
-use super::invocation::IS_RELEASE;
-use crate::names;
-use crate::parallel::threads;
-use crate::rule::{Line, samples};
-use peers::{PEERS, Peer};
+use super::peers::{PEERS, Peer};
+use klog_check::cli::exit::{self, CommandResult, UsageError};
+use klog_check::cli::invocation::IS_RELEASE;
+use klog_check::names;
+use klog_check::parallel::threads;
+use klog_check::rule::{Line, samples};
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Run only this benchmark. `rules` selects all benchmarks of one-line rules.
+    #[arg(long, value_name = "NAME")]
+    only: Option<String>,
+    /// Runs per benchmark; the median is reported.
+    #[arg(long, default_value_t = 5, allow_negative_numbers = true,
+        value_parser = clap::value_parser!(u8).range(1..=99))]
+    runs: u8,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t = Format::Human)]
+    format: Format,
+    /// Run one benchmark case, such as election/1, once in this process.
+    #[arg(long, conflicts_with_all = ["only", "runs", "format"])]
+    case: Option<String>,
+}
 
 /// One of the two measurements that a benchmark compares.
 #[derive(Clone, Copy)]
@@ -168,7 +183,7 @@ struct ReferenceFigures {
     figures: Figures,
 }
 
-pub fn bench(command: &args::Bench) -> CommandResult {
+pub fn run(command: &Args) -> CommandResult {
     let available = benches();
     // With `--case`, this process is the child that measures one side.
     if let Some(name) = &command.case {
@@ -205,8 +220,8 @@ pub fn bench(command: &args::Bench) -> CommandResult {
     }
 
     let text = match command.format {
-        BenchFormat::Json => serde_json::to_string_pretty(&document).expect("plain figures") + "\n",
-        BenchFormat::Human => table(&document, command.runs),
+        Format::Json => serde_json::to_string_pretty(&document).expect("plain figures") + "\n",
+        Format::Human => table(&document, command.runs),
     };
     Ok((exit::OK, text))
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Instant;
 use std::{env, fs, io};
 
-use klog_studies::bench::Measurement;
+use crate::bench::Measurement;
 
 pub struct Peer {
     pub program: &'static str,

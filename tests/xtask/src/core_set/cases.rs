@@ -23,7 +23,7 @@ use klog_terms::checks::{History, Horizon};
 use klog_terms::{Action, BrokerView, ControllerView, Image, Role};
 use levelwise::fingerprint::of_value;
 
-use crate::class::Class;
+use klog_harness::class::Class;
 
 /// A subject, and a hash of its facts.
 pub type Case = (&'static str, u64);

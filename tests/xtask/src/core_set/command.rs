@@ -1,4 +1,4 @@
-//! `conform core`: generates the core set, a few traces that cover every class of step.
+//! `cargo xtask core`: generates the core set, a few traces that cover every class of step.
 //!
 //! A *class* groups the steps of the model that differ only in numbers. The set has three parts:
 //! paths that cover every class, counterexamples for the faults that those paths do not expose, and
@@ -13,11 +13,14 @@ use klog_search::scenario::Scenario;
 use klog_terms::usage::print_error;
 use serde::Serialize;
 
-use super::{Format, Threads, UNEXPECTED, complain, exit_after_output, print_document};
-use crate::class::{Class, uncovered_values};
 use crate::core_set::shipped::{self, SHIPPED};
-use crate::core_set::{CoreSet, core_set, default_scenarios};
-use crate::files;
+use crate::core_set::{CoreSet, core_set};
+use klog_harness::budgets::default_scenarios;
+use klog_harness::class::{Class, uncovered_values};
+use klog_harness::cli::shared::{
+    Format, Threads, UNEXPECTED, complain, exit_after_output, print_document,
+};
+use klog_harness::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -62,7 +65,10 @@ pub fn run(args: &Args) -> u8 {
     };
     let has_shipped = args.scenario.is_empty() || args.scenario.iter().any(|name| name == SHIPPED);
 
-    super::progress::status(format!("classifying the edges of {} scenarios", scenarios.len()));
+    klog_harness::cli::progress::status(format!(
+        "classifying the edges of {} scenarios",
+        scenarios.len()
+    ));
     let threads = args.threads.count();
     // `classes` counts the transitions of each class, and `paths` have a step of each. A fault that
     // behaves correctly on all those paths gets a counterexample, under its own name.
@@ -101,7 +107,9 @@ pub fn run(args: &Args) -> u8 {
     };
     if exit != 0 {
         let to = args.to.display();
-        print_error(&format!("{to}: the core set is out of date; run `conform core --to {to}`"));
+        print_error(&format!(
+            "{to}: the core set is out of date; run `cargo xtask core --to {to}`"
+        ));
     }
     exit_after_output(print(&document, &classes, args.format), exit)
 }
@@ -111,7 +119,11 @@ fn chosen_scenarios(names: &[String]) -> Result<Vec<Scenario>, String> {
     if names.is_empty() {
         return Ok(default_scenarios());
     }
-    names.iter().filter(|name| *name != SHIPPED).map(|name| super::scenario(name)).collect()
+    names
+        .iter()
+        .filter(|name| *name != SHIPPED)
+        .map(|name| klog_check::names::scenario(name))
+        .collect()
 }
 
 /// Makes the folder hold exactly these traces, and returns the files that changed. With `check`,

@@ -18,8 +18,8 @@ use klog_search::system::System;
 use klog_search::system::state::State;
 use klog_terms::Action;
 
-use crate::class::Class;
 use crate::graph::{Edge, Graph, OUTSIDE};
+use klog_harness::class::Class;
 
 /// A greedy walk stops at this length, so that its trace stays readable.
 const MAX_LENGTH: usize = 100;

@@ -1,4 +1,4 @@
-//! `conform corrupt`: alters traces on purpose, and checks that the replay rejects them.
+//! `cargo xtask corrupt`: alters traces on purpose, and checks that the replay rejects them.
 //!
 //! Each field and each step of a trace is changed in turn. The parser, the replay or the check of
 //! the header should reject the result. A change may pass only for a known reason, for example
@@ -15,9 +15,11 @@ use klog_terms::usage::print_error;
 use klog_terms::{Expect, Trace, check_header};
 use serde::Serialize;
 
-use super::{Format, UNEXPECTED, Verdict, complain, cores};
-use crate::corrupt::{Change, Detection, Survey, reason, survey};
-use crate::files;
+use crate::corrupt::{Detection, Survey, reason, survey};
+use klog_harness::cli::shared::{Format, UNEXPECTED, complain, cores};
+use klog_harness::cli::verdict::Verdict;
+use klog_harness::corrupt::Change;
+use klog_harness::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -175,7 +177,10 @@ fn survey_all(traces: &[Trace]) -> Survey {
                 let share = traces.iter().skip(core).step_by(cores);
                 for trace in share {
                     let number = begun.fetch_add(1, Ordering::Relaxed) + 1;
-                    super::progress::status(format!("trace {number} of {}", traces.len()));
+                    klog_harness::cli::progress::status(format!(
+                        "trace {number} of {}",
+                        traces.len()
+                    ));
                     of_worker.merge(survey(trace));
                 }
                 of_worker

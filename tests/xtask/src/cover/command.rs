@@ -1,4 +1,4 @@
-//! `conform cover`: covers every transition (edge) in the fewest steps, and replays those traces.
+//! `cargo xtask cover`: covers every transition (edge) in the fewest steps, and replays those traces.
 //!
 //! The model's state graph is explored, and paths from its initial state are chosen that together
 //! take every edge. Each path is then replayed on the real code, which must have the model's state
@@ -18,10 +18,12 @@ use klog_terms::Action;
 use klog_terms::usage::print_error;
 use serde::Serialize;
 
-use super::{DiskKind, Format, INTERNAL, Threads, Verdict, complain, edges};
 use crate::cover::{Cover, CoverSummary, cover, replay_paths};
 use crate::graph::{Graph, OUTSIDE};
-use crate::script::{TraceBuilder, with_fingerprint};
+use klog_harness::cli::edges;
+use klog_harness::cli::shared::{DiskKind, Format, INTERNAL, Threads, complain};
+use klog_harness::cli::verdict::Verdict;
+use klog_harness::script::{TraceBuilder, with_fingerprint};
 
 /// Longer paths are split, because a trace is held in memory with all its states.
 const MAX_TRACE_STEPS: usize = 1_000;
@@ -72,13 +74,13 @@ struct Document<'a> {
 }
 
 pub fn run(args: &Args) -> u8 {
-    let scenarios = match super::scenarios(&args.scenario) {
+    let scenarios = match klog_harness::cli::shared::scenarios(&args.scenario) {
         Ok(scenarios) => scenarios,
         Err(what) => return complain(&what),
     };
     let mut runs = Vec::new();
     let mut failures = Vec::new();
-    for scenario in super::progress::counted("scenario", scenarios) {
+    for scenario in klog_harness::cli::progress::counted("scenario", scenarios) {
         match run_one(&scenario, args) {
             Ok((run, failed)) => {
                 runs.push(run);

@@ -18,7 +18,7 @@ use klog_sim::rng::SplitMix64;
 use klog_terms::{Action, Expect, Trace};
 
 use super::kill::NamedTrace;
-use super::{catch_panic, silence_panics, switches};
+use super::{catch_panic, silence_panics};
 
 /// A trace of a faulty protocol, and how the implementation behaves along it.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! `conform mutants`: reports which checks kill each mutant of the implementation.
+//! `cargo xtask mutants`: reports which checks kill each mutant of the implementation.
 //!
 //! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code,
 //! behind a switch. A check *kills* a mutant if it fails with that switch on. The *corpus* is the
@@ -9,12 +9,13 @@ use clap::ValueEnum;
 use klog_terms::usage::print_error;
 use serde_json::{Map, Value, json};
 
-use super::{NO_REPLAY, Threads, complain, exit_after_output, print_text};
 use crate::mutants::bugs::{Bug, bugs};
+use crate::mutants::inconsistencies;
 use crate::mutants::kill::{self, Check, Corpus, Verdict};
 use crate::mutants::reasons::NO_MUTANT;
 use crate::mutants::report::{self, Figures};
-use crate::mutants::{inconsistencies, mutants};
+use klog_harness::cli::shared::{NO_REPLAY, Threads, complain, exit_after_output, print_text};
+use klog_harness::mutants::mutants;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -45,7 +46,7 @@ enum Format {
 pub fn run(args: &Args) -> u8 {
     // Start with every fault that has a mutant. Those of `--mutant` must be among them.
     let mut faults: Vec<_> = mutants().collect();
-    let named = match super::faults(&args.mutant) {
+    let named = match klog_harness::cli::shared::faults(&args.mutant) {
         Ok(named) => named,
         Err(what) => return complain(&what),
     };

@@ -26,8 +26,8 @@ use klog_sim::rng::XorShift;
 use klog_terms::{Action, Trace};
 
 use super::{catch_panic, reasons, silence_panics};
-use crate::files;
-use crate::lockstep::{WalkSummary, agrees, walk};
+use klog_harness::files;
+use klog_harness::lockstep::{WalkSummary, agrees, walk};
 
 /// The scenarios that every mutant runs in, smallest first. Before these, a mutant runs in the
 /// scenario that catches its fault in the model.
@@ -332,7 +332,8 @@ pub(super) fn first_difference(
     steps: Steps,
 ) -> Result<Option<usize>, adapter::AdapterError> {
     let row = system.initial().row();
-    let start = (system.space().fingerprint(&row), (row, crate::lockstep::cluster_for(system)?));
+    let start =
+        (system.space().fingerprint(&row), (row, klog_harness::lockstep::cluster_for(system)?));
     let mut actions = Vec::new();
     Ok(Bfs::default().explore(start, |(row, cluster), visit| {
         let before = system.state(&row);

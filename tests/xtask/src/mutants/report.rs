@@ -1,4 +1,4 @@
-//! Formats the results of `conform mutants` as text and Markdown.
+//! Formats the results of `cargo xtask mutants` as text and Markdown.
 //!
 //! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code. A
 //! [`Verdict`] says which checks have killed (detected) one mutant. A [`Bug`] is a stored trace of

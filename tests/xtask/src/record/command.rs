@@ -1,21 +1,31 @@
-//! `check record`: writes the catalogue of traces.
+//! `cargo xtask record`: writes the catalogue of traces.
 //!
 //! The *catalogue* lists the traces that the repository stores. Each entry is recorded by running
 //! its search again.
 
 use std::fmt::Write as _;
 use std::fs;
+use std::path::PathBuf;
 
-use klog_studies::catalogue::{Entry, TraceFile, catalogue};
+use crate::record::{Entry, TraceFile, catalogue};
 use klog_terms::Trace;
 
-use super::args::Record;
-use super::exit::{self, CommandResult, UsageError};
-use super::saving::write_atomically;
-use super::traces::{FOLDERS, traces_in};
+use klog_check::cli::exit::{self, CommandResult, UsageError};
+use klog_check::cli::saving::write_atomically;
+use klog_check::cli::traces::{FOLDERS, traces_in};
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The output folder; traces go into its `conform/` and `diverge/`.
+    #[arg(long, default_value = "traces")]
+    to: PathBuf,
+    /// Write nothing, only report which files differ (exit 16 if any does).
+    #[arg(long)]
+    check: bool,
+}
 
 /// Regenerates the committed traces or, with `--check`, compares them with the files.
-pub fn record_catalogue(command: &Record) -> CommandResult {
+pub fn run(command: &Args) -> CommandResult {
     let mut differing = 0;
     let mut text = String::new();
     let mut known = Vec::new();
@@ -55,7 +65,7 @@ pub fn record_catalogue(command: &Record) -> CommandResult {
         let to = command.to.display();
         let _ = writeln!(
             text,
-            "{differing} traces differ; `check record --to {to}` rewrites the known ones"
+            "{differing} traces differ; `cargo xtask record --to {to}` rewrites the known ones"
         );
     }
     Ok((code, text))

@@ -1,4 +1,4 @@
-//! `check mutants`: mutation testing of the model's rules.
+//! `cargo xtask rule-mutants`: mutation testing of the model's rules.
 //!
 //! A *mutant* is the model with one rule changed. It is searched in some small scenarios, and
 //! *survives* if no check notices the change.
@@ -6,19 +6,43 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::rule_mutants::evaluate::{Outcome, SCENARIOS, STATES, Verdict, evaluate};
+use crate::rule_mutants::survivors::reason;
+use crate::rule_mutants::{Mutant, page};
 use klog_search::Limits;
-use klog_studies::mutants::evaluate::{Outcome, SCENARIOS, STATES, Verdict, evaluate};
-use klog_studies::mutants::survivors::reason;
-use klog_studies::mutants::{Mutant, page};
 use serde_json::json;
 
-use super::args::{MutantFormat, Mutants};
-use super::exit::{self, CommandResult};
-use crate::names;
-use crate::parallel::{parallel_map, threads};
+use klog_check::cli::exit::{self, CommandResult};
+use klog_check::names;
+use klog_check::parallel::{parallel_map, threads};
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Mutate only this rule (`check list rules`).
+    #[arg(long, value_name = "NAME")]
+    rule: Option<String>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t = MutantFormat::Human)]
+    format: MutantFormat,
+    /// Number of mutants to check in parallel. Does not affect the result.
+    #[arg(long, value_name = "N", allow_negative_numbers = true,
+        value_parser = clap::value_parser!(u16).range(1..=256))]
+    threads: Option<u16>,
+}
+
+/// Output formats of `cargo xtask rule-mutants`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum MutantFormat {
+    /// Plain text.
+    Human,
+    /// Markdown tables.
+    Markdown,
+    /// One JSON document.
+    Json,
+}
 
 /// Checks the mutants in parallel and reports them in a fixed order.
-pub fn mutants(command: &Mutants, interrupted: &Arc<AtomicBool>) -> CommandResult {
+pub fn run(command: &Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
     let mut mutants = Mutant::all();
     if let Some(rule) = &command.rule {
         let rule = names::rule(rule)?;

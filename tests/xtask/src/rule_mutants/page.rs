@@ -1,4 +1,4 @@
-//! The output of `check mutants`: what kills each mutant, or why nothing does.
+//! The output of `cargo xtask rule-mutants`: what kills each mutant, or why nothing does.
 //!
 //! A *mutant* is one of the protocol's rules with an argument or its result changed, and a
 //! verdict's `fate` is its outcome. It is killed (`Noticed`), equivalent to its rule (`Same`), not
@@ -10,14 +10,14 @@ use std::fmt::Write as _;
 
 use super::evaluate::{ALSO_LEFT_OUT, Kill, LARGE, LEFT_OUT, Outcome, STATES, Verdict};
 use super::survivors::{Assessment, reason};
-use crate::text::thousands;
 use klog_search::Goal;
+use klog_studies::text::thousands;
 
 const HEAD: &str = "\
 # Mutants of the specification
 
 Each rule of `model/protocol/src/rules.rs::Rules` with one argument, or its result, mutated, and
-what kills the mutant. Printed by `check mutants --format markdown`.
+what kills the mutant. Printed by `cargo xtask rule-mutants --format markdown`.
 
 A name is rule, site and operator: `readable/result/leo` returns the argument `leo`, and
 `joins/join.hw/zero` passes the rule a high watermark of 0. Scenarios run smallest first, each

@@ -1,117 +1,76 @@
-//! `check twin`: checks the Rust port of one of Kafka's public TLA+ modules.
-//!
-//! Such a port is a *twin* of its module. The *ladder* is the series of modules from `hw` to
-//! `kip320`, which share their constants. `async-isr` has others. A *guard* is a precondition of an
-//! action, which `--without` removes.
+//! `cargo xtask twin`: searches a port of a TLA+ module, and prints what TLC would.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use klog_check::cli::exit::{self, CommandResult, UsageError};
+use klog_check::parallel::threads;
+use levelwise::{Options, PackedSpace, Until, search};
 
-use klog_studies::twin::async_isr::{self, AsyncIsr};
-use klog_studies::twin::run::{Job, Spec, run, run_twice};
-use klog_studies::twin::{Constants, MODULES, Module, Property, Twin};
-use klog_terms::usage::spelled;
+use super::{Constants, Guard, MODULES, Module, Property, Twin};
 
-use super::args::{self, Engine};
-use super::exit::{CommandResult, UsageError};
-use super::progress::ProgressReporter;
-use super::run::{connect_hosts, evaluate, finish, limits, search_files, validate_engine};
-use super::verdict::Criterion;
-use crate::names::{hint, shown};
-
-pub fn twin(command: &args::Twin, interrupted: &Arc<AtomicBool>) -> CommandResult {
-    let options = &command.options;
-    if options.engine == Engine::Stateright {
-        return Err("`check twin` is not supported by stateright; remove --engine".into());
-    }
-    validate_engine(options)?;
-    let job = job(command)?;
-
-    let mut limits = limits(options, interrupted);
-    let identity = job.identity();
-    let files = search_files(&command.files, options, &identity)?;
-    connect_hosts(&command.hosts, options, &identity, &mut limits)?;
-    limits.watch = ProgressReporter::new(options.show_progress).watch(&command.module);
-
-    let run = if options.audit { run_twice } else { run };
-    finish(run(&job, &limits, &files), |report| evaluate(&[report], Criterion::Properties, options))
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The module.
+    #[arg(long, value_parser = MODULES.each_ref().map(|module| module.name))]
+    module: String,
+    /// The number of replicas.
+    #[arg(long, default_value_t = 3)]
+    replicas: u8,
+    /// The most records in a log.
+    #[arg(long, default_value_t = 2)]
+    log_size: u8,
+    /// The number of records that are ever written.
+    #[arg(long, default_value_t = 2)]
+    max_records: u8,
+    /// The largest leader epoch; the first is 0.
+    #[arg(long, default_value_t = 2)]
+    max_leader_epoch: u8,
+    /// Check only this property, and stop at its shortest counterexample.
+    #[arg(long, value_parser = Property::ALL.map(Property::name))]
+    property: Option<String>,
+    /// Remove this guard from the module.
+    #[arg(long, value_name = "GUARD")]
+    without: Option<String>,
 }
 
-fn job(command: &args::Twin) -> Result<Job, UsageError> {
-    let module = resolve_module(command)?;
-    module.check().map_err(|out_of_range| out_of_range.to_string())?;
-
-    let known: Vec<&'static str> = match module {
-        Spec::Ladder(_) => Property::ALL.map(Property::name).to_vec(),
-        Spec::AsyncIsr(_) => async_isr::Property::ALL.map(async_isr::Property::name).to_vec(),
-    };
-    let only = match &command.property {
-        None => None,
-        Some(name) => Some(one_of("property", name, &known, |known| known)?),
-    };
-    Ok(Job { module, only: only.copied(), symmetry: command.symmetry })
-}
-
-/// Returns the module with its constants. Rejects the constants of other modules.
-fn resolve_module(command: &args::Twin) -> Result<Spec, UsageError> {
-    let names: Vec<&str> =
-        MODULES.iter().map(|module| module.name).chain([Spec::ASYNC_ISR]).collect();
-    let module = *one_of("module", &command.module, &names, |name| name)?;
-    let replicas = command.replicas;
-
-    let ladder_flags = [
-        ("--log-size", command.log_size),
-        ("--max-records", command.max_records),
-        ("--max-leader-epoch", command.max_leader_epoch),
-    ];
-    let async_isr_flags =
-        [("--max-offset", command.max_offset), ("--max-version", command.max_version)];
-    let reject = |flags: &[(&str, Option<u8>)], valid: &str| match flags
-        .iter()
-        .find(|(_, value)| value.is_some())
-    {
-        Some((flag, _)) => Err(format!("{flag} is not for {module}; it has {valid}")),
-        None => Ok(()),
-    };
-
-    if module == Spec::ASYNC_ISR {
-        reject(&ladder_flags, "--replicas, --max-offset and --max-version")?;
-        let guards = async_isr::Guard::ALL;
-        let without = removed_guard(command, &guards, |guard| guard.name())?;
-        let max_offset = command.max_offset.unwrap_or(1);
-        let max_version = command.max_version.unwrap_or(2);
-        return Ok(Spec::AsyncIsr(AsyncIsr { replicas, max_offset, max_version, without }));
-    }
-
-    let module = Module::by_name(module).expect("a known name");
-    let valid = "--replicas, --log-size, --max-records and --max-leader-epoch";
-    reject(&async_isr_flags, valid)?;
-    let without = removed_guard(command, module.guards, |guard| guard.name())?;
-    let [log_size, max_records, max_leader_epoch] =
-        ladder_flags.map(|(_, value)| value.unwrap_or(2));
+pub fn run(args: &Args) -> CommandResult {
+    let module = Module::by_name(&args.module).expect("clap has checked the name");
+    let Args { replicas, log_size, max_records, max_leader_epoch, .. } = *args;
     let constants = Constants { replicas, log_size, max_records, max_leader_epoch };
-    Ok(Spec::Ladder(Twin { module, constants, without }))
+    constants.check().map_err(|out_of_range| out_of_range.to_string())?;
+    let without = args.without.as_deref().map(|name| guard(module, name)).transpose()?;
+
+    let mut checked = Property::ALL.to_vec();
+    match &args.property {
+        Some(name) => checked.retain(|property| property.name() == name),
+        None => checked.retain(|property| module.holds.contains(property)),
+    }
+    let options = Options {
+        goals: checked.iter().map(|property| 1 << *property as u64).sum(),
+        until: if args.property.is_some() { Until::AllHit } else { Until::Exhausted },
+        threads: threads(None),
+        ..Options::default()
+    };
+    let space = PackedSpace::new(Twin { module, constants, without });
+    let outcome = search(&space, &options);
+
+    let mut lines = Vec::new();
+    for property in checked {
+        let Some(hit) = outcome.hit(property.name()) else { continue };
+        let path = outcome.path(&space, hit).expect("the model is deterministic");
+        lines.push(format!("{} is violated in {} steps:", property.name(), hit.steps()));
+        lines.extend(path.into_actions().iter().map(|action| format!("  {action}")));
+    }
+    let code = if lines.is_empty() { exit::OK } else { exit::VIOLATION };
+
+    let verdict = if outcome.bound().is_none() { "exhausted" } else { "bounded" };
+    lines.push(format!(
+        "{verdict}: {} states, {} generated, depth {}\n",
+        outcome.unique, outcome.counts.generated, outcome.depth
+    ));
+    Ok((code, lines.join("\n")))
 }
 
-fn removed_guard<G: Copy>(
-    command: &args::Twin,
-    guards: &[G],
-    name: impl Fn(&G) -> &'static str,
-) -> Result<Option<G>, UsageError> {
-    let Some(requested) = &command.without else { return Ok(None) };
-    one_of("guard", requested, guards, name).map(|guard| Some(*guard))
-}
-
-/// Finds the element of `all` whose name the user has `requested`, in any spelling.
-fn one_of<'a, T>(
-    what: &str,
-    requested: &str,
-    items: &'a [T],
-    name: impl Fn(&'a T) -> &'static str,
-) -> Result<&'a T, UsageError> {
-    let names: Vec<&str> = items.iter().map(&name).collect();
-    let meant = spelled(requested, names.iter().copied());
-    items.iter().find(|item| Some(name(item)) == meant).ok_or_else(|| {
-        format!("unknown {what} `{}`: {}", shown(requested), hint(requested, &names))
-    })
+fn guard(module: &Module, name: &str) -> Result<Guard, UsageError> {
+    let names: Vec<_> = module.guards.iter().map(|guard| guard.name()).collect();
+    let found = module.guards.iter().find(|guard| guard.name() == name);
+    found.copied().ok_or_else(|| format!("no guard `{name}`; {} has {names:?}", module.name))
 }

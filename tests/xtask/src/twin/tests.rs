@@ -16,9 +16,8 @@ use std::collections::BTreeMap;
 
 use levelwise::{Hit, Options, Outcome, PackedSpace, ReducedSpace, search as by_engine};
 
-use super::async_isr::AsyncIsr;
 use super::*;
-use crate::exact::{self, Counts};
+use klog_model_tests::exact::{self, Counts};
 
 /// Replicas, log size, records, largest leader epoch.
 type Size = (u8, u8, u8, u8);
@@ -36,17 +35,6 @@ fn constants((replicas, log_size, max_records, max_leader_epoch): Size) -> Const
 /// The next-state relation in the form that [`exact::search`] takes.
 fn next(twin: &Twin) -> impl Fn(&State, &mut dyn FnMut(State)) {
     move |state, each| twin.successors(state, &mut |_, next| each(next))
-}
-
-/// Like [`next`] for AsyncIsr, within its state constraint.
-fn next_async(twin: AsyncIsr) -> impl Fn(&async_isr::State, &mut dyn FnMut(async_isr::State)) {
-    move |state, each| {
-        twin.successors(state, &mut |_, next| {
-            if twin.admits(&next) {
-                each(next);
-            }
-        });
-    }
 }
 
 /// Searches the whole space breadth first, or stops at the first violation of `goal`.
@@ -88,44 +76,10 @@ fn symmetry_key(twin: &Twin) -> impl Fn(&State) -> Vec<u32> {
     }
 }
 
-/// Returns every reachable state of AsyncIsr within its state constraint.
-fn reachable_async(twin: AsyncIsr) -> Vec<async_isr::State> {
-    let mut all = Vec::new();
-    let visit = |state: &async_isr::State, _| {
-        all.push(*state);
-        true
-    };
-    exact::search(twin.initial(), Clone::clone, next_async(twin), visit);
-    all
-}
-
 /// Builds the module with this name and size. `without` is a guard to remove.
 fn twin(name: &str, size: Size, without: Option<Guard>) -> Twin {
     let module = Module::by_name(name).expect("a module");
     Twin { module, constants: constants(size), without }
-}
-
-fn async_twin(
-    replicas: Id,
-    max_offset: u8,
-    max_version: u8,
-    without: Option<async_isr::Guard>,
-) -> AsyncIsr {
-    AsyncIsr { replicas, max_offset, max_version, without }
-}
-
-/// Distinct states, depth, and the steps of the shortest violation.
-fn search_async(twin: AsyncIsr) -> (usize, usize, Option<usize>) {
-    let mut violated = None;
-    let visit = |state: &async_isr::State, depth| {
-        let valid = async_isr::Property::ValidHighWatermark.holds(&twin, state);
-        if violated.is_none() && !valid {
-            violated = Some(depth - 1);
-        }
-        true
-    };
-    let counts = exact::search(twin.initial(), Clone::clone, next_async(twin), visit);
-    (counts.unique, counts.depth, violated)
 }
 
 #[test]
@@ -235,19 +189,6 @@ fn strong_isr_does_not_see_an_unfenced_fetch() {
     let result = search(&twin("kip320", (3, 2, 2, 2), Some(Guard::FenceFetch)), None);
     assert_eq!(result.counts.unique, 863_029);
     assert!(!result.violated.contains_key(&Property::StrongIsr));
-}
-
-#[test]
-fn async_isr_is_the_one_that_tlc_explores() {
-    for (max_offset, unique, depth) in [(1, 1_460, 14), (2, 4_088, 17)] {
-        assert_eq!(search_async(async_twin(3, max_offset, 2, None)), (unique, depth, None));
-    }
-
-    // Without either guard, the invariant is violated after six steps.
-    for guard in async_isr::Guard::ALL {
-        let (_, _, violated) = search_async(async_twin(3, 2, 2, Some(guard)));
-        assert_eq!(violated, Some(6), "{}", guard.name());
-    }
 }
 
 #[test]
@@ -422,19 +363,5 @@ fn the_engine_finds_the_same_violations_without_a_guard() {
         let until = levelwise::Until::AllHit;
         let result = by_engine(&reduced, &Options { goals, until, ..Options::default() });
         assert_eq!(result.hit("strong-isr").map(Hit::steps), Some(steps), "{}", guard.name());
-    }
-}
-
-#[test]
-fn the_engine_agrees_on_async_isr() {
-    let size = |max_offset, without| AsyncIsr { replicas: 3, max_offset, max_version: 2, without };
-    for (max_offset, figure) in [(1, (1_460, 14)), (2, (4_088, 17))] {
-        let result = search_all_modes(size(max_offset, None));
-        assert_eq!((result.unique, result.depth), figure);
-        assert_eq!(result.hit("valid-high-watermark"), None);
-    }
-    for guard in async_isr::Guard::ALL {
-        let result = search_all_modes(size(2, Some(guard)));
-        assert_eq!(result.hit("valid-high-watermark").map(Hit::steps), Some(6), "{}", guard.name());
     }
 }

@@ -14,11 +14,11 @@ use klog_protocol::rules::Rules;
 use klog_search::scenario::by_name;
 use klog_search::system::System;
 use klog_search::{Goal, Limits, search};
-use klog_studies::mutants::evaluate::{Kill, Outcome, SCENARIOS, STATES, Verdict, evaluate};
-use klog_studies::mutants::survivors::SURVIVORS;
-use klog_studies::mutants::{Mutant, page};
+use xtask::rule_mutants::evaluate::{Kill, Outcome, SCENARIOS, STATES, Verdict, evaluate};
+use xtask::rule_mutants::survivors::SURVIVORS;
+use xtask::rule_mutants::{Mutant, page};
 
-/// The two smallest scenarios. `check mutants` runs the larger ones too.
+/// The two smallest scenarios. `cargo xtask rule-mutants` runs the larger ones too.
 const QUICK: &[&str] = SCENARIOS.split_at(2).0;
 
 fn limits() -> Limits {

@@ -22,7 +22,7 @@ use crate::sweep::answering;
 
 /// Formats the searches, which all have the same total and the same cluster.
 pub fn text(runs: &[Report], verbose: bool) -> String {
-    let scopes: Vec<Scope> = runs.iter().filter_map(Report::scope).collect();
+    let scopes: Vec<Scope> = runs.iter().map(Report::scope).collect();
     let unfinished = runs.iter().find(|run| !run.exhausted());
     let failed = runs.iter().find(|run| has_unknown_violation(run));
     // The verdict is about one search: the first with an unknown violation, or else one with a
@@ -98,7 +98,7 @@ fn left_out(runs: &[Report], scopes: &[Scope]) -> Vec<String> {
 
 /// Lists the failures in a row's path.
 fn combination(run: &Report, row: &Row) -> Option<String> {
-    let bounds = run.scope()?.bounds_for(row.path.as_ref()?);
+    let bounds = run.scope().bounds_for(row.path.as_ref()?);
     let kinds = Budget::ALL.into_iter().filter(|kind| bounds.budget(*kind) > 0);
     let counts = kinds.map(|kind| text::counted(bounds.budget(kind).into(), kind.label()));
     let counts = counts.collect::<Vec<_>>().join(", ");

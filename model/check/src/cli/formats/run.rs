@@ -12,7 +12,7 @@
 use std::fmt::Write as _;
 
 use klog_protocol::fault::{Detection, Fault};
-use klog_studies::report::{Outcome, Report, Row, RunBounds};
+use klog_studies::report::{Outcome, Report, Row};
 use klog_studies::text::{self, counted};
 use klog_studies::{suite, walks};
 use klog_terms::bounds::Elr;
@@ -131,7 +131,7 @@ pub fn shown_row(run: &Report) -> Option<&Row> {
 /// Formats a row's path as a table. `runs` are all searches of the question.
 pub fn steps(run: &Report, row: &Row, runs: &[Report], verbose: bool) -> String {
     let is_violated = row.result == Outcome::Violated;
-    let is_named = asks_for_one_property(run) && run.scope().is_some() && !verbose;
+    let is_named = asks_for_one_property(run) && !verbose;
 
     let heading = if is_violated && is_named {
         format!("{}:\n", violated(row))
@@ -168,15 +168,13 @@ pub fn recorded(runs: &[Report]) -> String {
 
 /// Suggests another search if the protocol has faults that this search did not expose.
 pub fn untried(run: &Report) -> Option<String> {
-    let is_model = matches!(run.bounds, RunBounds::Scenario(_));
     let loss_blame = run.loss().and_then(|row| blame(run, row));
     // A fault is exposed by a violation, or by a loss whose steps need some fault.
     let is_caught = run.violated().next().is_some()
         || loss_blame.is_some_and(|blame| !blame.needed().is_empty());
     // Other failures may reach a rule that these never ask, but cure no other kind of vacuity.
     let is_vacuous = run.unreached.len() > unasked_rules(run).count();
-    if !is_model
-        || run.faults.is_empty()
+    if run.faults.is_empty()
         || run.scenario == walks::SCENARIO
         || is_caught
         || is_vacuous
@@ -303,7 +301,7 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
     } else {
         sentences.push(unfinished(&bounded));
     }
-    if runs.iter().filter_map(Report::scope).all(|scope| scope.bounds.elr == Elr::Off) {
+    if runs.iter().map(Report::scope).all(|scope| scope.bounds.elr == Elr::Off) {
         sentences.push(WITHOUT_ELR.to_owned());
     }
     sentences.extend(only_walked(results));
@@ -365,7 +363,7 @@ fn all_hold(runs: &[Report]) -> String {
     if most > 1 {
         searched.extend(largest_cluster(runs));
     }
-    if let Some(scope) = widest.first().and_then(Report::scope) {
+    if let Some(scope) = widest.first().map(Report::scope) {
         let brokers = counted(scope.bounds.brokers.into(), "brokers");
         let records = counted(scope.bounds.records.into(), "records");
         searched.push(format!("{brokers} and {records} {}", with_failures(&widest)));
@@ -382,7 +380,7 @@ fn all_hold(runs: &[Report]) -> String {
 
 /// Names the largest cluster in which any one failure was searched.
 fn largest_cluster(runs: &[Report]) -> Option<String> {
-    let scopes = runs.iter().filter(|run| run.failures == Some(1)).filter_map(Report::scope);
+    let scopes = runs.iter().filter(|run| run.failures == Some(1)).map(Report::scope);
     let sizes = scopes.map(|scope| (scope.bounds.brokers, scope.bounds.effective_min_isr()));
     let (brokers, min_isr) = sizes.max()?;
     let brokers = counted(brokers.into(), "brokers");

@@ -3,7 +3,6 @@
 //! `twin(module, size, without)` builds a ported TLA+ module. A size lists the replicas, the log
 //! size, the records and the largest leader epoch, and `without` is a guard to remove.
 //!
-//! `async_twin(replicas, max_offset, max_version, without)` builds the module AsyncIsr, and
 //! `reachable` lists every state of a twin. An action's `by` is its name, and `who` its arguments.
 //! Replicas count from 0, but are displayed from `r1`.
 
@@ -30,20 +29,6 @@ fn an_action_determines_the_next_state() {
 }
 
 #[test]
-fn an_action_of_async_isr_determines_the_next_state() {
-    let twin = async_twin(3, 2, 2, None);
-    let mut kinds = BTreeSet::new();
-    for state in reachable_async(twin) {
-        let mut by_action = BTreeMap::new();
-        twin.successors(&state, &mut |action, next| {
-            assert_eq!(*by_action.entry(action).or_insert(next), next, "{action}");
-            kinds.insert(action.kind_index());
-        });
-    }
-    assert!(kinds.into_iter().eq(0..async_isr::Action::KINDS.len()));
-}
-
-#[test]
 fn actions_are_displayed_with_their_tla_names() {
     let shown = |by, who| Action { by, who }.to_string();
     for (by, who, expected) in [
@@ -63,10 +48,6 @@ fn actions_are_displayed_with_their_tla_names() {
     ] {
         assert_eq!(shown(by, who), expected);
     }
-    let request = async_isr::VersionedIsr { isr: Set::first(2), version: 0 };
-    let action = async_isr::Action::ControllerHandleRequest(request);
-    assert_eq!(action.to_string(), "ControllerHandleRequest({r1, r2} of version 0)");
-    assert_eq!(async_isr::Action::FollowerReplicate(1).to_string(), "FollowerReplicate(r2)");
 }
 
 /// The guards that are evaluated last in every action that uses them.
@@ -118,23 +99,6 @@ fn a_guard_blocks_the_steps_that_its_removal_enables() {
 }
 
 #[test]
-fn the_version_check_blocks_the_steps_that_its_removal_enables() {
-    let guarded = async_twin(3, 2, 2, None);
-    let without = AsyncIsr { without: Some(AsyncIsr::BLOCKING_GUARD), ..guarded };
-    let mut total_blocked = 0;
-    for state in reachable_async(guarded) {
-        let mut steps = 0;
-        let mut blocked = 0;
-        let mut unguarded_steps = 0;
-        guarded.explore(&state, &mut |_, _| steps += 1, &mut || blocked += 1);
-        without.successors(&state, &mut |_, _| unguarded_steps += 1);
-        assert_eq!(steps + blocked, unguarded_steps);
-        total_blocked += blocked;
-    }
-    assert!(total_blocked > 0);
-}
-
-#[test]
 fn permutations_commute_with_steps() {
     let twins = MODULES
         .iter()
@@ -166,26 +130,6 @@ fn properties_are_symmetric() {
             for property in Property::ALL {
                 assert_eq!(property.holds(&state), property.holds(&state.permute(&permutation)));
             }
-        }
-    }
-}
-
-#[test]
-fn async_isr_is_symmetric_in_its_followers() {
-    let twin = async_twin(3, 2, 2, None);
-    for state in reachable_async(twin) {
-        for permutation in twin.orders() {
-            let mut permuted_first = Vec::new();
-            let mut stepped_first = Vec::new();
-            twin.successors(&state.permute(&permutation), &mut |action, next| {
-                permuted_first.push((action, next));
-            });
-            twin.successors(&state, &mut |action, next| {
-                stepped_first.push((action.permute(&permutation), next.permute(&permutation)));
-            });
-            permuted_first.sort_unstable();
-            stepped_first.sort_unstable();
-            assert_eq!(permuted_first, stepped_first, "{permutation:?} {state:?}");
         }
     }
 }

@@ -67,33 +67,6 @@ fn every_state_is_unpacked_as_it_was_packed() {
     }
 }
 
-#[test]
-fn every_state_of_async_isr_is_unpacked_as_it_was_packed() {
-    let bounds = [(1, 2, 2), (2, 3, 3), (3, 2, 2), (4, 1, 1)];
-    let twins =
-        bounds.map(|(replicas, offset, version)| async_twin(replicas, offset, version, None));
-    let unguarded = async_isr::Guard::ALL.map(|guard| async_twin(3, 2, 2, Some(guard)));
-    for twin in twins.into_iter().chain(unguarded) {
-        let mut next = BTreeSet::new();
-        for state in reachable_async(twin) {
-            next.insert(state);
-            // The search may pack a state before it checks the constraint.
-            twin.successors(&state, &mut |_, state| {
-                next.insert(state);
-            });
-        }
-        let mut seen = BTreeSet::new();
-        for state in &next {
-            let mut words = Vec::new();
-            twin.pack(state, &mut words);
-            assert_eq!(words.len(), twin.words());
-            assert_eq!(twin.unpack(&words), *state, "{words:x?}");
-            seen.insert(words);
-        }
-        assert_eq!(seen.len(), next.len(), "{twin:?}");
-    }
-}
-
 /// Packs states with the largest values that fit, because no search reaches such states.
 #[test]
 fn the_largest_constants_fit() {
@@ -141,7 +114,6 @@ fn states_take_few_words() {
     assert_eq!(twin("kip320", (3, 2, 2, 2), None).words(), 2);
     assert_eq!(twin("kip320", (3, 3, 3, 3), None).words(), 3);
     assert_eq!(twin("kip320", (5, 8, 15, 7), None).words(), 11);
-    assert_eq!(async_twin(3, 2, 2, None).words(), 1);
 }
 
 #[test]
@@ -159,11 +131,4 @@ fn constants_that_do_not_fit_are_named_with_their_range() {
     ] {
         assert_eq!(check(size), Err(error.to_string()));
     }
-    let check = |replicas, offset, version| {
-        async_twin(replicas, offset, version, None).check().map_err(|error| error.to_string())
-    };
-    assert_eq!(check(5, 15, 7), Ok(()));
-    assert_eq!(check(0, 1, 1), Err("--replicas must be 1 to 5, not 0".to_string()));
-    assert_eq!(check(5, 16, 1), Err("--max-offset must be 0 to 15, not 16".to_string()));
-    assert_eq!(check(5, 1, 8), Err("--max-version must be 0 to 7, not 8".to_string()));
 }

@@ -9,18 +9,16 @@
 //!
 //! The verdict on a change is `proved`, `loses`, `not proved` if neither side decides, `not read`
 //! if the proof does not cover it, or `WRONG` if the search refutes the proof. A mutant is *killed*
-//! if `check mutants` notices it, and *survives* otherwise. `reason` has an entry for each known
+//! if `cargo xtask rule-mutants` notices it, and *survives* otherwise. `reason` has an entry for each known
 //! survivor.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klog_protocol::fault::{Detection, Fault};
+use klog_protocol::mutants::Mutant;
 use klog_search::scenario::{Scenario, by_name};
 use klog_search::{Checks, Files, Limits};
-use klog_studies::mutants::Mutant;
-use klog_studies::mutants::evaluate::SCENARIOS;
-use klog_studies::mutants::survivors::reason;
 use klog_studies::report::run;
 
 use super::*;
@@ -29,10 +27,10 @@ use crate::rule::tests::decides_like;
 use crate::rule::with_implied;
 use crate::sweep::{Sweep, hits};
 
-/// The state limit of each search for a fault, a killed mutant and a surviving mutant.
+/// The state limit of each search for a fault, and for a mutant with or without a proof.
 const FAULT_STATES: u64 = 4_000_000;
-const KILLED_STATES: u64 = 100_000;
-const SURVIVOR_STATES: u64 = 1_000_000;
+const UNPROVED_STATES: u64 = 100_000;
+const PROVED_STATES: u64 = 1_000_000;
 
 /// Whether the solver proves every obligation that these lines change in the plain ISR protocol.
 fn is_proved(lines: &[String]) -> bool {
@@ -52,11 +50,11 @@ fn verdict(
     protocol: &Protocol,
     lines: Option<&[String]>,
     scenarios: Vec<Scenario>,
-    states: u64,
+    states: fn(bool) -> u64,
 ) -> String {
     let is_proved = lines.is_some_and(is_proved);
 
-    let limits = Limits { states: Some(states), ..Limits::default() };
+    let limits = Limits { states: Some(states(is_proved)), ..Limits::default() };
     let runs = sweep(protocol)
         .run_in(scenarios, &limits, &mut |job, limits| run(job, limits, &Files::default()))
         .unwrap();
@@ -102,7 +100,9 @@ fn faults() {
         let Change { name, lines, is_read } = changes(protocol).remove(0);
         (
             name,
-            verdict(protocol, is_read.then_some(&lines), sweep(protocol).scenarios(), FAULT_STATES),
+            verdict(protocol, is_read.then_some(&lines), sweep(protocol).scenarios(), |_| {
+                FAULT_STATES
+            }),
         )
     });
 }
@@ -125,44 +125,21 @@ fn no_fault_that_puts_a_committed_record_at_risk_is_proved() {
     });
 }
 
-/// Uses the scenarios of `check mutants` except the large one, plus a reassignment scenario.
+/// Uses one deep scenario and all standard ones. Only a proved mutant can show that the proof is
+/// wrong, so the others get a short search.
 #[test]
 #[ignore = "long"]
-fn killed_mutants() {
-    let names = SCENARIOS[..SCENARIOS.len() - 1].iter().chain(&["put-back"]);
-    let scenarios: Vec<_> = names.map(|name| by_name(name).unwrap()).collect();
-    mutants(Group::Killed, |_| scenarios.clone(), KILLED_STATES);
-}
-
-/// Uses one deep scenario and all standard ones, including the large ones that `check mutants`
-/// omits.
-#[test]
-#[ignore = "long"]
-fn surviving_mutants() {
-    mutants(
-        Group::Surviving,
-        |protocol| sweep(protocol).scenarios().into_iter().chain(by_name("deep-all")).collect(),
-        SURVIVOR_STATES,
-    );
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Group {
-    Killed,
-    Surviving,
-}
-
-/// Cross-checks either the mutants that are known to survive the search, or all the others.
-fn mutants(group: Group, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync, states: u64) {
-    let survive = group == Group::Surviving;
+fn every_mutant() {
     let mut all = Mutant::all();
-    all.retain(|mutant| reason(&mutant.name).is_some() == survive && !mutant.is_equivalent());
+    all.retain(|mutant| !mutant.is_equivalent());
 
     count(&all, |mutant| {
         let rules = mutant.rules();
         let protocol = Protocol::plain().with_own("mutant", move |own| own.clone_from(&rules));
         let lines = line_of(mutant).map(|line| with_implied(&line));
-        (mutant.name.clone(), verdict(&protocol, lines.as_deref(), scenarios(&protocol), states))
+        let scenarios = sweep(&protocol).scenarios().into_iter().chain(by_name("deep-all"));
+        let states = |is_proved| if is_proved { PROVED_STATES } else { UNPROVED_STATES };
+        (mutant.name.clone(), verdict(&protocol, lines.as_deref(), scenarios.collect(), states))
     });
 }
 

@@ -1,11 +1,11 @@
-//! The latency of the Explorer, in the profile of `cargo run`: `cargo bench -p klog-conform --bench
+//! The latency of the Explorer, in the profile of `cargo run`: `cargo bench --bench
 //! explorer --profile dev`.
 //!
 //! The Explorer is the browser view of the model. A *story* is a stored path that it shows step by
 //! step, and in *free play* the page takes steps by itself. A *line* is one rule that a user types
 //! to change the protocol. Each latency is printed with its target.
 
-#[path = "../workspace/browser/long_path.rs"]
+#[path = "../browser/long_path.rs"]
 mod long_path;
 
 use std::hint::black_box;

@@ -1,6 +1,6 @@
 //! Replay throughput on the committed traces, in steps per second.
 //!
-//! `cargo bench -p klog-conform`. Each step encodes and decodes real frames and compares the
+//! `cargo bench --bench replay`. Each step encodes and decodes real frames and compares the
 //! complete state of every node.
 
 #[cfg(feature = "mutants")]
@@ -34,7 +34,7 @@ fn replay_all(traces: &[Trace]) -> usize {
 }
 
 fn main() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("in the workspace");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("in the workspace");
     let paths = files::committed(root).expect("traces are committed");
     let traces: Vec<Trace> = paths.iter().map(|path| files::read(path).expect("a trace")).collect();
     let steps = replay_all(&traces);

@@ -1,4 +1,4 @@
-//! Every figure that `conform results` can measure.
+//! Every figure that `cargo xtask results` can measure.
 //!
 //! A *figure* is a measured result in docs/results.md. Its `commands` are run, and its `reader`
 //! turns their output into one JSON value. By default that is the list of their JSON documents.
@@ -83,14 +83,14 @@ pub const FIGURES: &[Figure] = &[
     },
     Figure {
         name: "crash-points",
-        commands: &["conform crash-points"],
+        commands: &["cargo xtask crash-points"],
         sentence: "{/0/traces} traces, {/0/moments} crash points, **{/0/recoveries} recoveries**: \
                    {/0/wrong} failed.",
         ..COUNT
     },
     Figure {
         name: "cover",
-        commands: &["conform cover"],
+        commands: &["cargo xtask cover"],
         total: "{sum /traces} traces cover {sum /edges} transitions in {sum /steps} steps (lower \
                 bound {sum /least_steps}): {sum /differences} differences.",
         table: Some(Table {
@@ -110,13 +110,13 @@ pub const FIGURES: &[Figure] = &[
     },
     Figure {
         name: "core --check",
-        commands: &["conform core --check"],
+        commands: &["cargo xtask core --check"],
         sentence: "{/0/traces} traces, {/0/steps} steps, {/0/bytes} bytes.",
         ..COUNT
     },
     Figure {
         name: "corrupt",
-        commands: &["conform corrupt"],
+        commands: &["cargo xtask corrupt"],
         sentence: "**{/0/refused_percent} %** of the changed fields are rejected, and \
                    **{/0/untrue_refused_percent} %** of all invalid changes.",
         table: Some(Table {
@@ -172,10 +172,10 @@ pub const FIGURES: &[Figure] = &[
     Figure {
         name: "cover --threads 1",
         commands: &[
-            "conform cover --threads 1 --scenario fast-failover --disk memory",
-            "conform cover --threads 1 --scenario min-isr --disk memory",
-            "conform cover --threads 1 --scenario fast-failover --disk files",
-            "conform cover --threads 1 --scenario min-isr --disk files",
+            "cargo xtask cover --threads 1 --scenario fast-failover --disk memory",
+            "cargo xtask cover --threads 1 --scenario min-isr --disk memory",
+            "cargo xtask cover --threads 1 --scenario fast-failover --disk files",
+            "cargo xtask cover --threads 1 --scenario min-isr --disk files",
         ],
         kind: Kind::Time,
         total: "{/1/runs/0/steps_per_second} steps a second in memory and \
@@ -202,7 +202,7 @@ pub const FIGURES: &[Figure] = &[
     },
     Figure {
         name: "cross_check",
-        commands: &["cargo run --example cross_check -- faults"],
+        commands: &["cargo xtask cross-check"],
         kind: Kind::Long,
         reader: Reader::Words("agree on # of # faults. # violate the same invariants"),
         sentence: "**stateright and our engine agree on {/0} of {/1} faults**, and differ on \
@@ -211,7 +211,10 @@ pub const FIGURES: &[Figure] = &[
     },
     Figure {
         name: "speed",
-        commands: &["check bench --only partition-1-thread", "check bench --only actors-1-thread"],
+        commands: &[
+            "cargo xtask bench --only partition-1-thread",
+            "cargo xtask bench --only actors-1-thread",
+        ],
         kind: Kind::Time,
         sentence: "On one thread, our engine searches the replication model \
                    **{/0/benches/0/ratio} times as fast as stateright's checker**, and a plain \
@@ -220,10 +223,9 @@ pub const FIGURES: &[Figure] = &[
     },
     Figure {
         name: "twin",
-        commands: &["check twin --module kip320"],
-        reader: Reader::Json(reading::exhausted),
-        sentence: "The search is exhausted with {/0/states} states, {/0/first/generated} \
-                   generated, at depth {/0/first/depth}.",
+        commands: &["cargo xtask twin --module kip320"],
+        reader: Reader::Words("exhausted: # states, # generated, depth #"),
+        sentence: "The search is exhausted with {/0} states, {/1} generated, at depth {/2}.",
         ..COUNT
     },
     ANY_FAILURES,
@@ -297,7 +299,7 @@ pub const FIGURES: &[Figure] = &[
     },
     Figure {
         name: "walks",
-        commands: &["cargo run --example walks -- faults"],
+        commands: &["cargo xtask walks faults"],
         kind: Kind::Time,
         reader: Reader::Words(
             "# of # faults are caught, # of them within ten seconds, and # with a lost record. The \

@@ -1,0 +1,34 @@
+//! The commands of maintainers. `cargo xtask help` lists them.
+
+#![expect(missing_docs, reason = "an inner crate")]
+
+// Replaces the implementation with a copy whose mutants can be switched on at run time.
+#[cfg(feature = "mutants")]
+extern crate klog_mutated as klog;
+
+// Generated files.
+pub mod core_set;
+pub mod figures;
+pub mod kafka_traces;
+pub mod record;
+pub mod results;
+
+// Checks of the real code, and of those checks.
+pub mod corrupt;
+pub mod cover;
+pub mod crash_points;
+pub mod graph;
+#[cfg(feature = "mutants")]
+pub mod mutants;
+
+// Checks of the model and its search.
+pub mod any_failures;
+mod changes;
+pub mod cross_check;
+pub mod rule_mutants;
+pub mod twin;
+
+// Measurements.
+pub mod bench;
+pub mod spill_cost;
+pub mod walks;

@@ -1,0 +1,106 @@
+//! `cargo xtask`: parses the command line, and runs a maintainer's command.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use clap::Parser;
+use klog_check::cli::exit::{self, CommandResult};
+use klog_check::cli::handle_signals;
+use klog_harness::cli::progress::during;
+use klog_harness::cli::shared::{complain, exit_after_output, print_text};
+use xtask::{
+    any_failures, bench, core_set, corrupt, cover, crash_points, cross_check, kafka_traces, record,
+    results, rule_mutants, spill_cost, twin, walks,
+};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// The commands of maintainers. For a long one, set CARGO_PROFILE_DEV_OPT_LEVEL=2.
+#[derive(Debug, Parser)]
+#[command(bin_name = "cargo xtask")]
+enum Task {
+    /// Write traces/conform and traces/diverge.
+    Record(record::command::Args),
+    /// Write traces/core: a few traces that cover every class of step.
+    Core(core_set::command::Args),
+    /// Write traces/kafka and traces/kafka-core.
+    KafkaTraces(kafka_traces::command::Args),
+    /// Measure and update the figures in docs/results.md.
+    Results(results::Args),
+
+    /// Cover every transition of a scenario in the fewest steps, and replay those traces.
+    Cover(cover::command::Args),
+    /// Crash brokers at every write and flush of the traces, and check each recovery.
+    CrashPoints(crash_points::Args),
+    /// Alter every field of the traces in turn, and check that the change is detected.
+    Corrupt(corrupt::command::Args),
+    /// Switch on each mutant of the real code, and report which checks kill it.
+    #[cfg(feature = "mutants")]
+    Mutants(xtask::mutants::command::Args),
+
+    /// Mutate each rule of the model, and report which check kills each mutant.
+    RuleMutants(rule_mutants::command::Args),
+    /// Count the faults and mutants that a search of any few failures catches.
+    AnyFailures {
+        /// `faults`, `mutants`, or names of either [default: all, which takes hours].
+        names: Vec<String>,
+    },
+    /// Compare the verdicts of stateright's checker with ours, fault by fault.
+    CrossCheck {
+        /// The faults [default: all].
+        faults: Vec<String>,
+    },
+    /// Search a port of one of Kafka's public TLA+ modules, for comparison with TLC.
+    Twin(twin::command::Args),
+
+    /// Time the search engine beside other model checkers.
+    Bench(bench::command::Args),
+    /// Measure random walks.
+    Walks {
+        /// `faults [SEED]`, `mutants` or `speed`.
+        what: Vec<String>,
+    },
+    /// Measure the cost of spilling a search to disk.
+    SpillCost(spill_cost::Args),
+}
+
+fn main() -> ExitCode {
+    klog::storage::disk::raise_file_limit();
+
+    ExitCode::from(match Task::parse() {
+        Task::Record(args) => print(record::command::run(&args)),
+        Task::Core(args) => during(|| core_set::command::run(&args)),
+        Task::KafkaTraces(args) => kafka_traces::command::run(&args),
+        Task::Results(args) => results::run(&args),
+
+        Task::Cover(args) => during(|| cover::command::run(&args)),
+        Task::CrashPoints(args) => during(|| crash_points::run(&args)),
+        Task::Corrupt(args) => during(|| corrupt::command::run(&args)),
+        #[cfg(feature = "mutants")]
+        Task::Mutants(args) => during(|| xtask::mutants::command::run(&args)),
+
+        Task::RuleMutants(args) => {
+            let interrupted = Arc::default();
+            handle_signals(&interrupted);
+            print(rule_mutants::command::run(&args, &interrupted))
+        }
+        Task::AnyFailures { names } => any_failures::run(&names),
+        Task::CrossCheck { faults } => cross_check::run(&faults),
+        Task::Twin(args) => print(twin::command::run(&args)),
+
+        Task::Bench(args) => print(bench::command::run(&args)),
+        Task::Walks { what } => walks::run(&what),
+        Task::SpillCost(args) => {
+            spill_cost::run(&args);
+            exit::OK
+        }
+    })
+}
+
+fn print(result: CommandResult) -> u8 {
+    match result {
+        Ok((code, text)) => exit_after_output(print_text(&text), code),
+        Err(what) => complain(&what),
+    }
+}

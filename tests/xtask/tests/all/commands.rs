@@ -1,0 +1,70 @@
+//! Each command runs, and none passes without having checked something.
+
+use std::fs;
+
+use klog_protocol::fault::Fault;
+use klog_terms::Trace;
+use serde_json::Value;
+
+use crate::support::{exit, read, run, unwrapped};
+
+const WITH_A_RECORD: &str = "traces/conform/truncate-to-hw-corrected.jsonl";
+const WITHOUT_A_RECORD: &str = "traces/conform/one-crash-isr-shrunk.jsonl";
+
+#[track_caller]
+fn expect(line: &str, code: i32, words: &str) {
+    let ran = run("xtask", &line.split(' ').collect::<Vec<_>>());
+    let printed = unwrapped(&format!("{}{}", ran.out, ran.err));
+    assert!(ran.code == Some(code) && printed.contains(words), "{:?}: {printed}", ran.code);
+}
+
+#[test]
+fn crash_points_need_a_write() {
+    expect(&format!("crash-points {WITH_A_RECORD}"), exit::OK, ", 0 failed");
+    expect(&format!("crash-points {WITHOUT_A_RECORD}"), exit::VACUOUS, "no broker has a record");
+}
+
+#[test]
+#[ignore = "slow"]
+fn corrupt_needs_a_trace_that_replays_before_it_is_altered() {
+    expect(&format!("corrupt {WITHOUT_A_RECORD}"), exit::OK, "rejected");
+
+    let mut trace = Trace::parse(&read(WITHOUT_A_RECORD)).unwrap();
+    trace.start.brokers.values_mut().for_each(|view| view.hw_checkpoint += 9);
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("x.jsonl"), trace.to_text()).unwrap();
+    let line = format!("corrupt {}", folder.path().display());
+    expect(&line, exit::VACUOUS, "even without a change");
+}
+
+#[test]
+fn twin_exhausts_a_small_module_and_finds_a_violation() {
+    expect("twin --module kip320 --replicas 2", exit::OK, "exhausted: 5973 states");
+    let line = "twin --module hw --replicas 2 --property strong-isr";
+    expect(line, exit::VIOLATION, "strong-isr is violated in");
+}
+
+#[test]
+fn rule_mutants_kills_those_of_one_rule() {
+    expect("rule-mutants --rule raised", exit::OK, "11 killed");
+}
+
+#[test]
+fn bench_measures_a_search() {
+    let ran = run("xtask", &["bench", "--case", "partition/1"]);
+    let measured: Value = serde_json::from_str(&ran.out).expect(&ran.err);
+    assert!(measured["unique"].as_u64() > Some(1_000), "{measured}");
+    assert!(measured["seconds"].as_f64() > Some(0.0), "{measured}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn both_engines_agree_on_every_fault_that_stateright_can_express() {
+    let ran = run("xtask", &["cross-check"]);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""), "{}", ran.out);
+    let numbers: Vec<usize> = ran.out.split_whitespace().flat_map(str::parse).collect();
+    let [agreed, faults, violating, ..] = numbers[..] else { panic!("{}", ran.out) };
+    assert_eq!(faults, Fault::ALL.len());
+    // Four faults cannot be expressed, and one has no finite state space.
+    assert!(agreed + 5 >= faults && violating >= 19, "{}", ran.out);
+}

@@ -1,0 +1,13 @@
+//! The tests of the commands of maintainers.
+
+mod commands;
+mod corrupt;
+mod graphs;
+mod record;
+mod results;
+mod rule_mutants;
+#[path = "../../../workspace/all/support.rs"]
+#[expect(dead_code, reason = "the workspace's tests use the rest")]
+mod support;
+
+const PROGRAMS: &[(&str, &str)] = &[("xtask", env!("CARGO_BIN_EXE_xtask"))];

@@ -1,16 +1,44 @@
-//! Types that describe and check the behaviour of a cluster, and the format of a trace.
+//! The terms in which the model and the implementation are compared. This has no protocol logic.
 //!
-//! Import from [`open`], whose types can grow. The paths of the releases up to 0.2 still work, but
-//! are not shown here. The code is in `traces/terms`.
+//! These are what happened ([`Action`]), what was observed ([`ClusterView`], [`Message`]), and what
+//! must hold ([`property::Property`]). A [`Trace`] file carries all three. Each property is written
+//! once, and is checked on model states, replayed steps and recorded traces.
+//!
+//! This crate is internal, and its API can change in any release. Depend on `klog-trace` instead.
 
-/// What happened, what was observed, and what must hold.
-pub mod open {
-    #[doc(inline)]
-    pub use klog_terms::{
-        Acks, Action, BrokerView, ClientResponse, ClusterView, Connection, ControllerView,
-        Divergence, Elections, Envelope, EpochStart, Expect, Ghost, Header, Image, Message,
-        MetadataVersion, ProcessState, Record, Role, RuleSet, Safeguards, Step, Trace, TraceError,
-        World, acks, action, assignment, bounds, check_header, checks, diff, ghost, message,
-        progress, property, trace, usage, view, witness,
-    };
+#![cfg_attr(not(test), forbid(clippy::disallowed_methods))]
+
+pub mod acks;
+pub mod action;
+pub mod assignment;
+pub mod bounds;
+pub mod checks;
+pub mod diff;
+mod elections;
+#[cfg(test)]
+mod fixture;
+pub mod ghost;
+pub mod json;
+pub mod message;
+pub mod progress;
+pub mod property;
+pub mod trace;
+pub mod usage;
+mod version;
+pub mod view;
+pub mod witness;
+
+pub use action::{Acks, Action, ActionKind, Connection};
+pub use elections::Elections;
+pub use ghost::Ghost;
+pub use message::{ClientResponse, Envelope, Image, Message};
+pub use trace::{Divergence, Expect, Header, Step, Trace, TraceError, check_header};
+pub use version::{FULL_KLOG, KLOG, MetadataVersion, PLAIN, RuleSet, Safeguards};
+pub use view::{
+    BrokerView, ClusterView, ControllerView, EpochStart, ProcessState, Record, Role, World,
+};
+
+/// For `skip_serializing_if`: a trace omits optional fields that have their default value.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }

@@ -1,4 +1,4 @@
-//! Passes the source directory to the build script of `klog-search`, as `DEP_KLOG_PROTOCOL_SRC`.
+//! Passes the source directory to the build script of `klog-search`, as `DEP_KLOG_MODEL_SRC`.
 
 fn main() -> Result<(), std::env::VarError> {
     println!("cargo::rerun-if-changed=build.rs");

@@ -8,9 +8,8 @@
 use std::net::{SocketAddr, TcpListener};
 use std::process::ExitCode;
 
-use klog_protocol::Protocol;
-use klog_protocol::actor_model::{Answer, bounds, check, model};
-use klog_protocol::fault::Fault;
+use klog_model::actor_model::{Answer, bounds, check, model};
+use klog_model::{Fault, Protocol};
 use stateright::Model;
 
 #[global_allocator]

@@ -4,14 +4,11 @@
 
 use std::sync::Arc;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::rules::isr::{Join, joins};
-use klog_model::open::protocol::rules::{BrokerFacts, Rules};
-use klog_model::open::search::report::{Job, Report, run};
-use klog_model::open::search::text;
-use klog_model::open::search::{Files, Limits};
-use klog_trace::open::Acks;
-use klog_trace::open::bounds::Bounds;
+use klog_model::rules::isr::{Join, joins};
+use klog_model::rules::{BrokerFacts, Rules};
+use klog_model::{Acks, Bounds, Protocol};
+use klog_search::report::{Job, Report, run};
+use klog_search::{Files, Limits, text};
 
 /// The rule: a follower that lacks one committed record is close enough to join the ISR.
 fn joins_within_one(join: Join, _: BrokerFacts) -> bool {

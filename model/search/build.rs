@@ -9,7 +9,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut hasher = Xxh3::new();
-    for folder in [var("DEP_KLOG_TERMS_SRC")?, var("DEP_KLOG_PROTOCOL_SRC")?, "src".to_owned()] {
+    let terms = var("DEP_KLOG_TRACE_DIR")? + "/src";
+    for folder in [terms, var("DEP_KLOG_MODEL_SRC")?, "src".to_owned()] {
         println!("cargo::rerun-if-changed={folder}");
         for entry in WalkDir::new(folder).sort_by_file_name() {
             let path = entry?.into_path();

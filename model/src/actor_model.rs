@@ -11,11 +11,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use klog_terms::action::CONTROLLER;
-use klog_terms::bounds::{Bounds, Budget};
-use klog_terms::message::Kind;
-use klog_terms::view::Session;
-use klog_terms::{Acks, Image, Record};
+use klog_trace::action::CONTROLLER;
+use klog_trace::bounds::{Bounds, Budget};
+use klog_trace::message::Kind;
+use klog_trace::view::Session;
+use klog_trace::{Acks, Image, Record};
 use stateright::actor::{
     Actor, ActorModel, ActorModelState, Command, Id, Network, Out, model_timeout,
 };

@@ -6,10 +6,10 @@
 //! `actor.rules`, so that a *fault* (a known bug) can replace it, and `facts` is the state that
 //! such a replacement may read. Codes such as M6 name the rules in docs/protocol.md.
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::checks::Grounds;
-use klog_terms::view::{PendingFlush, ProcessState, Role};
-use klog_terms::{BrokerView, EpochStart, Image, Message, Record};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::checks::Grounds;
+use klog_trace::view::{PendingFlush, ProcessState, Role};
+use klog_trace::{BrokerView, EpochStart, Image, Message, Record};
 
 use crate::controller::checks::checks_of;
 use crate::controller::{self, reassignment};
@@ -522,10 +522,10 @@ mod tests {
     use std::borrow::Cow;
     use std::sync::Arc;
 
-    use klog_terms::action::CONTROLLER;
-    use klog_terms::bounds::Bounds;
-    use klog_terms::view::{Outcome, Proposal, Role};
-    use klog_terms::{Acks, BrokerView, Message, Record};
+    use klog_trace::action::CONTROLLER;
+    use klog_trace::bounds::Bounds;
+    use klog_trace::view::{Outcome, Proposal, Role};
+    use klog_trace::{Acks, BrokerView, Message, Record};
     use stateright::actor::{Actor, Out};
 
     use crate::Protocol;

@@ -15,13 +15,13 @@ pub mod starts;
 
 use std::sync::Arc;
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::assignment::{Assignment, BrokerSet};
-use klog_terms::bounds::{Elr, Unclean};
-use klog_terms::checks::History;
-use klog_terms::message::Member;
-use klog_terms::view::{BrokerState, Session};
-use klog_terms::{ControllerView, Image, Message};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::assignment::{Assignment, BrokerSet};
+use klog_trace::bounds::{Elr, Unclean};
+use klog_trace::checks::History;
+use klog_trace::message::Member;
+use klog_trace::view::{BrokerState, Session};
+use klog_trace::{ControllerView, Image, Message};
 
 use crate::epoch::bump;
 use crate::node::{Event, LogReport, NodeActor, Outbox, id};

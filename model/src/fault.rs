@@ -19,15 +19,15 @@
 
 use std::sync::Arc;
 
-use klog_terms::EpochStart;
-use klog_terms::action::Node;
-use klog_terms::progress::Progress::{CanSettle, Served};
-use klog_terms::property::Property::{
+use klog_trace::EpochStart;
+use klog_trace::action::Node;
+use klog_trace::progress::Progress::{CanSettle, Served};
+use klog_trace::property::Property::{
     AcknowledgedHonestly, CandidatesComplete, CommittedSurvives, ConsistentRead, EndOffsetKept,
     EpochsOrdered, HwInLog, IsrSound, KnownCommittedKept, LeaderHwMonotone, LogsMatch,
     NoDuplicates, NoGaps, OffsetCommitsKept, OneCopySuffices, RefusedWritesNothing,
 };
-use klog_terms::view::{FollowerState, Proposal, Session};
+use klog_trace::view::{FollowerState, Proposal, Session};
 
 use crate::goal::Goal::{self, Lose, Violate};
 use crate::rules::leader::{admits, epoch_end, fence, progress_at_start};

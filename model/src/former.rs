@@ -6,8 +6,8 @@
 //! The *safeguards* are the recorded epoch starts and the replicas' objections, which are switched
 //! on and off apart from the version.
 
-use klog_terms::MetadataVersion::{self, V1, V2, V3, V4, V5};
-use klog_terms::{RuleSet, Trace};
+use klog_trace::MetadataVersion::{self, V1, V2, V3, V4, V5};
+use klog_trace::{RuleSet, Trace};
 
 use crate::Protocol;
 use crate::fault::Fault;

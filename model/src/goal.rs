@@ -1,8 +1,8 @@
 //! What a search can look for. Each fault names the goal by which it is detected.
 
-use klog_terms::progress::{PROGRESS, Progress};
-use klog_terms::property::{Kind, Property};
-use klog_terms::witness::Witness;
+use klog_trace::progress::{PROGRESS, Progress};
+use klog_trace::property::{Kind, Property};
+use klog_trace::witness::Witness;
 
 /// What a search looks for; each goal is one row of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 //! fixes. A trace lists its faults in its header, so the models here must keep their faults and the
 //! order of those.
 
-use klog_terms::Trace;
+use klog_trace::Trace;
 
 use crate::fault::Fault;
 use crate::{FULL_KLOG, KAFKA_RECOVERY, KLOG, PLAIN, Protocol, releases};

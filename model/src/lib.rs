@@ -3,9 +3,6 @@
 //! A [`Protocol`] is a [`RuleSet`] plus any faults and custom rules. `klog` has the rules that
 //! `klog serve` runs, and [`releases`] has those of Kafka.
 //! [`actor_model`] runs the actors in stateright's own `ActorModel`.
-//!
-//! This crate is internal: depend on `klog-model` instead. Only the items that it re-exports are
-//! stable.
 
 #![cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 
@@ -30,12 +27,13 @@ mod symmetry;
 use std::fmt;
 use std::sync::Arc;
 
-use klog_terms::bounds::Bounds;
-use klog_terms::view::Policy;
-pub use klog_terms::{FULL_KLOG, KLOG, PLAIN};
-use klog_terms::{RuleSet, Safeguards};
+pub use klog_trace::Acks;
+pub use klog_trace::bounds::Bounds;
+use klog_trace::view::Policy;
+pub use klog_trace::{FULL_KLOG, KLOG, PLAIN};
+use klog_trace::{RuleSet, Safeguards};
 
-use crate::fault::Fault;
+pub use crate::fault::Fault;
 pub use crate::former::{FORMER_RULES, KAFKA_RECOVERY};
 pub use crate::ladder::{FORMER, KAFKA, KAFKA_ALONE, LADDER, Version};
 use crate::rules::{Asked, RuleInfo, Rules};

@@ -7,12 +7,12 @@ use std::borrow::Cow;
 use std::num::NonZero;
 use std::sync::Arc;
 
-use klog_terms::action::{Acks, CONTROLLER, Node};
-use klog_terms::assignment::BrokerSet;
-use klog_terms::bounds::{Bounds, Clock, Elr, Unclean};
-use klog_terms::checks::{Grounds, Report};
-use klog_terms::view::Policy;
-use klog_terms::{BrokerView, ClientResponse, ControllerView, Elections, Image, Message};
+use klog_trace::action::{Acks, CONTROLLER, Node};
+use klog_trace::assignment::BrokerSet;
+use klog_trace::bounds::{Bounds, Clock, Elr, Unclean};
+use klog_trace::checks::{Grounds, Report};
+use klog_trace::view::Policy;
+use klog_trace::{BrokerView, ClientResponse, ControllerView, Elections, Image, Message};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 
@@ -230,8 +230,8 @@ impl NodeActor {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum NodeState {
-    Controller(#[serde(deserialize_with = "klog_terms::json::parse")] ControllerView),
-    Broker(#[serde(deserialize_with = "klog_terms::json::parse")] BrokerView),
+    Controller(#[serde(deserialize_with = "klog_trace::json::parse")] ControllerView),
+    Broker(#[serde(deserialize_with = "klog_trace::json::parse")] BrokerView),
     Client(Client),
 }
 

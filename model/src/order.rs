@@ -6,8 +6,8 @@
 
 use std::array;
 
-use klog_terms::Action;
-use klog_terms::action::Node;
+use klog_trace::Action;
+use klog_trace::action::Node;
 
 /// The largest cluster of the model.
 pub const MAX_BROKERS: Node = 5;

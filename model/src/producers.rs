@@ -4,15 +4,15 @@
 //! a plain producer writes too. A broker remembers the idempotent producer's batches after they are
 //! deleted: the placeholder of a deleted record keeps its value.
 
-use klog_terms::action::Node;
-use klog_terms::{BrokerView, ClientResponse};
+use klog_trace::action::Node;
+use klog_trace::{BrokerView, ClientResponse};
 
 use crate::broker::{self, follower, leader};
 use crate::node::{Client, Event, NodeActor, Outbox};
 
 /// The actors of a scenario with [two producers].
 ///
-/// [two producers]: klog_terms::bounds::Bounds::has_two_producers
+/// [two producers]: klog_trace::bounds::Bounds::has_two_producers
 pub(crate) struct TwoProducers<'a> {
     pub actor: &'a NodeActor,
     /// The idempotent producer writes the values 1 to `batches`. The non-idempotent producer writes

@@ -24,10 +24,10 @@ pub mod starts;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-use klog_terms::action::{Acks, Node};
-use klog_terms::message::Member;
-use klog_terms::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
-use klog_terms::{EpochStart, Record};
+use klog_trace::action::{Acks, Node};
+use klog_trace::message::Member;
+use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
+use klog_trace::{EpochStart, Record};
 
 use crate::mutants::{Mutations, mutants_of};
 

@@ -1,8 +1,8 @@
 //! The clusters and budgets of long paths, which try more failures than a search could.
 
 use klog_search::scenario::{Scenario, standard};
-use klog_terms::Acks;
-use klog_terms::bounds::{Bounds, Budget};
+use klog_trace::Acks;
+use klog_trace::bounds::{Bounds, Budget};
 
 /// The maximum number of records on one path.
 const RECORDS: u8 = 5;

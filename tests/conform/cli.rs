@@ -22,7 +22,7 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
 use klog_check::names::arguments::{hints, respell};
 use klog_check::refusal;
-use klog_terms::usage::print_error;
+use klog_trace::usage::print_error;
 
 use shared::{INTERNAL, USAGE};
 

@@ -12,12 +12,12 @@ use klog::storage::disk::MemDisk;
 use klog_check::explorer::library::{Item, Library, NavigatorCache, Story};
 use klog_check::explorer::models::{ModelSide, Models};
 use klog_check::explorer::navigator::{Navigator, Side};
-use klog_replay::adapter::{AdapterError, Cluster};
+use klog_conform::adapter::{AdapterError, Cluster};
 use klog_search::system::System;
-use klog_terms::trace::Start;
-use klog_terms::{Action, ClusterView, Connection, Envelope, Step, Trace};
+use klog_trace::trace::Start;
+use klog_trace::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
-use crate::lockstep::discarded;
+use klog_conform::lockstep::discarded;
 
 /// The name of the real code in the protocol menu and in links.
 pub const CODE: &str = klog_check::explorer::CODE;
@@ -49,7 +49,7 @@ impl Side for CodeSide {
     fn start(&self) -> (LockstepState, Start) {
         let bounds = self.0.bounds();
         let begin = || -> Result<_, AdapterError> {
-            let cluster = crate::lockstep::cluster_for(self.system())?;
+            let cluster = klog_conform::lockstep::cluster_for(self.system())?;
             let ids = 1..=cluster.brokers();
             let brokers = ids
                 .map(|id| Ok((id, cluster.observe(id)?)))
@@ -173,8 +173,8 @@ impl Library for WithCode {
         // Two names stand for the real code: with all of klog's rules, and with only those of
         // `plain-isr`. Each is paired with that model. Any other name is a model alone.
         let protocol = match rules {
-            CODE => klog_protocol::KLOG,
-            klog_check::explorer::PLAIN_CODE => klog_protocol::PLAIN,
+            CODE => klog_model::KLOG,
+            klog_check::explorer::PLAIN_CODE => klog_model::PLAIN,
             _ => return self.models.open(scenario, rules),
         };
         let bounds = self.models.scope(scenario)?;

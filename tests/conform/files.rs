@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use klog_check::cli::traces as embedded;
-use klog_terms::Trace;
+use klog_trace::Trace;
 
 /// The subfolders that `cargo xtask record` writes.
 const FOLDERS: [&str; 3] = ["conform", "core", "diverge"];

@@ -1,7 +1,7 @@
 //! Turns on mutants of the real code. Each is behind a switch that has the name of its fault.
 
 use klog::mutant::{self, NAMES, UNWATCHED};
-use klog_protocol::fault::Fault;
+use klog_model::fault::Fault;
 
 /// The faults that have a mutant, in the model's order.
 pub fn mutants() -> impl Iterator<Item = Fault> {

@@ -3,10 +3,10 @@
 //! On a leader change it truncates to its high watermark, as Kafka did before KIP-101. It supports
 //! one other broker, no crashes and no ISR changes. See docs/replicas.md.
 
-use klog_conform::open::own::{Broker, Input, NotSupported, Output, check, new_view};
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::view::{DelayedProduce, Role};
-use klog_trace::open::{Acks, BrokerView, ClientResponse, EpochStart, Image, Message, Record};
+use klog_conform::own::{Broker, Input, NotSupported, Output, check, new_view};
+use klog_trace::bounds::Bounds;
+use klog_trace::view::{DelayedProduce, Role};
+use klog_trace::{Acks, BrokerView, ClientResponse, EpochStart, Image, Message, Record};
 
 // Kafka's error codes.
 const NONE: i16 = 0;

@@ -48,11 +48,11 @@ use klog::storage::disk::{Disk, DiskError};
 use klog::storage::log::{Log, LogConfig, LogError};
 use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog::wire::TopicId;
-use klog_terms::Elections;
-use klog_terms::action::{CONTROLLER, Node as Id};
-use klog_terms::bounds::{self, Bounds, Interleaving};
-use klog_terms::message::Kind;
-use klog_terms::{
+use klog_trace::Elections;
+use klog_trace::action::{CONTROLLER, Node as Id};
+use klog_trace::bounds::{self, Bounds, Interleaving};
+use klog_trace::message::Kind;
+use klog_trace::{
     Action, ClientResponse, Connection, Envelope, MetadataVersion, RuleSet, Step, Trace,
 };
 

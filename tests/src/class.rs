@@ -13,10 +13,10 @@ use std::fmt;
 use klog_search::system::Outcome;
 use klog_search::system::network;
 use klog_search::system::state::{State, StateExt as _};
-use klog_terms::ActionKind;
-use klog_terms::action::Node;
-use klog_terms::view::Outcome as ProposalOutcome;
-use klog_terms::{
+use klog_trace::ActionKind;
+use klog_trace::action::Node;
+use klog_trace::view::Outcome as ProposalOutcome;
+use klog_trace::{
     Acks, Action, BrokerView, ClientResponse, Envelope, Image, Message, ProcessState, Role,
 };
 
@@ -292,12 +292,14 @@ pub fn uncovered_values<'a>(classes: impl Iterator<Item = &'a Class>) -> (Vec<St
 }
 
 /// What is read of a state to classify a step from it.
-pub(crate) trait Snapshot {
+pub trait Snapshot {
+    /// A broker's state.
     fn view_of(&self, broker: Node) -> &BrokerView;
     /// The controller's image.
     fn image(&self) -> &Image;
     /// The image at this position in the broker's queue of metadata records.
     fn unread_image(&self, broker: Node, position: usize) -> Option<&Image>;
+    /// The message that this action would deliver.
     fn delivered_by(&self, action: Action) -> Option<&Message>;
 }
 

@@ -10,17 +10,17 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use klog::storage::disk::MemDisk;
-use klog_protocol::Protocol;
-use klog_replay::adapter::{
+use crate::adapter::{
     AdapterError, Cluster, CrashKind, IdleSource, Recovery, SnapshotDisk, recover,
 };
+use klog::storage::disk::MemDisk;
+use klog_model::Protocol;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::system::state::{State, StateExt as _};
-use klog_terms::action::Node as Id;
-use klog_terms::bounds::{Bounds, Flush};
-use klog_terms::{Action, BrokerView, ProcessState, Trace};
+use klog_trace::action::Node as Id;
+use klog_trace::bounds::{Bounds, Flush};
+use klog_trace::{Action, BrokerView, ProcessState, Trace};
 
 /// The numbers of crash points and recoveries that [`check`] tested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -17,16 +17,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
+use crate::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
+use crate::replay::{Failure, FailureKind};
 use klog::storage::disk::MemDisk;
-use klog_replay::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
-use klog_replay::replay::{Failure, FailureKind, StaleCheck, replay};
 use klog_search::bfs::Bfs;
 use klog_search::distinct::Indices;
 use klog_search::record::{Purpose, record};
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
-use klog_terms::trace::DiscardedMessage;
-use klog_terms::{Action, Expect, Trace};
+use klog_trace::trace::DiscardedMessage;
+use klog_trace::{Action, Expect, Trace};
 use rayon::ThreadPoolBuilder;
 use rayon::prelude::*;
 
@@ -96,7 +96,7 @@ pub fn walk_with_progress(
 /// Compares the implementation with the model on every step of these sorted paths, and returns the
 /// shortest difference. A path gives each action by its index among the enabled ones. `progress`
 /// gets the number of paths that were just compared.
-pub(crate) fn walk_paths(
+pub fn walk_paths(
     system: &System,
     paths: &[Indices],
     threads: usize,
@@ -405,7 +405,7 @@ pub(crate) fn agrees(
 }
 
 /// The stale messages that the step discarded, in the trace format.
-pub(crate) fn discarded(outcome: &Outcome<'_>) -> Vec<DiscardedMessage> {
+pub fn discarded(outcome: &Outcome<'_>) -> Vec<DiscardedMessage> {
     let removed = outcome.discarded.iter();
     removed
         .map(|message| DiscardedMessage {
@@ -433,7 +433,7 @@ pub(crate) fn trace_of(system: &System, path: &[Action], scenario: &str) -> Trac
 /// Replays the path to get the details of the difference.
 fn difference_at(system: &System, path: &[Action]) -> Difference {
     let trace = trace_of(system, path, "edges");
-    let failure = replay::<MemDisk>(&trace, StaleCheck::Once).err().unwrap_or_else(|| {
+    let failure = crate::replay(&trace).err().unwrap_or_else(|| {
         let what = "model and code differ here, but a replay will pass: a trace does not record \
             what consumers are shown, and it selects the code's rules of recovery";
         Failure::at(path.len(), path.last().copied(), FailureKind::Hidden(what.to_owned()))
@@ -442,7 +442,7 @@ fn difference_at(system: &System, path: &[Action]) -> Difference {
 }
 
 /// Creates the cluster whose code has the rules of the version that this model is based on.
-pub(crate) fn cluster_for(system: &System) -> Result<Cluster<MemDisk>, AdapterError> {
+pub fn cluster_for(system: &System) -> Result<Cluster<MemDisk>, AdapterError> {
     let wrong_disks = system.scope().wrong_disks.unwrap_or(0);
     // `corrected` leaves out the model's faults, which the code must not have.
     let rule_set = system.protocol.corrected().rule_set();

@@ -3,13 +3,13 @@
 
 use std::fmt;
 
+use crate::adapter::{Cluster, IdleSource};
 use klog::storage::disk::MemDisk;
-use klog_protocol::Protocol;
-use klog_replay::adapter::{Cluster, IdleSource};
+use klog_model::Protocol;
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
-use klog_terms::diff::diff;
-use klog_terms::{Action, Trace};
+use klog_trace::diff::diff;
+use klog_trace::{Action, Trace};
 
 /// The step of the model that best matches what the implementation did.
 #[derive(Clone, Debug, PartialEq, Eq)]

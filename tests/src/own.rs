@@ -7,23 +7,25 @@
 
 mod brokers;
 mod diagnosis;
-pub(crate) mod free_run;
-pub(crate) mod milestones;
+pub mod free_run;
+#[expect(missing_docs, reason = "only the command `conform` uses it")]
+pub mod milestones;
 mod observed;
 mod remote;
-pub(crate) mod traces;
+#[expect(missing_docs, reason = "only the command `conform` uses it")]
+pub mod traces;
 
 use std::fmt;
 use std::hash::Hash;
 use std::sync::Arc;
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::system::System;
+use klog_search::text::thousands;
 use klog_search::{Limits, search};
-use klog_studies::text::thousands;
-use klog_terms::action::Node;
-use klog_terms::bounds::Bounds;
-use klog_terms::{Acks, BrokerView, ClientResponse, Envelope, Image, Message};
+use klog_trace::action::Node;
+use klog_trace::bounds::Bounds;
+use klog_trace::{Acks, BrokerView, ClientResponse, Envelope, Image, Message};
 use serde::Serialize;
 
 use crate::lockstep::{Difference, WalkSummary, walk_with};

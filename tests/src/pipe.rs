@@ -27,6 +27,7 @@ kill -s KILL -- "-$1"
 [ -z "$2" ] || { sleep 1; rm -rf -- "$2"; }
 "#;
 
+/// A child process that responds to lines with lines.
 pub struct Pipe {
     /// What errors call the program, such as "the driver".
     name: &'static str,
@@ -129,7 +130,7 @@ impl Pipe {
             );
         }
         serde_json::from_str(line).map_err(|error| {
-            let problem = shortened(&klog_terms::json::problem(&error, line));
+            let problem = shortened(&klog_trace::json::problem(&error, line));
             let column = error.column();
             self.error(&format!(
                 "printed {} as {what}: column {column}: {problem}",

@@ -11,15 +11,16 @@
 
 mod report;
 
-use klog_protocol::controller::update_last_known_elr;
-use klog_terms::action::Node as Id;
-use klog_terms::bounds::Elr;
-use klog_terms::diff::{Difference, diff};
-use klog_terms::property::Property;
-use klog_terms::property::violations;
-use klog_terms::trace::LAST_KNOWN_ELR_VERSION;
-use klog_terms::trace::{CommittedRecord, Divergence};
-use klog_terms::{
+use klog::storage::disk::MemDisk;
+use klog_model::controller::update_last_known_elr;
+use klog_trace::action::Node as Id;
+use klog_trace::bounds::Elr;
+use klog_trace::diff::{Difference, diff};
+use klog_trace::property::Property;
+use klog_trace::property::violations;
+use klog_trace::trace::LAST_KNOWN_ELR_VERSION;
+use klog_trace::trace::{CommittedRecord, Divergence};
+use klog_trace::{
     Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, Ghost, MetadataVersion,
     Step, Trace, TraceError,
 };
@@ -44,20 +45,26 @@ pub struct ReplaySummary {
     pub steps: usize,
     /// The step at which the code diverged from the trace, as predicted; `None` if it agreed to the
     /// end.
-    pub parted: Option<usize>,
+    pub diverged_at: Option<usize>,
     /// How often a stale message was checked again ([`StaleCheck::InEveryStep`]).
     pub late_tries: usize,
 }
 
+/// Replays a trace on the real code, with its logs in memory. Fails unless the code does what the
+/// trace's header predicts.
+pub fn replay(trace: &Trace) -> Result<ReplaySummary, Box<Failure>> {
+    replay_on::<MemDisk>(trace, StaleCheck::Once)
+}
+
 /// Replays the trace on disks of the kind `D`.
-pub fn replay<D: Storage>(
+pub fn replay_on<D: Storage>(
     trace: &Trace,
     stale_check: StaleCheck,
 ) -> Result<ReplaySummary, Box<Failure>> {
     replay_with_differences::<D>(trace, stale_check).map(|(summary, _)| summary)
 }
 
-/// Like [`replay`], and also returns every difference in the step of a predicted divergence.
+/// Like [`replay_on`], and also returns every difference in the step of a predicted divergence.
 pub fn replay_with_differences<D: Storage>(
     trace: &Trace,
     stale_check: StaleCheck,
@@ -392,7 +399,7 @@ impl<'t, D: Storage> Run<'t, D> {
     }
 
     fn summary(&self, diverged_at: Option<usize>) -> ReplaySummary {
-        ReplaySummary { steps: self.steps, parted: diverged_at, late_tries: self.stale_rechecks }
+        ReplaySummary { steps: self.steps, diverged_at, late_tries: self.stale_rechecks }
     }
 }
 

@@ -4,8 +4,8 @@ use crate::class::Class;
 use klog_search::record::{Purpose, record, step_of};
 use klog_search::system::state::State;
 use klog_search::system::{Outcome, System};
-use klog_terms::property::Property;
-use klog_terms::{Action, Trace};
+use klog_trace::property::Property;
+use klog_trace::{Action, Trace};
 
 /// Builds any number of traces of one scenario.
 pub struct TraceBuilder<'a> {

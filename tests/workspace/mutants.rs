@@ -21,8 +21,8 @@ use std::time::Duration;
 use klog::mutant::{self, FORMER_FAULTS};
 use klog_check::prove::KLOG;
 use klog_drill::drill::Drill;
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_sim::simulator::{self, Plan};
 use serde_json::Value;
 

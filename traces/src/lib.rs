@@ -3,8 +3,6 @@
 //! These are what happened ([`Action`]), what was observed ([`ClusterView`], [`Message`]), and what
 //! must hold ([`property::Property`]). A [`Trace`] file carries all three. Each property is written
 //! once, and is checked on model states, replayed steps and recorded traces.
-//!
-//! This crate is internal, and its API can change in any release. Depend on `klog-trace` instead.
 
 #![cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 
@@ -29,6 +27,7 @@ pub mod view;
 pub mod witness;
 
 pub use action::{Acks, Action, ActionKind, Connection};
+pub use bounds::Bounds;
 pub use elections::Elections;
 pub use ghost::Ghost;
 pub use message::{ClientResponse, Envelope, Image, Message};

@@ -1,7 +1,7 @@
 //! Puts the errors of the operating system in plain words, as the program prints them.
 //!
 //! It works on text, because such errors arrive inside the messages of many modules. The model
-//! does not depend on the broker, and has the same words in traces/terms/src/usage.rs.
+//! does not depend on the broker, and has the same words in traces/src/usage.rs.
 
 use std::io::{self, ErrorKind};
 

@@ -20,9 +20,9 @@ use klog_show::account::LOST;
 use klog_show::history::History;
 use klog_show::incident::Incident;
 use klog_show::text::capitalized;
-use klog_terms::progress::Progress;
-use klog_terms::property::Property;
-use klog_terms::{Action, ClusterView, Trace};
+use klog_trace::progress::Progress;
+use klog_trace::property::Property;
+use klog_trace::{Action, ClusterView, Trace};
 
 use crate::screen::paragraphs;
 use blame::Blame;

@@ -9,7 +9,7 @@
 
 use std::fmt::Write as _;
 
-use klog_protocol::fault::{Detection, Fault};
+use klog_model::fault::{Detection, Fault};
 
 use crate::scripts::scripts;
 use crate::suite::{SuiteRun, suite};

@@ -10,15 +10,15 @@
 //! search, with a *row* for each property. `hits` says whether a run violates a property. The *old*
 //! side is Kafka without the change, and the *new* side has it.
 
-use klog_protocol::fault::Fault;
-use klog_protocol::{KAFKA, Protocol};
+use klog_model::fault::Fault;
+use klog_model::{KAFKA, Protocol};
+use klog_search::report::walks::is_fruitless;
+use klog_search::report::{Job, Outcome, Report, Row};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::{Goal, Limits};
-use klog_studies::report::{Job, Outcome, Report, Row};
-use klog_studies::walks::is_fruitless;
-use klog_terms::property::Property::CommittedSurvives;
-use klog_terms::property::{Kind, Property};
+use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::property::{Kind, Property};
 use levelwise::ResumeError;
 use schemars::JsonSchema;
 use serde::Serialize;

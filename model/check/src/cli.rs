@@ -42,7 +42,7 @@ use std::sync::atomic::AtomicBool;
 
 use clap::CommandFactory;
 use klog_settings::quoting::without_passwords;
-use klog_terms::usage::{in_plain_words, print_error};
+use klog_trace::usage::{in_plain_words, print_error};
 use levelwise::panic_message;
 
 use crate::names::arguments::{hints, respell};

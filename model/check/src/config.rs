@@ -47,11 +47,11 @@ mod versions;
 
 use std::cell::LazyCell;
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::system::System;
 use klog_search::{Limits, Observer};
-use klog_terms::Acks;
-use klog_terms::property::Property;
+use klog_trace::Acks;
+use klog_trace::property::Property;
 use serde::Serialize;
 
 use crate::account::blame::Blame;

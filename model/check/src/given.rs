@@ -3,10 +3,10 @@
 //! Before a search, each of them must be in force. After a search without a violation, it must have
 //! asked each of them, and must have left out no step that they can see.
 
-use klog_protocol::fault::{Detection, Fault};
-use klog_protocol::{KLOG, Protocol};
-use klog_studies::report::Report;
-use klog_terms::bounds::Interleaving;
+use klog_model::fault::{Detection, Fault};
+use klog_model::{KLOG, Protocol};
+use klog_search::report::Report;
+use klog_trace::bounds::Interleaving;
 
 use crate::names;
 use crate::rule::reading::expression;

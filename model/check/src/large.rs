@@ -7,13 +7,13 @@
 //! failures together. A *walk* is one random path. A *symbolic* search keeps sets of states.
 
 use klog_search::job::Method;
+use klog_search::report::walks;
+use klog_search::report::{Job, Report};
 use klog_search::system::scope::Scope;
 use klog_search::walks::Walks;
 use klog_search::{Files, Goal, Limits, Observer};
-use klog_studies::report::{Job, Report};
-use klog_studies::walks;
-use klog_terms::bounds::Budget;
-use klog_terms::property::Property::CommittedSurvives;
+use klog_trace::bounds::Budget;
+use klog_trace::property::Property::CommittedSurvives;
 use levelwise::ResumeError;
 
 use crate::sweep::hits;
@@ -180,7 +180,7 @@ fn is_as_good(searched: &Report, walked: &Report) -> bool {
 #[cfg(test)]
 mod tests {
     use klog_search::scenario::scenarios;
-    use klog_terms::bounds::Bounds;
+    use klog_trace::bounds::Bounds;
 
     use super::*;
     use crate::sweep::size;

@@ -9,6 +9,7 @@
 #![expect(missing_docs, reason = "an inner crate")]
 
 pub mod account;
+pub mod cases;
 pub mod change;
 pub mod cli;
 pub mod config;
@@ -25,12 +26,11 @@ pub mod refusal;
 pub mod report;
 pub mod rule;
 pub mod screen;
+pub mod scripts;
 pub mod stories;
 pub mod subject;
+pub mod suite;
 pub mod sweep;
-
-// Keep these paths stable, because users of `klog_harness::explore::WithCode` import them.
-pub use explorer::{library, models, serve};
 
 /// The allocator that `check` uses, which makes the tests' searches faster too.
 #[cfg(test)]

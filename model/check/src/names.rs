@@ -16,15 +16,15 @@ pub mod arguments;
 use std::cmp::Reverse;
 use std::path::Path;
 
-use klog_protocol::fault::Fault;
-use klog_protocol::rules::Rules;
-use klog_protocol::{FULL_KLOG, KAFKA, KLOG, PLAIN, Protocol, releases};
+use crate::cases::{Coverage, cases};
+use klog_model::fault::Fault;
+use klog_model::rules::Rules;
+use klog_model::{FULL_KLOG, KAFKA, KLOG, PLAIN, Protocol, releases};
 use klog_search::scenario::{self, Scenario};
 use klog_show::predicate::{any_of, suggestions};
-use klog_studies::cases::{Coverage, cases};
-use klog_terms::bounds::Bounds;
-use klog_terms::usage::spelled;
-use klog_terms::{Acks, Trace};
+use klog_trace::bounds::Bounds;
+use klog_trace::usage::spelled;
+use klog_trace::{Acks, Trace};
 
 use crate::given;
 use crate::protocol_file::{ProtocolFile, Rule, SHIPPED};

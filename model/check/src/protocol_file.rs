@@ -8,8 +8,8 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use klog_terms::json::problem_with_place;
-use klog_terms::usage::plain_text;
+use klog_trace::json::problem_with_place;
+use klog_trace::usage::plain_text;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};

@@ -16,18 +16,18 @@ mod tests;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_model::rules::Rules;
 use klog_proof::obligation::Obligation;
 use klog_proof::solver::{Answer, Solver};
 use klog_proof::spec::Spec;
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_protocol::rules::Rules;
+use klog_search::report::{Report, Row};
 use klog_search::scenario::by_name;
 use klog_search::system::System;
-use klog_studies::report::{Report, Row};
-use klog_terms::Elections;
-use klog_terms::property::Property::CommittedSurvives;
-use klog_terms::property::Property::OneCopySuffices;
+use klog_trace::Elections;
+use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::property::Property::OneCopySuffices;
 
 use crate::account::cause::gap;
 use crate::names;

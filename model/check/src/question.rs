@@ -4,9 +4,9 @@
 //! `check` without a subcommand and the Explorer's home page both answer it in [`SCENARIO`], under
 //! two protocols that differ only in the truncation rule.
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_terms::property::Property;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_trace::property::Property;
 
 /// A topic with the usual durable settings. Crashes alone, which destroy nothing on disk, lose a
 /// record there if followers truncate to the high watermark.

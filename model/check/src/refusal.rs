@@ -6,16 +6,16 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::OnceLock;
 
-use klog_protocol::Protocol;
-use klog_protocol::epoch::OVERFLOW;
+use klog_model::Protocol;
+use klog_model::epoch::OVERFLOW;
+use klog_search::report::{Job, Report};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::system::state::StateExt as _;
 use klog_search::{DISAGREEMENT, Limits, ModelPanic};
-use klog_studies::report::{Job, Report};
-use klog_terms::Action;
-use klog_terms::bounds::Budget;
-use klog_terms::usage::print_error;
+use klog_trace::Action;
+use klog_trace::bounds::Budget;
+use klog_trace::usage::print_error;
 use levelwise::{ResumeError, panic_message};
 
 use crate::rule;

@@ -5,10 +5,10 @@
 //! *focus* is the rule that a page shows beside each step.
 
 use klog_search::system::System;
+use klog_search::text::within;
 use klog_show::export::html::AnnotatedTrace;
 use klog_show::sequence;
-use klog_studies::text::within;
-use klog_terms::Trace;
+use klog_trace::Trace;
 
 use crate::account::blame::Blame;
 use crate::account::cause::gap;

@@ -19,14 +19,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_model::rules::{BrokerFacts, ControllerFacts, Knowledge};
 use klog_proof::line as proof;
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_protocol::rules::{BrokerFacts, ControllerFacts, Knowledge};
 use klog_show::predicate::formula::{Formula, Scope};
 use klog_show::predicate::{ParseError, Value, any_of};
-use klog_terms::EpochStart;
-use klog_terms::view::Session;
+use klog_trace::EpochStart;
+use klog_trace::view::Session;
 
 use crate::names;
 use facts::{ERRORS, Fact, Gives};
@@ -38,7 +38,7 @@ pub(crate) const NEEDS_RUST: &str = "new state needs Rust (docs/extending.md#new
 const MAX_BYTES: usize = 1_000;
 
 /// A custom version of this rule also sets the rule [`IMPLIED`]; see
-/// `model/protocol/src/implied.rs`.
+/// `model/src/implied.rs`.
 const IMPLYING: &str = "reached_log_start";
 pub(crate) const IMPLIED: &str = "drops_uncomparable_log";
 

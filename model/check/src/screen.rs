@@ -96,7 +96,7 @@ fn options<'a>(width: usize) -> Options<'a> {
 
 /// Formats a count with its noun, as in `1 topic` or `1,000 topics`.
 pub fn counted(count: usize, noun: &str) -> String {
-    klog_studies::text::counted(count as u64, &format!("{noun}s"))
+    klog_search::text::counted(count as u64, &format!("{noun}s"))
 }
 
 /// Writes to standard output at once. Unlike `print!`, it does not panic on an error.

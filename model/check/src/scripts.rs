@@ -2,11 +2,11 @@
 //!
 //! A search finds shorter paths to the same violations. Broker 1 leads at first.
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_terms::bounds::{Bounds, Interleaving};
-use klog_terms::property::Property;
-use klog_terms::{Acks, Action, Connection};
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_trace::bounds::{Bounds, Interleaving};
+use klog_trace::property::Property;
+use klog_trace::{Acks, Action, Connection};
 
 /// A script's name, its protocol, the property that it violates, its bounds and its steps.
 pub type Script = (&'static str, Protocol, &'static str, Bounds, Vec<Action>);

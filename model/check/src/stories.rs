@@ -3,9 +3,9 @@
 //! Each caption comes with predicates that express what it says about the state. The tests check
 //! those predicates.
 
-use klog_protocol::fault::Fault;
-use klog_terms::bounds::Bounds;
-use klog_terms::{Action, Step};
+use klog_model::fault::Fault;
+use klog_trace::bounds::Bounds;
+use klog_trace::{Action, Step};
 use serde::Deserialize;
 
 use crate::rule::forms::Form;
@@ -138,11 +138,11 @@ pub fn stories() -> Vec<StoryFile> {
 
 #[cfg(test)]
 mod tests {
-    use klog_protocol::Protocol;
+    use klog_model::Protocol;
     use klog_search::system::System;
     use klog_show::predicate::Predicate;
     use klog_show::scene::Scene;
-    use klog_terms::{Acks, Action, ClusterView};
+    use klog_trace::{Acks, Action, ClusterView};
 
     use super::{StoryFile, stories};
     use crate::account::cause::{Cause, ending, gap};
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn every_claim_of_a_story_holds() {
-        let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_trace::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let navigator = models.open(&story.name, &story.rules).expect("it can be opened");
 
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn the_comparison_protocol_avoids_the_final_violation() {
-        let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_trace::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let other = models.open(&story.name, &story.compare_with).expect("it can be opened");
             let end = other.follow(&story.path, 0).scene.view;
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn the_last_step_names_the_cause_that_the_story_declares() {
-        let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_trace::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let (page, _) = last_step(&models, story);
             let html = fragment(&page).into_string();
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn without_its_cause_a_story_has_no_incident() {
-        let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_trace::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let (page, scene) = last_step(&models, story);
             let name = &story.name;
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn the_milestones_of_every_step_are_in_a_possible_order() {
-        let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_trace::bounds::Bounds::NOTHING);
         for story in models.stories() {
             let navigator = models.open(&story.name, &story.rules).expect("it can be opened");
             for at in 0..=story.path.len() {

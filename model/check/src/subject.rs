@@ -8,18 +8,18 @@
 //! A *witness* is a situation that a search reports if it reaches it, such as an acknowledged
 //! write. A *probe* is a second, small search that looks for those.
 
-use klog_protocol::Protocol;
-use klog_protocol::rules::Rules;
+use klog_model::Protocol;
+use klog_model::rules::Rules;
 use klog_search::failure::Failure;
+use klog_search::report::{self, Job, Outcome, Report};
 use klog_search::system::scope::Scope;
+use klog_search::text::{self, counted};
 use klog_search::{Engine, Files, Limits, Observer, scenario};
-use klog_studies::report::{self, Job, Outcome, Report};
-use klog_studies::text::{self, counted};
-use klog_terms::Acks;
-use klog_terms::bounds::{Bounds, Budget, Clock};
-use klog_terms::property::Property::{self, DataLoss, ReadDataLoss};
-use klog_terms::property::{Checked, Kind};
-use klog_terms::witness::Witness::{
+use klog_trace::Acks;
+use klog_trace::bounds::{Bounds, Budget, Clock};
+use klog_trace::property::Property::{self, DataLoss, ReadDataLoss};
+use klog_trace::property::{Checked, Kind};
+use klog_trace::witness::Witness::{
     self, Acknowledged, AnsweredByAppend, LagOfOneRound, ReadToTheEnd,
 };
 

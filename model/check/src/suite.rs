@@ -10,15 +10,15 @@
 //! The *former rules* are the faults that every release of Kafka has, and that klog once had. A
 //! *cluster* such as `(3, 1, 2)` gives the numbers of brokers, records and failures.
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::{Detection, Fault};
-use klog_terms::action::Node;
-use klog_terms::bounds::Bounds;
-use klog_terms::property::Property;
-use klog_terms::witness::Witness;
+use klog_model::Protocol;
+use klog_model::fault::{Detection, Fault};
+use klog_trace::action::Node;
+use klog_trace::bounds::Bounds;
+use klog_trace::property::Property;
+use klog_trace::witness::Witness;
 
-use crate::report::{Expectation, Job};
 use klog_search::job::Method;
+use klog_search::report::{Expectation, Job};
 use klog_search::scenario::{self, Scenario, Suite, by_name};
 use klog_search::system::scope::Scope;
 use klog_search::{Checks, Goal};

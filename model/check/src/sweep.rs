@@ -19,23 +19,23 @@
 
 use std::cmp::Reverse;
 
-use klog_protocol::fault::Fault;
-use klog_protocol::rules::{RuleInfo, Rules};
-use klog_protocol::{KLOG, PLAIN, Protocol};
+use crate::suite::{self, SuiteRun};
+use klog_model::fault::Fault;
+use klog_model::rules::{RuleInfo, Rules};
+use klog_model::{KLOG, PLAIN, Protocol};
 use klog_search::failure::Failure;
+use klog_search::report::walks;
+use klog_search::report::{self, Job, Outcome, Report, Row};
 use klog_search::scenario::{self, Scenario};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::walks::{Sizes, Walks, meets_the_change};
 use klog_search::{Checks, Files, Goal, Limits, Observer};
-use klog_studies::report::{self, Job, Outcome, Report, Row};
-use klog_studies::suite::{self, SuiteRun};
-use klog_studies::walks;
-use klog_terms::Acks;
-use klog_terms::bounds::{Bounds, Elr};
-use klog_terms::property::Kind;
-use klog_terms::property::Property;
-use klog_terms::property::Property::CommittedSurvives;
+use klog_trace::Acks;
+use klog_trace::bounds::{Bounds, Elr};
+use klog_trace::property::Kind;
+use klog_trace::property::Property;
+use klog_trace::property::Property::CommittedSurvives;
 use levelwise::ResumeError;
 
 use crate::account::cause::violation_after;

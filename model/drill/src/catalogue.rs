@@ -6,9 +6,9 @@
 //! gives the order in which they come back. A drill breaks a *promise*, which is that a record was
 //! acknowledged or, more weakly, that it was read. The stronger promise compares as less.
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_terms::action::Node;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_trace::action::Node;
 
 use crate::cluster::{Backlog, Cluster, system};
 use crate::drill::{BROKERS, Drill, parse};

@@ -8,13 +8,13 @@
 
 use std::collections::BTreeSet;
 
-use klog_protocol::{FULL_KLOG, KLOG, PLAIN, Protocol, releases};
+use klog_model::{FULL_KLOG, KLOG, PLAIN, Protocol, releases};
 use klog_search::system::state::StateExt as _;
 use klog_search::system::{System, Walk};
-use klog_terms::action::Node;
-use klog_terms::bounds::Bounds;
-use klog_terms::view::{ProcessState, Session};
-use klog_terms::{Acks, Action, World as _};
+use klog_trace::action::Node;
+use klog_trace::bounds::Bounds;
+use klog_trace::view::{ProcessState, Session};
+use klog_trace::{Acks, Action, World as _};
 
 use crate::drill::{BROKERS, MIN_ISR, Promise, Situation};
 use crate::operation::{CONTROLLER, Link, Operation};

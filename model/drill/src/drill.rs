@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 use serde::{Deserialize, Serialize};
 
 use crate::operation::{CONTROLLER, Operation, describe, recovery, remedies};
@@ -251,7 +251,7 @@ pub fn parse(text: &str) -> Result<Vec<Drill>, String> {
     let mut drills: Vec<Drill> = Vec::new();
     for (number, line) in lines {
         let drill: Drill = serde_json::from_str(line).map_err(|error| {
-            let problem = klog_terms::json::problem(&error, line);
+            let problem = klog_trace::json::problem(&error, line);
             refusal(number, &format!("column {}: {problem}", error.column()))
         })?;
         drill.validate().map_err(|what| refusal(number, &what))?;

@@ -14,8 +14,8 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_search::system::System;
 
 use crate::cluster::{Backlog, Cluster, Schedule, system};

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use serde::Serialize;
 
 use crate::cluster::{Backlog, Cluster, Moment, Restless, Timers, system};

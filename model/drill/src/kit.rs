@@ -8,7 +8,7 @@
 //! A broker is *silent* if it is paused or cut off. `remedies` returns the operations that would
 //! undo the failures that still last.
 
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use crate::cluster::Cluster;
 use crate::drill::{BROKERS, Drill};

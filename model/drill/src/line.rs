@@ -8,7 +8,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 use serde::{Serialize, Serializer};
 
 use crate::drill::{BROKERS, Drill};

@@ -4,7 +4,7 @@
 //! silent. A *driver* is the program that carries out the operations on a real system. Records are
 //! numbered from 1, and record 1 is written before the first operation.
 
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 use serde::{Deserialize, Serialize};
 
 use crate::drill::BROKERS;

@@ -5,7 +5,7 @@
 //! *away* while it is paused, cut off or down, and its *remedies* are the operations that would
 //! bring it back. The *driver* is the program that operates a real cluster.
 
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use crate::line::{Act, Verb};
 use crate::operation::{CONTROLLER, Operation, remedies};

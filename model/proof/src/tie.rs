@@ -26,8 +26,8 @@ use std::ops::ControlFlow;
 use klog_search::bfs::Bfs;
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
-use klog_terms::Action;
-use klog_terms::bounds::Bounds;
+use klog_trace::Action;
+use klog_trace::bounds::Bounds;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::evaluate::Capacity;

@@ -7,7 +7,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_terms::Action;
+use klog_trace::Action;
 use levelwise::{MemoStats, Until, replay};
 use levelwise_timely::{Cluster, Outcome, Portable, SearchOptions};
 

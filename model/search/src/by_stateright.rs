@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use klog_terms::Action;
-use klog_terms::ActionKind;
-use klog_terms::witness::Witness;
+use klog_trace::Action;
+use klog_trace::ActionKind;
+use klog_trace::witness::Witness;
 use levelwise::Bound;
 use levelwise::system::System as _;
 use stateright::{Checker, Model, Path};

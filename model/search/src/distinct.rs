@@ -12,8 +12,8 @@
 
 use std::sync::Mutex;
 
-use klog_terms::Action;
-use klog_terms::ActionKind;
+use klog_trace::Action;
+use klog_trace::ActionKind;
 use levelwise::system::Actors;
 use levelwise::{Edits, Goal, Sink, Space, Until};
 
@@ -209,7 +209,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::ops::ControlFlow::Continue;
 
-    use klog_protocol::Protocol;
+    use klog_model::Protocol;
     use levelwise::fingerprint::of_value;
 
     use super::*;

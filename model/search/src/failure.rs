@@ -4,8 +4,8 @@
 //! *total*, which limits all kinds together. Wrong disks and forced elections do not count towards
 //! it.
 
-use klog_terms::Action;
-use klog_terms::bounds::Budget;
+use klog_trace::Action;
+use klog_trace::bounds::Budget;
 
 use crate::system::scope::Scope;
 

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use klog_terms::Elections;
+use klog_trace::Elections;
 use levelwise::ResumeError;
 
 use crate::job::Subject;

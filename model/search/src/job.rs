@@ -7,13 +7,13 @@
 
 use std::sync::Arc;
 
-use klog_protocol::Protocol;
-use klog_protocol::rules::{Asked, Knowledge};
-use klog_terms::Elections;
-use klog_terms::acks::weak_acks;
-use klog_terms::bounds::Bounds;
-use klog_terms::property::{Kind, Property};
-use klog_terms::witness::Witness;
+use klog_model::Protocol;
+use klog_model::rules::{Asked, Knowledge};
+use klog_trace::Elections;
+use klog_trace::acks::weak_acks;
+use klog_trace::bounds::Bounds;
+use klog_trace::property::{Kind, Property};
+use klog_trace::witness::Witness;
 use levelwise::{Bound, ResumeError};
 
 use crate::system::System;

@@ -1,14 +1,12 @@
 //! Searching a scenario: the goals, the engine and its limits, and the result.
 //!
-//! A search explores every interleaving of `klog-protocol`'s actors within the budgets of a
+//! A search explores every interleaving of `klog-model`'s actors within the budgets of a
 //! [`scenario`]. [`system`] has the global state, the network and the steps between states.
 //!
 //! A *goal* is a property to violate, a progress property to lose, or a *witness*: a situation that
 //! some state or step should show. The engine, `levelwise`, gives each goal a number, and takes a
 //! set of goals as a bit mask. The first numbers are *tallies*, which only count states. A *hit* is
 //! a state or step at which a goal was found.
-//!
-//! This crate is internal, and its API can change in any release. Depend on `klog-model` instead.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
@@ -20,12 +18,15 @@ pub mod distinct;
 pub mod failure;
 mod identity;
 pub mod job;
+pub mod memory;
 pub mod record;
 mod reduced;
+pub mod report;
 pub mod scenario;
 mod symbolic;
 #[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 pub mod system;
+pub mod text;
 mod undecided;
 pub mod walks;
 
@@ -35,11 +36,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use klog_terms::Action;
-use klog_terms::ActionKind;
-use klog_terms::action::Node;
-use klog_terms::progress::{Progress, Requirement};
-use klog_terms::property::Property;
+use klog_trace::Action;
+use klog_trace::ActionKind;
+use klog_trace::action::Node;
+use klog_trace::progress::{Progress, Requirement};
+use klog_trace::property::Property;
 use levelwise::graph::{Answer, Fairness, Graph, Kinds, Walk, explore_graph_with_progress};
 use levelwise::{
     Bound, Checkpoint, Hit, MemoStats, Options, Outcome, RelabeledActions, ResumeError, Space,
@@ -53,7 +54,7 @@ pub(crate) use reduced::Reductions;
 use undecided::Undecided;
 
 pub use identity::Identity;
-pub use klog_protocol::goal::{Checks, Goal};
+pub use klog_model::goal::{Checks, Goal};
 pub use reduced::confined::{Confinement, search_confined};
 pub use symbolic::DISAGREEMENT;
 

@@ -6,10 +6,10 @@
 //! to clients. The *ghost* holds the history variables. A *stale* message is one that can no longer
 //! have an effect, so a step drops it.
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::diff::{Difference, diff};
-use klog_terms::trace::{DiscardedMessage, Divergence, Expect, Header, Start};
-use klog_terms::{Action, FULL_KLOG, PLAIN, Step, Trace};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::diff::{Difference, diff};
+use klog_trace::trace::{DiscardedMessage, Divergence, Expect, Header, Start};
+use klog_trace::{Action, FULL_KLOG, PLAIN, Step, Trace};
 
 use crate::system::network;
 use crate::system::state::{State, StateExt as _};

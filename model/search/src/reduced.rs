@@ -20,15 +20,15 @@ mod traits;
 
 use std::collections::BTreeMap;
 
-use klog_protocol::fault::Fault;
-use klog_protocol::order::{MAX_BROKERS, NODES, ORDERS, Orders};
-use klog_protocol::{FORMER_RULES, KAFKA, KAFKA_RECOVERY, Protocol, releases};
-use klog_terms::Action;
-use klog_terms::RuleSet;
-use klog_terms::acks::weak_acks;
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Unclean};
-use klog_terms::property::Property;
+use klog_model::fault::Fault;
+use klog_model::order::{MAX_BROKERS, NODES, ORDERS, Orders};
+use klog_model::{FORMER_RULES, KAFKA, KAFKA_RECOVERY, Protocol, releases};
+use klog_trace::Action;
+use klog_trace::RuleSet;
+use klog_trace::acks::weak_acks;
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::bounds::{Bounds, Budget, Clock, Elr, Unclean};
+use klog_trace::property::Property;
 use levelwise::system::{Actors, System as _};
 use levelwise::{Edits, Goal, Hit, MemoStats, Outcome, Sink, Space, apply_edits};
 

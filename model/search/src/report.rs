@@ -4,25 +4,27 @@
 //! the search should reach. Each goal is one [`Row`] of the report. A property of the kind
 //! `Witness` is a loss that the configuration may allow, so finding it is no violation.
 
+pub mod walks;
+
 use std::time::Instant;
 
-use klog_terms::Action;
-use klog_terms::ActionKind;
-use klog_terms::Elections;
-use klog_terms::acks::weak_acks;
-use klog_terms::bounds::Bounds;
-use klog_terms::property::{Kind, Property};
+use klog_trace::Action;
+use klog_trace::ActionKind;
+use klog_trace::Elections;
+use klog_trace::acks::weak_acks;
+use klog_trace::bounds::Bounds;
+use klog_trace::property::{Kind, Property};
 use levelwise::{Bound, ResumeError};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+pub use crate::Counts;
+use crate::job::Findings;
+pub use crate::job::{Expectation, Job, Method, Subject};
 use crate::memory::peak_rss_bytes;
-pub use klog_search::Counts;
-use klog_search::job::Findings;
-pub use klog_search::job::{Expectation, Job, Method, Subject};
-use klog_search::system::Partition;
-use klog_search::system::scope::Scope;
-use klog_search::{Files, Goal, Limits, ModelPanic, SearchResult, Statistics, job};
+use crate::system::Partition;
+use crate::system::scope::Scope;
+use crate::{Files, Goal, Limits, ModelPanic, SearchResult, Statistics, job};
 
 /// The result for one property or witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]

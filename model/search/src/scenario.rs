@@ -5,9 +5,9 @@
 //! kind of failure, which is how often it may happen in one run. `shows(not, more)` lists the usual
 //! witnesses without those in `not`, and with those in `more`.
 
-use klog_terms::Acks;
-use klog_terms::bounds::{Bounds, Clock, Elr, Flush, Unclean};
-use klog_terms::witness::Witness::{
+use klog_trace::Acks;
+use klog_trace::bounds::{Bounds, Clock, Elr, Flush, Unclean};
+use klog_trace::witness::Witness::{
     self, Acknowledged, AnsweredByAppend, BegunAnew, BelowEpochStart, Coalesced, Diverging,
     ElrElection, Error19, Error20, Fenced, FlushCutShort, FrozenUnderMinIsr, IsrExpanded,
     IsrShrunk, LagOfOneRound, LastMemberStands, NotController, ReadToTheEnd, Reassigned,

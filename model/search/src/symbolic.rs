@@ -28,8 +28,8 @@ mod views;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use klog_terms::ActionKind;
-use klog_terms::property::Property;
+use klog_trace::ActionKind;
+use klog_trace::property::Property;
 use levelwise::{Bound, Until, panic_message};
 
 use crate::system::{Partition, System};

@@ -34,12 +34,12 @@ pub(crate) mod unread;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use klog_protocol::goal::Goal;
-use klog_protocol::{KAFKA_RECOVERY, Protocol};
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::bounds::Bounds;
-use klog_terms::property::{Checked, Property};
-use klog_terms::{Action, BrokerView, ClientResponse, ControllerView, Envelope, RuleSet};
+use klog_model::goal::Goal;
+use klog_model::{KAFKA_RECOVERY, Protocol};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::bounds::Bounds;
+use klog_trace::property::{Checked, Property};
+use klog_trace::{Action, BrokerView, ClientResponse, ControllerView, Envelope, RuleSet};
 use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
 use smallvec::SmallVec;

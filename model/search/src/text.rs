@@ -6,14 +6,14 @@
 
 use std::fmt::Write as _;
 
-use klog_terms::Acks;
-use klog_terms::Elections;
-use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
+use klog_trace::Acks;
+use klog_trace::Elections;
+use klog_trace::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
 
+use crate::report::walks::ALL_TAKEN;
 use crate::report::{Audit, Outcome, Report, Row, WalkFigures};
-use crate::walks::ALL_TAKEN;
-use klog_search::system::scope::{Scope, never_together};
-use klog_search::{DISAGREEMENT, ModelPanic};
+use crate::system::scope::{Scope, never_together};
+use crate::{DISAGREEMENT, ModelPanic};
 
 /// The protocol of a report as one word: the version, then `+fault` for each added fault.
 pub fn protocol(report: &Report) -> String {

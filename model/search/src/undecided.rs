@@ -14,9 +14,9 @@
 //! Each `Space` method but `visit` only forwards to the unreduced space. The engine calls `visit`
 //! on each state, and the `sink` receives that state's successors and the goals that it hits.
 
-use klog_protocol::rules::{RuleInfo, Rules};
-use klog_terms::bounds::Budget;
-use klog_terms::{Action, Message};
+use klog_model::rules::{RuleInfo, Rules};
+use klog_trace::bounds::Budget;
+use klog_trace::{Action, Message};
 use levelwise::system::System as _;
 use levelwise::{Goal, MemoStats, Sink, Space};
 
@@ -140,9 +140,9 @@ impl Space for Undecided<'_> {
 mod tests {
     use std::ops::ControlFlow::Continue;
 
-    use klog_protocol::Protocol;
-    use klog_terms::acks::given_up;
-    use klog_terms::bounds::Bounds;
+    use klog_model::Protocol;
+    use klog_trace::acks::given_up;
+    use klog_trace::bounds::Bounds;
 
     use super::*;
     use crate::bfs::Bfs;

@@ -34,10 +34,10 @@ mod tests;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use klog_protocol::Protocol;
-use klog_terms::Action;
-use klog_terms::ActionKind;
-use klog_terms::property::{Kind, Property};
+use klog_model::Protocol;
+use klog_trace::Action;
+use klog_trace::ActionKind;
+use klog_trace::property::{Kind, Property};
 use levelwise::Bound;
 
 use crate::system::System;
@@ -47,7 +47,7 @@ use crate::{Goal, Limits, ModelPanic, Observer, number};
 use batch::{Batch, Find, LONGEST};
 use chooser::Chooser;
 use clusters::intricacy;
-use random::Random;
+pub use random::Random;
 use schedule::limit_reached;
 use shorten::{replayed, shorten};
 

@@ -8,7 +8,7 @@
 //! records `v1`, `v2` by their values. A [`ClusterView`] is the state of all nodes at the path's
 //! end.
 
-use klog_terms::{ClusterView, World as _};
+use klog_trace::{ClusterView, World as _};
 use maud::{Markup, html};
 
 use crate::history::{History, RecordHistory, Replica};

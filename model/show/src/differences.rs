@@ -5,7 +5,7 @@
 //! is its metadata of the partition. Each state is turned into the same list of sentences, and the
 //! pairs that differ are returned.
 
-use klog_terms::{ClusterView, World as _};
+use klog_trace::{ClusterView, World as _};
 
 use crate::text::{brokers, node, values};
 

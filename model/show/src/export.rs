@@ -9,7 +9,7 @@ mod itf;
 
 use std::fmt;
 
-use klog_terms::{Expect, Trace};
+use klog_trace::{Expect, Trace};
 
 use crate::sequence::{sequence, title};
 
@@ -88,11 +88,11 @@ pub fn export(trace: &Trace, format: Format) -> String {
     (format.write)(trace)
 }
 
-/// Writes a test that replays the trace on the real code, for a package that depends on `klog`,
+/// Writes a test that replays the trace on the real code, for a package that depends on
 /// `klog-conform` and `klog-trace`.
 fn rust_test(trace: &Trace) -> String {
     // A trace of a faulty protocol predicts the step in which the correct code does something else,
-    // and the replay stops there. In the test, `done.parted` is that step.
+    // and the replay stops there.
     let (steps, diverges_at) = match &trace.header.expect {
         Expect::Conform => (trace.steps.len(), "None".to_owned()),
         Expect::Diverge(predicted) => (predicted.step, format!("Some({})", predicted.step)),
@@ -105,18 +105,16 @@ fn rust_test(trace: &Trace) -> String {
     format!(
         "//! {}.
 
-use klog::storage::disk::MemDisk;
-use klog_conform::open::replay::{{StaleCheck, replay}};
-use klog_trace::open::Trace;
+use klog_trace::Trace;
 
 const TRACE: &str = r{marks}\"{text}\"{marks};
 
 #[test]
 fn the_real_code_does_what_the_trace_expects() {{
     let trace = Trace::parse(TRACE).expect(\"a trace\");
-    let done = replay::<MemDisk>(&trace, StaleCheck::Once);
+    let done = klog_conform::replay(&trace);
     let done = done.unwrap_or_else(|why| panic!(\"{{}}\", why.report(\"TRACE\", \"memory\")));
-    assert_eq!((done.steps, done.parted), ({steps}, {diverges_at}));
+    assert_eq!((done.steps, done.diverged_at), ({steps}, {diverges_at}));
 }}
 ",
         title(trace).escape_debug()

@@ -6,8 +6,8 @@
 
 use std::fmt::Write as _;
 
-use klog_terms::property::violations;
-use klog_terms::{Role, Trace, World as _};
+use klog_trace::property::violations;
+use klog_trace::{Role, Trace, World as _};
 
 use crate::lanes::svg::{Options, Picture, STYLE, wrap};
 use crate::narrator::narrate;
@@ -200,7 +200,7 @@ mod tests {
     #[test]
     fn every_trace_shows_its_loss_or_else_its_end() {
         for (name, trace) in committed() {
-            let losses = klog_terms::acks::losses_in(&trace);
+            let losses = klog_trace::acks::losses_in(&trace);
             let headings = headings(&frames(&trace));
             let shows = |step: usize| {
                 headings.iter().any(|heading| heading.starts_with(&format!("Step {step}: ")))

@@ -12,10 +12,10 @@
 
 use std::collections::BTreeMap;
 
-use klog_terms::acks::{Appended, Loss};
-use klog_terms::action::Node;
-use klog_terms::property::{Property, Reason};
-use klog_terms::{Action, ClusterView, Step, World as _};
+use klog_trace::acks::{Appended, Loss};
+use klog_trace::action::Node;
+use klog_trace::property::{Property, Reason};
+use klog_trace::{Action, ClusterView, Step, World as _};
 
 use crate::in_flight::{Unapplied, node_of};
 use crate::incident::Incident;
@@ -414,7 +414,7 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
-    use klog_terms::acks::losses_in;
+    use klog_trace::acks::losses_in;
 
     use crate::incident::Incident;
     use crate::scene::Scene;

@@ -9,10 +9,10 @@
 
 use std::collections::BTreeSet;
 
-use klog_terms::action::{CONTROLLER, Connection, Node};
-use klog_terms::message::Kind;
-use klog_terms::trace::DiscardedMessage;
-use klog_terms::{Action, Envelope, ProcessState, Step, Trace};
+use klog_trace::action::{CONTROLLER, Connection, Node};
+use klog_trace::message::Kind;
+use klog_trace::trace::DiscardedMessage;
+use klog_trace::{Action, Envelope, ProcessState, Step, Trace};
 
 use crate::scene::Scene;
 
@@ -290,7 +290,7 @@ fn route(action: Action) -> (Node, Option<(Node, Connection, Kind)>) {
 mod tests {
     use super::*;
     use crate::tests::committed;
-    use klog_terms::Message;
+    use klog_trace::Message;
 
     #[test]
     fn every_delivery_reads_a_message_that_was_sent() {

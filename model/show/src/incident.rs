@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use klog_terms::action::Node;
-use klog_terms::{ClusterView, World as _};
+use klog_trace::action::Node;
+use klog_trace::{ClusterView, World as _};
 
 /// A bad outcome that the Explorer and `check compare` explain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

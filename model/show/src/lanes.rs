@@ -14,10 +14,10 @@ pub mod svg;
 
 use std::fmt::{self, Write as _};
 
-use klog_terms::action::Node;
-use klog_terms::property::violations;
-use klog_terms::view::{FollowerState, Outcome};
-use klog_terms::{BrokerView, ClusterView, Image, ProcessState, Record, Role, World as _};
+use klog_trace::action::Node;
+use klog_trace::property::violations;
+use klog_trace::view::{FollowerState, Outcome};
+use klog_trace::{BrokerView, ClusterView, Image, ProcessState, Record, Role, World as _};
 
 use crate::incident::Incident;
 use crate::text::session;

@@ -18,8 +18,8 @@ mod tests;
 
 use std::fmt;
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::{ClusterView, Message, Step, Trace, World as _};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::{ClusterView, Message, Step, Trace, World as _};
 
 use crate::history::History;
 use crate::in_flight::{delivered, node_of};

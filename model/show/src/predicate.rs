@@ -24,9 +24,9 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::{fmt, slice};
 
-use klog_terms::World;
-use klog_terms::action::Node;
-use klog_terms::property::Property;
+use klog_trace::World;
+use klog_trace::action::Node;
+use klog_trace::property::Property;
 
 use parse::Parser;
 pub use parse::{ParseError, any_of, suggestions};

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use klog_terms::action::Node;
-use klog_terms::{Acks, Action, Step};
+use klog_trace::action::Node;
+use klog_trace::{Acks, Action, Step};
 
 use crate::in_flight::node_of;
 

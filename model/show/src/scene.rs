@@ -7,8 +7,8 @@
 
 use std::fmt::Write as _;
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::{ClusterView, Connection, Envelope, Trace, World as _};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::{ClusterView, Connection, Envelope, Trace, World as _};
 
 use crate::history::History;
 use crate::in_flight::InFlight;

@@ -11,8 +11,8 @@
 
 use std::fmt::Write as _;
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::{Action, Envelope, Message, Trace, World as _};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::{Action, Envelope, Message, Trace, World as _};
 
 use crate::in_flight::{delivered, node_of};
 use crate::lanes::svg::wrap;

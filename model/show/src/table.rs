@@ -4,8 +4,8 @@
 //! after it, whose `view` is the state of all nodes. A state's line consists of *groups* of cells:
 //! one group for each broker that is shown, and one for the ISR.
 
-use klog_terms::action::Node;
-use klog_terms::{ClusterView, Role, World as _};
+use klog_trace::action::Node;
+use klog_trace::{ClusterView, Role, World as _};
 use textwrap::{Options, WordSplitter};
 
 use crate::narrator::{NarratedStep, Narration};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klog_terms::{ClusterView, Trace};
+use klog_trace::{ClusterView, Trace};
 
 /// Every checked-in trace with its path under `traces/`, sorted by path.
 pub fn committed() -> Vec<(String, Trace)> {

@@ -7,11 +7,11 @@
 
 use std::fmt::Write as _;
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::diff::diff;
-use klog_terms::property::violations;
-use klog_terms::view::Session;
-use klog_terms::{
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::diff::diff;
+use klog_trace::property::violations;
+use klog_trace::view::Session;
+use klog_trace::{
     BrokerView, ClusterView, ControllerView, Message, Record, Step, Trace, World as _,
 };
 
@@ -54,8 +54,8 @@ pub fn trace(trace: &Trace) -> String {
     // The header says what a replay on the real code must show. For a faulty protocol, that is the
     // first field in which the correct code differs from the trace. Node 0 is the controller.
     match &header.expect {
-        klog_terms::Expect::Conform => text += "\nthe real code must agree in every step\n",
-        klog_terms::Expect::Diverge(divergence) => {
+        klog_trace::Expect::Conform => text += "\nthe real code must agree in every step\n",
+        klog_trace::Expect::Diverge(divergence) => {
             let who = if divergence.node == 0 {
                 "the controller".into()
             } else {
@@ -227,7 +227,7 @@ pub fn message(message: &Message) -> String {
 }
 
 /// Formats the outcome of a produce, as a phrase.
-fn produce_outcome(response: klog_terms::ClientResponse) -> String {
+fn produce_outcome(response: klog_trace::ClientResponse) -> String {
     match (response.error, response.offset) {
         (0, Some(offset)) => format!("acknowledged at offset {offset}"),
         (error, _) => format!("failed with error {error}"),

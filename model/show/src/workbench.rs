@@ -9,7 +9,7 @@
 //! path with a written commentary. The markup is in maud's syntax, where `p.note { ... }` is a `<p
 //! class="note">`.
 
-use klog_terms::ClusterView;
+use klog_trace::ClusterView;
 use maud::{Markup, PreEscaped, html};
 
 use crate::account::with_code;

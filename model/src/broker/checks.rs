@@ -5,8 +5,8 @@
 //! is what the metadata says about the legitimate reasons for missing records, which are deletions
 //! and unclean elections.
 
-use klog_terms::checks::Grounds;
-use klog_terms::{BrokerView, EpochStart};
+use klog_trace::checks::Grounds;
+use klog_trace::{BrokerView, EpochStart};
 
 use super::follower::{FetchResponse, divergence_offset};
 use super::leo;

@@ -4,8 +4,8 @@
 //! notice that when it restarts. A disk can also be *altered*: its log loses records, and nothing
 //! shows that to the broker.
 
-use klog_terms::checks::Snapshot;
-use klog_terms::{BrokerView, ProcessState};
+use klog_trace::checks::Snapshot;
+use klog_trace::{BrokerView, ProcessState};
 
 use super::{assign, delete, leo, shorten_log};
 use crate::node::NodeActor;

@@ -9,9 +9,9 @@
 //! leader's, because one of them has deleted the records in question, it *restarts* the log: it
 //! discards all of it, and continues with an empty log at some offset.
 
-use klog_terms::action::Node;
-use klog_terms::view::Role;
-use klog_terms::{BrokerView, EpochStart, Image, Message, Record};
+use klog_trace::action::Node;
+use klog_trace::view::Role;
+use klog_trace::{BrokerView, EpochStart, Image, Message, Record};
 
 use super::checks::grounds_against;
 use super::{append, assign, delete, leo, truncate, truncate_fully};
@@ -346,7 +346,7 @@ pub fn send_request(actor: &NodeActor, broker: &BrokerView, after: LastResponse,
 mod tests {
     use std::sync::Arc;
 
-    use klog_terms::bounds::Bounds;
+    use klog_trace::bounds::Bounds;
     use stateright::actor::{Actor as _, Out};
 
     use super::*;

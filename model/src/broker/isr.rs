@@ -9,10 +9,10 @@
 //! In `known` it has each broker's registration, broker 1 first. A follower's `heard` stands in for
 //! the timestamps of its fetches: it says only what has happened within `replica.lag.time.max.ms`.
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::message::Member;
-use klog_terms::view::{FetchRecency, FollowerState, Outcome, Proposal, Role};
-use klog_terms::{BrokerView, Message};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::message::Member;
+use klog_trace::view::{FetchRecency, FollowerState, Outcome, Proposal, Role};
+use klog_trace::{BrokerView, Message};
 
 use super::leo;
 use crate::node::{Event, NodeActor, Outbox, id};

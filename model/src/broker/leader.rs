@@ -9,10 +9,10 @@
 //! values from 1, so the batch with value `v` has sequence `v - 1`. The client is the node after
 //! the last broker.
 
-use klog_terms::action::{Acks, Node};
-use klog_terms::bounds::Clock;
-use klog_terms::view::{DelayedProduce, FetchRecency, FollowerState, Role};
-use klog_terms::{BrokerView, ClientResponse, Image, Message, Record};
+use klog_trace::action::{Acks, Node};
+use klog_trace::bounds::Clock;
+use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Role};
+use klog_trace::{BrokerView, ClientResponse, Image, Message, Record};
 
 use super::isr::{maybe_advance_hw, maybe_expand};
 use super::{append, delete, leo};

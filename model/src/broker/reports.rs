@@ -8,9 +8,9 @@
 //! 3. its whole log, if it knows that there is no leader (rule Y4);
 //! 4. that the partition has committed records, if it leads (rule W3).
 
-use klog_terms::BrokerView;
-use klog_terms::action::Node;
-use klog_terms::checks::Report;
+use klog_trace::BrokerView;
+use klog_trace::action::Node;
+use klog_trace::checks::Report;
 
 use super::{awaits_start, leaderless_epoch, leo};
 use crate::node::LogReport;

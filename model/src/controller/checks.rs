@@ -8,10 +8,10 @@
 //! *starts* are the offsets at which the leader epochs began, and the *horizon* says how far back
 //! they are known.
 
-use klog_terms::action::Node;
-use klog_terms::bounds::Elr;
-use klog_terms::checks::{Checks, Dispute, Grounds, Horizon, Report};
-use klog_terms::{ControllerView, EpochStart, Image};
+use klog_trace::action::Node;
+use klog_trace::bounds::Elr;
+use klog_trace::checks::{Checks, Dispute, Grounds, Horizon, Report};
+use klog_trace::{ControllerView, EpochStart, Image};
 
 use crate::epoch::bump;
 use crate::node::{Event, LogReport, NodeActor};

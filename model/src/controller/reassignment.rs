@@ -5,9 +5,9 @@
 //! remaining ISR members have flushed their logs (`drops_after_flush`). A cancellation is then a
 //! reassignment that removes what was being added. `minus` is the difference of two sets.
 
-use klog_terms::action::Node;
-use klog_terms::assignment::{Assignment, BrokerSet};
-use klog_terms::{ControllerView, Image};
+use klog_trace::action::Node;
+use klog_trace::assignment::{Assignment, BrokerSet};
+use klog_trace::{ControllerView, Image};
 
 use super::{Election, change_to, minus};
 use crate::node::NodeActor;

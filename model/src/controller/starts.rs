@@ -6,8 +6,8 @@
 //! says how far back they reach. A log is *outdated* if its last record is older than that. This
 //! file keeps the starts in the image, and `rules::starts` computes with them.
 
-use klog_terms::bounds::Elr;
-use klog_terms::{ControllerView, EpochStart, Image};
+use klog_trace::bounds::Elr;
+use klog_trace::{ControllerView, EpochStart, Image};
 
 use super::checks;
 use crate::node::{LogReport, NodeActor};

@@ -8,11 +8,11 @@
 use std::any::Any;
 use std::sync::LazyLock;
 
-use klog_terms::action::{Acks, Node};
-use klog_terms::view::{
+use klog_trace::action::{Acks, Node};
+use klog_trace::view::{
     BrokerState, DelayedProduce, FetchRecency, FollowerState, Outcome, Proposal, Session,
 };
-use klog_terms::{EpochStart, Record};
+use klog_trace::{EpochStart, Record};
 
 use crate::rules::leader::{EpochEnd, epoch_end};
 use crate::rules::{

@@ -3,8 +3,8 @@
 //! Each function is the correct version of one rule, whose code is in docs/protocol.md. A known bug
 //! replaces the function, which is why some ignore an argument or return a constant.
 
-use klog_terms::action::Node;
-use klog_terms::view::Session;
+use klog_trace::action::Node;
+use klog_trace::view::Session;
 
 use super::{
     FENCED_LEADER_EPOCH, INELIGIBLE_REPLICA, INVALID_REQUEST, INVALID_UPDATE_VERSION,

@@ -8,8 +8,8 @@
 
 use std::cmp::Reverse;
 
-use klog_terms::action::Node;
-use klog_terms::checks::Horizon;
+use klog_trace::action::Node;
+use klog_trace::checks::Horizon;
 
 use super::recovery::Holding;
 use super::starts::is_outdated;

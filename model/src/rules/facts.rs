@@ -3,8 +3,8 @@
 //! To let rules see more, add a field here, and a row to `model/check/src/rule/facts.rs`. A fact
 //! that a reduction erases or ignores, such as a follower's progress, belongs in `knowledge.rs`.
 
-use klog_terms::view::Role;
-use klog_terms::{BrokerView, Image};
+use klog_trace::view::Role;
+use klog_trace::{BrokerView, Image};
 
 /// The state of the broker that decides.
 #[derive(Clone, Copy, Debug, Default)]

@@ -5,7 +5,7 @@
 //! [`EpochStart`] is a leader epoch with its first offset in the epoch cache, and with its end
 //! offset in the result of a look-up.
 
-use klog_terms::{EpochStart, Record};
+use klog_trace::{EpochStart, Record};
 
 use super::leader::epoch_end;
 

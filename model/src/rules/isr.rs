@@ -4,9 +4,9 @@
 //! replaces the function, which is why some ignore an argument or return a constant. A *proposal*
 //! is an AlterPartition request, and a *gap* is a bug that this project has found in Kafka.
 
-use klog_terms::action::Node;
-use klog_terms::message::Member;
-use klog_terms::view::{BrokerState, FetchRecency, FollowerState, Proposal, Session};
+use klog_trace::action::Node;
+use klog_trace::message::Member;
+use klog_trace::view::{BrokerState, FetchRecency, FollowerState, Proposal, Session};
 
 use super::{
     FENCED_LEADER_EPOCH, INELIGIBLE_REPLICA, INVALID_REQUEST, INVALID_UPDATE_VERSION,

@@ -5,9 +5,9 @@
 //! progress of a follower outside the ISR. That is unsound once a rule reads those values, so the
 //! search must know which rules do.
 
-use klog_terms::action::Node;
-use klog_terms::view::Role;
-use klog_terms::{BrokerView, Image, ProcessState};
+use klog_trace::action::Node;
+use klog_trace::view::Role;
+use klog_trace::{BrokerView, Image, ProcessState};
 
 use super::{BrokerFacts, ControllerFacts, Rules};
 

@@ -5,9 +5,9 @@
 //! [`EpochStart`] is a leader epoch with its first offset in the epoch cache, and with its end
 //! offset in the result of a look-up.
 
-use klog_terms::EpochStart;
-use klog_terms::action::Acks;
-use klog_terms::view::{DelayedProduce, FollowerState, Session};
+use klog_trace::EpochStart;
+use klog_trace::action::Acks;
+use klog_trace::view::{DelayedProduce, FollowerState, Session};
 
 use super::{
     FENCED_LEADER_EPOCH, NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND,

@@ -6,8 +6,8 @@
 
 use std::cmp::Reverse;
 
-use klog_terms::action::Node;
-use klog_terms::{ControllerView, Image};
+use klog_trace::action::Node;
+use klog_trace::{ControllerView, Image};
 
 /// Rule Y1: a crash loses no write, so the broker registers as after a clean shutdown.
 pub fn crash_is_clean() -> bool {

@@ -10,8 +10,8 @@
 //! of the log with which the starts were reset. The starts up to the epoch `horizon.forgettable`
 //! are dropped once every replica is in the ISR.
 
-use klog_terms::Elections;
-use klog_terms::checks::Horizon;
+use klog_trace::Elections;
+use klog_trace::checks::Horizon;
 
 /// Rule EP1: no broker leads before the controller knows which records it lacks. Otherwise a record
 /// that one leader has told a follower to truncate could be committed by the next.

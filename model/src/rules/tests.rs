@@ -3,7 +3,7 @@
 //! A *rule* is a function that makes one decision of the protocol. An `EpochStart` is a leader
 //! epoch with its first offset in the epoch cache, and with its end offset in a look-up's result.
 
-use klog_terms::view::{BrokerState, Outcome};
+use klog_trace::view::{BrokerState, Outcome};
 
 use super::controller::*;
 use super::follower::*;

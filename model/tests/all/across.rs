@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::across::Peers;
 use klog_search::scenario;
 use klog_search::system::System;
 use klog_search::{Engine, Goal, Limits, SearchResult, search};
-use klog_terms::bounds::Bounds;
+use klog_trace::bounds::Bounds;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
 fn lengths(found: &SearchResult) -> Vec<(Goal, usize)> {

@@ -10,17 +10,17 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_search::bfs::Bfs;
 use klog_search::record::{Purpose, record, split_enabled};
+use klog_search::report::{Job, Report, run, run_twice};
 use klog_search::system::System;
 use klog_search::system::scope::{Scope, never_together};
 use klog_search::system::state::StateExt as _;
 use klog_search::{Files, Limits};
-use klog_studies::report::{Job, Report, run, run_twice};
-use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Unclean};
-use klog_terms::{Acks, Action};
+use klog_trace::bounds::{Bounds, Budget, Clock, Elr, Unclean};
+use klog_trace::{Acks, Action};
 use levelwise::fingerprint::{mix, of_value};
 
 /// Among the scopes of [`scopes_for_any`], the first has a plain producer and no deletion.

@@ -11,19 +11,19 @@
 
 use std::sync::Arc;
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_protocol::rules::isr::{Join, joins};
-use klog_protocol::rules::{BrokerFacts, Rules};
+use klog_check::suite;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_model::rules::isr::{Join, joins};
+use klog_model::rules::{BrokerFacts, Rules};
 use klog_search::record::{Purpose, record};
+use klog_search::report::{Job, run};
 use klog_search::scenario;
 use klog_search::system::System;
+use klog_search::text;
 use klog_search::{Files, Goal, Limits};
-use klog_studies::report::{Job, run};
-use klog_studies::suite;
-use klog_studies::text;
-use klog_terms::property::Property::CommittedSurvives;
-use klog_terms::trace::Expect;
+use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::trace::Expect;
 
 /// A follower joins at any offset, as under the fault `join-isr-by-lag-time-only`.
 fn join_anywhere(protocol: Protocol) -> Protocol {
@@ -63,7 +63,7 @@ fn custom_rules_are_searched_and_recorded_under_their_own_name() {
     let trace = record(&system, path, &purpose);
     assert_eq!(trace.header.faults, ["own:join-anywhere"]);
     assert!(matches!(trace.header.expect, Expect::Diverge(_)));
-    klog_terms::check_header(&trace).expect("the header is true");
+    klog_trace::check_header(&trace).expect("the header is true");
 }
 
 #[test]

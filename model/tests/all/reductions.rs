@@ -7,14 +7,14 @@
 //! take. `run_twice` repeats a search with another seed, and its `audit` says whether the results
 //! agree.
 
-use klog_protocol::Protocol;
+use klog_check::suite::suite;
+use klog_model::Protocol;
 use klog_search::record::split_enabled;
+use klog_search::report::{Audit, Job, Report, run, run_twice};
 use klog_search::system::System;
 use klog_search::{Checks, Files, Limits, search};
-use klog_studies::report::{Audit, Job, Report, run, run_twice};
-use klog_studies::suite::suite;
-use klog_terms::Acks;
-use klog_terms::bounds::Bounds;
+use klog_trace::Acks;
+use klog_trace::bounds::Bounds;
 
 fn bounds(brokers: u8) -> Bounds {
     Bounds { brokers, min_isr: 2, records: 1, acks: vec![Acks::All], ..Bounds::NOTHING }

@@ -11,19 +11,19 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klog_protocol::fault::Fault;
-use klog_protocol::{LADDER, Protocol};
+use klog_model::fault::Fault;
+use klog_model::{LADDER, Protocol};
 use klog_search::scenario;
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Partition, System};
 use klog_search::{
     Checks, Engine, Files, Goal, Limits, SearchResult, Statistics, search, search_with,
 };
-use klog_terms::bounds::{Bounds, Interleaving};
-use klog_terms::progress::Progress;
-use klog_terms::property::Property;
-use klog_terms::witness::Witness;
-use klog_terms::{Acks, Action, Connection};
+use klog_trace::bounds::{Bounds, Interleaving};
+use klog_trace::progress::Progress;
+use klog_trace::property::Property;
+use klog_trace::witness::Witness;
+use klog_trace::{Acks, Action, Connection};
 use levelwise::Bound;
 use levelwise::system::System as _;
 

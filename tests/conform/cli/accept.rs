@@ -7,11 +7,11 @@ use std::fs::{self};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::system::System;
 use klog_sim::chaos::PROCESS_LOGS;
 use klog_sim::judge::{self, Allowed, JudgeError};
-use klog_terms::usage::{in_plain_words, plain_text, print_error};
+use klog_trace::usage::{in_plain_words, plain_text, print_error};
 use serde::Serialize;
 
 use super::shared::{DIFFERS, Format, USAGE};

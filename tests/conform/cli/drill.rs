@@ -24,8 +24,8 @@ use klog_drill::drill::{self, Drill};
 use klog_drill::forecast::predict;
 use klog_drill::line::Line;
 use klog_drill::timing::PACE_MS;
-use klog_protocol::Protocol;
-use klog_protocol::rules::Knowledge;
+use klog_model::Protocol;
+use klog_model::rules::Knowledge;
 use klog_sim::chaos::Launcher;
 
 use super::progress;
@@ -37,7 +37,7 @@ use crate::drill::trial::Plan;
 use crate::drivers::kafka::{Kafka, Release};
 use crate::drivers::klog::Klog;
 use crate::drivers::{cluster, fluss};
-use crate::pipe::shell;
+use klog_conform::pipe::shell;
 use report::{Report, Row};
 
 const ATTEMPTS: &str = "Attempts";

@@ -14,24 +14,24 @@ use std::time::Instant;
 
 use klog_check::cli::model_args::in_range;
 use klog_check::{names, refusal};
-use klog_protocol::Protocol;
-use klog_replay::adapter::AdapterError;
+use klog_conform::adapter::AdapterError;
+use klog_model::Protocol;
 use klog_search::distinct::{DistinctSteps, distinct_steps};
 use klog_search::scenario::standard;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
+use klog_search::text::{self, thousands};
 use klog_search::{Limits, Observer, Statistics, search};
-use klog_studies::text::{self, thousands};
-use klog_terms::Acks;
-use klog_terms::bounds::Bounds;
-use klog_terms::usage::print_error;
+use klog_trace::Acks;
+use klog_trace::bounds::Bounds;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use super::progress;
 use super::replay::nearest_step;
 use super::shared::{Format, INTERNAL, Threads, complain, faults, scenarios};
 use super::verdict::Verdict;
-use crate::lockstep::{Difference, WalkSummary, walk_paths, walk_with_progress};
+use klog_conform::lockstep::{Difference, WalkSummary, walk_paths, walk_with_progress};
 
 const ANY: &str = "Every combination of failures";
 

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::io;
 
-use klog_protocol::fault::Fault;
+use klog_model::fault::Fault;
 use klog_sim::chaos::{Finding, Kind, Report};
 use serde::Serialize;
 use serde_json::json;

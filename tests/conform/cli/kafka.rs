@@ -12,20 +12,20 @@ use std::path::{Path, PathBuf};
 use std::{fs, process};
 
 use clap::Subcommand;
-use klog_protocol::Protocol;
-use klog_terms::ActionKind;
-use klog_terms::Trace;
-use klog_terms::diff::Difference;
-use klog_terms::usage::print_error;
+use klog_model::Protocol;
+use klog_trace::ActionKind;
+use klog_trace::Trace;
+use klog_trace::diff::Difference;
+use klog_trace::usage::print_error;
 
 use super::help;
 use super::shared::{DIFFERS, INTERNAL, UNEXPECTED, complain, exit_after_output};
-use crate::class::Class;
 use crate::files;
 use crate::kafka::driver::{Driver as _, Kafka, checkout, java_command, obstacle};
 use crate::kafka::findings::{Finding, cause, findings, gap_of};
 use crate::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of};
 use crate::kafka::traces::{self, classes};
+use klog_conform::class::Class;
 
 /// The scripted traces and the core set of `kafka-4.x`, relative to the checkout.
 pub const TRACES: &str = "traces/kafka";
@@ -247,7 +247,7 @@ fn print_observed(replayed: &Replay, out: &mut impl Write) -> io::Result<()> {
 
     // Losses are read from the trace, so they are Kafka's only if Kafka matches all of it.
     if replayed.verdict.mismatch().is_none() {
-        for loss in klog_terms::acks::losses_in(&replayed.trace) {
+        for loss in klog_trace::acks::losses_in(&replayed.trace) {
             writeln!(out, "  on Kafka, after step {}, {loss}", loss.step)?;
         }
     }

@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use klog_terms::usage::print_error;
+use klog_trace::usage::print_error;
 
 static STATUS: Mutex<String> = Mutex::new(String::new());
 

@@ -11,18 +11,18 @@ mod text;
 use std::path::{Path, PathBuf};
 
 use klog::storage::disk::{FsDisk, MemDisk};
-use klog_replay::adapter::Storage;
-use klog_replay::replay::{
-    Failure, FailureKind, NodeDifference, ReplaySummary, StaleCheck, replay,
+use klog_conform::adapter::Storage;
+use klog_conform::replay::{
+    Failure, FailureKind, NodeDifference, ReplaySummary, StaleCheck, replay_on,
 };
-use klog_terms::usage::print_error;
-use klog_terms::{Trace, check_header};
+use klog_trace::usage::print_error;
+use klog_trace::{Trace, check_header};
 use serde::Serialize;
 
 use super::shared::{DIFFERS, DiskKind, Format, INTERNAL, NO_REPLAY, USAGE, complain, find_traces};
 use super::verdict::Verdict;
 use crate::files;
-use crate::nearest::nearest;
+use klog_conform::nearest::nearest;
 
 /// When replays fail in different ways, the first of these exit codes wins.
 const PRIORITY: [u8; 4] = [INTERNAL, DIFFERS, NO_REPLAY, USAGE];
@@ -203,8 +203,8 @@ fn replay_one<D: Storage>(path: &str, trace: &Trace) -> Outcome {
     };
     // `Once` checks that a stale message has no effect only in the step that discards it. A trace
     // that parts in the predicted step has passed.
-    match replay::<D>(trace, StaleCheck::Once) {
-        Ok(ReplaySummary { steps, parted, .. }) => Outcome {
+    match replay_on::<D>(trace, StaleCheck::Once) {
+        Ok(ReplaySummary { steps, diverged_at: parted, .. }) => Outcome {
             steps,
             result: if parted.is_some() { "parts as predicted" } else { "agrees" },
             parted,

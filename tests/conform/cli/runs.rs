@@ -9,7 +9,7 @@ use clap::value_parser;
 use klog_check::screen::wrap;
 use klog_sim::chaos::{Counts, Finding, Kind, Report};
 use klog_sim::reach::{Reach, named};
-use klog_terms::usage::print_error;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use super::progress;

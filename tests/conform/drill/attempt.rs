@@ -14,7 +14,7 @@ use klog_drill::line::{self, Line};
 use klog_drill::operation::{Operation, recovery};
 use klog_drill::roles::Roles;
 use klog_drill::timing;
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use super::driver::{Driver, Obstacle};
 use super::operator::Operator;

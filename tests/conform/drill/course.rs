@@ -12,7 +12,7 @@
 
 use klog_drill::drill::{Drill, Situation, Step};
 use klog_drill::operation::Operation;
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use super::driver::Obstacle;
 use super::operator::Operator;

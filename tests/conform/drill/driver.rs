@@ -9,11 +9,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use klog_drill::drill::BROKERS;
-use klog_terms::action::Node;
-use klog_terms::usage::in_plain_words;
+use klog_trace::action::Node;
+use klog_trace::usage::in_plain_words;
 
 use super::protocol::{Greeting, Request, Response, VERSION};
-use crate::pipe::{Pipe, shortened};
+use klog_conform::pipe::{Pipe, shortened};
 
 /// The optional operations that a greeting may offer.
 const OFFERS: [&str; 4] = ["cut", "heal", "drop-tail", "flush"];

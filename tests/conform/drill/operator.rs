@@ -17,7 +17,7 @@ use klog_drill::drill::{BROKERS, Situation};
 use klog_drill::line::Step;
 use klog_drill::operation::{Link, Operation, describe};
 use klog_drill::roles::Roles;
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use super::driver::{Driver, Obstacle, Status};
 use super::protocol::Request;

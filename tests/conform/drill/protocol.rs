@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use klog_drill::operation::Operation;
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -14,7 +14,7 @@ use klog_drill::drill::BROKERS;
 use klog_drill::line::{Act, Line, Step, Verb};
 use klog_drill::operation::{Operation, remedies};
 use klog_drill::roles::{Role, Roles};
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use super::course::ISR_PATIENCE;
 use super::driver::Obstacle;

@@ -22,7 +22,7 @@ use klog::storage::data::layout::ACKNOWLEDGED_FILE;
 use klog_drill::operation::{self, Link};
 use klog_host::os::ReservedPort;
 use klog_sim::process::{Process, escaped};
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 use rustix::process::Signal;
 
 use super::links::Links;

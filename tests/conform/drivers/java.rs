@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use klog_launch::maven;
-use klog_terms::usage::print_error;
+use klog_trace::usage::print_error;
 
 /// The folder of a download that is not yet complete.
 const PARTIAL: &str = "partial";

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use klog_sim::process::escaped;
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use super::cluster::{CONTROLLER, Layout, System};
 use super::java;

@@ -4,7 +4,7 @@ use std::io;
 use std::process::Command;
 
 use klog_sim::chaos::Launcher;
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use super::cluster::{Layout, System};
 

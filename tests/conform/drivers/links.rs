@@ -11,7 +11,7 @@ use klog_drill::drill::BROKERS;
 use klog_drill::operation::{CONTROLLER, Link};
 use klog_sim::chaos::{Flow, Lane};
 use klog_sim::proxy::{Entrance, Network, Route};
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 #[derive(Default)]
 pub struct Links {

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use klog_launch::kafka;
-use klog_terms::message::Kind;
-use klog_terms::trace::{CommittedRecord, DiscardedMessage};
-use klog_terms::usage::print_error;
-use klog_terms::{
+use klog_trace::message::Kind;
+use klog_trace::trace::{CommittedRecord, DiscardedMessage};
+use klog_trace::usage::print_error;
+use klog_trace::{
     BrokerView, ClientResponse, ClusterView, Connection, ControllerView, Envelope, Step, Trace,
 };
 use serde::Deserialize;

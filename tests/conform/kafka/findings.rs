@@ -7,17 +7,17 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use klog_protocol::broker::isr::maybe_advance_hw;
-use klog_protocol::fault::Fault;
-use klog_protocol::node::NodeActor;
-use klog_protocol::rules::{Rules, Trigger};
-use klog_protocol::{KAFKA_RECOVERY, Protocol};
+use klog_model::broker::isr::maybe_advance_hw;
+use klog_model::fault::Fault;
+use klog_model::node::NodeActor;
+use klog_model::rules::{Rules, Trigger};
+use klog_model::{KAFKA_RECOVERY, Protocol};
 use klog_search::system::System;
-use klog_terms::ActionKind;
-use klog_terms::action::Node;
-use klog_terms::bounds::{Bounds, Unclean};
-use klog_terms::property::Property;
-use klog_terms::{Action, ClusterView, Image, Trace, World as _};
+use klog_trace::ActionKind;
+use klog_trace::action::Node;
+use klog_trace::bounds::{Bounds, Unclean};
+use klog_trace::property::Property;
+use klog_trace::{Action, ClusterView, Image, Trace, World as _};
 
 use super::driver::Run;
 use super::traces::{actions, follow, stored};

@@ -6,13 +6,13 @@
 //! *proposal* is a leader's AlterPartition request.
 
 use klog_search::system::state::State;
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::view::Session;
-use klog_terms::{Action, BrokerView, Connection, Role, Trace};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::view::Session;
+use klog_trace::{Action, BrokerView, Connection, Role, Trace};
 
 use super::driver::{Observation, Run};
 use super::replay::Mismatch;
-use crate::class::Snapshot;
+use klog_conform::class::Snapshot;
 
 /// A known difference between the model and Kafka. It is defined narrowly, so as to hide no others.
 #[derive(Debug)]

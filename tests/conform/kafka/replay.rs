@@ -10,11 +10,11 @@
 
 use std::collections::BTreeMap;
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_search::system::System;
-use klog_terms::diff::{Difference, diff};
-use klog_terms::{Action, Step, Trace};
+use klog_trace::diff::{Difference, diff};
+use klog_trace::{Action, Step, Trace};
 use serde_json::{Value, json};
 
 use super::driver::{Driver, Observation, Run, instruction, observations};

@@ -7,22 +7,22 @@
 
 use std::collections::BTreeMap;
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::record::{Purpose, record, split_enabled};
 use klog_search::system::System;
 use klog_search::system::state::StateExt as _;
 use klog_sim::rng::SplitMix64;
-use klog_terms::Action::{self, Crash, LagCheck, PowerLoss};
-use klog_terms::Trace;
-use klog_terms::bounds::{Bounds, Budget, Interleaving};
-use klog_terms::property::Property;
+use klog_trace::Action::{self, Crash, LagCheck, PowerLoss};
+use klog_trace::Trace;
+use klog_trace::bounds::{Bounds, Budget, Interleaving};
+use klog_trace::property::Property;
 
 use super::driver::Run;
 use super::findings::{Finding, findings, is_leaderless};
 use super::limits;
 use crate::budgets::{default_scenarios, widened, with_budgets};
-use crate::class::Class;
-use crate::script::{TraceBuilder, classes_along};
+use klog_conform::class::Class;
+use klog_conform::script::{TraceBuilder, classes_along};
 
 /// The maximum length of a walk. A step raises an epoch by at most 1, so this limit keeps every
 /// epoch within the byte in which the model stores it.

@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::bounds::{Bounds, Budget, Clock};
-use klog_terms::{Acks, ClientResponse, Message};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::bounds::{Bounds, Budget, Clock};
+use klog_trace::{Acks, ClientResponse, Message};
 use serde::{Deserialize, Serialize};
 
 use super::validator::{Reason, Rejection};
@@ -236,7 +236,7 @@ pub fn parse_error(name: &str, line: usize, error: &serde_json::Error) -> String
 
 /// Like [`parse_error`], and names the wrong field in the line's `text`.
 fn error_in_line(name: &str, line: usize, error: &serde_json::Error, text: &str) -> String {
-    let what = klog_terms::json::problem(error, text);
+    let what = klog_trace::json::problem(error, text);
     format!("{name}: line {line}, column {}: {what}; {RESTORE}", error.column())
 }
 

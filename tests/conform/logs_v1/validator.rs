@@ -21,11 +21,11 @@ use std::fmt::Write;
 use klog_search::system::network::InFlight;
 use klog_search::system::state::StateExt as _;
 use klog_search::system::{System, Walk, WalkOutput};
-use klog_terms::action::{CONTROLLER, Connection, Node};
-use klog_terms::bounds::{Bounds, Budget, Clock};
-use klog_terms::diff::{Difference, diff};
-use klog_terms::message::Kind;
-use klog_terms::{Action, ClientResponse, ControllerView, Envelope, Message};
+use klog_trace::action::{CONTROLLER, Connection, Node};
+use klog_trace::bounds::{Bounds, Budget, Clock};
+use klog_trace::diff::{Difference, diff};
+use klog_trace::message::Kind;
+use klog_trace::{Action, ClientResponse, ControllerView, Envelope, Message};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

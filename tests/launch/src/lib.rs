@@ -1,7 +1,5 @@
 //! Starts other programs, for `conform` and for the tests. It knows neither the model nor the
 //! broker, so the tests of both may use it. An error that is a `String` is one line for the user.
-//!
-//! This crate is internal, and its API can change in any release. Depend on `klog-conform` instead.
 
 pub mod kafka;
 pub mod maven;

@@ -2,8 +2,6 @@
 //!
 //! [`simulator`] runs them on a simulated clock, network and disk, and [`chaos`] as real processes.
 //! [`judge`] checks that the model allows every step in their logs.
-//!
-//! This crate is internal, and its API can change in any release. Depend on `klog-conform` instead.
 
 // Replaces the implementation with a copy whose mutants can be switched on at run time.
 #[cfg(feature = "mutants")]

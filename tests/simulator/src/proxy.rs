@@ -17,7 +17,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use klog_host::os::ReservedPort;
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use crate::chaos::{Flow, Lane};
 

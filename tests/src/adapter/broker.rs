@@ -14,10 +14,10 @@ use klog::node::{Direction, Node, Outgoing, Peer};
 use klog::replica::io::{MetadataImage, Notice};
 use klog::storage::disk::MemDisk;
 use klog::types::Offset;
-use klog_terms::action::{CONTROLLER, Node as Id};
-use klog_terms::checks::Snapshot;
-use klog_terms::message::Kind;
-use klog_terms::{BrokerView, Connection, Envelope};
+use klog_trace::action::{CONTROLLER, Node as Id};
+use klog_trace::checks::Snapshot;
+use klog_trace::message::Kind;
+use klog_trace::{BrokerView, Connection, Envelope};
 
 use super::clients::ConsumerView;
 use super::network::{Outbound, RequestContext, WireMessage, decode_output, peer};

@@ -12,9 +12,9 @@ use klog::replica::{Leader, Replica, Role};
 use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{ErrorCode, Offset};
 use klog::wire::{self, CorrelationId};
-use klog_terms::action::Node as Id;
-use klog_terms::view::World;
-use klog_terms::{Acks, ClientResponse, Message};
+use klog_trace::action::Node as Id;
+use klog_trace::view::World;
+use klog_trace::{Acks, ClientResponse, Message};
 
 use super::broker::BrokerInput;
 use super::observe::{self, to_u8};

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use klog::storage::disk::{Disk as _, MemDisk};
 use klog::storage::log::{Log, LogConfig, checkpoint};
 use klog::types::{BrokerEpoch, Offset};
-use klog_terms::action::Node as Id;
-use klog_terms::checks::Snapshot;
-use klog_terms::{BrokerView, ProcessState};
+use klog_trace::action::Node as Id;
+use klog_trace::checks::Snapshot;
+use klog_trace::{BrokerView, ProcessState};
 
 use super::broker::Process;
 use super::{AdapterError, Cluster, PARTITION, Storage, TOPIC, observe};

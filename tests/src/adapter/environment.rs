@@ -13,11 +13,11 @@ use klog::node::{ControllerOutput, Node, take_clean_shutdown};
 use klog::replica::Config;
 use klog::replica::io::BrokerState;
 use klog::types::{BrokerEpoch, BrokerId, Offset};
-use klog_terms::action::{CONTROLLER, Node as Id};
-use klog_terms::assignment::BrokerSet;
-use klog_terms::bounds::{self, Bounds, Clock};
-use klog_terms::message::Kind;
-use klog_terms::{Acks, Action, BrokerView, MetadataVersion, ProcessState};
+use klog_trace::action::{CONTROLLER, Node as Id};
+use klog_trace::assignment::BrokerSet;
+use klog_trace::bounds::{self, Bounds, Clock};
+use klog_trace::message::Kind;
+use klog_trace::{Acks, Action, BrokerView, MetadataVersion, ProcessState};
 
 use super::broker::{Broker, BrokerInput, Process};
 use super::network::{Channel, peer};

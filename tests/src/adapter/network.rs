@@ -12,10 +12,10 @@ use klog::node::{ControllerOutput, Direction, Leadership, Node, Outgoing, Peer};
 use klog::replica::io::{MetadataImage, Notice};
 use klog::types::BrokerId;
 use klog::wire::CorrelationId;
-use klog_terms::action::{CONTROLLER, Node as Id};
-use klog_terms::bounds::Interleaving;
-use klog_terms::message::Kind;
-use klog_terms::{Connection, Envelope, Message};
+use klog_trace::action::{CONTROLLER, Node as Id};
+use klog_trace::bounds::Interleaving;
+use klog_trace::message::Kind;
+use klog_trace::{Connection, Envelope, Message};
 
 use super::broker::{BrokerInput, Process};
 use super::sharing::Shared;
@@ -274,7 +274,7 @@ impl<D: Storage> Cluster<D> {
         // broker reads it. From metadata version 4 on, the model therefore queues no image for a
         // follower if nothing else has changed, so the comparison below ignores that field.
         let read_by_follower = |mut checks: klog::replica::io::Checks| {
-            if self.rule_set.metadata >= klog_terms::MetadataVersion::V4 {
+            if self.rule_set.metadata >= klog_trace::MetadataVersion::V4 {
                 checks.had_records = false;
             }
             checks

@@ -26,12 +26,12 @@ use klog::storage::disk::Disk;
 use klog::storage::log::{batch, checkpoint};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, DecodeError};
-use klog_terms::action::Node as Id;
-use klog_terms::assignment::Assignment;
-use klog_terms::checks::{Checks, Dispute, Grounds, History};
-use klog_terms::message::{Image, Member};
-use klog_terms::view::{self, BrokerState as State, PendingFlush, Session};
-use klog_terms::{BrokerView, ControllerView, EpochStart, Message, Record, Role};
+use klog_trace::action::Node as Id;
+use klog_trace::assignment::Assignment;
+use klog_trace::checks::{Checks, Dispute, Grounds, History};
+use klog_trace::message::{Image, Member};
+use klog_trace::view::{self, BrokerState as State, PendingFlush, Session};
+use klog_trace::{BrokerView, ControllerView, EpochStart, Message, Record, Role};
 
 use super::broker::Caching;
 use super::clients::PRODUCER_ID;

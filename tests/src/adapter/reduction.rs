@@ -9,10 +9,10 @@
 
 use klog::node::{ControllerOutput, Outgoing};
 use klog::types::BrokerId;
-use klog_terms::action::{CONTROLLER, Node as Id};
-use klog_terms::message::{Envelope, Kind};
-use klog_terms::trace::DiscardedMessage;
-use klog_terms::{Action, Connection};
+use klog_trace::action::{CONTROLLER, Node as Id};
+use klog_trace::message::{Envelope, Kind};
+use klog_trace::trace::DiscardedMessage;
+use klog_trace::{Action, Connection};
 
 use super::broker::{BrokerInput, ViewChange};
 use super::network::{Channel, Outbound, RequestContext, WireMessage, decode_response};

@@ -9,9 +9,9 @@
 use klog::controller::{CheckInput, LogReport, RecoveryInput};
 use klog::node::ControllerOutput;
 use klog::types::Epoch;
-use klog_terms::action::Node as Id;
-use klog_terms::bounds::Interleaving;
-use klog_terms::checks::Report;
+use klog_trace::action::Node as Id;
+use klog_trace::bounds::Interleaving;
+use klog_trace::checks::Report;
 
 use super::observe::{epoch, grounds, offset};
 use super::{AdapterError, Cluster, Storage};

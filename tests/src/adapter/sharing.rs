@@ -20,8 +20,8 @@ use klog::replica::leader::DelayedProduce;
 use klog::replica::log_state::LogState;
 use klog::replica::{Leader, Parts, Registration, Role, Whole};
 use klog::storage::disk::MemDisk;
-use klog_terms::ControllerView;
-use klog_terms::message::Kind;
+use klog_trace::ControllerView;
+use klog_trace::message::Kind;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::broker::{Broker, BrokerCache, Process};

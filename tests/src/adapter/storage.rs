@@ -10,8 +10,8 @@ use klog::storage::disk::{
     DataFate, Disk, DiskError, EntryFate, FsDisk, MemDisk, Survival, UnflushedFile, copy_in_memory,
 };
 use klog::types::BrokerEpoch;
-use klog_terms::BrokerView;
-use klog_terms::action::Node as Id;
+use klog_trace::BrokerView;
+use klog_trace::action::Node as Id;
 use tempfile::TempDir;
 
 use super::broker::Process;

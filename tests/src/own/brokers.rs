@@ -9,16 +9,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klog_replay::adapter::{FingerprintScope, fingerprint};
-use klog_replay::replay::{Failure, FailureKind, Mismatch, NodeDifference, compare_field};
+use crate::adapter::{FingerprintScope, fingerprint};
+use crate::replay::{Failure, FailureKind, Mismatch, NodeDifference, compare_field};
 use klog_search::system::network::{self, InFlight};
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::bounds::Bounds;
-use klog_terms::diff::diff;
-use klog_terms::message::Kind;
-use klog_terms::{Action, BrokerView, Connection, Envelope, World};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::bounds::Bounds;
+use klog_trace::diff::diff;
+use klog_trace::message::Kind;
+use klog_trace::{Action, BrokerView, Connection, Envelope, World};
 
 use super::{Broker, ConsumerOffsets, Input, NotSupported, Output};
 use crate::lockstep::{Difference, StepOutcome, SystemUnderTest, trace_of};

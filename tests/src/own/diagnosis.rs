@@ -9,14 +9,14 @@
 use std::fmt;
 use std::sync::Arc;
 
-use klog_protocol::fault::Fault;
-use klog_protocol::{LADDER, Protocol};
+use klog_model::fault::Fault;
+use klog_model::{LADDER, Protocol};
 use klog_search::system::{Outcome, System};
+use klog_search::text::path;
+use klog_search::walks::Random;
 use klog_search::{Goal, Limits, search};
-use klog_sim::rng::SplitMix64;
-use klog_studies::text::path;
-use klog_terms::Action;
-use klog_terms::property::{Kind, Property, Reason};
+use klog_trace::Action;
+use klog_trace::property::{Kind, Property, Reason};
 
 use super::brokers::Brokers;
 use super::observed::ObservedWorld;
@@ -88,7 +88,7 @@ pub fn diagnose<B: Broker>(
     }
 
     // Half of the runs begin with the difference. The others may meet it in another situation.
-    let mut random = SplitMix64::new(0);
+    let mut random = Random::new(0, 0);
     let mut violations = Vec::new();
     for start in [path, &[]].into_iter().cycle().take(FREE_RUNS) {
         let path = extended(correct, start, &mut random);
@@ -103,7 +103,7 @@ pub fn diagnose<B: Broker>(
 }
 
 /// Continues a path with random steps.
-fn extended(system: &System, start: &[Action], random: &mut SplitMix64) -> Vec<Action> {
+fn extended(system: &System, start: &[Action], random: &mut Random) -> Vec<Action> {
     let mut path = start.to_vec();
     let mut state = system.initial();
     for &action in start {

@@ -7,11 +7,11 @@
 
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System, network};
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::bounds::Elr;
-use klog_terms::message::Kind;
-use klog_terms::property::Property;
-use klog_terms::{Action, BrokerView, ClientResponse, Connection, Envelope};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::bounds::Elr;
+use klog_trace::message::Kind;
+use klog_trace::property::Property;
+use klog_trace::{Action, BrokerView, ClientResponse, Connection, Envelope};
 
 use super::brokers::{Brokers, inputs};
 use super::diagnosis::Violation;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
-use klog_terms::{Action, BrokerView};
+use klog_trace::{Action, BrokerView};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Milestone {

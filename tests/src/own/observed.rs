@@ -2,9 +2,9 @@
 
 use klog_search::system::System;
 use klog_search::system::state::{State, StateExt as _};
-use klog_terms::action::Node;
-use klog_terms::view::Policy;
-use klog_terms::{Action, BrokerView, ClientResponse, ClusterView, ControllerView, Ghost, World};
+use klog_trace::action::Node;
+use klog_trace::view::Policy;
+use klog_trace::{Action, BrokerView, ClientResponse, ClusterView, ControllerView, Ghost, World};
 
 use super::ConsumerOffsets;
 

@@ -12,9 +12,9 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use klog_terms::action::Node;
-use klog_terms::bounds::Bounds;
-use klog_terms::{BrokerView, ClientResponse, Message};
+use klog_trace::action::Node;
+use klog_trace::bounds::Bounds;
+use klog_trace::{BrokerView, ClientResponse, Message};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -193,7 +193,7 @@ impl Program {
 
         serde_json::from_value(view).map_err(|error| {
             let view = shortened(&reported.to_string());
-            let problem = shortened(&klog_terms::json::problem(&error, ""));
+            let problem = shortened(&klog_trace::json::problem(&error, ""));
             self.pipe.error(&format!("has the view {view}: {problem}"))
         })
     }

@@ -10,13 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog_protocol::Protocol;
-use klog_replay::replay::Failure;
+use crate::replay::Failure;
+use klog_model::Protocol;
 use klog_search::record::split_enabled;
 use klog_search::system::System;
-use klog_terms::bounds::Budget;
-use klog_terms::property::{Property, Reason};
-use klog_terms::{Action, Trace};
+use klog_trace::bounds::Budget;
+use klog_trace::property::{Property, Reason};
+use klog_trace::{Action, Trace};
 
 use super::brokers::{Brokers, Disagreement};
 use super::diagnosis::{Violation, known_bugs, violated};

@@ -6,10 +6,10 @@
 
 use std::fmt::{self, Write as _};
 
-use klog_terms::action::Node as Id;
-use klog_terms::diff::Difference;
-use klog_terms::trace::Divergence;
-use klog_terms::{Action, Trace};
+use klog_trace::action::Node as Id;
+use klog_trace::diff::Difference;
+use klog_trace::trace::Divergence;
+use klog_trace::{Action, Trace};
 
 use crate::adapter::AdapterError;
 
@@ -135,6 +135,14 @@ pub struct Failure {
     /// Why the replay failed.
     pub why: FailureKind,
 }
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.headline())
+    }
+}
+
+impl std::error::Error for Failure {}
 
 impl Failure {
     /// A failure in this step.

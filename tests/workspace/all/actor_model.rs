@@ -1,6 +1,10 @@
-//! The example `actor_model`: the protocol in a true stateright `ActorModel`.
+//! The protocol in a true stateright `ActorModel`: its answer, and its losses on the real code.
 
-use crate::support::{exit, run};
+use klog_model::actor_model::model;
+use klog_model::{Acks, Bounds, Fault, Protocol};
+use stateright::{Checker, Expectation, HasDiscoveries, Model};
+
+use crate::support::{exit, read, run};
 
 /// Returns the words of a text that are numbers, in order.
 fn numbers(text: &str) -> Vec<usize> {
@@ -13,4 +17,47 @@ fn stateright_finds_a_loss_without_epochs_and_none_with_them() {
     assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""));
     let [steps, states] = numbers(&ran.out)[..] else { panic!("{}", ran.out) };
     assert!(steps > 0 && states > 100_000, "{}", ran.out);
+}
+
+#[test]
+fn the_program_of_the_readme_shows_that_the_real_code_refuses_the_loss() {
+    let ran = run("replay_a_loss", &[]);
+    assert!(ran.out.starts_with("replica.rs refuses step "), "{}{}", ran.out, ran.err);
+
+    let example = read("tests/examples/replay_a_loss.rs");
+    let (_, program) = example.split_once("\n\n").unwrap();
+    assert!(program.lines().count() <= 20 && read("README.md").contains(program));
+}
+
+fn one_record() -> Bounds {
+    Bounds { records: 1, acks: vec![Acks::All], ..Bounds::NOTHING }
+}
+
+#[test]
+fn losses_that_take_a_leader_move_or_a_lag_check_are_recorded_and_refused() {
+    for (fault, bounds, kind) in [
+        (Fault::AcknowledgeOnAppend, Bounds { moves: 1, ..one_record() }, "move"),
+        (Fault::ElectOutsideIsr, Bounds { lag_checks: 1, fences: 1, ..one_record() }, "lag-check"),
+    ] {
+        let protocol = Protocol::klog_with(&[fault]);
+        let checker = model(&protocol, &bounds).checker().spawn_bfs().join();
+        let loss = checker.discovery("committed-survives").expect(kind);
+
+        let trace = klog_conform::record(&protocol, &bounds, loss).expect(kind);
+        assert!(trace.steps.iter().any(|step| step.action.kind() == kind), "{kind}");
+        assert!(klog_conform::replay(&trace).unwrap().diverged_at.is_some(), "{kind}");
+    }
+}
+
+#[test]
+fn a_path_that_loses_nothing_is_not_recorded_as_a_loss() {
+    let (protocol, bounds) = (Protocol::plain(), one_record());
+    let commits =
+        model(&protocol, &bounds).property(Expectation::Sometimes, "commits", |_, state| {
+            state.actor_states.iter().any(|local| !local.committed.is_empty())
+        });
+    let checker = commits.checker().finish_when(HasDiscoveries::Any).spawn_bfs().join();
+
+    let refusal = klog_conform::record(&protocol, &bounds, checker.discovery("commits").unwrap());
+    assert!(refusal.unwrap_err().contains("does not violate committed-survives"));
 }

@@ -5,9 +5,9 @@
 
 use klog_check::account::GUARANTEE;
 use klog_check::screen::WIDTH;
-use klog_protocol::fault::Fault;
-use klog_terms::progress::PROGRESS;
-use klog_terms::property::Property;
+use klog_model::fault::Fault;
+use klog_trace::progress::PROGRESS;
+use klog_trace::property::Property;
 
 use crate::support::{exit, read, run, unwrapped};
 

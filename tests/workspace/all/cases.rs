@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use klog_protocol::fault::{Detection, Fault};
-use klog_studies::cases::{self, Case, Coverage, cases};
-use klog_studies::scripts::scripts;
+use klog_check::cases::{self, Case, Coverage, cases};
+use klog_check::scripts::scripts;
+use klog_model::fault::{Detection, Fault};
 
 use crate::support::{files, read, root};
 

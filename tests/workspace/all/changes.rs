@@ -11,8 +11,8 @@ use std::fs;
 use klog_check::change::{Change, Finding, compare};
 use klog_check::names;
 use klog_check::sweep::Sweep;
+use klog_search::report::{self, Report};
 use klog_search::{Checks, Files, Limits, scenario};
-use klog_studies::report::{self, Report};
 use serde_json::Value;
 use tempfile::tempdir;
 

@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use klog_protocol::LADDER;
-use klog_protocol::fault::Fault;
+use klog_model::LADDER;
+use klog_model::fault::Fault;
 use klog_search::scenario::{scenarios, with_wrong_disks};
-use klog_terms::progress::PROGRESS;
-use klog_terms::property::Property;
-use klog_terms::witness::Witness;
+use klog_trace::progress::PROGRESS;
+use klog_trace::property::Property;
+use klog_trace::witness::Witness;
 use serde_json::Value;
 
 use crate::support::{CommandResult, exit, files, golden, read, run};
@@ -495,9 +495,9 @@ fn the_lists_name_what_there_is() {
     for (what, count) in [
         ("faults", Fault::ALL.len()),
         ("properties", PROGRESS.len() + Witness::TABLE.len() + Property::ALL.len()),
-        ("cases", klog_studies::cases::cases().count()),
+        ("cases", klog_check::cases::cases().count()),
         ("scenarios", scenarios().len() + with_wrong_disks().len()),
-        ("actions", klog_terms::ActionKind::NAMES.len()),
+        ("actions", klog_trace::ActionKind::NAMES.len()),
         ("traces", traces().iter().filter(|(file, _)| is_listed(file)).count()),
     ] {
         let (code, out, err) = check(&["list", what]);
@@ -582,7 +582,7 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     // No scenario has an operator who forces elections; only this flag adds one.
     let forced = "run --brokers 2 --records 1 --forced-elections 1 --fences 1 --power-losses 1";
     let forced = self::document(&forced.split(' ').collect::<Vec<_>>());
-    for kind in klog_terms::ActionKind::NAMES {
+    for kind in klog_trace::ActionKind::NAMES {
         let mut with_forced = runs.iter().chain([&forced["runs"][0]]);
         assert!(with_forced.any(|run| run["actions"][kind].as_u64() > Some(0)), "no {kind}");
     }

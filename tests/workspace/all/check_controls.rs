@@ -7,8 +7,8 @@
 
 use std::fs;
 
-use klog_protocol::fault::Fault;
-use klog_terms::bounds::Budget;
+use klog_model::fault::Fault;
+use klog_trace::bounds::Budget;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
@@ -180,7 +180,7 @@ fn a_pass_names_the_failures_that_were_tried() {
         let flag = kind.label().to_lowercase().replace(' ', "-");
         let clock = if flag.starts_with("clock") { "exact" } else { "slow" };
         let ran = check(&format!("run --records 1 --min-isr 2 --clock {clock} --{flag} 1"));
-        let singular = klog_studies::text::counted(1, kind.label());
+        let singular = klog_search::text::counted(1, kind.label());
         assert_says(&ran, exit::OK, &format!("no record can be lost with up to {singular}."));
     }
     for (flags, failures) in [

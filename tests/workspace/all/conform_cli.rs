@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 use klog_harness::files;
-use klog_terms::{Action, Trace};
+use klog_trace::{Action, Trace};
 use tempfile::TempDir;
 
 use crate::support::{CommandResult, conforming, exit, root, run, run_in};

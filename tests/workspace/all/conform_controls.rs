@@ -10,7 +10,7 @@ use std::fs;
 use std::path::Path;
 
 use klog_sim::chaos::{Schedule, Step};
-use klog_terms::Trace;
+use klog_trace::Trace;
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 

@@ -5,12 +5,11 @@
 //! compared. A *conforming* trace is one that the code must agree with to its end. Line 1 of a
 //! trace is its header, and line 2 its first state, so step n is on line n + 2.
 
-use klog::storage::disk::MemDisk;
+use klog_conform::replay::{Failure, FailureKind};
 use klog_harness::corrupt;
-use klog_replay::replay::{Failure, FailureKind, StaleCheck, replay};
-use klog_terms::bounds::Bounds;
-use klog_terms::trace::Start;
-use klog_terms::{Acks, Action, Step, Trace, check_header};
+use klog_trace::bounds::Bounds;
+use klog_trace::trace::Start;
+use klog_trace::{Acks, Action, Step, Trace, check_header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -26,7 +25,7 @@ fn corruptions<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Vec<T>
 }
 
 fn refused(trace: &Trace) -> Box<Failure> {
-    replay::<MemDisk>(trace, StaleCheck::Once).expect_err("a changed trace must be refused")
+    klog_conform::replay(trace).expect_err("a changed trace must be refused")
 }
 
 /// Replaces each step with each variant that `change` returns. The replay must fail at exactly that
@@ -207,7 +206,7 @@ fn a_start_with_anything_else_is_refused_before_any_step() {
 }
 
 fn failure_of(trace: &Trace) -> Box<Failure> {
-    replay::<MemDisk>(trace, StaleCheck::Once).expect_err("must be refused")
+    klog_conform::replay(trace).expect_err("must be refused")
 }
 
 /// Returns the numbers of the steps whose action is wanted.
@@ -329,7 +328,7 @@ fn every_committed_header_is_true_of_its_lines() {
 
 /// Updates the header's fingerprint and then checks the header, so that the check can fail only on
 /// the result that the header states.
-fn check_claim(trace: &mut Trace) -> Result<(), klog_terms::TraceError> {
+fn check_claim(trace: &mut Trace) -> Result<(), klog_trace::TraceError> {
     trace.header.fingerprint = trace.fingerprint();
     check_header(trace)
 }
@@ -355,7 +354,7 @@ fn a_claim_that_the_lines_do_not_show_is_refused() {
         // header must be rejected. Skip progress properties, which cannot be checked from the steps
         // alone.
         let is_shown_by_steps =
-            klog_terms::progress::Progress::by_id(&trace.header.property).is_none();
+            klog_trace::progress::Progress::by_id(&trace.header.property).is_none();
         let is_scripted = trace.header.scenario == "script" || named.name.contains("wrong-disk-");
         if is_shown_by_steps && trace.header.verdict != "holds" && !is_scripted {
             trace.steps.pop();

@@ -5,11 +5,11 @@
 //! `Send` is a write of the idempotent producer, and `Verdict` lets the leader respond to waiting
 //! writes.
 
-use klog_harness::crash_points::{CrashPointCounts, check};
-use klog_protocol::Protocol;
+use klog_conform::crash_points::{CrashPointCounts, check};
+use klog_model::Protocol;
 use klog_search::system::System;
-use klog_terms::bounds::Bounds;
-use klog_terms::{Acks, Action, Connection};
+use klog_trace::bounds::Bounds;
+use klog_trace::{Acks, Action, Connection};
 
 use crate::reassignment::replayed;
 use crate::support::{committed, is_conform};

@@ -5,13 +5,13 @@
 //! facts. A rule is written `name: expression`, and `leo` is a log end offset.
 
 use klog_check::{names, prove};
-use klog_protocol::actor_model;
-use klog_protocol::controller::{initial, may_lead};
-use klog_protocol::node::{NodeActor, Outbox};
-use klog_protocol::rules::LogEnd;
-use klog_terms::bounds::Bounds;
-use klog_terms::view::Role;
-use klog_terms::{BrokerView, Record};
+use klog_model::actor_model;
+use klog_model::controller::{initial, may_lead};
+use klog_model::node::{NodeActor, Outbox};
+use klog_model::rules::LogEnd;
+use klog_trace::bounds::Bounds;
+use klog_trace::view::Role;
+use klog_trace::{BrokerView, Record};
 use serde_json::{Value, json};
 
 use crate::support::{CommandResult, exit, read, run, unwrapped};
@@ -157,7 +157,7 @@ fn the_three_quorums_count_different_replicas() {
     // The LEOs of brokers 1 to 5 are 4, 3, 2, 1 and unknown. The ISR is {1, 4, 5}, and min ISR is
     // 2.
     let actor = actor(QUORUM, 5);
-    let mut leader = klog_protocol::broker::initial(&actor, 1, &mut Outbox::new());
+    let mut leader = klog_model::broker::initial(&actor, 1, &mut Outbox::new());
     leader.log = vec![Record { epoch: 0, value: 1 }; 4];
     let Role::Leader { isr, followers, .. } = &mut leader.role else { panic!("b1 leads") };
     *isr = vec![1, 4, 5];

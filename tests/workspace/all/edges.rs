@@ -7,13 +7,13 @@
 use std::fs;
 use std::sync::LazyLock;
 
+use klog_conform::script::{TraceBuilder, with_fingerprint};
 use klog_harness::files;
-use klog_harness::script::{TraceBuilder, with_fingerprint};
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
-use klog_terms::ActionKind;
-use klog_terms::{Expect, Trace};
+use klog_trace::ActionKind;
+use klog_trace::{Expect, Trace};
 use serde_json::Value;
 use tempfile::TempDir;
 

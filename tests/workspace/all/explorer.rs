@@ -15,8 +15,8 @@ use klog_check::explorer::link::StepCode;
 use klog_check::explorer::models::navigator_for;
 use klog_check::explorer::navigator::Navigator as _;
 use klog_check::question;
-use klog_terms::property::Property;
-use klog_terms::{Action, Connection, Trace};
+use klog_trace::property::Property;
+use klog_trace::{Action, Connection, Trace};
 use tempfile::TempDir;
 
 use crate::process::{Explorer, eventually};

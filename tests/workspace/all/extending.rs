@@ -8,23 +8,23 @@ use std::fs;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use klog_harness::own::{
+use klog_conform::own::{
     Broker, CheckReport, ConsumerOffsets, Input, NotSupported, Output, check, new_view,
 };
-use klog_protocol::Protocol;
-use klog_protocol::broker;
-use klog_protocol::fault::Fault;
-use klog_protocol::node::{Event, NodeActor, Outbox, node};
-use klog_protocol::rules::isr::{Join, joins};
-use klog_protocol::rules::{BrokerFacts, Rules};
+use klog_model::Protocol;
+use klog_model::broker;
+use klog_model::fault::Fault;
+use klog_model::node::{Event, NodeActor, Outbox, node};
+use klog_model::rules::isr::{Join, joins};
+use klog_model::rules::{BrokerFacts, Rules};
 use klog_search::record::{Purpose, record};
 use klog_search::scenario;
 use klog_search::system::System;
 use klog_search::{Goal, Limits, search};
-use klog_terms::action::Node;
-use klog_terms::bounds::{Bounds, Clock};
-use klog_terms::property::Property;
-use klog_terms::{Acks, BrokerView, Message, Role};
+use klog_trace::action::Node;
+use klog_trace::bounds::{Bounds, Clock};
+use klog_trace::property::Property;
+use klog_trace::{Acks, BrokerView, Message, Role};
 use stateright::actor::Command;
 
 use crate::support::{exit, run};

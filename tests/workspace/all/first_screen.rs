@@ -64,7 +64,7 @@ fn the_first_screen_answers_the_question_and_leaves_the_suite_to_its_flag() {
 
 #[test]
 fn the_suite_runs_on_request_and_for_every_machine_format() {
-    let searches = klog_studies::suite::standard().len();
+    let searches = klog_check::suite::standard().len();
     let bounded = |flags: &[&str]| run("check", &[&BOUNDED[..], flags].concat());
 
     let ran = bounded(&["--suite", "ci"]);
@@ -97,11 +97,7 @@ fn the_summary_of_the_suite_fits_on_the_first_screen() {
 fn the_verbose_table_has_every_search_and_fits() {
     let out = run("check", &[&BOUNDED[..], &["--verbose"]].concat()).out;
     assert!(out.lines().all(|line| line.chars().count() <= WIDTH), "{out}");
-    assert_eq!(
-        out.matches("not finished:").count(),
-        klog_studies::suite::standard().len(),
-        "{out}"
-    );
+    assert_eq!(out.matches("not finished:").count(), klog_check::suite::standard().len(), "{out}");
 }
 
 #[test]

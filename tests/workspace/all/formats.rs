@@ -10,7 +10,7 @@ use std::fs;
 use klog_check::cli::formats::{Document, Line};
 use klog_check::cli::suite::SuiteFile;
 use klog_check::protocol_file::{ProtocolFile, SHIPPED};
-use klog_terms::trace::{Header, Start, Step};
+use klog_trace::trace::{Header, Start, Step};
 use roxmltree::Node;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;

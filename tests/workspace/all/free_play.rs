@@ -13,7 +13,7 @@ use klog_check::explorer::models::{ModelSide, Models};
 use klog_check::explorer::navigator::{CachingNavigator, Navigator as _};
 use klog_check::explorer::query::{PageState, Query};
 use klog_show::scene::Scene;
-use klog_terms::{Action, World as _};
+use klog_trace::{Action, World as _};
 
 /// More steps than the cluster takes to settle after a failure.
 const LONG: usize = 60;

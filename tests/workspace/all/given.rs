@@ -8,11 +8,11 @@ use klog_check::rule::facts::Gives;
 use klog_check::rule::forms::Form;
 use klog_check::rule::reading::expression;
 use klog_check::sweep::Sweep;
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_search::report::{self, Job};
 use klog_search::{Checks, Files, Limits};
-use klog_studies::report::{self, Job};
-use klog_terms::property::{Kind, Property};
+use klog_trace::property::{Kind, Property};
 use serde_json::{Value, json};
 use tempfile::tempdir;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use klog_check::cli::traces::{load, story};
 use klog_check::stories::stories;
-use klog_terms::check_header;
+use klog_trace::check_header;
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
@@ -239,7 +239,7 @@ fn both_sides_word_the_errors_of_the_system_alike() {
         below.split_once("\n}\n").expect(file).0.to_owned()
     };
 
-    assert_eq!(table("traces/terms/src/usage.rs"), table("impl/src/program/wording.rs"));
+    assert_eq!(table("traces/src/usage.rs"), table("impl/src/program/wording.rs"));
 }
 
 /// Replaces the suite file with one row that has these fields.

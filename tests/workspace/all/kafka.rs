@@ -17,15 +17,15 @@ use klog_harness::kafka::findings::{Finding, cause, findings, gap_of};
 use klog_harness::kafka::limits::LIMITS;
 use klog_harness::kafka::replay::{Replay, Verdict, compare, corrupt, replay};
 use klog_harness::kafka::traces::{actions, follow, stored, walk};
-use klog_protocol::fault::Fault;
-use klog_protocol::{KAFKA_ALONE, Protocol};
+use klog_model::fault::Fault;
+use klog_model::{KAFKA_ALONE, Protocol};
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
-use klog_terms::ActionKind;
-use klog_terms::bounds::Bounds;
-use klog_terms::property::Property;
-use klog_terms::view::Session;
-use klog_terms::{Action, Trace, check_header};
+use klog_trace::ActionKind;
+use klog_trace::bounds::Bounds;
+use klog_trace::property::Property;
+use klog_trace::view::Session;
+use klog_trace::{Action, Trace, check_header};
 
 use crate::support::{CommandResult, binary, exit, root, run};
 

@@ -7,7 +7,7 @@ use std::fs;
 
 use klog_harness::logs_v1::logs::{Log, Run};
 use klog_harness::logs_v1::validator::{Validator, Verdict};
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::system::System;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -1,7 +1,7 @@
 //! Bounds for walks, which run far longer than an exhaustive search could.
 
-use klog_terms::Acks;
-use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
+use klog_trace::Acks;
+use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
 
 /// Three brokers and a budget for most kinds of failure, enough for a thousand steps or more.
 fn usual() -> Bounds {

@@ -10,9 +10,9 @@ use std::fs;
 
 use klog_check::account::GUARANTEE;
 use klog_harness::files;
-use klog_protocol::fault::Fault;
-use klog_terms::acks::losses_in;
-use klog_terms::check_header;
+use klog_model::fault::Fault;
+use klog_trace::acks::losses_in;
+use klog_trace::check_header;
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 

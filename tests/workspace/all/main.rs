@@ -54,6 +54,7 @@ mod regressions;
 mod released;
 mod released_designs;
 mod releases;
+mod replay;
 mod replicas;
 mod retries;
 mod rule_sets;
@@ -81,6 +82,7 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("actor_model", env!("CARGO_BIN_EXE_tested-actor_model")),
     ("naive", env!("CARGO_BIN_EXE_tested-naive")),
     ("own_rule", env!("CARGO_BIN_EXE_tested-own_rule")),
+    ("replay_a_loss", env!("CARGO_BIN_EXE_tested-replay_a_loss")),
 ];
 
 /// The allocator that `conform` uses. With the system allocator, a replay spends a sixth of its

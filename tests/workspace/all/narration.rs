@@ -16,8 +16,8 @@ use klog_check::question::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
 use klog_search::system::System;
 use klog_show::narrator::Narration;
 use klog_show::scene::Scene;
-use klog_terms::bounds::Bounds;
-use klog_terms::{ClusterView, Role, Trace, World as _};
+use klog_trace::bounds::Bounds;
+use klog_trace::{ClusterView, Role, Trace, World as _};
 
 fn models() -> Models {
     Models::new("one-crash", Bounds::NOTHING)
@@ -152,7 +152,7 @@ fn the_page_says_so_once_no_copy_is_left_although_no_leader_lacks_the_record_yet
     let mut path = (0..12).fold(Vec::new(), |path, _| view(&path, true).path);
 
     for broker in 1..=3 {
-        path.push(StepCode::of(klog_terms::Action::PowerLoss { broker, keep: 0 }));
+        path.push(StepCode::of(klog_trace::Action::PowerLoss { broker, keep: 0 }));
         let html = fragment(&view(&path, false)).into_string();
         assert_eq!(html.contains("✗ No copy of the committed v1 is left"), broker == 3, "{html}");
     }

@@ -4,12 +4,10 @@
 //! `--kept-starts` says how many. EP4 to EP6 are ids of rules in the specification. Random walks
 //! that find no violation count as incomplete.
 
-use klog::storage::disk::MemDisk;
-use klog_protocol::Protocol;
-use klog_replay::replay::{StaleCheck, replay};
+use klog_model::Protocol;
 use klog_search::record::split_enabled;
 use klog_search::system::System;
-use klog_terms::{MetadataVersion, Trace};
+use klog_trace::{MetadataVersion, Trace};
 
 use crate::support::{exit, read, run, unwrapped};
 
@@ -25,7 +23,7 @@ fn a_trace_of_format_5_is_replayed_under_metadata_version_4() {
     let text = read("tests/released/8ba2680/traces/unclean-election.jsonl");
     let trace = Trace::parse(&text).unwrap();
     assert_eq!((MetadataVersion::of(&trace), trace.to_text()), (MetadataVersion::V4, text));
-    assert!(replay::<MemDisk>(&trace, StaleCheck::Once).is_ok());
+    assert!(klog_conform::replay(&trace).is_ok());
 
     let path: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
     let system = System::new(Protocol::of_trace(&trace).unwrap(), &trace);

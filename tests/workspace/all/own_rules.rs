@@ -14,9 +14,9 @@ use klog_check::explorer::query::{PageState, Query};
 use klog_check::names;
 use klog_check::refusal::is_endless;
 use klog_check::rule::samples;
-use klog_protocol::fault::Detection;
+use klog_model::fault::Detection;
 use klog_search::{Files, Limits};
-use klog_terms::bounds::Bounds;
+use klog_trace::bounds::Bounds;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
@@ -172,11 +172,11 @@ fn a_silly_rule_gets_a_sentence() {
 
 #[test]
 fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
-    let mut job = klog_studies::suite::suite()[0].job();
+    let mut job = klog_check::suite::suite()[0].job();
     job.protocol = job.protocol.with_own("bug", |rules| {
         rules.waits = Arc::new(|_, _| panic!("a bug"));
     });
-    let report = klog_studies::report::run(&job, &Limits::default(), &Files::default());
+    let report = klog_search::report::run(&job, &Limits::default(), &Files::default());
     let runs = [report.expect("it starts")];
     let criterion = Criterion::Properties;
     let results = Results {

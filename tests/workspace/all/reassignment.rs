@@ -4,18 +4,16 @@
 //! some bounds, and a *path* is a list of its actions. This file also has the helpers with which
 //! other tests replay a path or a random walk on the real code.
 
-use klog::storage::disk::MemDisk;
-use klog_harness::crash_points;
+use klog_conform::crash_points;
 use klog_harness::kafka::driver::check_size;
-use klog_protocol::Protocol;
-use klog_replay::replay::{StaleCheck, replay};
+use klog_model::Protocol;
 use klog_search::record::{Purpose, record, split_enabled};
 use klog_search::scenario;
 use klog_search::system::System;
+use klog_search::text;
 use klog_search::walks::wander;
-use klog_studies::text;
-use klog_terms::bounds::{Bounds, Elr, Interleaving};
-use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
+use klog_trace::bounds::{Bounds, Elr, Interleaving};
+use klog_trace::{Acks, Action, Connection, MetadataVersion, Trace};
 use serde_json::Value;
 
 use crate::support::{exit, read, run};
@@ -39,7 +37,7 @@ pub fn impossible_steps(system: &System, path: &[Action]) -> Vec<Action> {
 pub fn replayed(system: &System, path: &[Action]) -> Trace {
     let purpose = Purpose { scenario: "script", property: "isr-sound", verdict: "holds" };
     let trace = Trace::parse(&record(system, path, &purpose).to_text()).expect("it reads back");
-    if let Err(failure) = replay::<MemDisk>(&trace, StaleCheck::Once) {
+    if let Err(failure) = klog_conform::replay(&trace) {
         panic!("{:?}\n{}", system.bounds, failure.report("walk", "memory"));
     }
     trace

@@ -11,18 +11,18 @@ use std::collections::BTreeSet;
 
 use klog::controller::{Controller, ControllerInput, Elr, RecoveryInput};
 use klog::types::BrokerId;
+use klog_check::suite::{SuiteRun, suite};
 use klog_harness::kafka::driver::Run;
 use klog_harness::kafka::findings::{Finding, findings};
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_protocol::rules::recovery::{Holding, Standing, elects};
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_model::rules::recovery::{Holding, Standing, elects};
 use klog_search::record::split_enabled;
 use klog_search::system::System;
-use klog_studies::suite::{SuiteRun, suite};
-use klog_terms::bounds::Bounds;
-use klog_terms::property::Kind;
-use klog_terms::property::Property::{self, OneCopySuffices};
-use klog_terms::{Acks, Action, ClusterView, Step, Trace};
+use klog_trace::bounds::Bounds;
+use klog_trace::property::Kind;
+use klog_trace::property::Property::{self, OneCopySuffices};
+use klog_trace::{Acks, Action, ClusterView, Step, Trace};
 use serde_json::{Value, json};
 
 use crate::reassignment::walked_in_each;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use klog_terms::{MetadataVersion, Trace};
+use klog_trace::{MetadataVersion, Trace};
 use serde_json::Value;
 
 use crate::support::{exit, files, read, run};

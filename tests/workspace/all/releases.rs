@@ -10,9 +10,9 @@ use klog_check::explorer::models::trace_protocol_spec;
 use klog_check::names;
 use klog_drill::catalogue::{self, OBSERVED};
 use klog_drill::forecast::{Prediction, predict};
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_terms::Trace;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_trace::Trace;
 
 use crate::support::{exit, root, run, unwrapped};
 

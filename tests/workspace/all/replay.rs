@@ -5,9 +5,6 @@
 //! the node and the field in which correct code must *diverge* from it. A *stale* message is one
 //! that the model discards, because no node would act on it.
 
-#[cfg(feature = "mutants")]
-extern crate klog_mutated as klog;
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -15,12 +12,12 @@ use std::path::Path;
 use klog::replica::log_state::EpochCache;
 use klog::storage::disk::{Disk, FsDisk, MemDisk};
 use klog::types::{Epoch, Offset};
-use klog_protocol::rules::Rules;
-use klog_replay::adapter::{CrashKind, Storage, recover};
-use klog_replay::exempt::{FIELDS, Treatment};
-use klog_replay::replay::{FailureKind, ReplaySummary, StaleCheck, replay};
-use klog_terms::trace::{DiscardedMessage, Divergence};
-use klog_terms::{Connection, EpochStart, Expect, Trace};
+use klog_conform::adapter::{CrashKind, Storage, recover};
+use klog_conform::exempt::{FIELDS, Treatment};
+use klog_conform::replay::{FailureKind, ReplaySummary, StaleCheck, replay_on};
+use klog_model::rules::Rules;
+use klog_trace::trace::{DiscardedMessage, Divergence};
+use klog_trace::{Connection, EpochStart, Expect, Trace};
 
 /// The exit code of `conform replay` if the code differs from the trace in an unpredicted way.
 const DIFFERS: u8 = 17;
@@ -60,18 +57,18 @@ fn conforming() -> impl Iterator<Item = NamedTrace> {
     stored_in("traces/conform").into_iter()
 }
 
-fn replay_on<D: Storage>(NamedTrace { name, trace }: &NamedTrace) -> ReplaySummary {
-    let done = replay::<D>(trace, StaleCheck::Once);
+fn replayed_on<D: Storage>(NamedTrace { name, trace }: &NamedTrace) -> ReplaySummary {
+    let done = replay_on::<D>(trace, StaleCheck::Once);
     done.unwrap_or_else(|failure| panic!("{}", failure.report(name, D::NAME)))
 }
 
 fn shows_what_it_must<D: Storage>(named: &NamedTrace) {
-    let done = replay_on::<D>(named);
+    let done = replayed_on::<D>(named);
     let (steps, diverged) = match &named.trace.header.expect {
         Expect::Conform => (named.trace.steps.len(), None),
         Expect::Diverge(predicted) => (predicted.step, Some(predicted.step)),
     };
-    assert_eq!((done.steps, done.parted), (steps, diverged), "{}", named.name);
+    assert_eq!((done.steps, done.diverged_at), (steps, diverged), "{}", named.name);
 }
 
 #[test]
@@ -90,7 +87,7 @@ fn the_short_traces_replay_on_real_files() {
 #[ignore = "slow"]
 fn two_replays_are_the_same() {
     for named in committed() {
-        let runs = [(); 2].map(|()| replay_on::<MemDisk>(&named));
+        let runs = [(); 2].map(|()| replayed_on::<MemDisk>(&named));
         assert_eq!(runs[0], runs[1], "{}", named.name);
     }
 }
@@ -110,7 +107,7 @@ fn diverging() -> Vec<(NamedTrace, Divergence)> {
 fn exit_code(trace: &Trace, predicted: Divergence) -> u8 {
     let mut trace = trace.clone();
     trace.header.expect = Expect::Diverge(predicted);
-    replay::<MemDisk>(&trace, StaleCheck::Once).map_or_else(|failure| failure.exit_code(), |_| 0)
+    klog_conform::replay(&trace).map_or_else(|failure| failure.exit_code(), |_| 0)
 }
 
 #[test]
@@ -158,7 +155,7 @@ fn another_node_field_or_value_is_rejected() {
 fn a_trace_of_a_fault_does_not_conform() {
     for (NamedTrace { name, mut trace }, predicted) in diverging() {
         trace.header.expect = Expect::Conform;
-        let failure = replay::<MemDisk>(&trace, StaleCheck::Once).expect_err("the code is correct");
+        let failure = klog_conform::replay(&trace).expect_err("the code is correct");
         assert_eq!((failure.step, failure.exit_code()), (predicted.step, DIFFERS), "{name}");
     }
 }
@@ -184,7 +181,7 @@ fn agreement_to_the_end_is_no_divergence() {
 fn a_stale_message_delivered_late_changes_nothing() {
     let mut tries = 0;
     for NamedTrace { name, trace } in committed() {
-        let done = replay::<MemDisk>(&trace, StaleCheck::InEveryStep);
+        let done = replay_on::<MemDisk>(&trace, StaleCheck::InEveryStep);
         let done = done.unwrap_or_else(|failure| panic!("{}", failure.report(&name, "memory")));
         tries += done.late_tries;
     }
@@ -212,7 +209,7 @@ fn a_message_that_matters_is_not_stale() {
 
         // Claim that the step discards that fetch as stale. The replay must notice its effect.
         step.discarded.push(DiscardedMessage { connection: Connection::Open, envelope: fetch });
-        let failure = replay::<MemDisk>(&trace, StaleCheck::Once).expect_err("it matters");
+        let failure = klog_conform::replay(&trace).expect_err("it matters");
         assert!(
             matches!(&failure.why, FailureKind::Hidden(what) if what.contains("as stale, but")),
             "{name}: {}",
@@ -225,8 +222,8 @@ fn a_message_that_matters_is_not_stale() {
 }
 
 /// Returns whether the action delivers the fetch from `from` to `to`, or kills either broker.
-fn is_about(action: klog_terms::Action, from: u8, to: u8) -> bool {
-    use klog_terms::Action::{Crash, DeliverFetch, PowerLoss};
+fn is_about(action: klog_trace::Action, from: u8, to: u8) -> bool {
+    use klog_trace::Action::{Crash, DeliverFetch, PowerLoss};
     match action {
         DeliverFetch { from: sender, .. } => sender == from,
         Crash { broker } | PowerLoss { broker, .. } => broker == from || broker == to,
@@ -240,7 +237,7 @@ fn a_message_that_was_never_sent_cannot_be_discarded() {
     let mut envelope = trace.start.in_flight[0].clone();
     std::mem::swap(&mut envelope.from, &mut envelope.to);
     trace.steps[0].discarded.push(DiscardedMessage { connection: Connection::Open, envelope });
-    let failure = replay::<MemDisk>(&trace, StaleCheck::Once).expect_err("there is none");
+    let failure = klog_conform::replay(&trace).expect_err("there is none");
     assert_eq!((failure.step, failure.exit_code()), (1, WRONG_TRACE));
     assert!(failure.headline().contains("none can be discarded"));
 }

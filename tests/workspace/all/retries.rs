@@ -6,10 +6,10 @@
 //! A *walk* is a random path through the model. `replayed` and `walked_in_each` take paths on the
 //! real code too, and panic unless it agrees with the model.
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::system::System;
-use klog_terms::bounds::{Bounds, Elr};
-use klog_terms::{Acks, Action, BrokerView, Connection};
+use klog_trace::bounds::{Bounds, Elr};
+use klog_trace::{Acks, Action, BrokerView, Connection};
 
 use crate::reassignment::{every_edge_agrees, impossible_steps, replayed, walked_in_each};
 use crate::support::{exit, run};

@@ -7,15 +7,15 @@
 use klog_check::explorer::models::trace_protocol_spec;
 use klog_check::names;
 use klog_check::protocol_file::SHIPPED;
-use klog_protocol::fault::Fault;
-use klog_protocol::{FORMER_RULES, FULL_KLOG, KLOG, LADDER, PLAIN, Protocol};
+use klog_model::fault::Fault;
+use klog_model::{FORMER_RULES, FULL_KLOG, KLOG, LADDER, PLAIN, Protocol};
 use klog_search::job::{Job, search};
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::{Files, Limits, scenario};
-use klog_terms::bounds::{Bounds, Elr};
-use klog_terms::{Acks, Action, RuleSet};
+use klog_trace::bounds::{Bounds, Elr};
+use klog_trace::{Acks, Action, RuleSet};
 
 use crate::check_cli::refused;
 use crate::support::{exit, run};

@@ -100,8 +100,8 @@ fn a_change_runs_the_stages_that_it_can_affect() {
     for (path, affected, unaffected) in [
         ("model/check/src/config/advice.rs", "slow-config", "slow-model"),
         ("impl/core/src/replica.rs", "mutants", "kafka"),
-        ("model/protocol/src/rules.rs", "kafka", "brokers"),
-        ("traces/terms/src/compat.rs", "released", "engine"),
+        ("model/src/rules.rs", "kafka", "brokers"),
+        ("traces/src/compat.rs", "released", "engine"),
         ("model/engine/README.md", "rustdoc", "clippy"),
         ("impl/src/main.rs", "packages", "engine"),
         ("docs/checking.md", "guides", "clippy"),

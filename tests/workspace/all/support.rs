@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 use std::{env, fs};
 
 use klog_harness::files;
-use klog_terms::{Expect, Trace};
+use klog_trace::{Expect, Trace};
 
 /// The exit codes that docs/checking.md promises. They are not imported from the programs, so that
 /// a test fails if a program changes one.

@@ -4,11 +4,11 @@
 //! failures. A loss is *outside the guarantee* if the settings allow it, as `acks=1` does.
 
 use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, hits, size};
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_search::report;
 use klog_search::scenario;
 use klog_search::{Checks, Files, Limits};
-use klog_studies::report;
 use serde_json::Value;
 use tempfile::tempdir;
 

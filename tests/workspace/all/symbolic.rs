@@ -11,8 +11,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use klog_check::cli::verdict::Criterion;
 use klog_check::{names, refusal};
 use klog_search::job::{Job, Method};
+use klog_search::report::{self, Report};
 use klog_search::{DISAGREEMENT, Files, Limits, scenario};
-use klog_studies::report::{self, Report};
 use serde_json::Value;
 
 use crate::check_cli::refused;
@@ -165,7 +165,7 @@ fn with_panics(times: usize, message: &'static str) -> Report {
 fn a_disagreement_between_the_engines_is_an_internal_failure() {
     for message in ["planted", DISAGREEMENT] {
         let report = refusal::review(with_panics(1, message)).unwrap();
-        let notes = klog_studies::text::notes(&report);
+        let notes = klog_search::text::notes(&report);
         assert!(notes.contains(DISAGREEMENT) && notes.contains(message), "{notes}");
 
         // These are the ways in which `check run`, a sweep and a suite choose their exit codes.

@@ -8,16 +8,16 @@
 
 use klog_check::names;
 use klog_check::prove::{KLOG, PLAIN, UNTIED_STEP, changes, models_of_every_step, spec, spec_of};
+use klog_model::Protocol;
+use klog_model::fault::{Detection, Fault};
 use klog_proof::spec::Spec;
 use klog_proof::tie::{Mismatch, Tie, tie};
-use klog_protocol::Protocol;
-use klog_protocol::fault::{Detection, Fault};
 use klog_search::Goal;
 use klog_search::scenario::by_name;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
-use klog_terms::bounds::Bounds;
-use klog_terms::property::Property::CandidatesComplete;
+use klog_trace::bounds::Bounds;
+use klog_trace::property::Property::CandidatesComplete;
 
 /// A model with epoch starts and objections, unless a fault removes them.
 fn shipped(faults: &[Fault], bounds: Bounds) -> System {

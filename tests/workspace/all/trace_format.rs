@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use klog_terms::ActionKind;
-use klog_terms::assignment::Assignment;
-use klog_terms::bounds::{Bounds, Interleaving};
-use klog_terms::trace::{DiscardedMessage, Header, Start, Step};
-use klog_terms::view::{BrokerState, Role, Session};
-use klog_terms::{
+use klog_trace::ActionKind;
+use klog_trace::assignment::Assignment;
+use klog_trace::bounds::{Bounds, Interleaving};
+use klog_trace::trace::{DiscardedMessage, Header, Start, Step};
+use klog_trace::view::{BrokerState, Role, Session};
+use klog_trace::{
     Acks, Action, BrokerView, ClientResponse, Connection, ControllerView, Envelope, Image, Message,
     Trace,
 };

@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 
 use klog::storage::disk::MemDisk;
+use klog_conform::replay::{StaleCheck, replay_on};
+use klog_model::Protocol;
 use klog_proof::spec::Spec;
 use klog_proof::tie::{Tie, tie_paths};
-use klog_protocol::Protocol;
-use klog_replay::replay::{StaleCheck, replay};
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
 use klog_search::walks::{Sizes, wander};
-use klog_terms::{Action, Elections};
+use klog_trace::{Action, Elections};
 
 /// The most steps of a walk.
 const LENGTH: usize = 250;
@@ -50,7 +50,7 @@ pub fn check(
 
     for path in paths {
         let purpose = Purpose { scenario: "walk", property: "none", verdict: "holds" };
-        replay::<MemDisk>(&record(&system, &path, &purpose), StaleCheck::Once).map_err(
+        replay_on::<MemDisk>(&record(&system, &path, &purpose), StaleCheck::Once).map_err(
             |failure| {
                 format!(
                     "code: {}\nseed {seed}, {scope:?}\n{path:?}",

@@ -13,18 +13,18 @@ use std::thread::{available_parallelism, scope};
 use klog::storage::disk::MemDisk;
 use klog_check::parallel::{parallel_map, threads};
 use klog_check::prove::{KLOG, PLAIN, spec};
+use klog_conform::replay::{Failure, StaleCheck, replay_on};
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_proof::tie::tie;
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_replay::replay::{Failure, StaleCheck, replay};
 use klog_search::record::{Purpose, record, start_of};
 use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
 use klog_search::walks::wander;
-use klog_terms::ActionKind;
-use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
-use klog_terms::property::violations;
-use klog_terms::{Acks, Action, Expect, Trace};
+use klog_trace::ActionKind;
+use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
+use klog_trace::property::violations;
+use klog_trace::{Acks, Action, Expect, Trace};
 
 use crate::walker::{Tally, check};
 
@@ -271,11 +271,11 @@ fn replayed(
                 continue;
             }
             let trace = recorded(&system, &path);
-            let done = replay::<MemDisk>(&trace, stale_check);
+            let done = replay_on::<MemDisk>(&trace, stale_check);
             let done =
                 done.unwrap_or_else(|failure| panic!("{}", describe(&trace, seed, &failure)));
             steps += done.steps;
-            if done.parted.is_some() {
+            if done.diverged_at.is_some() {
                 diverged += 1;
             }
         }

@@ -9,21 +9,19 @@
 //! `one-copy-suffices` is the property that a record survives as long as one copy of it does. An
 //! *epoch start* is the controller's record of the offset at which a leader epoch began.
 
-use klog::storage::disk::MemDisk;
-use klog_harness::lockstep;
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_replay::replay::{StaleCheck, replay};
+use klog_conform::lockstep;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_search::record::split_enabled;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::system::state::StateExt as _;
 use klog_search::walks::wander;
-use klog_terms::bounds::{Bounds, Unclean};
-use klog_terms::ghost::Exemption;
-use klog_terms::progress::Progress;
-use klog_terms::property::Property;
-use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
+use klog_trace::bounds::{Bounds, Unclean};
+use klog_trace::ghost::Exemption;
+use klog_trace::progress::Progress;
+use klog_trace::property::Property;
+use klog_trace::{Acks, Action, Connection, MetadataVersion, Trace};
 
 use crate::reassignment::{impossible_steps, replayed, walked_in_each};
 use crate::support::{read, run, unwrapped};
@@ -46,7 +44,7 @@ fn a_trace_of_format_4_is_replayed_without_epoch_starts() {
         let text = read(&format!("tests/released/a0cc7f3/traces/{name}.jsonl"));
         let trace = Trace::parse(&text).unwrap();
         assert_eq!((MetadataVersion::of(&trace), trace.to_text()), (MetadataVersion::V3, text));
-        assert!(replay::<MemDisk>(&trace, StaleCheck::Once).is_ok(), "{name}");
+        assert!(klog_conform::replay(&trace).is_ok(), "{name}");
         let path: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
         let system = System::new(Protocol::of_trace(&trace).unwrap(), &trace);
         assert_eq!(impossible_steps(&system, &path), [], "{name}");

@@ -21,7 +21,7 @@ use klog_check::explorer::query::{PageState, Query};
 use klog_check::explorer::verdict::{Verdict, judge};
 use klog_check::sweep::Stage;
 use klog_check::{names, question};
-use klog_terms::bounds::Bounds;
+use klog_trace::bounds::Bounds;
 use mimalloc::MiMalloc;
 
 use long_path::Page;

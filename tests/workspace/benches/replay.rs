@@ -11,9 +11,9 @@ use std::path::Path;
 use std::time::Instant;
 
 use klog::storage::disk::MemDisk;
+use klog_conform::replay::{StaleCheck, replay_on};
 use klog_harness::files;
-use klog_replay::replay::{StaleCheck, replay};
-use klog_terms::Trace;
+use klog_trace::Trace;
 use mimalloc::MiMalloc;
 
 /// The allocator that `conform` uses.
@@ -27,7 +27,7 @@ const ROUNDS: usize = 100;
 
 fn replay_all(traces: &[Trace]) -> usize {
     let replayed_steps = |trace| {
-        let result = replay::<MemDisk>(black_box(trace), StaleCheck::Once);
+        let result = replay_on::<MemDisk>(black_box(trace), StaleCheck::Once);
         result.expect("every committed trace replays").steps
     };
     traces.iter().map(replayed_steps).sum()

@@ -3,7 +3,7 @@
 use std::fs;
 
 use klog_show::export::html::write;
-use klog_terms::Trace;
+use klog_trace::Trace;
 use serde_json::json;
 
 use crate::chromium::Chromium;

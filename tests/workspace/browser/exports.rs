@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use klog_harness::files;
 use klog_show::export::{Format, export};
-use klog_terms::Trace;
+use klog_trace::Trace;
 use serde_json::{Value, json};
 
 use crate::chromium::Chromium;

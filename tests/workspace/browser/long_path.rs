@@ -9,7 +9,7 @@ use klog_check::explorer::models::Models;
 use klog_check::explorer::page::fragment;
 use klog_check::explorer::query::{PageState, Query};
 use klog_search::scenario::scenarios;
-use klog_terms::{Action, Connection};
+use klog_trace::{Action, Connection};
 
 /// A page with its own state cache.
 pub struct Page {

@@ -9,11 +9,11 @@
 //! is a rule with an argument or its result changed.
 
 use klog_check::cli::exit;
-use klog_protocol::Protocol;
+use klog_check::suite::{ANY_FAILURES, any_failures, standard_topic};
+use klog_model::Protocol;
 use klog_search::job::Method;
+use klog_search::report::{self, Job, Report};
 use klog_search::{Checks, Files, Limits};
-use klog_studies::report::{self, Job, Report};
-use klog_studies::suite::{ANY_FAILURES, any_failures, standard_topic};
 use rayon::prelude::*;
 
 use crate::changes::{faults, surviving_mutants};

@@ -7,8 +7,8 @@ mod peers;
 use std::sync::Arc;
 use std::time::Instant;
 
+use klog_model::Protocol;
 use klog_model_tests::samples::election;
-use klog_protocol::Protocol;
 use levelwise::stateright_actors::Stateright;
 use levelwise::system::Actors;
 use levelwise::{Options, Outcome, PackedSpace, Space};
@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 use stateright::{Checker, Model};
 
 use crate::twin::{Constants, Module, Twin};
+use klog_search::memory::peak_rss_bytes;
 use klog_search::scenario;
 use klog_search::system::System;
 use klog_search::{Engine, Limits, search};
-use klog_studies::memory::peak_rss_bytes;
 use packed_log::PackedLog;
 
 /// A model and the checker that searches it.

@@ -1,8 +1,8 @@
 //! The changed protocols that the examples try to catch, each with its name.
 
 use crate::rule_mutants::{Mutant, survivors};
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 
 /// A fault that shows only together with another one is tried with that one.
 pub fn faults() -> Vec<(String, Protocol)> {

@@ -17,20 +17,20 @@ pub mod shipped;
 use std::collections::BTreeMap;
 
 use crate::record::{Entry, TraceFile, catalogue};
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::record::{Purpose, record};
 use klog_search::scenario::Scenario;
 use klog_search::system::state::StateExt as _;
 use klog_search::system::{Outcome, System};
-use klog_terms::action::Node;
-use klog_terms::bounds::{Bounds, Budget};
-use klog_terms::trace::Divergence;
-use klog_terms::{Acks, Action, Expect, Trace};
+use klog_trace::action::Node;
+use klog_trace::bounds::{Bounds, Budget};
+use klog_trace::trace::Divergence;
+use klog_trace::{Acks, Action, Expect, Trace};
 
 use crate::graph::Graph;
+use klog_conform::class::Class;
+use klog_conform::script::{TraceBuilder, classes_along, with_fingerprint};
 use klog_harness::budgets::{widened, with_budgets};
-use klog_harness::class::Class;
-use klog_harness::script::{TraceBuilder, classes_along, with_fingerprint};
 pub(crate) use search::WalkOptions;
 use search::{ClassifiedStep, PathFinder, greedy_walk};
 

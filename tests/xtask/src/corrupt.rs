@@ -11,15 +11,14 @@ pub mod command;
 
 use std::collections::BTreeMap;
 
-use klog::storage::disk::MemDisk;
+use klog_conform::replay::shows_last_known_elr;
 use klog_harness::corrupt::{Change, Corruption, value_corruptions};
-use klog_protocol::Protocol;
-use klog_replay::replay::{StaleCheck, replay, shows_last_known_elr};
+use klog_model::Protocol;
 use klog_search::record::step_of;
 use klog_search::system::System;
 use klog_search::system::state::{State, StateExt as _};
-use klog_terms::trace::Start;
-use klog_terms::{Action, Header, ProcessState, Step, Trace, check_header};
+use klog_trace::trace::Start;
+use klog_trace::{Action, Header, ProcessState, Step, Trace, check_header};
 use serde_json::Value;
 
 /// Every trace with one step dropped, duplicated or swapped with the next. Step numbers and the
@@ -84,7 +83,7 @@ pub fn detect(text: &str, original: &Trace) -> Option<Detection> {
 
     // A change that passes both checks is put to the model, if it touches the steps or the bounds.
     // Any other, such as of a name in the header, is left for `reason` to explain.
-    Some(if replay::<MemDisk>(&trace, StaleCheck::Once).is_err() {
+    Some(if klog_conform::replay(&trace).is_err() {
         Detection::Replayed
     } else if check_header(&trace).is_err() {
         Detection::Claimed

@@ -11,13 +11,13 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use klog_replay::adapter::Storage;
-use klog_replay::replay::{StaleCheck, replay};
+use klog_conform::adapter::Storage;
+use klog_conform::replay::{StaleCheck, replay_on};
 use klog_search::system::System;
-use klog_terms::Action;
+use klog_trace::Action;
 
-use klog_harness::lockstep::Difference;
-use klog_harness::script::{TraceBuilder, with_fingerprint};
+use klog_conform::lockstep::Difference;
+use klog_conform::script::{TraceBuilder, with_fingerprint};
 
 /// Paths from the initial state that together take every edge.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -235,7 +235,7 @@ fn replay_chunk<D: Storage>(system: &System, scenario: &str, paths: &[Vec<Action
         });
 
         let began = Instant::now();
-        let result = replay::<D>(&trace, StaleCheck::Once);
+        let result = replay_on::<D>(&trace, StaleCheck::Once);
         chunk.took += began.elapsed();
         match result {
             Ok(result) => chunk.steps += result.steps as u64,

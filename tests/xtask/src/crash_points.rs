@@ -7,14 +7,14 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-use klog_replay::adapter::AdapterError;
-use klog_terms::Expect;
-use klog_terms::usage::print_error;
+use klog_conform::adapter::AdapterError;
+use klog_trace::Expect;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
+use klog_conform::crash_points::{CrashPointCounts, CrashPointError, check};
 use klog_harness::cli::shared::{DIFFERS, Format, INTERNAL, complain, find_traces};
 use klog_harness::cli::verdict::Verdict;
-use klog_harness::crash_points::{CrashPointCounts, CrashPointError, check};
 use klog_harness::files;
 
 #[derive(Debug, clap::Args)]

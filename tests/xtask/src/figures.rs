@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::Output;
 use std::{fs, io};
 
-use klog_terms::usage::print_error;
+use klog_trace::usage::print_error;
 use serde_json::Value;
 
 pub use catalogue::FIGURES;

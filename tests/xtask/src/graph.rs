@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 use klog_search::bfs::Bfs;
 use klog_search::system::state::State;
 use klog_search::system::{Outcome, System};
-use klog_terms::Action;
+use klog_trace::Action;
 
 /// The target of an edge that leaves the bounds.
 pub const OUTSIDE: u32 = u32::MAX;

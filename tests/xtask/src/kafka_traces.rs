@@ -4,18 +4,18 @@ pub mod command;
 
 use std::collections::BTreeMap;
 
+use klog_conform::class::Class;
 use klog_harness::budgets::{default_scenarios, with_budgets};
-use klog_harness::class::Class;
 use klog_harness::kafka::limits;
 use klog_harness::kafka::traces::stored;
-use klog_protocol::Protocol;
-use klog_terms::Action::{
+use klog_model::Protocol;
+use klog_trace::Action::{
     self, ChangeMinIsr, Crash, DeleteRecords, Fence, FenceRunning, LagCheck, Move, PowerLoss,
     Resend, Reset, Restart, Unfence, Verdict,
 };
-use klog_terms::action::Node;
-use klog_terms::bounds::{Bounds, Budget, Clock};
-use klog_terms::{Acks, Connection, Trace};
+use klog_trace::action::Node;
+use klog_trace::bounds::{Bounds, Budget, Clock};
+use klog_trace::{Acks, Connection, Trace};
 
 use crate::core_set::{NAME, WalkOptions, core_set_of};
 

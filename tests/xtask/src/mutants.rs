@@ -15,7 +15,7 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 
 use klog::mutant::{FORMER_FAULTS, NAMES, UNWATCHED};
-use klog_protocol::fault::Fault;
+use klog_model::fault::Fault;
 
 /// Returns one line per inconsistency. Every mutant needs a fault of the model, unless it brings
 /// back a fixed bug of the broker. Every fault of the model needs either a mutant or an entry in

@@ -16,23 +16,23 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::{Detection, Fault};
+use klog_model::Protocol;
+use klog_model::fault::{Detection, Fault};
 use klog_search::system::network;
-use klog_terms::Elections;
-use klog_terms::bounds::Bounds;
-use klog_terms::progress::Progress;
-use klog_terms::property::{Kind, Property};
-use klog_terms::witness::Witness;
-use klog_terms::{Action, RuleSet, Trace};
+use klog_trace::Elections;
+use klog_trace::bounds::Bounds;
+use klog_trace::progress::Progress;
+use klog_trace::property::{Kind, Property};
+use klog_trace::witness::Witness;
+use klog_trace::{Action, RuleSet, Trace};
 
+use klog_check::scripts::Script;
 use klog_search::bfs::Bfs;
 use klog_search::record::{Purpose, diverges_at, record, record_corrected};
 use klog_search::scenario::{self, Scenario, Suite};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::{Goal, Limits, search};
-use klog_studies::scripts::Script;
 
 /// A path to record. A counterexample yields two traces: one under the faulty rules, and one with
 /// the same actions under the correct rules.
@@ -177,7 +177,7 @@ fn scripted_entries() -> Vec<Entry> {
 
     let mut entries = Vec::new();
     for (scenario, wrong_disks, scripts) in [
-        ("script", None, klog_studies::scripts::scripts()),
+        ("script", None, klog_check::scripts::scripts()),
         ("script", None, scripts::corners()),
         ("wrong-disk", Some(1), scripts::wrong_disks()),
         (scripts::OUTAGE, None, vec![scripts::min_isr_lowered_without_leader()]),

@@ -12,7 +12,7 @@ use std::{env, fs, io};
 
 use clap::builder::PossibleValuesParser;
 use klog_check::cli::invocation::IS_RELEASE;
-use klog_terms::usage::print_error;
+use klog_trace::usage::print_error;
 use serde_json::Value;
 
 use crate::figures::{FIGURES, Figure, Kind, drills};

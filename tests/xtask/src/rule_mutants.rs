@@ -8,7 +8,7 @@ pub mod evaluate;
 pub mod page;
 pub mod survivors;
 
-pub use klog_protocol::mutants::{Mutant, operators};
+pub use klog_model::mutants::{Mutant, operators};
 
 #[cfg(test)]
 mod tests {

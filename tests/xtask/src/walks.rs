@@ -14,16 +14,16 @@ use std::time::{Duration, Instant};
 
 use crate::changes;
 use klog_check::cli::exit;
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_search::by_stateright::Search;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::walks::{SOME_WRONG_DISKS, Sizes, USUAL_COUNT, Walked, Walks};
 use klog_search::{Goal, Limits};
-use klog_terms::Acks;
-use klog_terms::bounds::{Bounds, Clock};
-use klog_terms::property::Property::CommittedSurvives;
+use klog_trace::Acks;
+use klog_trace::bounds::{Bounds, Clock};
+use klog_trace::property::Property::CommittedSurvives;
 use rayon::prelude::*;
 use stateright::{Checker as _, Model as _, UniformChooser};
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use klog_harness::mutants::mutants;
-use klog_terms::property::Property;
+use klog_trace::property::Property;
 use serde_json::Value;
 use xtask::mutants::bugs::bugs;
 use xtask::mutants::kill::Corpus;

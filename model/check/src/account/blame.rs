@@ -8,16 +8,16 @@
 //! `outside_claim` says that such a thing has happened, and a `Cause` names it. `Protocol::plain()`
 //! has the correct rules, which this module calls `klog`.
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_search::record::{split_enabled, step_of};
 use klog_search::system::System;
 use klog_search::system::state::{State, StateExt as _};
 use klog_show::history::History;
 use klog_show::incident::Incident;
 use klog_show::text::{capitalized, listed};
-use klog_terms::property::Property;
-use klog_terms::{Action, ClusterView};
+use klog_trace::property::Property;
+use klog_trace::{Action, ClusterView};
 
 use super::cause::{Cause, ending, gap, violation_after};
 use super::{GUARANTEE, remedy};

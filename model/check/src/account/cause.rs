@@ -8,17 +8,17 @@
 
 use std::sync::Arc;
 
-use klog_protocol::fault::Fault;
+use klog_model::fault::Fault;
 use klog_search::Goal;
 use klog_search::record::{split_enabled, start_of, step_of};
 use klog_search::system::System;
 use klog_show::account::promise;
 use klog_show::history::{History, RecordHistory, Removal, Replica};
 use klog_show::text::{brokers, listed};
-use klog_terms::acks::Loss;
-use klog_terms::bounds::{Elr, Unclean};
-use klog_terms::property::{Property, Reason};
-use klog_terms::{Acks, Action, ClusterView};
+use klog_trace::acks::Loss;
+use klog_trace::bounds::{Elr, Unclean};
+use klog_trace::property::{Property, Reason};
+use klog_trace::{Acks, Action, ClusterView};
 
 /// A failure or setting that loses a record although every rule is followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,9 +12,9 @@ use klog_search::system::System;
 use klog_search::system::state::{State, StateExt as _};
 use klog_show::incident::Incident;
 use klog_show::text::node;
-use klog_terms::action::Node;
-use klog_terms::progress::Progress;
-use klog_terms::{Action, ProcessState, Role};
+use klog_trace::action::Node;
+use klog_trace::progress::Progress;
+use klog_trace::{Action, ProcessState, Role};
 
 use crate::screen::listed;
 

@@ -393,7 +393,7 @@ const REMEDIES: &[(&str, &str)] = &[
 
 #[cfg(test)]
 mod tests {
-    use klog_protocol::rules::Rules;
+    use klog_model::rules::Rules;
 
     use super::*;
 

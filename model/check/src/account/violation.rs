@@ -1,9 +1,9 @@
 //! Says in Kafka's words what a violation means, where no record is lost by it yet.
 
 use klog_show::incident::Incident;
-use klog_terms::ClusterView;
-use klog_terms::progress::Progress;
-use klog_terms::property::{Property, Reason};
+use klog_trace::ClusterView;
+use klog_trace::progress::Progress;
+use klog_trace::property::{Property, Reason};
 
 /// Whether a violation of this property is the given loss or divergence.
 pub fn is_about(property: Property, incident: Incident) -> bool {

@@ -20,15 +20,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use klog_protocol::PLAIN;
+use klog_model::PLAIN;
+use klog_search::report::{Outcome, Report, Row, WalkFigures};
 use klog_search::system::System;
-use klog_studies::report::{Outcome, Report, Row, WalkFigures};
-use klog_studies::text::{self, counted};
-use klog_terms::acks::{Loss, weak_acks};
-use klog_terms::ghost::Exemption;
-use klog_terms::progress::Progress;
-use klog_terms::property::Property::CommittedSurvives;
-use klog_terms::property::{Kind, Property};
+use klog_search::text::{self, counted};
+use klog_trace::acks::{Loss, weak_acks};
+use klog_trace::ghost::Exemption;
+use klog_trace::progress::Progress;
+use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::property::{Kind, Property};
 
 use super::verdict::{Criterion, Verdict, is_missing, is_named_scenario};
 use crate::account::blame::Blame;

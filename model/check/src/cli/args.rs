@@ -10,7 +10,7 @@ use clap::builder::{
 use clap::{Arg, Args as ClapArgs, ValueEnum};
 use klog_show::export;
 use klog_show::predicate::HELP;
-use klog_terms::Elections;
+use klog_trace::Elections;
 
 use super::formats::{FORMATS, Format};
 use super::model_args::{ModelArgs, WHAT};

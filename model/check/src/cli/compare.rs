@@ -11,12 +11,12 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use klog_protocol::fault::Fault;
-use klog_protocol::{FULL_KLOG, KLOG, PLAIN, Protocol, releases};
+use klog_model::fault::Fault;
+use klog_model::{FULL_KLOG, KLOG, PLAIN, Protocol, releases};
 use klog_show::lanes::lanes_text;
 use klog_show::narrator::Narration;
 use klog_show::text::indented;
-use klog_terms::{RuleSet, Trace};
+use klog_trace::{RuleSet, Trace};
 
 use super::args::Compare;
 use super::exit::{self, CommandResult};

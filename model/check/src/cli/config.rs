@@ -11,12 +11,12 @@ mod output;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::Limits;
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
-use klog_terms::property::Property;
-use klog_terms::usage::print_error;
+use klog_trace::property::Property;
+use klog_trace::usage::print_error;
 use serde_json::json;
 
 use super::args::{ShowProgress, TextOrJson as Format, count};

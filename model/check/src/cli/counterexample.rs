@@ -11,13 +11,13 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use klog_search::report::{Outcome, Report, Row};
 use klog_search::scenario;
 use klog_search::system::scope::Scope;
+use klog_search::text;
 use klog_show::table::table;
-use klog_studies::report::{Outcome, Report, Row};
-use klog_studies::text;
-use klog_terms::property::Property;
-use klog_terms::{Action, Elections};
+use klog_trace::property::Property;
+use klog_trace::{Action, Elections};
 use levelwise::fingerprint::of_value;
 
 use super::invocation::{Invocation, arguments, quoted};

@@ -19,9 +19,9 @@ use klog_drill::kit::{Kit, MOST_CUTS, STEPS_FOR_WAITS};
 use klog_drill::line::Line;
 use klog_drill::timing::PACE_MS;
 use klog_drill::{FINISHING_STEPS, FIRST_WRITE, MOST_DISRUPTIONS, MOST_WRITES, STEPS, catalogue};
-use klog_protocol::fault::Fault;
-use klog_protocol::{LADDER, PLAIN, Protocol};
-use klog_studies::text::{align, counted};
+use klog_model::fault::Fault;
+use klog_model::{LADDER, PLAIN, Protocol};
+use klog_search::text::{align, counted};
 use serde::Serialize;
 
 use super::args::TextOrJson as Format;

@@ -1,10 +1,10 @@
 //! `check find`: the shortest path to a state that satisfies a predicate.
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::system::scope::Scope;
+use klog_search::text::{self, counted, excluded, thousands};
 use klog_show::predicate::{ParseError, Predicate};
-use klog_studies::text::{self, counted, excluded, thousands};
-use klog_terms::bounds::Interleaving;
+use klog_trace::bounds::Interleaving;
 
 use super::args::Find;
 use super::exit::{self, CommandResult};

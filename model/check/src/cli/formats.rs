@@ -17,8 +17,8 @@ use std::fmt;
 use std::io::IsTerminal;
 
 use clap::builder::styling::{AnsiColor, Style};
-use klog_studies::report::{Outcome, Report, Row};
-use klog_studies::text;
+use klog_search::report::{Outcome, Report, Row};
+use klog_search::text;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -368,9 +368,9 @@ pub(super) fn verdict(row: &Row) -> String {
 
 #[cfg(test)]
 mod tests {
+    use klog_search::report::{Job, run};
     use klog_search::scenario;
     use klog_search::{Files, Limits};
-    use klog_studies::report::{Job, run};
 
     use super::*;
 
@@ -378,7 +378,7 @@ mod tests {
         let scenario = scenario::by_name("one-crash").expect("a scenario");
         let job = Job::new(
             scenario.name,
-            klog_protocol::Protocol::by_name("kafka-0.10").expect("a protocol"),
+            klog_model::Protocol::by_name("kafka-0.10").expect("a protocol"),
             scenario.bounds,
         )
         .only(Some("committed-survives"));

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klog_search::system::scope::Scope;
+use klog_search::text::{self, within};
 use klog_show::export::html::report;
 use klog_show::export::{self, Format};
 use klog_show::frames::frames;
@@ -17,10 +18,9 @@ use klog_show::lanes::lanes_text;
 use klog_show::narrator::Narration;
 use klog_show::sequence;
 use klog_show::table::table;
-use klog_studies::text::{self, within};
-use klog_terms::Trace;
-use klog_terms::bounds::Bounds;
-use klog_terms::usage::print_error;
+use klog_trace::Trace;
+use klog_trace::bounds::Bounds;
+use klog_trace::usage::print_error;
 
 use super::args::{Explain, Explore, Export, Show, ShowAs};
 use super::exit::{self, CommandResult};

@@ -7,20 +7,20 @@
 
 use std::fmt::Write as _;
 
+use crate::cases;
 use clap::ValueEnum as _;
-use klog_protocol::fault::{Detection, Fault};
-use klog_protocol::releases::{self, Release, Span};
-use klog_protocol::rules::{RuleInfo, Rules};
-use klog_protocol::{ABOUT_FULL_KLOG, ABOUT_PLAIN, FULL_KLOG, KLOG, PLAIN};
+use klog_model::fault::{Detection, Fault};
+use klog_model::releases::{self, Release, Span};
+use klog_model::rules::{RuleInfo, Rules};
+use klog_model::{ABOUT_FULL_KLOG, ABOUT_PLAIN, FULL_KLOG, KLOG, PLAIN};
 use klog_search::scenario::STALE_TRUNCATION;
 use klog_search::scenario::{self, Scenario, Suite};
-use klog_studies::cases;
-use klog_studies::text;
-use klog_terms::Action;
-use klog_terms::ActionKind;
-use klog_terms::progress::{PROGRESS, Progress, Requirement};
-use klog_terms::property::{Checked, Kind, Property};
-use klog_terms::witness::Witness;
+use klog_search::text;
+use klog_trace::Action;
+use klog_trace::ActionKind;
+use klog_trace::progress::{PROGRESS, Progress, Requirement};
+use klog_trace::property::{Checked, Kind, Property};
+use klog_trace::witness::Witness;
 
 use super::args::{List, ListFormat, Topic};
 use super::exit::{self, CommandResult};

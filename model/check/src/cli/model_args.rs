@@ -13,11 +13,11 @@ use std::path::PathBuf;
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args as ClapArgs, ValueEnum};
-use klog_protocol::{PLAIN, Protocol};
+use klog_model::{PLAIN, Protocol};
 use klog_search::failure::Failure;
 use klog_search::scenario::Scenario;
 use klog_search::system::scope::Scope;
-use klog_terms::bounds::{self, Bounds};
+use klog_trace::bounds::{self, Bounds};
 use serde_json::Value;
 
 use super::exit::UsageError;
@@ -289,7 +289,7 @@ choice! {
     }
 }
 
-/// See [`klog_terms::Acks`].
+/// See [`klog_trace::Acks`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Acks {
     /// Do not wait for a response.
@@ -498,9 +498,9 @@ impl ModelArgs {
 
         if !self.acks.is_empty() {
             let acks = self.acks.iter().map(|acks| match acks {
-                Acks::None => klog_terms::Acks::None,
-                Acks::Leader => klog_terms::Acks::Leader,
-                Acks::All => klog_terms::Acks::All,
+                Acks::None => klog_trace::Acks::None,
+                Acks::Leader => klog_trace::Acks::Leader,
+                Acks::All => klog_trace::Acks::All,
             });
             bounds.acks = acks.collect();
             bounds.acks.sort_unstable();

@@ -9,18 +9,18 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use klog_protocol::actor_model::{self, Answer};
-use klog_protocol::fault::Fault;
-use klog_protocol::{KLOG, PLAIN, Protocol};
+use klog_model::actor_model::{self, Answer};
+use klog_model::fault::Fault;
+use klog_model::{KLOG, PLAIN, Protocol};
 use klog_search::record::{Purpose, record};
+use klog_search::report::{Job, Report, run};
 use klog_search::scenario;
 use klog_search::system::System;
+use klog_search::text::{self, thousands};
 use klog_search::{Files, Limits};
 use klog_show::account::LOST;
 use klog_show::narrator::Narration;
 use klog_show::table::table;
-use klog_studies::report::{Job, Report, run};
-use klog_studies::text::{self, thousands};
 
 use super::answer::answer;
 use super::formats::{colourize, suite, title, verdict};
@@ -245,7 +245,7 @@ fn next(programs: &Invocation) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klog_studies::suite::suite;
+    use crate::suite::suite;
 
     use super::*;
     use crate::cli::traces::read_trace;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use klog_search::Observer;
-use klog_terms::usage::print_error;
+use klog_trace::usage::print_error;
 use levelwise::Progress;
 use serde::Serialize;
 

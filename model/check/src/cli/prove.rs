@@ -16,13 +16,13 @@ mod audit;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use klog_model::Protocol;
 use klog_proof::obligation::Obligation;
 use klog_proof::solver::{Answer, Solver};
 use klog_proof::spec::Spec;
-use klog_protocol::Protocol;
+use klog_search::report::{Report, Row, run};
+use klog_search::text::counted;
 use klog_search::{Checks, Files, Limits};
-use klog_studies::report::{Report, Row, run};
-use klog_studies::text::counted;
 
 use super::args::ShowProgress;
 use super::counterexample::{self, counterexample};

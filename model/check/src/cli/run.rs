@@ -16,15 +16,15 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::across::Peers;
 use klog_search::job::Method;
+use klog_search::report::walks::is_fruitless;
+use klog_search::report::{Job, Report, run, run_twice};
+use klog_search::text;
 use klog_search::{CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer};
-use klog_studies::report::{Job, Report, run, run_twice};
-use klog_studies::walks::is_fruitless;
-use klog_studies::{suite, text};
-use klog_terms::property::{Kind, Property};
-use klog_terms::usage::print_error;
+use klog_trace::property::{Kind, Property};
+use klog_trace::usage::print_error;
 use levelwise::ResumeError;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
@@ -37,6 +37,7 @@ use super::verdict::{Criterion, Verdict, is_named_scenario};
 use super::{saving, walks};
 use crate::change::{self, Change};
 use crate::parallel::threads;
+use crate::suite;
 use crate::sweep::{Stage, Sweep, answering, decisive, expect_no_new_loss, size};
 use crate::{given, large, names, refusal, subject};
 

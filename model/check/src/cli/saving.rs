@@ -8,14 +8,15 @@ use std::io;
 use std::io::Write as _;
 use std::path::Path;
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::record::{Purpose, record};
+use klog_search::report::Report;
+use klog_search::report::walks;
 use klog_search::system::System;
-use klog_studies::report::Report;
-use klog_studies::{text, walks};
-use klog_terms::property::Kind;
-use klog_terms::trace::{check_header, fnv1a};
-use klog_terms::usage::print_error;
+use klog_search::text;
+use klog_trace::property::Kind;
+use klog_trace::trace::{check_header, fnv1a};
+use klog_trace::usage::print_error;
 
 use super::exit::UsageError;
 use super::model_args::DEFAULT_SCENARIO;

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use klog_drill::catalogue::{self, OBSERVED};
 use klog_drill::drill::Drill;
 use klog_show::export::html::{AnnotatedTrace, Link, key_steps, page, report};
-use klog_terms::Trace;
-use klog_terms::bounds::Bounds;
+use klog_trace::Trace;
+use klog_trace::bounds::Bounds;
 use maud::{Markup, html};
 
 use super::exit::{self, CommandResult};

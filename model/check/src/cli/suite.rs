@@ -12,16 +12,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use crate::suite;
 use clap::{CommandFactory as _, Parser};
-use klog_protocol::PLAIN;
+use klog_model::PLAIN;
 use klog_search::job::Method;
+use klog_search::report::{Job, Outcome, Report, run, run_twice};
 use klog_search::system::scope::Scope;
+use klog_search::text;
 use klog_search::{Files, Limits};
-use klog_studies::report::{Job, Outcome, Report, run, run_twice};
-use klog_studies::suite;
-use klog_studies::text;
-use klog_terms::property::Kind;
-use klog_terms::usage::{print_error, spelled};
+use klog_trace::property::Kind;
+use klog_trace::usage::{print_error, spelled};
 use schemars::JsonSchema;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -478,7 +478,7 @@ impl SuiteRow {
             row.expected_steps = self.steps;
         }
         if self.expect == Expect::LosesNothing {
-            let lost = klog_terms::property::Property::DataLoss.id();
+            let lost = klog_trace::property::Property::DataLoss.id();
             for row in report.properties.iter_mut().filter(|row| row.id == lost) {
                 row.expected = Some(Outcome::NotFound);
             }

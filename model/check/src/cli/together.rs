@@ -11,8 +11,8 @@ use std::thread;
 use std::time::Duration;
 
 use klog_search::Limits;
-use klog_studies::report::{Job, Report};
-use klog_terms::usage::print_error;
+use klog_search::report::{Job, Report};
+use klog_trace::usage::print_error;
 use levelwise::ResumeError;
 
 use super::answer::has_unknown_violation;

@@ -9,8 +9,8 @@ mod named;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use klog_terms::usage::{in_plain_words, plain_text, print_error};
-use klog_terms::{Header, Trace};
+use klog_trace::usage::{in_plain_words, plain_text, print_error};
+use klog_trace::{Header, Trace};
 
 use super::exit::UsageError;
 use super::foreign::{FileKind, of_kafka};
@@ -35,7 +35,7 @@ pub fn read_trace(path: &Path) -> Result<Trace, UsageError> {
         let message = "a name in line 1 has control characters; record the trace again";
         return Err(format!("{}: {message}", path.display()));
     }
-    if let Err(mismatch) = klog_terms::check_header(&trace) {
+    if let Err(mismatch) = klog_trace::check_header(&trace) {
         print_error(&format!("check: note: {}: {mismatch}", path.display()));
     }
     Ok(trace)

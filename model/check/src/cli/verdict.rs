@@ -9,9 +9,9 @@
 //! otherwise *bounded*. It is *vacuous* if no write succeeded or a requested failure never
 //! happened, and `unreached` then lists what is missing.
 
+use klog_search::report::{Audit, Outcome, Report, Row};
 use klog_search::scenario;
-use klog_studies::report::{Audit, Outcome, Report, Row};
-use klog_terms::property::Kind;
+use klog_trace::property::Kind;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -175,11 +175,11 @@ pub fn is_named_scenario(run: &Report) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use klog_protocol::Protocol;
+    use klog_model::Protocol;
+    use klog_search::report::{Expectation, Job, run};
     use klog_search::scenario;
     use klog_search::{Files, Limits};
-    use klog_studies::report::{Expectation, Job, run};
-    use klog_terms::witness::Witness;
+    use klog_trace::witness::Witness;
 
     use super::*;
     use crate::cli::exit::{INCOMPLETE, INTERRUPTED, NO_WITNESS, OK, UNEXPECTED};

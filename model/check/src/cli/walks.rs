@@ -4,14 +4,14 @@
 //! violation at any size, and never show that there is none. A `Job` describes one search, and its
 //! *scope* is its bounds. A *wrong disk* is one that changes unnoticed while its broker is down.
 
-use klog_protocol::{FULL_KLOG, KLOG, Protocol};
+use klog_model::{FULL_KLOG, KLOG, Protocol};
+use klog_search::report::walks;
+use klog_search::report::{Job, Report};
 use klog_search::system::scope::Scope;
 use klog_search::walks::{SOME_WRONG_DISKS, Sizes, USUAL_COUNT, Walks};
 use klog_search::{Checks, Goal, Limits};
-use klog_studies::report::{Job, Report};
-use klog_studies::walks;
-use klog_terms::property::Property;
-use klog_terms::usage::spelled;
+use klog_trace::property::Property;
+use klog_trace::usage::spelled;
 
 use super::args::{Engine, Run};
 use super::exit::UsageError;

@@ -9,10 +9,10 @@
 //! is the model for one protocol, one topic's settings and one set of failures, and a *row* is the
 //! result for one set. A *blackout* is a set that can take the power or the disk of every replica.
 
-use klog_protocol::{KAFKA, Protocol};
+use klog_model::{KAFKA, Protocol};
 use klog_search::Limits;
-use klog_terms::Acks;
-use klog_terms::property::Property;
+use klog_trace::Acks;
+use klog_trace::property::Property;
 use serde::Serialize;
 
 use super::failures::{Failure, Failures};

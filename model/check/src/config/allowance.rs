@@ -8,10 +8,10 @@
 //! are *due*, and nearly every other step is forbidden. In a bit mask of brokers, `1 << n` stands
 //! for broker `n`.
 
-use klog_terms::action::Node;
-use klog_terms::bounds::Budget;
-use klog_terms::view::Session;
-use klog_terms::{Action, ProcessState};
+use klog_trace::action::Node;
+use klog_trace::bounds::Budget;
+use klog_trace::view::Session;
+use klog_trace::{Action, ProcessState};
 
 use super::failures::{Failure, Failures};
 use super::settings::{Settings, bit_mask};

@@ -8,7 +8,7 @@
 use std::fmt;
 
 use klog_show::text::capitalized;
-use klog_terms::Acks;
+use klog_trace::Acks;
 use serde::Serialize;
 
 use super::advice::Need;

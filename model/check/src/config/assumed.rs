@@ -4,7 +4,7 @@
 //! settings, and a `Judged` is a group with the result of its analysis. The *gate* is the check
 //! that `--fail-on` asks for.
 
-use klog_protocol::KAFKA;
+use klog_model::KAFKA;
 
 use super::advice::Need;
 use super::overview::{Judged, least_safe};

@@ -4,7 +4,7 @@
 //! failure. A *placement* such as `a,b,b` names the zone of each replica. `plain-isr` has klog's
 //! rules, without Kafka's faults.
 
-use klog_protocol::{KAFKA, Protocol};
+use klog_model::{KAFKA, Protocol};
 
 use super::failures::{FAILURES, Failure, Failures};
 use super::finding::Path;

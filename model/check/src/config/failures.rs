@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use klog_terms::Acks;
-use klog_terms::action::Node;
-use klog_terms::bounds::{Bounds, Elr, Unclean};
+use klog_trace::Acks;
+use klog_trace::action::Node;
+use klog_trace::bounds::{Bounds, Elr, Unclean};
 use serde::Serialize;
 
 use super::settings::Settings;

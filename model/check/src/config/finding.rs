@@ -8,8 +8,8 @@
 use klog_search::record::{start_of, step_of};
 use klog_search::system::System;
 use klog_show::incident::Incident;
-use klog_terms::acks::{Loss, losses};
-use klog_terms::{Acks, Action, ClusterView};
+use klog_trace::acks::{Loss, losses};
+use klog_trace::{Acks, Action, ClusterView};
 use serde::Serialize;
 
 use super::failures::Failure;

@@ -9,11 +9,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog_protocol::fault::Fault;
-use klog_protocol::{KLOG, Protocol};
+use klog_model::fault::Fault;
+use klog_model::{KLOG, Protocol};
 use klog_settings::Secret;
-use klog_terms::Acks;
-use klog_terms::usage::spelled;
+use klog_trace::Acks;
+use klog_trace::usage::spelled;
 use serde::Serialize;
 
 use super::internal;

@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use klog_terms::Action;
+use klog_trace::Action;
 
 use super::failures::{FAILURES, Failure, Failures};
 use super::settings::Settings;

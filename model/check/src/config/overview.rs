@@ -8,10 +8,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_studies::text::thousands;
-use klog_terms::Acks;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_search::text::thousands;
+use klog_trace::Acks;
 
 use super::advice::{Need, falls_short};
 use super::answer::{Answer, Verdict};

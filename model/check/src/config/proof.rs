@@ -4,7 +4,7 @@
 //! A `Trial` is the model for one protocol, one topic's settings and one set of failures. Its
 //! `bounds` say how often each kind of failure may happen. A covered trial needs no search.
 
-use klog_terms::Acks;
+use klog_trace::Acks;
 
 use super::trial::Trial;
 

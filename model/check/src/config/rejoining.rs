@@ -8,7 +8,7 @@
 //! A `Stage` is a state in which the cluster is idle, with the run that led there.
 
 use klog_search::Limits;
-use klog_terms::property::Property;
+use klog_trace::property::Property;
 
 use super::failures::Failure;
 use super::finding::Path;

@@ -4,9 +4,9 @@
 //! *faults* are the fixes that it lacks. `Sources` has what the input files say, and a *place*
 //! tells the user where a value was read or why it is assumed.
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_terms::Safeguards;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_trace::Safeguards;
 
 use super::groups::{ASSUMED, Flags};
 use super::quoting::quoted;

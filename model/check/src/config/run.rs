@@ -6,11 +6,11 @@
 
 use klog_search::system::System;
 use klog_search::system::state::{State, StateExt as _};
-use klog_terms::action::Node;
-use klog_terms::bounds::Budget;
-use klog_terms::property::Property;
-use klog_terms::view::Session;
-use klog_terms::{Action, ProcessState};
+use klog_trace::action::Node;
+use klog_trace::bounds::Budget;
+use klog_trace::property::Property;
+use klog_trace::view::Session;
+use klog_trace::{Action, ProcessState};
 
 /// Limits the wait for an idle cluster, because a follower can retry forever in an older protocol.
 const MAX_SETTLING_STEPS: usize = 200;

@@ -7,9 +7,9 @@
 
 use klog_search::system::System;
 use klog_search::{Confinement, Limits, search_confined};
-use klog_terms::Action;
-use klog_terms::bounds::Budget;
-use klog_terms::property::Property;
+use klog_trace::Action;
+use klog_trace::bounds::Budget;
+use klog_trace::property::Property;
 use levelwise::Verdict;
 
 use super::allowance::{Allowance, Processes};

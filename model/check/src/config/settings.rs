@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_settings::Secret;
-use klog_terms::Acks;
+use klog_trace::Acks;
 use serde::{Serialize, Serializer};
 
 use super::quoting::quoted_flag;

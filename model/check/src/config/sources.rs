@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use klog_settings::Secret;
-use klog_terms::Acks;
+use klog_trace::Acks;
 
 use super::internal;
 use super::outage::Successor;

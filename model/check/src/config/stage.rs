@@ -9,10 +9,10 @@
 use std::collections::BTreeSet;
 
 use klog_search::system::state::StateExt as _;
-use klog_terms::action::Node;
-use klog_terms::property::Property;
-use klog_terms::view::Session;
-use klog_terms::{Acks, Action, ProcessState};
+use klog_trace::action::Node;
+use klog_trace::property::Property;
+use klog_trace::view::Session;
+use klog_trace::{Acks, Action, ProcessState};
 use serde::Serialize;
 
 use super::allowance::Allowance;

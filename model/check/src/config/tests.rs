@@ -10,9 +10,9 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use klog_protocol::{KAFKA, Protocol};
+use klog_model::{KAFKA, Protocol};
 use klog_search::{Limits, Observer, search_confined};
-use klog_terms::property::Property::DataLoss;
+use klog_trace::property::Property::DataLoss;
 
 use super::allowance::Allowance;
 use super::answer::Answer;

@@ -8,9 +8,9 @@
 use std::fmt::Write as _;
 
 use klog_search::record::{Purpose, record};
+use klog_search::text::{align, thousands};
 use klog_show::narrator::Narration;
-use klog_studies::text::{align, thousands};
-use klog_terms::Acks;
+use klog_trace::Acks;
 
 use super::failures::{FAILURES, Failure};
 use super::finding::{Finding, SCENARIO, is_race};

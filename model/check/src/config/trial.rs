@@ -5,10 +5,10 @@
 //! that may still happen. In a bit mask of replicas, `1 << n` stands for replica `n`, and replica 1
 //! leads at first.
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::system::System;
-use klog_terms::Action;
-use klog_terms::property::Property;
+use klog_trace::Action;
+use klog_trace::property::Property;
 
 use super::allowance::Allowance;
 use super::failures::Failures;

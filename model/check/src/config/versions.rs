@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use klog_protocol::fault::Fault;
+use klog_model::fault::Fault;
 
 use super::settings::letters;
 use super::sources::{Scope, Stated};

@@ -17,8 +17,8 @@ use klog_show::lanes::without_copy;
 use klog_show::narrator::narrate;
 use klog_show::scene::Scene;
 use klog_show::text;
-use klog_terms::ClusterView;
-use klog_terms::property::violations;
+use klog_trace::ClusterView;
+use klog_trace::property::violations;
 
 use super::link::StepCode;
 use super::navigator::{Navigator, ReplayedStep};

@@ -5,8 +5,8 @@
 //! of the lines that it replaces. The *spelling* of a protocol joins its *parts* with `+`, as in
 //! `plain-isr+truncate-to-hw+own:(diverging: false)`.
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 
 use super::link::StepCode;
 use super::navigator::Navigator;

@@ -12,9 +12,9 @@ use std::fmt;
 
 use klog_show::history::{RecordHistory, Removal};
 use klog_show::scene::{Scene, node_of};
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::bounds::{Bounds, Budget};
-use klog_terms::{Acks, Action, ClusterView, Message, Step, World as _};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::bounds::{Bounds, Budget};
+use klog_trace::{Acks, Action, ClusterView, Message, Step, World as _};
 
 use super::navigator::{Position, Successor};
 

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_terms::Trace;
+use klog_trace::Trace;
 
 use super::link::StepCode;
 use super::navigator::{CachingNavigator, Navigator, Side};

@@ -7,9 +7,9 @@
 use std::any::type_name;
 use std::fmt;
 
-use klog_terms::action::CONTROLLER;
-use klog_terms::trace::fnv1a;
-use klog_terms::{Action, ClusterView, Connection, Step, view};
+use klog_trace::action::CONTROLLER;
+use klog_trace::trace::fnv1a;
+use klog_trace::{Action, ClusterView, Connection, Step, view};
 
 /// The URL-safe Base64 alphabet.
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -216,7 +216,7 @@ mod tests {
             let reads = (1..=20).map(|records| Action::ApplyMetadata { broker, records });
             let deletes = (1..=20).map(|to| Action::DeleteRecords { broker, to });
             let fetches = (1..=5).flat_map(|to| {
-                use klog_terms::Connection::{Broken, Open};
+                use klog_trace::Connection::{Broken, Open};
                 [
                     Action::DeliverFetch { from: broker, to, connection: Open },
                     Action::DeliverFetch { from: broker, to, connection: Broken },

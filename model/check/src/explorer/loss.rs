@@ -10,12 +10,12 @@
 
 use std::sync::{Arc, OnceLock};
 
+use klog_search::report::{Job, Report, run};
 use klog_search::scenario::by_name;
 use klog_search::system::System;
 use klog_search::{Files, Limits, ModelPanic};
-use klog_studies::report::{Job, Report, run};
-use klog_terms::Action;
-use klog_terms::property::Property::CommittedSurvives;
+use klog_trace::Action;
+use klog_trace::property::Property::CommittedSurvives;
 
 use super::link::StepCode;
 use super::search::{SearchResult, cancellation, with_cancellation};
@@ -93,7 +93,7 @@ fn path(report: &Report) -> Option<&Vec<Action>> {
 
 #[cfg(test)]
 mod tests {
-    use klog_protocol::fault::Fault;
+    use klog_model::fault::Fault;
 
     use super::*;
     use crate::account::blame::Blame;

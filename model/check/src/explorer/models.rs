@@ -12,17 +12,17 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_protocol::fault::Fault;
-use klog_protocol::{ABOUT_PLAIN, FORMER_RULES, FULL_KLOG, KLOG, LADDER, PLAIN, Protocol};
+use klog_model::fault::Fault;
+use klog_model::{ABOUT_PLAIN, FORMER_RULES, FULL_KLOG, KLOG, LADDER, PLAIN, Protocol};
 use klog_search::record::{Purpose, record, start_of, step_of};
 use klog_search::scenario::scenarios;
 use klog_search::system::System;
 use klog_search::system::network;
 use klog_search::system::scope::Scope;
-use klog_studies::text::any_failures;
-use klog_terms::bounds::Bounds;
-use klog_terms::trace::{Header, Start};
-use klog_terms::{Action, Connection, Envelope, MetadataVersion, RuleSet, Step, Trace};
+use klog_search::text::any_failures;
+use klog_trace::bounds::Bounds;
+use klog_trace::trace::{Header, Start};
+use klog_trace::{Action, Connection, Envelope, MetadataVersion, RuleSet, Step, Trace};
 
 use super::library::{Item, Library, NavigatorCache, Story};
 use super::link::StepCode;

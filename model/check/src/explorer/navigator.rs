@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::system::System;
 use klog_search::system::budgets::Budgets;
 use klog_search::system::scope::Scope;
@@ -16,11 +16,11 @@ use klog_show::history::History;
 use klog_show::incident::Incident;
 use klog_show::narrator::Narration;
 use klog_show::scene::Scene;
-use klog_terms::bounds::Bounds;
-use klog_terms::property::{Property, Reason, violations};
-use klog_terms::trace::Start;
-use klog_terms::witness::{Transition, Witness};
-use klog_terms::{Action, ClusterView, Connection, Envelope, RuleSet, Step, Trace, World as _};
+use klog_trace::bounds::Bounds;
+use klog_trace::property::{Property, Reason, violations};
+use klog_trace::trace::Start;
+use klog_trace::witness::{Transition, Witness};
+use klog_trace::{Action, ClusterView, Connection, Envelope, RuleSet, Step, Trace, World as _};
 
 use super::link::StepCode;
 use super::loss::shortest_counterexample;
@@ -547,7 +547,7 @@ pub fn describe_recoverability(
 #[cfg(test)]
 mod tests {
     use klog_search::scenario::by_name;
-    use klog_terms::Acks;
+    use klog_trace::Acks;
 
     use super::*;
     use crate::explorer::models::ModelSide;

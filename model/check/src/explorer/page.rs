@@ -23,7 +23,7 @@ mod sides;
 mod tools;
 pub mod verdict;
 
-use klog_protocol::{KLOG, PLAIN};
+use klog_model::{KLOG, PLAIN};
 use klog_show::account::with_code;
 use klog_show::history::History;
 use klog_show::incident::Incident;

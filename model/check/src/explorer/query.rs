@@ -11,17 +11,17 @@ use std::fmt::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-use klog_protocol::{KLOG, PLAIN};
+use klog_model::{KLOG, PLAIN};
+use klog_search::text::{self, thousands};
 use klog_show::incident::Incident;
 use klog_show::predicate::{Predicate, Watch};
 use klog_show::scene::Scene;
-use klog_studies::text::{self, thousands};
-use klog_terms::World as _;
-use klog_terms::action::Node;
-use klog_terms::bounds::Interleaving;
-use klog_terms::property::Property::CommittedSurvives;
-use klog_terms::property::violations;
-use klog_terms::usage::spelled;
+use klog_trace::World as _;
+use klog_trace::action::Node;
+use klog_trace::bounds::Interleaving;
+use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::property::violations;
+use klog_trace::usage::spelled;
 use levelwise::panic_message;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -858,7 +858,7 @@ pub fn percent_encode(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klog_terms::bounds::Bounds;
+    use klog_trace::bounds::Bounds;
 
     use super::*;
     use crate::explorer::models::Models;

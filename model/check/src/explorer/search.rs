@@ -13,11 +13,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use klog_search::bfs::Bfs;
-use klog_studies::text::counted;
-use klog_terms::action::Node;
-use klog_terms::progress::is_recovered;
-use klog_terms::property::violations;
-use klog_terms::{ClusterView, Connection, Envelope, Message, Record};
+use klog_search::text::counted;
+use klog_trace::action::Node;
+use klog_trace::progress::is_recovered;
+use klog_trace::property::violations;
+use klog_trace::{ClusterView, Connection, Envelope, Message, Record};
 
 use super::link::StepCode;
 use super::navigator::Side;
@@ -366,8 +366,8 @@ impl Grouping {
 mod tests {
     use klog_search::scenario::by_name;
     use klog_show::predicate::Watch;
-    use klog_terms::property::Property;
-    use klog_terms::{Acks, Action};
+    use klog_trace::property::Property;
+    use klog_trace::{Acks, Action};
 
     use super::*;
     use crate::explorer::models::ModelSide;

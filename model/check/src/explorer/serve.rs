@@ -15,7 +15,7 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use klog_show::export::html::report;
 use klog_show::workbench;
-use klog_terms::Trace;
+use klog_trace::Trace;
 use levelwise::panic_message;
 use serde::Deserialize;
 use tokio::net::TcpListener;

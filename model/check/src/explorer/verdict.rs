@@ -11,16 +11,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::record::{Purpose, record};
+use klog_search::report::walks;
+use klog_search::report::{Report, run};
 use klog_search::scenario::by_name;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
+use klog_search::text::thousands;
 use klog_search::{Checks, Files, Limits, Observer};
-use klog_studies::report::{Report, run};
-use klog_studies::text::thousands;
-use klog_studies::walks;
-use klog_terms::property::Property::CommittedSurvives;
+use klog_trace::property::Property::CommittedSurvives;
 use levelwise::panic_message;
 
 use super::link::StepCode;
@@ -250,7 +250,7 @@ impl Judge {
 
 #[cfg(test)]
 mod tests {
-    use klog_studies::report::Job;
+    use klog_search::report::Job;
 
     use super::*;
 

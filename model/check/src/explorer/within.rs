@@ -3,7 +3,7 @@
 //! The word lists what differs from [`Bounds::NOTHING`], as in `acks-all.brokers-3.crashes-2`.
 
 use klog_search::system::scope::Scope;
-use klog_terms::bounds::Bounds;
+use klog_trace::bounds::Bounds;
 use serde_json::{Map, Value};
 
 use crate::subject;

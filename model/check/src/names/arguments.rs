@@ -15,7 +15,7 @@ use std::ffi::OsString;
 
 use clap::builder::PossibleValue;
 use clap::{Arg, ArgAction, Command};
-use klog_terms::usage::spelled;
+use klog_trace::usage::spelled;
 
 /// Returns the arguments in the spelling that clap expects. The first word is the program's name.
 pub fn respell(command: &Command, words: impl IntoIterator<Item = OsString>) -> Vec<OsString> {

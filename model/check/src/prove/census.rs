@@ -15,11 +15,11 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use klog_protocol::fault::{Detection, Fault};
-use klog_protocol::mutants::Mutant;
+use klog_model::fault::{Detection, Fault};
+use klog_model::mutants::Mutant;
+use klog_search::report::run;
 use klog_search::scenario::{Scenario, by_name};
 use klog_search::{Checks, Files, Limits};
-use klog_studies::report::run;
 
 use super::*;
 use crate::parallel::threads;

@@ -4,12 +4,12 @@
 //! or two *faults*. `Goal::Violate` is the violation of an invariant, and `Goal::Lose` that of a
 //! progress property.
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_protocol::proposed::ProposedFix;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_model::proposed::ProposedFix;
+use klog_search::report::{Job, Report, run};
 use klog_search::scenario::by_name;
 use klog_search::{Checks, Files, Goal, Limits};
-use klog_studies::report::{Job, Report, run};
 
 pub struct Gap {
     pub name: &'static str,

@@ -4,8 +4,8 @@
 //! into lines, and `is_read` says whether the proof covers one. `KLOG` and `PLAIN` are the
 //! specifications of klog's rules and of the plain ISR protocol.
 
-use klog_protocol::fault::Fault;
-use klog_protocol::rules::BrokerFacts;
+use klog_model::fault::Fault;
+use klog_model::rules::BrokerFacts;
 
 use super::*;
 use crate::rule::tests::decides_like;

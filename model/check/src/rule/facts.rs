@@ -4,12 +4,12 @@
 //! A rule's arguments are Rust values. `Fact` converts each into a `Value` of the expression
 //! language. A *further* fact is one that the correct rule does not read.
 
-use klog_protocol::rules::{
+use klog_model::rules::{
     self, BrokerFacts, ControllerFacts, FetchCheck, Knowledge, LastResponse, Standing,
 };
 use klog_show::predicate::{Type, Value};
-use klog_terms::Acks;
-use klog_terms::view::Session;
+use klog_trace::Acks;
+use klog_trace::view::Session;
 
 use Gives::{Number, Optional, Truth, Word};
 

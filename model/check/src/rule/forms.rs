@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use klog_protocol::rules::{
+use klog_model::rules::{
     Admission, BrokerFacts, Candidate, ControllerFacts, DivergenceAction, FENCED_LEADER_EPOCH,
     FetchCheck, HwFacts, INELIGIBLE_REPLICA, INVALID_REQUEST, INVALID_UPDATE_VERSION, IsrChange,
     Join, Knowledge, LastResponse, LeaderLog, NOT_CONTROLLER, NOT_ENOUGH_REPLICAS,
@@ -19,10 +19,10 @@ use klog_protocol::rules::{
     isr, leader,
 };
 use klog_show::predicate::Value;
-use klog_terms::action::Node;
-use klog_terms::message::Member;
-use klog_terms::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
-use klog_terms::{Acks, EpochStart, Record};
+use klog_trace::action::Node;
+use klog_trace::message::Member;
+use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
+use klog_trace::{Acks, EpochStart, Record};
 
 use super::facts::Gives::{self, Error, Number, Optional, Pair, Truth, Word};
 use super::facts::{Definition, FACTS, Fact, UNKNOWN_TOPIC_OR_PARTITION, knowledge};

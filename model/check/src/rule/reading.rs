@@ -10,11 +10,11 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::system::System;
 use klog_show::predicate::Value;
 use klog_show::workbench::{self, Reading, Rule};
-use klog_terms::Action;
+use klog_trace::Action;
 
 use super::facts::Fact;
 use super::forms::Form;

@@ -4,8 +4,8 @@
 //! on them. Under a rule that does, a counterexample is still real, but only a search with full
 //! interleaving can pass.
 
-use klog_protocol::Protocol;
-use klog_protocol::rules::{
+use klog_model::Protocol;
+use klog_model::rules::{
     BrokerFacts, ControllerFacts, FENCED_LEADER_EPOCH, FetchCheck, ProposalFacts, Rules,
 };
 use klog_search::system::scope::Scope;

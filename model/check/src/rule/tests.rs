@@ -3,14 +3,14 @@
 //! A *line* is a rule written as `NAME: EXPRESSION`. A `Form` has the correct line of a rule, and
 //! the *facts*, or variables, that a line can read.
 
-use klog_protocol::rules::{
+use klog_model::rules::{
     BrokerFacts, Candidate, FetchCheck, HwFacts, IsrChange, Join, LastResponse, LeaderLog,
     NOT_LEADER_OR_FOLLOWER, ProposalFacts, Rules, Standing, leader,
 };
-use klog_terms::view::{
+use klog_trace::view::{
     BrokerState, DelayedProduce, FetchRecency, FollowerState, Outcome, Proposal, Session,
 };
-use klog_terms::{Acks, Record};
+use klog_trace::{Acks, Record};
 
 use super::*;
 

@@ -12,15 +12,15 @@
 //! For example, `take!(self, save_hw, n = broker)` takes the step `save_hw` with its parameter `n`
 //! set to `broker`. A parameter that is not set is 0 or false, and every step clears them all.
 
-use klog_protocol::broker::follower::{divergence_offset, restarts_at};
-use klog_protocol::node::Event;
-use klog_protocol::rules::{BrokerFacts, OFFSET_OUT_OF_RANGE};
+use klog_model::broker::follower::{divergence_offset, restarts_at};
+use klog_model::node::Event;
+use klog_model::rules::{BrokerFacts, OFFSET_OUT_OF_RANGE};
 use klog_search::system::network::{image_of, unread};
 use klog_search::system::state::StateExt as _;
-use klog_terms::action::Node;
-use klog_terms::checks::Report;
-use klog_terms::view::{BrokerState, FollowerState, Proposal, Role};
-use klog_terms::{Acks, Action, BrokerView, Image, Message, ProcessState};
+use klog_trace::action::Node;
+use klog_trace::checks::Report;
+use klog_trace::view::{BrokerState, FollowerState, Proposal, Role};
+use klog_trace::{Acks, Action, BrokerView, Image, Message, ProcessState};
 
 use super::Edge;
 use super::twin::{Followed, Twin, min_isr, or_none};

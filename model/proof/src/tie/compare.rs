@@ -7,10 +7,10 @@
 //! the offset at which a leader epoch began, as the controller has recorded it.
 
 use klog_search::system::state::{State, StateExt as _};
-use klog_terms::action::Node;
-use klog_terms::checks::Grounds;
-use klog_terms::view::Role;
-use klog_terms::{Acks, Action, BrokerView, ControllerView, ProcessState};
+use klog_trace::action::Node;
+use klog_trace::checks::Grounds;
+use klog_trace::view::Role;
+use klog_trace::{Acks, Action, BrokerView, ControllerView, ProcessState};
 
 use super::Edge;
 use super::twin::{Followed, Stop, Twin, min_isr, or_none};

@@ -12,13 +12,13 @@
 //! is the offset at which a leader epoch began. In an *election by logs*, the controller compares
 //! the logs that the replicas report.
 
-use klog_protocol::controller::reassignment::relied_on;
-use klog_protocol::rules::recovery::last_known_elr;
-use klog_protocol::rules::{ControllerFacts, NEW_LEADER_ELECTED};
+use klog_model::controller::reassignment::relied_on;
+use klog_model::rules::recovery::last_known_elr;
+use klog_model::rules::{ControllerFacts, NEW_LEADER_ELECTED};
 use klog_search::system::state::StateExt as _;
-use klog_terms::ActionKind;
-use klog_terms::bounds::Unclean;
-use klog_terms::{Action, Envelope, Image, Message};
+use klog_trace::ActionKind;
+use klog_trace::bounds::Unclean;
+use klog_trace::{Action, Envelope, Image, Message};
 
 use super::Edge;
 use super::twin::{Followed, Stop, Twin, min_isr};

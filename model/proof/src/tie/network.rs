@@ -8,14 +8,14 @@
 //! reads a symbol. In the specification a fetch or a response carries a whole log, as an id, in
 //! place of offsets and records. A *life* is a broker epoch, and -1 stands for none.
 
-use klog_protocol::rules::BrokerFacts;
-use klog_protocol::rules::OFFSET_OUT_OF_RANGE;
+use klog_model::rules::BrokerFacts;
+use klog_model::rules::OFFSET_OUT_OF_RANGE;
 use klog_search::system::network::{delivered, messages};
 use klog_search::system::state::{State, StateExt as _};
-use klog_terms::action::Connection;
-use klog_terms::message::Member;
-use klog_terms::view::Role;
-use klog_terms::{Action, Envelope, Message};
+use klog_trace::action::Connection;
+use klog_trace::message::Member;
+use klog_trace::view::Role;
+use klog_trace::{Action, Envelope, Message};
 
 use super::Edge;
 use super::broker::{follower, pending};

@@ -9,12 +9,12 @@
 //! `take!` takes a step, and `get!` reads a symbol. There, a log is an id, and parameters that
 //! begin with `x` are logs.
 
-use klog_protocol::broker::log_report;
-use klog_protocol::controller::starts::count;
+use klog_model::broker::log_report;
+use klog_model::controller::starts::count;
 use klog_search::system::state::{State, StateExt as _};
-use klog_terms::action::Node;
-use klog_terms::checks::History;
-use klog_terms::{BrokerView, Image};
+use klog_trace::action::Node;
+use klog_trace::checks::History;
+use klog_trace::{BrokerView, Image};
 
 use super::Edge;
 use super::twin::{Followed, Twin, or_none};

@@ -8,13 +8,13 @@
 use std::iter::successors;
 use std::ops::RangeInclusive;
 
-use klog_protocol::node::NodeActor;
+use klog_model::node::NodeActor;
 use klog_search::system::System;
 use klog_search::system::network::messages;
 use klog_search::system::state::{State, StateExt as _};
-use klog_terms::action::Node;
-use klog_terms::view::BrokerState;
-use klog_terms::{BrokerView, Image, Record};
+use klog_trace::action::Node;
+use klog_trace::view::BrokerState;
+use klog_trace::{BrokerView, Image, Record};
 
 use crate::evaluate::{Capacity, Machine, World};
 use crate::spec::{Kind, Spec};

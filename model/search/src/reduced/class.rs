@@ -13,9 +13,9 @@
 use std::array;
 use std::collections::BTreeMap;
 
-use klog_protocol::node::{LastImage, NodeState};
-use klog_protocol::order::{NODES, ORDERS, Orders};
-use klog_terms::action::{CONTROLLER, Node};
+use klog_model::node::{LastImage, NodeState};
+use klog_model::order::{NODES, ORDERS, Orders};
+use klog_trace::action::{CONTROLLER, Node};
 use levelwise::Space as _;
 use levelwise::fingerprint::{mix, of_words};
 use levelwise::system::{Actors, System as _};
@@ -257,7 +257,7 @@ fn node_facts(me: Node, node: &NodeState) -> NodeFacts {
         }
         NodeState::Broker(broker) => NodeFacts {
             leader: broker.leads().map(|_| me),
-            is_up: broker.life == klog_terms::ProcessState::Up,
+            is_up: broker.life == klog_trace::ProcessState::Up,
         },
         NodeState::Client(_) => NodeFacts::default(),
     }

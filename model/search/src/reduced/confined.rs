@@ -9,13 +9,13 @@
 //! automaton. A *sink* receives the successors of a visited row, and a *class* is the fingerprint
 //! that all renamings of a state share.
 
-use klog_protocol::goal::Goal::Violate;
-use klog_protocol::order::{Order, Orders};
-use klog_terms::action::Node;
-use klog_terms::bounds::Budget;
-use klog_terms::property::Property;
-use klog_terms::view::Session;
-use klog_terms::{Action, ProcessState};
+use klog_model::goal::Goal::Violate;
+use klog_model::order::{Order, Orders};
+use klog_trace::action::Node;
+use klog_trace::bounds::Budget;
+use klog_trace::property::Property;
+use klog_trace::view::Session;
+use klog_trace::{Action, ProcessState};
 use levelwise::fingerprint::mix;
 use levelwise::system::System as _;
 use levelwise::{Goal, Outcome, Sink, Space, Until};

@@ -7,9 +7,9 @@
 //! A follower that takes such a step has the *turn*: the next step must concern it too. The *final
 //! leader* is a running leader that the remaining budgets of failures cannot depose.
 
-use klog_terms::action::{Connection, Node};
-use klog_terms::view::Role;
-use klog_terms::{Action, Message};
+use klog_trace::action::{Connection, Node};
+use klog_trace::view::Role;
+use klog_trace::{Action, Message};
 
 use super::safe::may_depose;
 use crate::system::network;

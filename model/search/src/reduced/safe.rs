@@ -19,11 +19,11 @@ pub mod full_isr;
 
 use std::cmp::Reverse;
 
-use klog_protocol::order::NODES;
-use klog_terms::action::Node;
-use klog_terms::bounds::Budget;
-use klog_terms::view::{FollowerState, Role};
-use klog_terms::{Action, Image, Message};
+use klog_model::order::NODES;
+use klog_trace::action::Node;
+use klog_trace::bounds::Budget;
+use klog_trace::view::{FollowerState, Role};
+use klog_trace::{Action, Image, Message};
 use smallvec::SmallVec;
 
 use crate::system::budgets::Budgets;

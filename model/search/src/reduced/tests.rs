@@ -11,9 +11,9 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use klog_protocol::order::Order;
-use klog_terms::Acks;
-use klog_terms::bounds::Unclean;
+use klog_model::order::Order;
+use klog_trace::Acks;
+use klog_trace::bounds::Unclean;
 
 use super::*;
 

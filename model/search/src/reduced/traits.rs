@@ -10,12 +10,12 @@
 use std::hash::Hash;
 use std::mem::take;
 
-use klog_protocol::node::NodeState;
-use klog_protocol::order::NODES;
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::message::Member;
-use klog_terms::view::{BrokerState, Role};
-use klog_terms::{BrokerView, Ghost, Image, Message};
+use klog_model::node::NodeState;
+use klog_model::order::NODES;
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::message::Member;
+use klog_trace::view::{BrokerState, Role};
+use klog_trace::{BrokerView, Ghost, Image, Message};
 use levelwise::fingerprint::{mix, of_value};
 
 use crate::system::network::QueueItem;

@@ -6,12 +6,12 @@
 
 use std::time::Instant;
 
-use klog_search::job::{self, Job};
-use klog_search::system::scope::Scope;
-use klog_search::walks::{Finding, Walked, Walks, needed_by};
-use klog_search::{Goal, Limits, Statistics};
-use klog_terms::ActionKind;
-use klog_terms::bounds::Bounds;
+use crate::job::{self, Job};
+use crate::system::scope::Scope;
+use crate::walks::{Finding, Walked, Walks, needed_by};
+use crate::{Goal, Limits, Statistics};
+use klog_trace::ActionKind;
+use klog_trace::bounds::Bounds;
 use levelwise::Bound;
 
 use crate::report::{Outcome, Report, Row, WalkFigures};

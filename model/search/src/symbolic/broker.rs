@@ -14,13 +14,13 @@
 //! delivered within the step that sends it, if it is *alone* on its connection. A disk that *goes
 //! wrong* is rolled back or altered unnoticed.
 
-use klog_protocol::broker::{log_report, report};
-use klog_protocol::node::{Event, LogReport};
-use klog_terms::action::Node;
-use klog_terms::bounds::Budget;
-use klog_terms::checks::Report;
-use klog_terms::view::{BrokerState, FollowerState, Role, Session};
-use klog_terms::{Action, BrokerView, Message, ProcessState};
+use klog_model::broker::{log_report, report};
+use klog_model::node::{Event, LogReport};
+use klog_trace::action::Node;
+use klog_trace::bounds::Budget;
+use klog_trace::checks::Report;
+use klog_trace::view::{BrokerState, FollowerState, Role, Session};
+use klog_trace::{Action, BrokerView, Message, ProcessState};
 use levelwise::system::{Effect, Stimulus};
 
 use super::controller::{AtController, take};

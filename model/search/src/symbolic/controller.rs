@@ -11,13 +11,13 @@
 
 use std::ops::RangeInclusive;
 
-use klog_protocol::controller::may_force;
-use klog_protocol::node::{Event, LogReport};
-use klog_terms::action::{CONTROLLER, Connection, Node};
-use klog_terms::bounds::Budget;
-use klog_terms::checks::Report;
-use klog_terms::view::Session;
-use klog_terms::{Action, Image};
+use klog_model::controller::may_force;
+use klog_model::node::{Event, LogReport};
+use klog_trace::action::{CONTROLLER, Connection, Node};
+use klog_trace::bounds::Budget;
+use klog_trace::checks::Report;
+use klog_trace::view::Session;
+use klog_trace::{Action, Image};
 use levelwise::system::{Effect, Stimulus, System as _};
 
 use super::broker::AtBroker;

@@ -8,9 +8,9 @@
 //! A *row* encodes a state as interned numbers: one `Local` for the controller, each broker and the
 //! client, and then the ghost state's number. `blank` is a row whose nodes carry no information.
 
-use klog_protocol::node::{Event, NodeState};
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::{Action, BrokerView, ClientResponse, Ghost, ProcessState};
+use klog_model::node::{Event, NodeState};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::{Action, BrokerView, ClientResponse, Ghost, ProcessState};
 use levelwise::system::{Effect, Stimulus, System as _};
 
 use super::broker::AtBroker;

@@ -12,9 +12,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use indexmap::IndexSet;
-use klog_protocol::node::NodeState;
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::{BrokerView, ControllerView};
+use klog_model::node::NodeState;
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::{BrokerView, ControllerView};
 use levelwise::Bound;
 use levelwise::system::{Actors, Effect, Stimulus, System as _};
 use rustc_hash::FxBuildHasher;

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use klog_terms::Action;
+use klog_trace::Action;
 use levelwise::{Bound, Progress};
 
 use super::parts::{Part, Parts};

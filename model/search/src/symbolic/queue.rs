@@ -9,11 +9,11 @@
 //! node's state. A request on a *broken* connection may still arrive, but its response is lost. A
 //! *stale* message can no longer have an effect.
 
-use klog_protocol::node::{Event, LastImage};
-use klog_terms::action::{CONTROLLER, Connection, Node};
-use klog_terms::bounds::Interleaving;
-use klog_terms::message::Kind;
-use klog_terms::{Action, Envelope};
+use klog_model::node::{Event, LastImage};
+use klog_trace::action::{CONTROLLER, Connection, Node};
+use klog_trace::bounds::Interleaving;
+use klog_trace::message::Kind;
+use klog_trace::{Action, Envelope};
 
 use super::broker::AtBroker;
 use super::controller::{AtController, Brokers, take};

@@ -5,7 +5,7 @@
 //! The `Judge` says which goals a set hits. In the end the explicit system replays the states,
 //! which yields the actions and checks that both engines agree.
 
-use klog_terms::Action;
+use klog_trace::Action;
 use levelwise::system::System as _;
 
 use super::DISAGREEMENT;

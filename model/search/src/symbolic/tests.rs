@@ -9,12 +9,12 @@
 //! situation to reach. A *fault* is a known change that breaks one of the rules. Symmetry reduction
 //! is unsound for a protocol with an `asymmetric_rule`.
 
-use klog_protocol::fault::{Detection, Fault};
-use klog_protocol::{LADDER, Protocol};
+use klog_model::fault::{Detection, Fault};
+use klog_model::{LADDER, Protocol};
 use klog_suite::suite;
-use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Interleaving, Metadata, Unclean};
-use klog_terms::property::Property;
-use klog_terms::{Acks, Action};
+use klog_trace::bounds::{Bounds, Budget, Clock, Elr, Interleaving, Metadata, Unclean};
+use klog_trace::property::Property;
+use klog_trace::{Acks, Action};
 use levelwise::fingerprint::of_value;
 use levelwise::system::System as _;
 

@@ -11,15 +11,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog_protocol::goal::Goal;
-use klog_protocol::rules::Knowledge;
-use klog_protocol::rules::isr::maximal_isr;
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::checks::Dispute;
-use klog_terms::property::{Kind, Property};
-use klog_terms::view::{FollowerState, Role};
-use klog_terms::witness::{Transition, Witness};
-use klog_terms::{Action, BrokerView, ClientResponse, ControllerView, Envelope, Ghost};
+use klog_model::goal::Goal;
+use klog_model::rules::Knowledge;
+use klog_model::rules::isr::maximal_isr;
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::checks::Dispute;
+use klog_trace::property::{Kind, Property};
+use klog_trace::view::{FollowerState, Role};
+use klog_trace::witness::{Transition, Witness};
+use klog_trace::{Action, BrokerView, ClientResponse, ControllerView, Envelope, Ghost};
 use levelwise::system::{Effect, System as _};
 
 use super::broker::AtBroker;

@@ -5,8 +5,8 @@
 //! or a deletion, because another search covers the runs without those. The first send of a batch
 //! is no failure, but its retries are.
 
-use klog_terms::Action;
-use klog_terms::bounds::{Bounds, Budget};
+use klog_trace::Action;
+use klog_trace::bounds::{Bounds, Budget};
 use levelwise::system::Step;
 
 use super::Partition;

@@ -5,7 +5,7 @@
 //! goals* on steps. A step *deviates* if an actor would have reacted differently under the correct
 //! rules.
 
-use klog_terms::Action;
+use klog_trace::Action;
 use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
 

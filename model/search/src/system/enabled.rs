@@ -10,19 +10,19 @@
 
 use std::ops::RangeInclusive;
 
-use klog_protocol::broker::disk::{alterations, rollbacks};
-use klog_protocol::broker::{isr, leader, leo, log_report, report};
-use klog_protocol::controller::checks::effect_of;
-use klog_protocol::controller::reassignment;
-use klog_protocol::node::{Event, LogReport};
-use klog_protocol::rules::{Knowledge, LogEnd};
-use klog_protocol::{controller, producers};
-use klog_terms::action::{Connection, Node};
-use klog_terms::bounds::{Budget, Clock, Flush, Metadata};
-use klog_terms::checks::Report;
-use klog_terms::message::Kind;
-use klog_terms::view::{ProcessState, Session};
-use klog_terms::{Action, BrokerView, ControllerView, Envelope, Image, Record};
+use klog_model::broker::disk::{alterations, rollbacks};
+use klog_model::broker::{isr, leader, leo, log_report, report};
+use klog_model::controller::checks::effect_of;
+use klog_model::controller::reassignment;
+use klog_model::node::{Event, LogReport};
+use klog_model::rules::{Knowledge, LogEnd};
+use klog_model::{controller, producers};
+use klog_trace::action::{Connection, Node};
+use klog_trace::bounds::{Budget, Clock, Flush, Metadata};
+use klog_trace::checks::Report;
+use klog_trace::message::Kind;
+use klog_trace::view::{ProcessState, Session};
+use klog_trace::{Action, BrokerView, ControllerView, Envelope, Image, Record};
 
 use super::Partition;
 use super::budgets::Budgets;

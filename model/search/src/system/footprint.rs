@@ -22,13 +22,13 @@
 
 use std::hash::{Hash, Hasher};
 
-use klog_protocol::broker::{leaderless_epoch, report};
-use klog_protocol::node::NodeState;
-use klog_protocol::rules::Knowledge;
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::bounds::Budget;
-use klog_terms::view::Role;
-use klog_terms::{Action, BrokerView, ClientResponse, ControllerView, ProcessState};
+use klog_model::broker::{leaderless_epoch, report};
+use klog_model::node::NodeState;
+use klog_model::rules::Knowledge;
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::bounds::Budget;
+use klog_trace::view::Role;
+use klog_trace::{Action, BrokerView, ClientResponse, ControllerView, ProcessState};
 use levelwise::fingerprint::{mix, of_value};
 use levelwise::system::{Footprint, Summary};
 
@@ -343,9 +343,9 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
     use hashbrown::HashTable;
-    use klog_protocol::Protocol;
+    use klog_model::Protocol;
     use klog_suite::suite;
-    use klog_terms::bounds::{Bounds, Interleaving};
+    use klog_trace::bounds::{Bounds, Interleaving};
     use levelwise::system::System as _;
     use levelwise::{Sink, Space};
 

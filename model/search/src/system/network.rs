@@ -10,10 +10,10 @@
 
 use std::sync::Arc;
 
-use klog_protocol::node::LastImage;
-use klog_terms::action::{CONTROLLER, Connection, Node};
-use klog_terms::message::Kind;
-use klog_terms::{Action, BrokerView, Envelope, Image, Message};
+use klog_model::node::LastImage;
+use klog_trace::action::{CONTROLLER, Connection, Node};
+use klog_trace::message::Kind;
+use klog_trace::{Action, BrokerView, Envelope, Image, Message};
 use levelwise::system::{self, State, Step, System};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -28,7 +28,7 @@ pub struct InFlight {
     /// bug.
     pub is_out: bool,
     /// The message with its sender and receiver, as in traces.
-    #[serde(deserialize_with = "klog_terms::json::parse")]
+    #[serde(deserialize_with = "klog_trace::json::parse")]
     pub envelope: Envelope,
 }
 
@@ -38,7 +38,7 @@ pub enum QueueItem {
     /// A message between nodes.
     Message(InFlight),
     /// A metadata record that this broker has not applied.
-    Record(Node, #[serde(deserialize_with = "klog_terms::json::parse")] Arc<Image>),
+    Record(Node, #[serde(deserialize_with = "klog_trace::json::parse")] Arc<Image>),
     /// The last metadata image that this broker applied. The item is present only if a rule depends
     /// on that image, and the image differs from the initial one.
     Applied(Node, LastImage),

@@ -19,20 +19,20 @@ use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use klog_protocol::Protocol;
-use klog_protocol::goal::Goal;
-use klog_protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
-use klog_protocol::order::Order;
-use klog_protocol::rules::{Knowledge, LogEnd};
-use klog_terms::ActionKind;
-use klog_terms::Elections;
-use klog_terms::action::{Acks, CONTROLLER, Node};
-use klog_terms::bounds::{Bounds, Elr, Interleaving, Metadata};
-use klog_terms::ghost::Exemption;
-use klog_terms::property::{Checked, Kind, Property};
-use klog_terms::view::Policy;
-use klog_terms::witness::{Transition, Witness};
-use klog_terms::{Action, ClientResponse, Envelope, Ghost, Message, MetadataVersion, RuleSet};
+use klog_model::Protocol;
+use klog_model::goal::Goal;
+use klog_model::node::{Event, NodeActor, NodeState, Outbox, id, node};
+use klog_model::order::Order;
+use klog_model::rules::{Knowledge, LogEnd};
+use klog_trace::ActionKind;
+use klog_trace::Elections;
+use klog_trace::action::{Acks, CONTROLLER, Node};
+use klog_trace::bounds::{Bounds, Elr, Interleaving, Metadata};
+use klog_trace::ghost::Exemption;
+use klog_trace::property::{Checked, Kind, Property};
+use klog_trace::view::Policy;
+use klog_trace::witness::{Transition, Witness};
+use klog_trace::{Action, ClientResponse, Envelope, Ghost, Message, MetadataVersion, RuleSet};
 use levelwise::system::{
     CanonicalForm, Component, Effect, Footprint, LocalUpdate, RowView, Start, Step, StepOutcome,
     Stimulus, Summary, System,
@@ -67,15 +67,15 @@ pub struct Partition {
     pub(super) correct: Option<Box<Self>>,
     /// See [`Protocol::policy`].
     pub(super) policy: Policy,
-    /// See [`World::always_recovers`](klog_terms::World::always_recovers).
+    /// See [`World::always_recovers`](klog_trace::World::always_recovers).
     pub(crate) always_recovers: bool,
-    /// See [`World::elects_only_intact_logs`](klog_terms::World::elects_only_intact_logs).
+    /// See [`World::elects_only_intact_logs`](klog_trace::World::elects_only_intact_logs).
     pub(super) elects_only_intact_logs: bool,
     /// Whether no rule is changed.
     pub(crate) is_correct: bool,
-    /// See [`World::drops_after_flush`](klog_terms::World::drops_after_flush).
+    /// See [`World::drops_after_flush`](klog_trace::World::drops_after_flush).
     pub(crate) drops_after_flush: bool,
-    /// See [`World::names_stale_truncation`](klog_terms::World::names_stale_truncation).
+    /// See [`World::names_stale_truncation`](klog_trace::World::names_stale_truncation).
     pub(super) names_stale_truncation: bool,
     /// Whether a fetch that is rejected for its leader epoch may be dropped.
     pub(super) drops_fenced_fetches: bool,

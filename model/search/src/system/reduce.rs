@@ -9,13 +9,13 @@
 //! *idle* if it only makes the follower fetch again. A `step` is a successor under construction:
 //! `step.before` is the old state, `step.state` the new one, and `step.told` the observable output.
 
-use klog_protocol::controller::checks::checks_of;
-use klog_protocol::controller::reassignment::relied_on;
-use klog_protocol::rules::Rules;
-use klog_terms::action::{Connection, Node};
-use klog_terms::bounds::Interleaving;
-use klog_terms::message::Kind;
-use klog_terms::{Action, Envelope, EpochStart, Image, Message, ProcessState};
+use klog_model::controller::checks::checks_of;
+use klog_model::controller::reassignment::relied_on;
+use klog_model::rules::Rules;
+use klog_trace::action::{Connection, Node};
+use klog_trace::bounds::Interleaving;
+use klog_trace::message::Kind;
+use klog_trace::{Action, Envelope, EpochStart, Image, Message, ProcessState};
 
 use crate::system::network::{self, InFlight};
 use crate::system::state::{State, StateExt, newer_than};

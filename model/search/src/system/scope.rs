@@ -5,10 +5,10 @@
 //! change the actors need searches of their own: the clock, and the kind of producer. The runs with
 //! a deletion are apart too, because all others allow one more reduction.
 
-use klog_protocol::Protocol;
-use klog_terms::action::Node;
-use klog_terms::bounds::{Bounds, Budget, Clock};
-use klog_terms::{Acks, Action, Elections, Trace};
+use klog_model::Protocol;
+use klog_trace::action::Node;
+use klog_trace::bounds::{Bounds, Budget, Clock};
+use klog_trace::{Acks, Action, Elections, Trace};
 
 /// The bounds of one search.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -221,7 +221,7 @@ pub fn never_together(scopes: &[Scope]) -> Vec<[Budget; 2]> {
 
 #[cfg(test)]
 mod tests {
-    use klog_terms::Acks;
+    use klog_trace::Acks;
 
     use super::*;
     use crate::record::split_enabled;

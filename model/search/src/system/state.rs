@@ -3,11 +3,11 @@
 //! The engine calls a node's state its `local`, and the ghost state its `world`. Here the trait
 //! `World` is something else: all that a property may ask about a state.
 
-use klog_protocol::broker::leo;
-use klog_protocol::node::{Client, NodeState};
-use klog_terms::action::Node;
-use klog_terms::view::{Policy, ProcessState, Role};
-use klog_terms::{Acks, BrokerView, ControllerView, Ghost, Image, World};
+use klog_model::broker::leo;
+use klog_model::node::{Client, NodeState};
+use klog_trace::action::Node;
+use klog_trace::view::{Policy, ProcessState, Role};
+use klog_trace::{Acks, BrokerView, ControllerView, Ghost, Image, World};
 
 use crate::system::Partition;
 use crate::system::budgets::Budgets;
@@ -81,7 +81,7 @@ impl<'a> StateExt<'a> for State<'a> {
 
     #[inline]
     fn is_reachable(&self, n: Node) -> bool {
-        n == klog_terms::action::CONTROLLER || self.broker(n).life == ProcessState::Up
+        n == klog_trace::action::CONTROLLER || self.broker(n).life == ProcessState::Up
     }
 
     #[inline]

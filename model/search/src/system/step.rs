@@ -5,11 +5,11 @@
 //! actor, and carries out its effects. A *report* is what a broker tells the controller about its
 //! log. Reports are not queued, but computed from the broker's state when they arrive.
 
-use klog_protocol::broker::{log_report, report};
-use klog_protocol::node::{Event, LastImage};
-use klog_terms::action::{CONTROLLER, Connection, Node};
-use klog_terms::message::Kind;
-use klog_terms::{Action, Ghost, Image, World as _};
+use klog_model::broker::{log_report, report};
+use klog_model::node::{Event, LastImage};
+use klog_trace::action::{CONTROLLER, Connection, Node};
+use klog_trace::message::Kind;
+use klog_trace::{Action, Ghost, Image, World as _};
 use smallvec::{SmallVec, smallvec};
 
 use super::budgets::Budgets;

@@ -26,11 +26,11 @@ mod renaming;
 
 use std::iter;
 
-use klog_protocol::node::NodeState;
-use klog_terms::action::{Connection, Node};
-use klog_terms::bounds::Budget;
-use klog_terms::view::{Role, Session};
-use klog_terms::{BrokerView, ControllerView, Ghost, Message, ProcessState};
+use klog_model::node::NodeState;
+use klog_trace::action::{Connection, Node};
+use klog_trace::bounds::Budget;
+use klog_trace::view::{Role, Session};
+use klog_trace::{BrokerView, ControllerView, Ghost, Message, ProcessState};
 use levelwise::system::{CanonicalForm, Component, RowView, Start, Step};
 
 use crate::system::budgets::Budgets;
@@ -381,10 +381,10 @@ mod tests {
     use std::collections::BTreeSet;
     use std::hash::{DefaultHasher, Hash, Hasher};
 
-    use klog_protocol::Protocol;
-    use klog_protocol::fault::Fault;
-    use klog_terms::Action;
-    use klog_terms::bounds::Bounds;
+    use klog_model::Protocol;
+    use klog_model::fault::Fault;
+    use klog_trace::Action;
+    use klog_trace::bounds::Bounds;
 
     use super::*;
     use crate::scenario;

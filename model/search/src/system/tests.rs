@@ -10,9 +10,9 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;
 
-use klog_protocol::Protocol;
-use klog_terms::bounds::{Bounds, Interleaving};
-use klog_terms::{Acks, Action};
+use klog_model::Protocol;
+use klog_trace::bounds::{Bounds, Interleaving};
+use klog_trace::{Acks, Action};
 use levelwise::fingerprint::of_value;
 
 use super::System;

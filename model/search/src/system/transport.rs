@@ -4,11 +4,11 @@
 //! one, and `step.told` the observable output. Messages are interned, and passed by number. A
 //! *message* waits in a queue, whereas an *event* reaches its actor within the same step.
 
-use klog_protocol::node::Event;
-use klog_protocol::order::Order;
-use klog_protocol::rules::Knowledge;
-use klog_terms::action::{CONTROLLER, Connection, Node};
-use klog_terms::message::Kind;
+use klog_model::node::Event;
+use klog_model::order::Order;
+use klog_model::rules::Knowledge;
+use klog_trace::action::{CONTROLLER, Connection, Node};
+use klog_trace::message::Kind;
 use levelwise::system::{Effect, Reaction};
 
 use super::network::{self, QueueItem};

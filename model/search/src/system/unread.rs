@@ -12,13 +12,13 @@
 
 use std::sync::Arc;
 
-use klog_protocol::controller::checks::checks_of;
-use klog_protocol::controller::reassignment::relied_on;
-use klog_protocol::rules::isr::maximal_isr;
-use klog_terms::action::Node;
-use klog_terms::checks::Checks;
-use klog_terms::view::{BrokerState, Role, Session};
-use klog_terms::{Action, BrokerView, Image};
+use klog_model::controller::checks::checks_of;
+use klog_model::controller::reassignment::relied_on;
+use klog_model::rules::isr::maximal_isr;
+use klog_trace::action::Node;
+use klog_trace::checks::Checks;
+use klog_trace::view::{BrokerState, Role, Session};
+use klog_trace::{Action, BrokerView, Image};
 
 use super::network::{self, QueueItem};
 use super::state::{State, StateExt as _};

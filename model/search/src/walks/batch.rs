@@ -9,9 +9,9 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use klog_terms::Action;
-use klog_terms::ActionKind;
-use klog_terms::ghost::Exemption;
+use klog_trace::Action;
+use klog_trace::ActionKind;
+use klog_trace::ghost::Exemption;
 use levelwise::panic_message;
 
 use super::Reach;

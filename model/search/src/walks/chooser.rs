@@ -9,9 +9,9 @@
 //! the [`Mood`], which is drawn again now and then. An action *stutters* if it changes nothing. The
 //! `cursor` holds the current state.
 
-use klog_terms::Action;
-use klog_terms::action::Connection;
-use klog_terms::bounds::Budget;
+use klog_trace::Action;
+use klog_trace::action::Connection;
+use klog_trace::bounds::Budget;
 use smallvec::SmallVec;
 
 use super::random::Random;

@@ -4,9 +4,9 @@
 //! for all. A *wrong disk* is rolled back or altered unnoticed, which only klog's *safeguards*
 //! defend against.
 
-use klog_terms::Acks;
-use klog_terms::action::Node;
-use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
+use klog_trace::Acks;
+use klog_trace::action::Node;
+use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
 
 use super::random::Random;
 use crate::system::scope::Scope;

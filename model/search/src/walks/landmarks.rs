@@ -5,8 +5,8 @@
 //! *landmark* is a state that a walk has kept, because no cheaper way to one of its situations was
 //! known. The *cost* of a way grows with its steps, and much more with its failures.
 
-use klog_terms::Action;
-use klog_terms::action::Node;
+use klog_trace::Action;
+use klog_trace::action::Node;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 

@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use klog_terms::Action;
-use klog_terms::action::Node;
-use klog_terms::bounds::Bounds;
+use klog_trace::Action;
+use klog_trace::action::Node;
+use klog_trace::bounds::Bounds;
 
 use super::batch::Batch;
 use super::random::Random;

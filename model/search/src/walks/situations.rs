@@ -11,10 +11,10 @@
 
 use std::cmp::Ordering;
 
-use klog_protocol::broker::leo;
-use klog_terms::action::{Connection, Node};
-use klog_terms::view::Role;
-use klog_terms::{Envelope, Message, ProcessState, Record};
+use klog_model::broker::leo;
+use klog_trace::action::{Connection, Node};
+use klog_trace::view::Role;
+use klog_trace::{Envelope, Message, ProcessState, Record};
 use levelwise::fingerprint::mix;
 use smallvec::SmallVec;
 

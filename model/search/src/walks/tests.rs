@@ -7,9 +7,9 @@
 //! klog without its defences against a *wrong disk*, which has been rolled back or altered
 //! unnoticed.
 
-use klog_protocol::fault::Fault;
-use klog_terms::Acks;
-use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
+use klog_model::fault::Fault;
+use klog_trace::Acks;
+use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
 
 use super::*;
 use crate::record::split_enabled;

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::{Step, Trace};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::{Step, Trace};
 
 use crate::in_flight::{Delivery, InFlight, node_of};
 use crate::narrator::{NarratedStep, Narration};

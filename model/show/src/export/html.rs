@@ -6,7 +6,7 @@
 //! An [`Account`] explains a lost record or diverged logs. A *story* is a trace with a written
 //! commentary.
 
-use klog_terms::Trace;
+use klog_trace::Trace;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::account::{Account, with_code};

@@ -9,12 +9,12 @@
 
 use std::collections::BTreeMap;
 
-use klog_terms::checks::{Checks, Dispute, Grounds, History, Report, Snapshot};
-use klog_terms::message::Member;
-use klog_terms::view::{
+use klog_trace::checks::{Checks, Dispute, Grounds, History, Report, Snapshot};
+use klog_trace::message::Member;
+use klog_trace::view::{
     BrokerState, DelayedProduce, FollowerState, Outcome, PendingFlush, Proposal, Session,
 };
-use klog_terms::{
+use klog_trace::{
     Action, BrokerView, ClientResponse, Connection, ControllerView, Image, Message, ProcessState,
     Record, Role, Trace,
 };

@@ -4,7 +4,7 @@
 //! flight. A message whose name ends in `Answer` is a response, and its `error` is Kafka's code, or
 //! 0 for none. `EpochEnd` is Kafka's OffsetsForLeaderEpoch request.
 
-use klog_terms::{Envelope, Message};
+use klog_trace::{Envelope, Message};
 use maud::{Markup, html};
 
 use crate::scene::Scene;

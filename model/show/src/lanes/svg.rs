@@ -18,11 +18,11 @@ use std::cmp::Reverse;
 use std::fmt::Write as _;
 use std::ops::Range;
 
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::bounds::Bounds;
-use klog_terms::property::violations;
-use klog_terms::view::Session;
-use klog_terms::{ClusterView, ControllerView, ProcessState, Record, Role, World as _};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::bounds::Bounds;
+use klog_trace::property::violations;
+use klog_trace::view::Session;
+use klog_trace::{ClusterView, ControllerView, ProcessState, Record, Role, World as _};
 
 use super::{eligible, hw, leader_of, missing_value, no_violation, role, status, without_copy};
 use crate::history::RecordHistory;

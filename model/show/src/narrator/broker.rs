@@ -7,10 +7,10 @@
 //! predicates describe what a correct broker never does. `leads()` gives the epoch in which a
 //! broker believes that it leads, and a *proposal* is its pending AlterPartition request.
 
-use klog_terms::action::Node;
-use klog_terms::checks::Grounds;
-use klog_terms::view::{FollowerState, Proposal};
-use klog_terms::{Action, BrokerView, Message, Role, World as _};
+use klog_trace::action::Node;
+use klog_trace::checks::Grounds;
+use klog_trace::view::{FollowerState, Proposal};
+use klog_trace::{Action, BrokerView, Message, Role, World as _};
 
 use super::Change;
 use super::controller::{doubt, without};

@@ -6,9 +6,9 @@
 //! metadata of the partition. A broker's *standing* is its place in the ISR, in the ELR (KIP-966)
 //! or in neither.
 
-use klog_terms::action::Node;
-use klog_terms::view::Session;
-use klog_terms::{Action, World as _};
+use klog_trace::action::Node;
+use klog_trace::view::Session;
+use klog_trace::{Action, World as _};
 
 use super::Change;
 use super::event::Event;

@@ -6,10 +6,10 @@
 //! AlterPartition request. A message whose name ends in `Answer` is a response, and `EpochEnd` is
 //! Kafka's OffsetsForLeaderEpoch request. An `error` of 0 means success.
 
-use klog_terms::Action;
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::view::Session;
-use klog_terms::{Acks, Connection, Message, Role, World as _};
+use klog_trace::Action;
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::view::Session;
+use klog_trace::{Acks, Connection, Message, Role, World as _};
 
 use super::{Change, broker, controller};
 use crate::text::{brokers, error_meaning, values};
@@ -415,7 +415,7 @@ fn wrong_disk(change: &Change<'_>, broker: Node, how: &str) -> Event {
 
 /// Names destroyed records, and says so if no other broker has them.
 fn copies(change: &Change<'_>, destroyed: &[u8]) -> String {
-    let mut kept = change.after.brokers.iter().flat_map(klog_terms::BrokerView::records);
+    let mut kept = change.after.brokers.iter().flat_map(klog_trace::BrokerView::records);
     let has_other_copy = kept.any(|(_, record)| destroyed.contains(&record.value));
     let is_in_flight = change.scene.in_flight.iter().any(|(_, sent)| match &*sent.message {
         Message::FetchAnswer { records, .. } => {

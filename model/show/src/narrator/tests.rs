@@ -4,7 +4,7 @@
 //! which `b1` is a broker and `v1` a record. A scene is the state after a step, with the history of
 //! each record. `stressed` is the sentence with its most important word in capitals.
 
-use klog_terms::World as _;
+use klog_trace::World as _;
 
 use super::*;
 use crate::tests::{committed, read};

@@ -10,7 +10,7 @@
 //! and whose `take` consumes the next token if it is the given one. A *word* is the name of an enum
 //! variant.
 
-use klog_terms::usage::spelled;
+use klog_trace::usage::spelled;
 
 use super::parse::{Parser, Token, check_types};
 use super::path::PathError;

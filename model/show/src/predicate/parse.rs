@@ -8,9 +8,9 @@
 
 use std::fmt;
 
-use klog_terms::action::Node;
-use klog_terms::property::Property;
-use klog_terms::usage::spelled;
+use klog_trace::action::Node;
+use klog_trace::property::Property;
+use klog_trace::usage::spelled;
 
 use super::path::{Name, Path, PathError, Segment, Type, broker, root_names};
 use super::{Expr, Operand, Operator, Value};

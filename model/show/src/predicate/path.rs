@@ -9,9 +9,9 @@
 
 use std::sync::LazyLock;
 
-use klog_terms::action::Node;
-use klog_terms::usage::spelled;
-use klog_terms::{BrokerView, ControllerView, Ghost, Role, World};
+use klog_trace::action::Node;
+use klog_trace::usage::spelled;
+use klog_trace::{BrokerView, ControllerView, Ghost, Role, World};
 use schemars::schema_for;
 use serde_json::Value as Json;
 

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use klog_terms::ClusterView;
-use klog_terms::property::Property;
+use klog_trace::ClusterView;
+use klog_trace::property::Property;
 use serde_json::Value as Json;
 
 use super::parse::KEYWORDS;

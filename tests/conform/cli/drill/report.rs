@@ -18,10 +18,10 @@ use klog_drill::drill::{Drill, Promise};
 use klog_drill::forecast::Prediction;
 use klog_drill::line::Line;
 use klog_drill::timing::PACE_MS;
-use klog_protocol::Protocol;
+use klog_model::Protocol;
+use klog_search::text::{align, counted};
 use klog_sim::reach::named;
-use klog_studies::text::{align, counted};
-use klog_terms::usage::print_error;
+use klog_trace::usage::print_error;
 use maud::{PreEscaped, html};
 use serde_json::{Value, json};
 
@@ -456,7 +456,7 @@ impl<'a> Report<'a> {
     fn command(&self, drill: &str, pace_ms: u64) -> String {
         let Args { built_in, driver, .. } = self.args;
         let is_by_cargo =
-            std::env::var_os("CARGO_PKG_NAME").is_some_and(|name| name == "klog-conform");
+            std::env::var_os("CARGO_PKG_NAME").is_some_and(|name| name == env!("CARGO_PKG_NAME"));
         let features = if cfg!(feature = "mutants") { " --features mutants" } else { "" };
         let program = if is_by_cargo {
             format!("cargo run{features} --bin conform --")

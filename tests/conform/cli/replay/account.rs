@@ -6,15 +6,15 @@
 //! the trace's value and `right` is the code's, both as JSON.
 
 use klog::storage::disk::MemDisk;
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_replay::replay::{NodeDifference, StaleCheck, replay_with_differences};
+use klog_conform::replay::{NodeDifference, StaleCheck, replay_with_differences};
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_search::record::{diverges_at, split_enabled};
 use klog_search::system::System;
-use klog_terms::action::CONTROLLER;
-use klog_terms::diff::Difference;
-use klog_terms::property::Property;
-use klog_terms::{Action, ClusterView, Header, Record, Role, Trace, World as _};
+use klog_trace::action::CONTROLLER;
+use klog_trace::diff::Difference;
+use klog_trace::property::Property;
+use klog_trace::{Action, ClusterView, Header, Record, Role, Trace, World as _};
 
 /// A trace's faults are described one by one only if there are at most this many. The model of a
 /// Kafka release exceeds this limit.
@@ -50,7 +50,7 @@ pub fn origin(header: &Header) -> Vec<String> {
     let Header { faults, property, verdict, .. } = header;
     let protocol = header.protocol_name();
     let mut sentences = match &faults[..] {
-        [] if protocol == klog_terms::PLAIN => vec![format!(
+        [] if protocol == klog_trace::PLAIN => vec![format!(
             "The model recorded this trace under {protocol}, so the code runs without epoch starts \
              and objections."
         )],

@@ -9,20 +9,20 @@ use std::path::{Path, PathBuf};
 
 use klog_check::names;
 use klog_check::screen::wrap;
-use klog_protocol::fault::Fault;
-use klog_protocol::{PLAIN, Protocol};
+use klog_model::fault::Fault;
+use klog_model::{PLAIN, Protocol};
+use klog_search::text::counted;
 use klog_sim::reach::named;
-use klog_studies::text::counted;
-use klog_terms::property::Property;
-use klog_terms::{Safeguards, Trace};
+use klog_trace::property::Property;
+use klog_trace::{Safeguards, Trace};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{DIFFERS, Format, NO_REPLAY, complain};
 use crate::cli::verdict::Verdict;
 use crate::files;
-use crate::own::free_run::JUDGED;
-use crate::own::milestones::Milestone;
-use crate::own::traces::{Bug, Ending, Summary, Violated, replay_all};
+use klog_conform::own::free_run::JUDGED;
+use klog_conform::own::milestones::Milestone;
+use klog_conform::own::traces::{Bug, Ending, Summary, Violated, replay_all};
 
 pub fn run(command: &str, protocol: Option<&str>, paths: &[PathBuf], format: Format) -> u8 {
     let protocol = match protocol_of_pipe(protocol.unwrap_or(PLAIN)) {

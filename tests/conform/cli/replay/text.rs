@@ -7,7 +7,7 @@
 use std::fmt::Write as _;
 
 use klog_check::screen::wrap;
-use klog_terms::Expect;
+use klog_trace::Expect;
 
 use super::{Outcome, Replayed, Verdict, account};
 

@@ -19,7 +19,7 @@ use klog::server::metadata::Command;
 use klog::types::BrokerId;
 use klog::witness::{End, end_log};
 use klog_host::os::ReservedPort;
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 use rustix::io::Errno;
 use rustix::process::Signal;
 
@@ -379,7 +379,7 @@ impl Cluster {
     fn account_for(&mut self, broker: Node, exit_cause: Option<ExitCause>, ending: &Ending) {
         // The broker's process prints the system's error in plain words.
         let mentions = |errno| {
-            let error = klog_terms::usage::in_plain_words(&io::Error::from(errno).to_string());
+            let error = klog_trace::usage::in_plain_words(&io::Error::from(errno).to_string());
             ending.last_line().contains(&error)
         };
         let status = ending.status;

@@ -11,7 +11,7 @@
 //! Only one broker per run ever loses power, and no other broker dies in the same episode. The
 //! power loss removes records only from a topic whose min ISR is always 2.
 
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use super::cluster::{LAG_MS, SESSION_MS};
 use super::schedule::Lane::{FetchResponses, Fetches, QuorumRequests, QuorumResponses};

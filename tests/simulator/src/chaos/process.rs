@@ -19,7 +19,7 @@ use klog::server::settings::Settings;
 use klog::server::{Broker, sync_file};
 use klog::types::BrokerId;
 use klog::wire::TopicId;
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};

@@ -14,7 +14,7 @@ use klog::replica::io::PartitionImage;
 use klog::server::metadata::{Command, Placement};
 use klog::server::settings::TopicConfig;
 use klog_host::os::block_on;
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 
 use super::cluster::{Cluster, ExitCause, SESSION_MS, id};
 use super::episodes::STORM;

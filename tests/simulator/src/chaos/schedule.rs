@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use klog_terms::action::Node;
+use klog_trace::action::Node;
 use serde::{Deserialize, Serialize};
 
 const FORMAT: &str = "klog-chaos";
@@ -227,7 +227,7 @@ impl Header {
 impl Step {
     fn parse(line: &str, brokers: Node) -> Result<Self, String> {
         let step: Self = serde_json::from_str(line).map_err(|error| {
-            format!("{}; correct this step", klog_terms::json::problem(&error, line))
+            format!("{}; correct this step", klog_trace::json::problem(&error, line))
         })?;
         if let Some(unknown) = step.brokers().into_iter().find(|id| !(1..=brokers).contains(id)) {
             return Err(format!("there is no broker {unknown}; write 1 to {brokers}"));

@@ -20,12 +20,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use klog::controller::LogReport;
 use klog::replica::io::{BrokerState, MetadataImage, PartitionImage};
 use klog::types::{BrokerId, Epoch, Offset};
-use klog_protocol::rules::dispute::{self, ReportedLog};
-use klog_protocol::rules::recovery::{self, Holding, Standing};
-use klog_protocol::rules::starts::{Starts, Tail};
-use klog_terms::action::Node;
-use klog_terms::checks::Horizon;
-use klog_terms::{Elections, Image};
+use klog_model::rules::dispute::{self, ReportedLog};
+use klog_model::rules::recovery::{self, Holding, Standing};
+use klog_model::rules::starts::{Starts, Tail};
+use klog_trace::action::Node;
+use klog_trace::checks::Horizon;
+use klog_trace::{Elections, Image};
 
 use super::history::{Dispute, History};
 use super::window::Window;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use klog::witness::event::{self, Event};
 use klog::witness::line::{self, Ending, FORMAT, Header, Line};
-use klog_terms::usage::plain_text;
+use klog_trace::usage::plain_text;
 use serde::de::DeserializeOwned;
 
 use super::Finding;
@@ -77,7 +77,7 @@ impl Reader {
     fn parse<T: DeserializeOwned>(&self) -> Result<T, Finding> {
         let text = str::from_utf8(&self.text).map_err(|_| self.unreadable("not UTF-8 text"))?;
         serde_json::from_str(text.trim_end()).map_err(|error| {
-            let what = klog_terms::json::problem(&error, text);
+            let what = klog_trace::json::problem(&error, text);
             self.unreadable(format!("column {}: {}", error.column(), super::short(&what)))
         })
     }

@@ -10,7 +10,7 @@
 use klog::controller::{LogEnd, LogReport};
 use klog::replica::io::{Checks, PartitionImage};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset};
-use klog_protocol::rules::starts::Tail;
+use klog_model::rules::starts::Tail;
 
 /// What the metadata says of the partition's past.
 #[derive(Clone, Copy, Default)]

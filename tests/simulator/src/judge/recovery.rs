@@ -8,8 +8,8 @@
 
 use klog::types::{BrokerId, Offset};
 use klog::witness::line::{Ending, EpochsDigest, Offsets, Restored, Standing};
-use klog_protocol::node::Event;
-use klog_terms::action::CONTROLLER;
+use klog_model::node::Event;
+use klog_trace::action::CONTROLLER;
 
 use super::expect_same;
 use super::past::{FormerLog, Past};

@@ -15,7 +15,7 @@ use klog::replica::io::{
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
 use klog::witness::line::{Ending, Offsets, Restored, Role, Standing, Step};
-use klog_protocol::rules::starts::Tail;
+use klog_model::rules::starts::Tail;
 
 use super::expect_same;
 use super::images::Extras;

@@ -15,10 +15,10 @@ use klog::replica::Grounds;
 use klog::replica::io::{Checks, RequestId};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset};
 use klog::witness::line::{EpochsDigest, Follower, Leader, Offsets, Role, Standing};
-use klog_protocol::node::{Event, NodeActor, Outbox};
-use klog_terms::action::Node;
-use klog_terms::view::{self, DelayedProduce, FetchRecency, FollowerState};
-use klog_terms::{BrokerView, Record, checks};
+use klog_model::node::{Event, NodeActor, Outbox};
+use klog_trace::action::Node;
+use klog_trace::view::{self, DelayedProduce, FetchRecency, FollowerState};
+use klog_trace::{BrokerView, Record, checks};
 
 use super::window::{Window, sent};
 
@@ -88,7 +88,7 @@ impl Reaction {
     pub fn run(&mut self) -> impl Iterator<Item = (Node, Event)> + use<> {
         let mut outbox = Outbox::new();
         let Self { actor, me, view, from, event, .. } = self;
-        klog_protocol::broker::on_event(actor, *me, view, *from, event.clone(), &mut outbox);
+        klog_model::broker::on_event(actor, *me, view, *from, event.clone(), &mut outbox);
         sent(outbox)
     }
 }

@@ -17,13 +17,13 @@ use klog::replica::io::{
 };
 use klog::types::{BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::line::{Offsets, Role};
-use klog_protocol::broker::follower::restarts_at;
-use klog_protocol::node::Event;
-use klog_protocol::rules::OFFSET_OUT_OF_RANGE;
-use klog_protocol::rules::leader::{reported_end_offset, shows_caught_up};
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::view::{self, FollowerState};
-use klog_terms::{Acks, ClientResponse, Message, Record};
+use klog_model::broker::follower::restarts_at;
+use klog_model::node::Event;
+use klog_model::rules::OFFSET_OUT_OF_RANGE;
+use klog_model::rules::leader::{reported_end_offset, shows_caught_up};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::view::{self, FollowerState};
+use klog_trace::{Acks, ClientResponse, Message, Record};
 
 use super::images::Extras;
 use super::state::{Log, Reaction, State, Waiting};

@@ -14,14 +14,14 @@ use klog::replica::io::{
     AlterPartitionRequest, BrokerImage, BrokerState, Checks, MetadataImage, PartitionImage,
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
-use klog_protocol::node::{Event, NodeActor, Outbox, node};
-use klog_protocol::rules::Rules;
-use klog_terms::action::Node;
-use klog_terms::assignment::Assignment;
-use klog_terms::bounds::{Bounds, Clock};
-use klog_terms::message::Member;
-use klog_terms::view::{self, Session};
-use klog_terms::{EpochStart, Image, Message, checks};
+use klog_model::node::{Event, NodeActor, Outbox, node};
+use klog_model::rules::Rules;
+use klog_trace::action::Node;
+use klog_trace::assignment::Assignment;
+use klog_trace::bounds::{Bounds, Clock};
+use klog_trace::message::Member;
+use klog_trace::view::{self, Session};
+use klog_trace::{EpochStart, Image, Message, checks};
 use stateright::actor::Command;
 
 /// The largest cluster that can be validated. With more brokers, one event could involve more than

@@ -12,10 +12,10 @@ use std::time::Instant;
 
 use crate::bench::{BENCHES, Case, Measurement, Reference, Searcher, partition};
 use klog_harness::cli::shared::Format;
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::system::System;
 use klog_search::{Limits, search};
-use klog_terms::usage::{print_error, spelled};
+use klog_trace::usage::{print_error, spelled};
 use serde::Serialize;
 
 use super::peers::{PEERS, Peer};

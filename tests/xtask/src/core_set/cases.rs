@@ -15,15 +15,15 @@
 use std::cmp::Ordering;
 use std::hash::Hash;
 
-use klog_protocol::broker::{leo, log_report};
+use klog_model::broker::{leo, log_report};
 use klog_search::system::Outcome;
 use klog_search::system::state::{State, StateExt as _};
-use klog_terms::action::Node;
-use klog_terms::checks::{History, Horizon};
-use klog_terms::{Action, BrokerView, ControllerView, Image, Role};
+use klog_trace::action::Node;
+use klog_trace::checks::{History, Horizon};
+use klog_trace::{Action, BrokerView, ControllerView, Image, Role};
 use levelwise::fingerprint::of_value;
 
-use klog_harness::class::Class;
+use klog_conform::class::Class;
 
 /// A subject, and a hash of its facts.
 pub type Case = (&'static str, u64);

@@ -10,13 +10,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use klog_search::scenario::Scenario;
-use klog_terms::usage::print_error;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use crate::core_set::shipped::{self, SHIPPED};
 use crate::core_set::{CoreSet, core_set};
+use klog_conform::class::{Class, uncovered_values};
 use klog_harness::budgets::default_scenarios;
-use klog_harness::class::{Class, uncovered_values};
 use klog_harness::cli::shared::{
     Format, Threads, UNEXPECTED, complain, exit_after_output, print_document,
 };

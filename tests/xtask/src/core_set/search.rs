@@ -16,10 +16,10 @@ use std::ops::ControlFlow::{Break, Continue};
 use klog_search::bfs::Bfs;
 use klog_search::system::System;
 use klog_search::system::state::State;
-use klog_terms::Action;
+use klog_trace::Action;
 
 use crate::graph::{Edge, Graph, OUTSIDE};
-use klog_harness::class::Class;
+use klog_conform::class::Class;
 
 /// A greedy walk stops at this length, so that its trace stays readable.
 const MAX_LENGTH: usize = 100;

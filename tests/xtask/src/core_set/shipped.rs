@@ -11,15 +11,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klog_check::parallel::parallel_map;
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::walks::wander_on;
-use klog_terms::action::Node;
-use klog_terms::bounds::{Bounds, Clock, Interleaving, Unclean};
-use klog_terms::property::Property;
-use klog_terms::{Acks, Action, Elections, Trace};
+use klog_trace::action::Node;
+use klog_trace::bounds::{Bounds, Clock, Interleaving, Unclean};
+use klog_trace::property::Property;
+use klog_trace::{Acks, Action, Elections, Trace};
 use levelwise::fingerprint::mix;
 
 use super::cases::{self, Case};

@@ -9,10 +9,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use klog::storage::disk::MemDisk;
-use klog_replay::replay::{StaleCheck, replay};
-use klog_terms::usage::print_error;
-use klog_terms::{Expect, Trace, check_header};
+use klog_trace::usage::print_error;
+use klog_trace::{Expect, Trace, check_header};
 use serde::Serialize;
 
 use crate::corrupt::{Detection, Survey, reason, survey};
@@ -132,7 +130,7 @@ pub fn run(args: &Args) -> u8 {
 }
 
 fn is_rejected(trace: &Trace) -> bool {
-    replay::<MemDisk>(trace, StaleCheck::Once).is_err() || check_header(trace).is_err()
+    klog_conform::replay(trace).is_err() || check_header(trace).is_err()
 }
 
 fn row(found: &Survey, name: &'static str, changes: &[Change]) -> Row {

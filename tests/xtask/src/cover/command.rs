@@ -10,20 +10,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog::storage::disk::{FsDisk, MemDisk};
-use klog_protocol::Protocol;
+use klog_model::Protocol;
 use klog_search::scenario::Scenario;
 use klog_search::system::System;
 use klog_search::{Limits, search};
-use klog_terms::Action;
-use klog_terms::usage::print_error;
+use klog_trace::Action;
+use klog_trace::usage::print_error;
 use serde::Serialize;
 
 use crate::cover::{Cover, CoverSummary, cover, replay_paths};
 use crate::graph::{Graph, OUTSIDE};
+use klog_conform::script::{TraceBuilder, with_fingerprint};
 use klog_harness::cli::edges;
 use klog_harness::cli::shared::{DiskKind, Format, INTERNAL, Threads, complain};
 use klog_harness::cli::verdict::Verdict;
-use klog_harness::script::{TraceBuilder, with_fingerprint};
 
 /// Longer paths are split, because a trace is held in memory with all its states.
 const MAX_TRACE_STEPS: usize = 1_000;

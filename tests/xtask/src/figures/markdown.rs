@@ -3,7 +3,7 @@
 //! A *figure* is a measured result in docs/results.md. Its *values* are a JSON document, which its
 //! templates and its table refer to by JSON pointers.
 
-use klog_studies::text::thousands;
+use klog_search::text::thousands;
 use serde_json::{Value, json};
 
 use super::Figure;

@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 
 use klog::mutant::{self, NAMES, UNWATCHED};
 use klog::storage::disk::MemDisk;
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_replay::replay::{FollowSummary, StaleCheck, follow, replay};
+use klog_conform::replay::{FollowSummary, StaleCheck, follow, replay_on};
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_sim::rng::SplitMix64;
-use klog_terms::{Action, Expect, Trace};
+use klog_trace::{Action, Expect, Trace};
 
 use super::kill::NamedTrace;
 use super::{catch_panic, silence_panics};
@@ -44,7 +44,7 @@ impl Bug {
     /// code diverged as predicted. For a liveness property no violation is required, because a
     /// trace does not record one.
     pub fn is_reproduced(&self) -> bool {
-        let is_safety = klog_terms::progress::Progress::by_id(&self.property).is_none();
+        let is_safety = klog_trace::progress::Progress::by_id(&self.property).is_none();
         let violates = |followed: &FollowSummary| {
             !is_safety || followed.broken.iter().any(|(id, _)| *id == self.property)
         };
@@ -81,8 +81,8 @@ fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
         follow_with(&active).and_then(|result| result.map_err(|failure| failure.headline()));
 
     // The third replay has no mutant, and the code must part from the trace.
-    let parted = match catch_panic(|| replay::<MemDisk>(trace, StaleCheck::Once)) {
-        Ok(Ok(replayed)) => replayed.parted.ok_or_else(|| "agrees".to_owned()),
+    let parted = match catch_panic(|| klog_conform::replay(trace)) {
+        Ok(Ok(replayed)) => replayed.diverged_at.ok_or_else(|| "agrees".to_owned()),
         Ok(Err(failure)) => Err(failure.headline()),
         Err(message) => Err(message),
     };

@@ -6,7 +6,7 @@
 //! fault's mutant should follow to its end.
 
 use clap::ValueEnum;
-use klog_terms::usage::print_error;
+use klog_trace::usage::print_error;
 use serde_json::{Map, Value, json};
 
 use crate::mutants::bugs::{Bug, bugs};

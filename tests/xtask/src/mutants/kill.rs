@@ -13,21 +13,21 @@ use std::thread::scope;
 
 use klog::mutant;
 use klog::storage::disk::MemDisk;
-use klog_protocol::Protocol;
-use klog_protocol::fault::{Detection, Fault};
-use klog_replay::adapter::{self, Cluster};
-use klog_replay::replay::{StaleCheck, replay};
+use klog_conform::adapter::{self, Cluster};
+use klog_conform::replay::{StaleCheck, replay_on};
+use klog_model::Protocol;
+use klog_model::fault::{Detection, Fault};
 use klog_search::bfs::Bfs;
 use klog_search::record::{Purpose, record};
 use klog_search::scenario;
 use klog_search::system::System;
 use klog_search::system::state::{State, StateExt as _};
 use klog_sim::rng::XorShift;
-use klog_terms::{Action, Trace};
+use klog_trace::{Action, Trace};
 
 use super::{catch_panic, reasons, silence_panics};
+use klog_conform::lockstep::{WalkSummary, agrees, walk};
 use klog_harness::files;
-use klog_harness::lockstep::{WalkSummary, agrees, walk};
 
 /// The scenarios that every mutant runs in, smallest first. Before these, a mutant runs in the
 /// scenario that catches its fault in the model.
@@ -252,7 +252,7 @@ pub fn run(
 /// The first trace whose replay fails.
 fn in_traces(traces: &[NamedTrace], threads: usize) -> Kill {
     let find = |named: &NamedTrace| {
-        let replayed = catch_panic(|| replay::<MemDisk>(&named.trace, StaleCheck::Once));
+        let replayed = catch_panic(|| klog_conform::replay(&named.trace));
         match replayed {
             Ok(Ok(_)) => None,
             Ok(Err(failure)) => Some(format!("step {}", failure.step)),
@@ -333,7 +333,7 @@ pub(super) fn first_difference(
 ) -> Result<Option<usize>, adapter::AdapterError> {
     let row = system.initial().row();
     let start =
-        (system.space().fingerprint(&row), (row, klog_harness::lockstep::cluster_for(system)?));
+        (system.space().fingerprint(&row), (row, klog_conform::lockstep::cluster_for(system)?));
     let mut actions = Vec::new();
     Ok(Bfs::default().explore(start, |(row, cluster), visit| {
         let before = system.state(&row);

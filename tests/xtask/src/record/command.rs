@@ -8,7 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use crate::record::{Entry, TraceFile, catalogue};
-use klog_terms::Trace;
+use klog_trace::Trace;
 
 use klog_check::cli::exit::{self, CommandResult, UsageError};
 use klog_check::cli::saving::write_atomically;

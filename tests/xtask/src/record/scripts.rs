@@ -3,13 +3,13 @@
 //! Broker 1 leads at first. The helpers abbreviate the actions: `begin` has the controller record
 //! where a new leader's epoch starts, and `catch_up` applies all metadata that is queued.
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
-use klog_studies::scripts::{Script, apply, fetch, produce, response};
-use klog_terms::bounds::{Bounds, Interleaving};
-use klog_terms::property::Property;
-use klog_terms::witness::Witness;
-use klog_terms::{Acks, Action, Connection, Elections};
+use klog_check::scripts::{Script, apply, fetch, produce, response};
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_trace::bounds::{Bounds, Interleaving};
+use klog_trace::property::Property;
+use klog_trace::witness::Witness;
+use klog_trace::{Acks, Action, Connection, Elections};
 
 /// Scripts in which `klog` loses records in a way that no recovery rule can prevent, and violations
 /// of its former rules. The last two take too many failures for a quick search.

@@ -9,11 +9,11 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use klog_protocol::Protocol;
-use klog_protocol::mutants::{DIFFERS, Mode, Mutant};
-use klog_protocol::rules::Rules;
-use klog_terms::property::Property;
-use klog_terms::witness::Witness;
+use klog_model::Protocol;
+use klog_model::mutants::{DIFFERS, Mode, Mutant};
+use klog_model::rules::Rules;
+use klog_trace::property::Property;
+use klog_trace::witness::Witness;
 use levelwise::Bound;
 
 use super::survivors::reason;

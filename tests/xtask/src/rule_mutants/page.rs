@@ -11,12 +11,12 @@ use std::fmt::Write as _;
 use super::evaluate::{ALSO_LEFT_OUT, Kill, LARGE, LEFT_OUT, Outcome, STATES, Verdict};
 use super::survivors::{Assessment, reason};
 use klog_search::Goal;
-use klog_studies::text::thousands;
+use klog_search::text::thousands;
 
 const HEAD: &str = "\
 # Mutants of the specification
 
-Each rule of `model/protocol/src/rules.rs::Rules` with one argument, or its result, mutated, and
+Each rule of `model/src/rules.rs::Rules` with one argument, or its result, mutated, and
 what kills the mutant. Printed by `cargo xtask rule-mutants --format markdown`.
 
 A name is rule, site and operator: `readable/result/leo` returns the argument `leo`, and
@@ -26,7 +26,7 @@ covered* if no scenario calls the rule with an input on which it differs.
 
 A survivor is assessed as *no difference* (another rule compensates, or the case cannot occur),
 *safe* (it breaks no guarantee of the protocol) or *WEAK* (the suite should kill it). The
-reasons are in `model/studies/src/mutants/survivors.rs::SURVIVORS`.
+reasons are in `tests/xtask/src/rule_mutants/survivors.rs::SURVIVORS`.
 ";
 
 /// Returns the result in words, and the scenario that shows it.

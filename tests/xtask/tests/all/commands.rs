@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use klog_protocol::fault::Fault;
-use klog_terms::Trace;
+use klog_model::fault::Fault;
+use klog_trace::Trace;
 use serde_json::Value;
 
 use crate::support::{exit, read, run, unwrapped};

@@ -1,6 +1,6 @@
 //! `cargo xtask corrupt`.
 
-use klog_terms::{Action, Step};
+use klog_trace::{Action, Step};
 use xtask::core_set;
 use xtask::corrupt::{Detection, reason, survey};
 

@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use klog::storage::disk::MemDisk;
-use klog_harness::class::Class;
+use klog_conform::class::Class;
 use klog_harness::files;
-use klog_protocol::Protocol;
-use klog_replay::replay::{StaleCheck, replay};
+use klog_model::Protocol;
 use klog_search::scenario;
 use klog_search::system::System;
 use serde_json::Value;
@@ -43,7 +41,7 @@ fn what_is_recorded_replays() {
     assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);
     for path in files::find(&[folder.path().join("round-behind")]).expect("some traces") {
         let trace = files::read(&path).expect("a trace");
-        assert!(replay::<MemDisk>(&trace, StaleCheck::Once).is_ok(), "{}", path.display());
+        assert!(klog_conform::replay(&trace).is_ok(), "{}", path.display());
     }
 }
 

@@ -9,8 +9,8 @@
 
 use std::collections::BTreeSet;
 
-use klog_protocol::Protocol;
-use klog_protocol::rules::Rules;
+use klog_model::Protocol;
+use klog_model::rules::Rules;
 use klog_search::scenario::by_name;
 use klog_search::system::System;
 use klog_search::{Goal, Limits, search};

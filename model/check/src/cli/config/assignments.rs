@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use klog_settings::properties;
 use klog_settings::quoting::{self, HIDDEN, may_have_password};
-use klog_terms::usage::spelled;
+use klog_trace::usage::spelled;
 
 use crate::cli::exit::UsageError;
 use crate::config::groups::{Flags, PROTOCOL};

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use clap::Parser;
-use klog_terms::ClusterView;
+use klog_trace::ClusterView;
 use levelwise::fingerprint::of_value;
 use serde_json::{Value, json};
 

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use klog_protocol::KAFKA;
-use klog_studies::report::Report;
-use klog_studies::text::{self, counted};
+use klog_model::KAFKA;
+use klog_search::report::Report;
+use klog_search::text::{self, counted};
 
 use super::Results;
 use super::run::{only_walked, recorded, steps};

@@ -8,10 +8,10 @@
 //! epochs start. It has one *known* violation: a stale response can make a follower truncate the
 //! last copy of a record. Every other violation is *unknown*.
 
+use klog_search::report::{Outcome, Report, Row};
 use klog_search::system::scope::Scope;
-use klog_studies::report::{Outcome, Report, Row};
-use klog_studies::text::{self, thousands};
-use klog_terms::bounds::{Budget, Clock};
+use klog_search::text::{self, thousands};
+use klog_trace::bounds::{Budget, Clock};
 
 use super::run::{recorded, shown_row, steps, untried};
 use crate::cli::answer::{Detail, answer_among, exempt, has_unknown_violation};

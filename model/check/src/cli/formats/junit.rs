@@ -6,9 +6,9 @@
 //! *open* if the search did not decide it. A search is *vacuous* if no write succeeded or a
 //! requested failure never happened, and `unreached` then lists what is missing.
 
-use klog_studies::report::{Outcome, Report, Row};
-use klog_studies::text;
-use klog_terms::property::{Kind, Property};
+use klog_search::report::{Outcome, Report, Row};
+use klog_search::text;
+use klog_trace::property::{Kind, Property};
 use maud::{Markup, PreEscaped, html};
 
 use super::{Results, title, verdict};

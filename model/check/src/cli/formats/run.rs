@@ -11,13 +11,13 @@
 
 use std::fmt::Write as _;
 
-use klog_protocol::fault::{Detection, Fault};
-use klog_studies::report::{Outcome, Report, Row};
-use klog_studies::text::{self, counted};
-use klog_studies::{suite, walks};
-use klog_terms::bounds::Elr;
-use klog_terms::property::Kind;
-use klog_terms::property::Property::{AcknowledgedHonestly, CommittedSurvives};
+use klog_model::fault::{Detection, Fault};
+use klog_search::report::walks;
+use klog_search::report::{Outcome, Report, Row};
+use klog_search::text::{self, counted};
+use klog_trace::bounds::Elr;
+use klog_trace::property::Kind;
+use klog_trace::property::Property::{AcknowledgedHonestly, CommittedSurvives};
 
 use super::Results;
 use super::suite::table;
@@ -34,6 +34,7 @@ use crate::cli::verdict::{Criterion, Verdict};
 use crate::given::MERGED_STEPS;
 use crate::screen::{next_command, paragraphs, wrap};
 use crate::subject::{unasked_rules, with_failures};
+use crate::suite;
 use crate::sweep::{decisive, hits, new_loss};
 
 const WITHOUT_ELR: &str = "Without the ELR a power loss can lose a record under any rules. So \

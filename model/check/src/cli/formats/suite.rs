@@ -6,9 +6,9 @@
 
 use std::fmt::Write as _;
 
-use klog_studies::report::{Report, Row};
-use klog_studies::text::{self, align, thousands};
-use klog_terms::property::Property::CommittedSurvives;
+use klog_search::report::{Report, Row};
+use klog_search::text::{self, align, thousands};
+use klog_trace::property::Property::CommittedSurvives;
 
 use super::title;
 use crate::account::GUARANTEE;
@@ -41,7 +41,7 @@ pub fn text(runs: &[Report], verdict: Verdict) -> String {
 
     let runs_of_klog = || {
         runs.iter().filter(|run| {
-            run.protocol == klog_protocol::KLOG && run.faults.is_empty() && run.exhausted()
+            run.protocol == klog_model::KLOG && run.faults.is_empty() && run.exhausted()
         })
     };
     if runs_of_klog().next().is_some() {

@@ -11,17 +11,17 @@
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use klog_model::FORMER_RULES;
+use klog_model::Protocol;
+use klog_model::rules::Rules;
 use klog_proof::obligation::Obligation;
 use klog_proof::spec::Spec;
 use klog_proof::tie::{self, Tie};
-use klog_protocol::FORMER_RULES;
-use klog_protocol::Protocol;
-use klog_protocol::rules::Rules;
 use klog_search::Limits;
+use klog_search::report::{Report, Row};
 use klog_search::scenario::{Scenario, Suite, scenarios};
 use klog_search::system::System;
-use klog_studies::report::{Report, Row};
-use klog_studies::text::{counted, thousands};
+use klog_search::text::{counted, thousands};
 
 use super::obstacles;
 use crate::cli::counterexample::counterexample;

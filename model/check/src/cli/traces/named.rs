@@ -10,9 +10,9 @@ use std::path::Path;
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
 use klog_show::predicate::{any_of, suggestions};
-use klog_terms::property::Property;
-use klog_terms::usage::spelled;
-use klog_terms::{Action, Trace};
+use klog_trace::property::Property;
+use klog_trace::usage::spelled;
+use klog_trace::{Action, Trace};
 
 use super::{EMBEDDED, NAME_A_TRACE, parse};
 use crate::names;

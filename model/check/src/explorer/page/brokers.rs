@@ -9,9 +9,9 @@ use klog_show::lanes::svg::{Drawing, Options};
 use klog_show::narrator::narrate;
 use klog_show::scene::node_of;
 use klog_show::text;
-use klog_terms::action::Node;
-use klog_terms::bounds::Budget;
-use klog_terms::{Action, World as _};
+use klog_trace::action::Node;
+use klog_trace::bounds::Budget;
+use klog_trace::{Action, World as _};
 use maud::{Markup, PreEscaped, html};
 
 use super::next::warning;

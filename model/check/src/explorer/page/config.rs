@@ -6,7 +6,7 @@
 
 pub mod form;
 
-use klog_protocol::{KAFKA, LADDER};
+use klog_model::{KAFKA, LADDER};
 use klog_search::{Limits, Observer};
 use klog_show::account::with_code;
 use klog_show::text::capitalized;

@@ -5,14 +5,14 @@
 //! a path, and a `Successor` is a step that is enabled there. A `Scene` is the cluster's state with
 //! the history of each record. A button named `take` submits the codes of the steps to take.
 
-use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
+use klog_model::Protocol;
+use klog_model::fault::Fault;
 use klog_show::history::History;
 use klog_show::producer::ranges;
 use klog_show::scene::Scene;
 use klog_show::text::capitalized;
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::{Action, ClusterView, Message, World as _};
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::{Action, ClusterView, Message, World as _};
 use maud::{Markup, html};
 
 use crate::explorer::free::{Link, SCENARIO, automatic, exposed_follower, is_spent};

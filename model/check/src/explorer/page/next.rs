@@ -6,10 +6,10 @@
 //! scenario.
 
 use klog_search::system::scope::Scope;
+use klog_search::text::any_failures;
 use klog_show::narrator::narrate;
-use klog_studies::text::any_failures;
-use klog_terms::ActionKind;
-use klog_terms::bounds::Budget;
+use klog_trace::ActionKind;
+use klog_trace::bounds::Budget;
 use maud::{Markup, html};
 
 use crate::explorer::link::StepCode;

@@ -6,13 +6,13 @@
 //! explains one in words, and its *blame* is its cause. `with` is set if a second protocol is
 //! compared, and `was` after the user has edited a rule.
 
-use klog_protocol::PLAIN;
+use klog_model::PLAIN;
 use klog_show::account::with_code;
 use klog_show::lanes::without_copy;
 use klog_show::scene::Scene;
 use klog_show::text::capitalized;
 use klog_show::workbench;
-use klog_terms::property::violations;
+use klog_trace::property::violations;
 use maud::{Markup, html};
 
 use super::compare_button;

@@ -3,10 +3,10 @@
 //! Each of the two protocols is a *side*. Index 0 is the one without epochs, and index 1 the one
 //! with them. Each has a *story*, which is a stored path.
 
-use klog_protocol::PLAIN;
+use klog_model::PLAIN;
+use klog_search::text::thousands;
 use klog_show::history::History;
 use klog_show::lanes::svg::{Drawing, Options};
-use klog_studies::text::thousands;
 use maud::{Markup, PreEscaped, html};
 
 use crate::explorer::library::Library;

@@ -11,8 +11,8 @@
 use klog_show::lanes::without_copy;
 use klog_show::predicate::Watch;
 use klog_show::scene::Scene;
-use klog_terms::ClusterView;
-use klog_terms::property::{Property, violations};
+use klog_trace::ClusterView;
+use klog_trace::property::{Property, violations};
 use maud::{Markup, html};
 
 use super::next;

@@ -5,8 +5,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use klog_search::text::{self, thousands};
 use klog_show::account::with_code;
-use klog_studies::text::{self, thousands};
 use maud::{Markup, html};
 
 use crate::explorer::link::StepCode;

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 
 use clap::{Arg, Command};
 use klog_search::Goal;
-use klog_terms::usage::spelled;
+use klog_trace::usage::spelled;
 
 use super::{choice, flag_named, is_among, is_repeatable, is_switch, switch, without_dashes};
 use crate::cli::foreign::FileKind;

@@ -12,7 +12,7 @@ use clap::builder::PossibleValue;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, Command, Error};
 use klog_settings::quoting::{HIDDEN, may_have_password};
-use klog_terms::usage::one_line;
+use klog_trace::usage::one_line;
 
 use super::guesses::{REPLICAS, is_report};
 use super::{choices, flag_named, guesses, is_among};

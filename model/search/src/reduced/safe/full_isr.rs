@@ -9,9 +9,9 @@
 //! leaders that can still act, and the brokers that may lead last. Its `is_safe` says whether none
 //! of these can cause a loss.
 
-use klog_terms::bounds::Budget;
-use klog_terms::view::Role;
-use klog_terms::{Message, ProcessState};
+use klog_trace::bounds::Budget;
+use klog_trace::view::Role;
+use klog_trace::{Message, ProcessState};
 
 use super::{
     Ending, Promise, Set, brokers, contains, counted_as_having_record, is_subset, keepers, set,

@@ -8,10 +8,10 @@
 use std::iter;
 use std::sync::Arc;
 
-use klog_protocol::node::NodeState;
-use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::view::{BrokerState, Role};
-use klog_terms::{BrokerView, ControllerView, Message, ProcessState};
+use klog_model::node::NodeState;
+use klog_trace::action::{CONTROLLER, Node};
+use klog_trace::view::{BrokerState, Role};
+use klog_trace::{BrokerView, ControllerView, Message, ProcessState};
 
 use crate::system::network::QueueItem;
 use crate::system::unread::is_brief;

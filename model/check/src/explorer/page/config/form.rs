@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use klog_protocol::LADDER;
+use klog_model::LADDER;
 use maud::{Markup, html};
 
 use crate::config::DEFAULT_FAILURES;

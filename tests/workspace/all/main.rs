@@ -54,7 +54,6 @@ mod regressions;
 mod released;
 mod released_designs;
 mod releases;
-mod replay;
 mod replicas;
 mod retries;
 mod rule_sets;

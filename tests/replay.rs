@@ -5,6 +5,9 @@
 //! the node and the field in which correct code must *diverge* from it. A *stale* message is one
 //! that the model discards, because no node would act on it.
 
+#[cfg(feature = "mutants")]
+extern crate klog_mutated as klog;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -32,7 +35,7 @@ struct NamedTrace {
 }
 
 fn stored_in(folder: &str) -> Vec<NamedTrace> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let entries = fs::read_dir(root.join(folder)).expect(folder);
     let name = |entry: fs::DirEntry| format!("{folder}/{}", entry.file_name().display());
     let mut names: BTreeSet<String> = entries.map(Result::unwrap).map(name).collect();

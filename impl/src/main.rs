@@ -9,18 +9,11 @@
 //! | 70 | a check in the demo failed, or a broker hit a bug |
 //! | 74 | a disk failed, a thread could not start, or standard output could not be written |
 
-/// What only the program has, and not the library.
-mod program {
-    pub mod guesses;
-    pub mod wording;
-}
-
 use std::io::{self, BufRead as _, BufWriter, Read as _, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
-use clap::{CommandFactory as _, Parser, Subcommand, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum};
 use klog::cli::compare::{self, CompareError, Export};
 use klog::cli::demo::{self, DemoError, Settings};
 use klog::cli::dump::Printer;
@@ -32,12 +25,7 @@ use klog::server::{ServerError, command};
 use klog::storage::data::{DataError, LogDirs, Options, Started, layout};
 use klog::storage::disk::{Disk as _, FsDisk, raise_file_limit};
 use klog::storage::log::{LogError, checkpoint, holds_records};
-
-use program::guesses;
-use program::wording::in_plain_words;
-
-/// The error that clap returns when `klog` is run without arguments. `klog` then prints its help.
-const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
+use klog_settings::command_line;
 
 /// The commands that `--help` describes.
 const COMMON: [&str; 6] = ["cluster", "serve", "topic", "produce", "consume", "describe"];
@@ -74,6 +62,7 @@ enum Command {
     Serve(command::Serve),
     /// Create, list, describe, alter, reassign or delete topics (klog or Kafka)
     #[command(after_help = "Example: klog topic create orders --partitions 8")]
+    #[command(alias = "topics")]
     Topic(topic::Arguments),
     /// Write each line of standard input to a topic (klog or Kafka)
     #[command(after_help = "Example: klog produce orders < lines.txt")]
@@ -99,6 +88,9 @@ enum Command {
     ScramUser {
         /// The name to log in with
         name: String,
+        /// Anything more is probably the password, which no error may repeat.
+        #[arg(hide = true, allow_hyphen_values = true)]
+        misplaced: Vec<String>,
     },
     /// Replicate one partition between two brokers, step by step, and check the results
     #[command(
@@ -184,21 +176,9 @@ enum Format {
 }
 
 fn main() -> ExitCode {
-    // Accept the words of Kafka's tools, such as `--broker-list`, by replacing them with klog's.
-    let words = guesses::respell(&Cli::command(), std::env::args_os().collect());
-    let command = match Cli::try_parse_from(&words) {
-        Ok(cli) => cli.command,
-        Err(error) if error.use_stderr() && error.kind() != NO_COMMAND => {
-            print_error(&guesses::refusal(&Cli::command(), &words, &error));
-            return ExitCode::from(EXIT_USAGE);
-        }
-        // clap returns the help and the version as errors. `klog help` describes every command.
-        Err(error) if words.get(1).is_some_and(|word| word == "help") => error.exit(),
-        Err(error) => {
-            // Parse again to get the short form of the help, which again arrives as an error.
-            let short_help = with_short_help().try_get_matches_from(&words).err();
-            short_help.unwrap_or(error).exit()
-        }
+    let command = match command_line::parse(&Vec::from_iter(std::env::args_os()), &COMMON) {
+        Ok(Cli { command }) => command,
+        Err(error) => return ExitCode::from(fail(EXIT_USAGE, &error)),
     };
 
     let out = &mut BufWriter::with_capacity(1 << 16, io::stdout().lock());
@@ -231,7 +211,10 @@ fn run(command: Command, out: &mut impl Write) -> io::Result<u8> {
         Command::Elect(arguments) => print_operator_result(arguments.run(), out),
         Command::Quorum(arguments) => print_operator_result(arguments.outcome(), out),
         Command::MayStop(arguments) => print_operator_result(arguments.run(), out),
-        Command::ScramUser { name } => match scram::user_line(&name, &password()) {
+        Command::ScramUser { misplaced, .. } if !misplaced.is_empty() => {
+            Ok(fail(EXIT_USAGE, &"unexpected argument; write the password to standard input"))
+        }
+        Command::ScramUser { name, .. } => match scram::user_line(&name, &password()) {
             Ok(line) => writeln!(out, "{line}").map(|()| 0),
             Err(why) => Ok(fail(EXIT_USAGE, &why)),
         },
@@ -243,22 +226,6 @@ fn run(command: Command, out: &mut impl Write) -> io::Result<u8> {
         Command::Compare(arguments) => compare(&arguments, out),
         Command::Recover(arguments) => recover(&arguments, out),
     }
-}
-
-/// Returns the command line with a help that only names the commands outside [`COMMON`].
-fn with_short_help() -> clap::Command {
-    let whole = Cli::command();
-    let names = whole.get_subcommands().map(clap::Command::get_name);
-    let others: Vec<&str> = names.filter(|name| !COMMON.contains(name)).collect();
-    let example = whole.get_after_help().cloned().unwrap_or_default();
-    let list = others.join(" ");
-    let end = format!("More commands, which `klog help` describes:\n  {list}\n\n{example}");
-
-    let mut short = Cli::command().after_help(end);
-    for name in others {
-        short = short.mut_subcommand(name, |subcommand| subcommand.hide(true));
-    }
-    short
 }
 
 /// Ignores a broken pipe, so that a reader such as `head` does not change the exit code.
@@ -283,7 +250,7 @@ fn print_notes(notes: &[String]) {
 
 /// Prints a diagnostic. A failure to write it is ignored; the exit code still reports the error.
 fn print_error(line: &str) {
-    let _ = writeln!(io::stderr(), "klog: {}", in_plain_words(line));
+    let _ = writeln!(io::stderr(), "klog: {line}");
 }
 
 /// Like [`print_operator_result`], for a command that answers no question.

@@ -18,10 +18,9 @@ pub mod verdict;
 
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
-use clap::{CommandFactory, Parser, Subcommand};
-use klog_check::names::arguments::{hints, respell};
+use clap::{Parser, Subcommand};
 use klog_check::refusal;
+use klog_settings::command_line;
 use klog_trace::usage::print_error;
 
 use shared::{INTERNAL, USAGE};
@@ -71,21 +70,14 @@ enum Command {
     Kafka(kafka::Args),
 }
 
-/// Clap's error when there are no arguments. The full help is printed in that case.
-const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
-
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
-    // `respell` turns other spellings of the arguments into those that clap expects.
-    let words = respell(&Args::command(), std::env::args_os());
-    let args = match klog_check::help::parse::<Args>(&words, &COMMON) {
+    let args: Args = match command_line::parse(&Vec::from_iter(std::env::args_os()), &COMMON) {
         Ok(args) => args,
-        Err(error) if error.use_stderr() && error.kind() != NO_COMMAND => {
-            print_error(&hints::refusal(&Args::command(), &words, &error));
+        Err(error) => {
+            print_error(&format!("conform: {error}"));
             return ExitCode::from(USAGE);
         }
-        // Prints the help or the version.
-        Err(error) => error.exit(),
     };
     klog::storage::disk::raise_file_limit();
 

@@ -130,7 +130,7 @@ impl Pipe {
             );
         }
         serde_json::from_str(line).map_err(|error| {
-            let problem = shortened(&klog_trace::json::problem(&error, line));
+            let problem = shortened(&klog_trace::json::problem(&error));
             let column = error.column();
             self.error(&format!(
                 "printed {} as {what}: column {column}: {problem}",

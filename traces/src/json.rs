@@ -1,9 +1,4 @@
-//! Parsers that are compiled here, and not in the optimised crate that uses them.
-//!
-//! A derived `Deserialize` is generic, so its caller compiles it. A search on several machines
-//! parses each part of a state only once, and every build would wait for that to be optimised.
-
-mod wording;
+//! Errors in JSON, and parsers that are compiled here and not in the optimised crate that uses them.
 
 use std::sync::Arc;
 
@@ -12,9 +7,18 @@ use serde_json::Value;
 
 use crate::{BrokerView, ControllerView, Envelope, Image};
 
-pub use wording::{problem, problem_with_place};
+/// The most characters of an error, which may quote any amount of the user's text.
+const MAX_CHARS: usize = 400;
 
-/// A type with such a parser.
+/// Returns serde's own message on one line, without the place.
+pub fn problem(error: &serde_json::Error) -> String {
+    let place = format!(" at line {} column {}", error.line(), error.column());
+    let message = error.to_string().replace(char::is_control, " ");
+    message.trim_end_matches(&place).chars().take(MAX_CHARS).collect()
+}
+
+/// A type whose parser is compiled here. A derived `Deserialize` is generic, so its caller would
+/// compile it, and every build would wait for that to be optimised.
 pub trait FromJson: Sized {
     /// Parses the value as `Deserialize` does.
     fn from_json(value: Value) -> serde_json::Result<Self>;

@@ -580,7 +580,7 @@ fn parse_line<T: for<'a> Deserialize<'a>>(number: usize, line: &str) -> Result<T
         } else {
             FIX_LINE
         };
-        TraceError { line: number, column: e.column(), what: json::problem(&e, line), remedy }
+        TraceError { line: number, column: e.column(), what: json::problem(&e), remedy }
     })
 }
 

@@ -42,9 +42,11 @@ struct Access {
         value_parser = address,
         help_heading = "Connection"
     )]
+    #[arg(aliases = ["bootstrap-servers", "broker-list"])]
     bootstrap_server: Vec<String>,
     /// Client properties for TLS and SASL: security.protocol, ssl.truststore.location, ...
     #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
+    #[arg(aliases = ["producer.config", "consumer.config"])]
     command_config: Option<PathBuf>,
     /// Print text, or one JSON document
     #[arg(long, global = true, value_enum, default_value_t = Format::Human)]

@@ -59,6 +59,7 @@ pub struct Serve {
 pub struct Cluster {
     /// The number of brokers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
+    #[arg(alias = "brokers")]
     nodes: u16,
     /// The folder for the brokers' settings and data; a later run reuses both
     #[arg(long, default_value = "klog-data")]
@@ -487,7 +488,5 @@ impl Member {
 
 /// Quotes a path for the shell.
 fn quoted(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
-    if is_plain { text.into_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
+    shlex::try_quote(&path.to_string_lossy()).expect("a path has no NUL").into_owned()
 }

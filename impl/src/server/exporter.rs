@@ -28,12 +28,13 @@ use crate::replica::isr::effective_min_isr;
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 const MAX_REQUEST_BYTES: usize = 16 << 10;
+const MAX_HEADERS: usize = 100;
 
 /// Responds to one HTTP request.
 pub async fn serve(shared: &Shared, socket: &dyn Socket) -> io::Result<()> {
-    let request = read_request(shared, socket).await?;
-    let (status, content_type, body) = match request.strip_prefix(b"GET /metrics") {
-        Some([b' ' | b'?', ..]) => {
+    let (method, target) = read_request(shared, socket).await?;
+    let (status, content_type, body) = match (method.as_str(), target.split('?').next()) {
+        ("GET", Some("/metrics")) => {
             let text = encode_metrics(shared, &shared.reports().await);
             ("200 OK", "application/openmetrics-text; version=1.0.0; charset=utf-8", text)
         }
@@ -45,21 +46,27 @@ pub async fn serve(shared: &Shared, socket: &dyn Socket) -> io::Result<()> {
     socket.write_all(response.as_bytes()).await
 }
 
-/// Reads an HTTP request up to the empty line that ends its headers.
-async fn read_request(shared: &Shared, socket: &dyn Socket) -> io::Result<Vec<u8>> {
+/// Reads the head of an HTTP request, and returns its method and its target.
+async fn read_request(shared: &Shared, socket: &dyn Socket) -> io::Result<(String, String)> {
     let host = &shared.host;
     let deadline = host.now() + READ_TIMEOUT;
-    let mut request = Vec::new();
+    let mut bytes = Vec::new();
     let mut chunk = [0; 1024];
-    while !(request.ends_with(b"\r\n\r\n") || request.ends_with(b"\n\n")) {
+    loop {
         // A timeout counts as the end of the stream.
         let count = host.until(deadline, socket.read(&mut chunk)).await.unwrap_or(Ok(0))?;
-        request.extend_from_slice(&chunk[..count]);
-        if count == 0 || request.len() > MAX_REQUEST_BYTES || host.now() > deadline {
+        bytes.extend_from_slice(&chunk[..count]);
+        if count == 0 || bytes.len() > MAX_REQUEST_BYTES || host.now() > deadline {
             return Err(ErrorKind::InvalidData.into());
         }
+
+        let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+        let mut request = httparse::Request::new(&mut headers);
+        if request.parse(&bytes).map_err(|_| ErrorKind::InvalidData)?.is_complete() {
+            let [method, target] = [request.method, request.path].map(Option::unwrap_or_default);
+            return Ok((method.to_owned(), target.to_owned()));
+        }
     }
-    Ok(request)
 }
 
 /// Returns all metrics in the OpenMetrics text format. `reports` describe this broker's replicas.

@@ -36,18 +36,20 @@ pub mod saving;
 pub mod verdict;
 mod walks;
 
+use std::env;
+use std::ffi::OsString;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::CommandFactory;
+use klog_settings::command_line;
 use klog_settings::quoting::without_passwords;
-use klog_trace::usage::{in_plain_words, print_error};
+use klog_trace::usage::print_error;
 use levelwise::panic_message;
 
-use crate::names::arguments::{hints, respell};
+use crate::refusal;
 use crate::screen::write_out;
-use crate::{help, refusal};
 use command::{Args, COMMON, Command, Suite};
 use exit::CommandResult;
 
@@ -55,15 +57,12 @@ use exit::CommandResult;
 pub fn main() -> ExitCode {
     report_panics_in_one_line();
 
-    let words = respell(&Args::command(), std::env::args_os());
-    let args = match help::parse::<Args>(&words, &COMMON) {
+    let args: Args = match command_line::parse(&with_dashes(env::args_os()), &COMMON) {
         Ok(args) => args,
-        Err(error) if error.use_stderr() => {
-            print_error(&hints::refusal(&Args::command(), &words, &error));
+        Err(error) => {
+            print_error(&format!("check: {error}"));
             return ExitCode::from(exit::USAGE);
         }
-        // `--help` or `--version`.
-        Err(error) => return print(&error.to_string(), exit::OK),
     };
 
     let interrupted = Arc::new(AtomicBool::new(false));
@@ -84,6 +83,22 @@ pub fn main() -> ExitCode {
             ExitCode::from(exit::USAGE)
         }
     }
+}
+
+/// Lets `check run` take a setting as Kafka's files have it, such as `min.insync.replicas=2`.
+fn with_dashes(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
+    let mut words: Vec<_> = words.collect();
+    if words.get(1).is_some_and(|word| word == "run") {
+        for word in &mut words {
+            let setting = word.to_str().and_then(|word| word.split_once('='));
+            if let Some((name, value)) = setting
+                && let Some(flag) = model_args::flag_named(name).filter(|_| !name.starts_with('-'))
+            {
+                *word = format!("--{flag}={value}").into();
+            }
+        }
+    }
+    words
 }
 
 fn dispatch(args: Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
@@ -133,8 +148,7 @@ fn report_panics_in_one_line() {
 
 /// Prints the result. Exits with `code`, unless writing fails.
 fn print(text: &str, code: u8) -> ExitCode {
-    // A report repeats the error of a disk that cut its search short.
-    match write_out(&in_plain_words(text)) {
+    match write_out(text) {
         // A closed pipe (`check | head`) is not an error.
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
             print_error(&format!("check: cannot write the result: {error}; free some space"));

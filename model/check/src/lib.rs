@@ -15,7 +15,6 @@ pub mod cli;
 pub mod config;
 pub mod explorer;
 pub mod given;
-pub mod help;
 mod large;
 pub mod names;
 pub mod parallel;

@@ -11,8 +11,6 @@
 //! leader epoch starts, and a replica objects to a leader that lacks a committed record.
 //! `full-klog` is the version that keeps them when a fault or a line is added.
 
-pub mod arguments;
-
 use std::cmp::Reverse;
 use std::path::Path;
 

@@ -1,9 +1,10 @@
 //! A parallel map with a deterministic result order.
 
 use std::num::NonZero;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::{Builder, available_parallelism, scope};
+use std::thread::available_parallelism;
+
+use rayon::ThreadPoolBuilder;
+use rayon::prelude::*;
 
 /// Returns the requested number of threads, or one per core.
 pub fn threads(requested: Option<u16>) -> usize {
@@ -21,24 +22,13 @@ pub fn parallel_map<T: Send>(
     indices: &[usize],
     work: impl Fn(usize) -> Option<T> + Sync,
 ) -> Vec<T> {
-    let next = AtomicUsize::new(0);
-    let results = Mutex::new(Vec::with_capacity(indices.len()));
-    let run = || {
-        while let Some(&index) = indices.get(next.fetch_add(1, Ordering::Relaxed)) {
-            if let Some(result) = work(index) {
-                results.lock().expect("no holder panics").push((index, result));
-            }
-        }
-    };
+    let name = name.to_owned();
+    let pool = ThreadPoolBuilder::new().num_threads(threads.min(indices.len()).max(1));
+    let pool = pool.thread_name(move |_| name.clone()).build().expect("the system has threads");
 
-    scope(|scope| {
-        for _ in 0..threads.min(indices.len()) {
-            let thread = Builder::new().name(name.into());
-            thread.spawn_scoped(scope, run).expect("the system has a thread");
-        }
-    });
-
-    let mut results = results.into_inner().expect("no holder panics");
+    let run = |&index: &usize| Some((index, work(index)?));
+    let mut results: Vec<_> =
+        pool.install(|| indices.iter().par_bridge().filter_map(run).collect());
     results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }

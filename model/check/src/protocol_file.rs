@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use klog_trace::json::problem_with_place;
+use klog_trace::json::problem;
 use klog_trace::usage::plain_text;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
@@ -162,6 +162,9 @@ pub fn parse_json<T: DeserializeOwned>(
 
     serde_json::from_str(text).map_err(|error| match FileKind::of(text) {
         Some(kind) if kind != expected => kind.instead_of(expected),
-        _ => format!("{}; see {schema}", problem_with_place(&error, text)),
+        _ => {
+            let (line, column) = (error.line(), error.column());
+            format!("line {line}, column {column}: {}; see {schema}", problem(&error))
+        }
     })
 }

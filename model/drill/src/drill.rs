@@ -251,7 +251,7 @@ pub fn parse(text: &str) -> Result<Vec<Drill>, String> {
     let mut drills: Vec<Drill> = Vec::new();
     for (number, line) in lines {
         let drill: Drill = serde_json::from_str(line).map_err(|error| {
-            let problem = klog_trace::json::problem(&error, line);
+            let problem = klog_trace::json::problem(&error);
             refusal(number, &format!("column {}: {problem}", error.column()))
         })?;
         drill.validate().map_err(|what| refusal(number, &what))?;

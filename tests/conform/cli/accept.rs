@@ -11,7 +11,7 @@ use klog_model::Protocol;
 use klog_search::system::System;
 use klog_sim::chaos::PROCESS_LOGS;
 use klog_sim::judge::{self, Allowed, JudgeError};
-use klog_trace::usage::{in_plain_words, plain_text, print_error};
+use klog_trace::usage::{plain_text, print_error};
 use serde::Serialize;
 
 use super::shared::{DIFFERS, Format, USAGE};
@@ -220,11 +220,10 @@ fn validate_one(document: &mut Document, files: &[PathBuf]) {
 
 /// Records a run that could not be parsed.
 fn report_unreadable(document: &mut Document, files: &[PathBuf], what: &str) {
-    let what = in_plain_words(what);
-    print_error(&what);
+    print_error(what);
     document.runs += 1;
     let run = files.first().map_or_else(String::new, |file| file.display().to_string());
-    document.refused.push(RunFailure { run, what, exit: USAGE });
+    document.refused.push(RunFailure { run, what: what.to_owned(), exit: USAGE });
 }
 
 fn describe(document: &Document) -> String {

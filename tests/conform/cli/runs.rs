@@ -1,11 +1,11 @@
 //! What `conform simulate` and `conform chaos` share: their flags, verdict and summary.
 
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::{fs, io, thread};
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::{fs, io};
 
 use clap::value_parser;
+use klog_check::parallel::{parallel_map, threads};
 use klog_check::screen::wrap;
 use klog_sim::chaos::{Counts, Finding, Kind, Report};
 use klog_sim::reach::{Reach, named};
@@ -144,44 +144,24 @@ pub fn in_parallel<T: Send, E: Send>(
     job: impl Fn(u64) -> Result<T, E> + Sync,
     is_last: impl Fn(&T) -> bool + Sync,
 ) -> Result<Vec<T>, E> {
-    let next_job = AtomicU64::new(0);
-    let done = Mutex::new(Vec::new());
-    let stops_work = |result: &Result<T, E>| match result {
-        Ok(value) => is_last(value),
-        Err(_) => true,
-    };
-    let work = || {
-        loop {
-            let nth = next_job.fetch_add(1, Ordering::SeqCst);
-            if nth >= count {
-                break;
-            }
-            let result = job(nth);
-            if stops_work(&result) {
-                next_job.store(count, Ordering::SeqCst);
-            }
+    let stops_work = |result: &Result<T, E>| result.as_ref().map_or(true, &is_last);
+    let last = AtomicUsize::new(usize::MAX);
+    let done = AtomicUsize::new(0);
 
-            let mut done = done.lock().expect("no job panics");
-            done.push((nth, result));
-            progress::status(format!("{} of {count} {what} are done", done.len()));
+    let order: Vec<_> = (0..count as usize).collect();
+    let mut results = parallel_map(threads(args.jobs), what, &order, |nth| {
+        let result = (nth <= last.load(SeqCst)).then(|| job(nth as u64))?;
+        if stops_work(&result) {
+            last.fetch_min(nth, SeqCst);
         }
-    };
-
-    let threads = args.jobs.map_or_else(super::shared::cores, usize::from);
-    thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(work);
-        }
+        progress::status(format!("{} of {count} {what} are done", done.fetch_add(1, SeqCst) + 1));
+        Some(result)
     });
 
     // Later jobs may have been running when the work was stopped. Drop their results, so that the
     // output does not depend on the timing of the threads.
-    let mut done = done.into_inner().expect("no job panics");
-    done.sort_by_key(|(nth, _)| *nth);
-    if let Some(last) = done.iter().position(|(_, result)| stops_work(result)) {
-        done.truncate(last + 1);
-    }
-    done.into_iter().map(|(_, result)| result).collect()
+    results.truncate(last.into_inner().saturating_add(1));
+    results.into_iter().collect()
 }
 
 pub fn name(kind: Kind) -> &'static str {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use klog_drill::drill::BROKERS;
 use klog_trace::action::Node;
-use klog_trace::usage::in_plain_words;
 
 use super::protocol::{Greeting, Request, Response, VERSION};
 use klog_conform::pipe::{Pipe, shortened};
@@ -147,7 +146,6 @@ impl Driver {
 
 /// Makes a driver's reason fit into a sentence of the report.
 fn reason(why: &str) -> String {
-    let why = in_plain_words(why);
     let mut letters = why.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
     let shown: String = letters.by_ref().take(MOST_REASON_CHARS).collect();
     if letters.next().is_some() { shown + "..." } else { shown }

@@ -231,12 +231,7 @@ fn error_at(name: &str, line: usize, what: &str, remedy: &str) -> String {
 
 /// Formats a JSON error with file, line, column and remedy.
 pub fn parse_error(name: &str, line: usize, error: &serde_json::Error) -> String {
-    error_in_line(name, line, error, "")
-}
-
-/// Like [`parse_error`], and names the wrong field in the line's `text`.
-fn error_in_line(name: &str, line: usize, error: &serde_json::Error, text: &str) -> String {
-    let what = klog_trace::json::problem(error, text);
+    let what = klog_trace::json::problem(error);
     format!("{name}: line {line}, column {}: {what}; {RESTORE}", error.column())
 }
 
@@ -267,7 +262,7 @@ impl Log {
                 scratch.push_str(&line[..state]);
                 scratch.push('}');
                 let did: EventData = serde_json::from_str(&scratch)
-                    .map_err(|error| error_in_line(name, number, &error, line))?;
+                    .map_err(|error| parse_error(name, number, &error))?;
                 for (index, SentMessage { number: actual, .. }) in (0..).zip(&did.sent) {
                     if *actual as usize != sent.len() + 1 {
                         let what = format!("message number {actual}, expected {}", sent.len() + 1);
@@ -282,7 +277,7 @@ impl Log {
                 events.push(Event { did, state: line_start + from..line_start + until });
             } else {
                 let parsed = serde_json::from_str(line);
-                footer = Some(parsed.map_err(|error| error_in_line(name, number, &error, line))?);
+                footer = Some(parsed.map_err(|error| parse_error(name, number, &error))?);
             }
             line_start += line.len() + 1;
         }
@@ -339,7 +334,7 @@ fn read_header(name: &str, line: &str) -> Result<Header, String> {
         }
     }
     let header: Header =
-        serde_json::from_str(line).map_err(|error| error_in_line(name, 1, &error, line))?;
+        serde_json::from_str(line).map_err(|error| parse_error(name, 1, &error))?;
     let Bounds { brokers, min_isr, .. } = header.bounds;
     if brokers == 0 || min_isr == 0 || header.process > brokers || brokers > MAX_BROKERS {
         let what = format!("a log of process {} among {brokers} brokers", header.process);

@@ -193,7 +193,7 @@ impl Program {
 
         serde_json::from_value(view).map_err(|error| {
             let view = shortened(&reported.to_string());
-            let problem = shortened(&klog_trace::json::problem(&error, ""));
+            let problem = shortened(&klog_trace::json::problem(&error));
             self.pipe.error(&format!("has the view {view}: {problem}"))
         })
     }

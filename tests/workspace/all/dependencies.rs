@@ -11,8 +11,16 @@ const CROSSINGS: [(&str, &str); 3] =
     [("model", "traces"), ("impl", "traces/settings"), ("impl", "tests/launch")];
 
 /// The only crates that the vocabulary of both sides may depend on.
-const FOR_TRACES: [&str; 6] =
-    ["encoding_rs", "java-properties", "schemars", "serde", "serde_json", "thiserror"];
+const FOR_TRACES: [&str; 8] = [
+    "clap",
+    "encoding_rs",
+    "java-properties",
+    "schemars",
+    "serde",
+    "serde_json",
+    "textwrap",
+    "thiserror",
+];
 
 /// Returns the `name = value` lines of a manifest's `[<table>]`, and of any table whose name ends
 /// with `-<table>`. So `dependencies` also covers `dev-dependencies`.
@@ -77,7 +85,7 @@ fn a_planted_dependency_is_found() {
         ("model", "klog"),
         ("model/check", "klog-conform"),
         ("traces", "klog-model"),
-        ("traces", "clap"),
+        ("traces", "stateright"),
     ] {
         assert!(!is_allowed(from, to), "{from} -> {to}");
     }

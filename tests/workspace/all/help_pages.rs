@@ -16,7 +16,7 @@ fn listed<'a>(page: &'a str, heading: &str) -> Vec<&'a str> {
 }
 
 fn commands(page: &str) -> Vec<&str> {
-    [listed(page, "Commands:"), listed(page, "For maintainers:")].concat()
+    listed(page, "Commands:")
 }
 
 /// Checks the help of this command and of its subcommands. Returns the number of pages.

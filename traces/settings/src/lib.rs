@@ -1,8 +1,10 @@
-//! Reads a user's settings, for `klog` and for `check config`. It knows nothing of replication.
+//! Reads what a user gives the three programs: command lines, and files of settings. It knows
+//! nothing of replication.
 //!
 //! Any value may be a password, also that of a harmless setting: one stray backslash joins the next
 //! line to it. So every value is a [`Secret`], which cannot be printed.
 
+pub mod command_line;
 pub mod properties;
 pub mod quoting;
 mod secret;

@@ -71,7 +71,7 @@ struct Alter {
     name: Name,
     /// Set one topic setting; the others keep their values
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
-    #[arg(required_unless_present_any = ["delete_config", "partitions"])]
+    #[arg(required_unless_present_any = ["delete_config", "partitions"], alias = "add-config")]
     config: Vec<(String, String)>,
     /// Reset a setting to the brokers' default
     #[arg(long, value_name = "NAME", value_parser = topic_name)]

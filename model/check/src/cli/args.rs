@@ -14,7 +14,6 @@ use klog_trace::Elections;
 
 use super::formats::{FORMATS, Format};
 use super::model_args::{ModelArgs, WHAT};
-use crate::names::arguments::{BYTES, quantity};
 
 /// The headings of the help.
 const OUTPUT: &str = "Output";
@@ -403,7 +402,9 @@ fn seed(text: &str) -> Result<u64, String> {
 
 /// Parses a number of bytes. G, GB and GiB all mean a power of 1024.
 fn size(text: &str) -> Result<u64, String> {
-    let bytes = quantity(text, BYTES).filter(|bytes| *bytes >= 1 << 20);
+    // As in the options of the JVM, a unit is a power of 1024.
+    let bytes = parse_size::Config::new().with_binary().parse_size(text).ok();
+    let bytes = bytes.filter(|bytes| *bytes >= 1 << 20);
     let max = u64::MAX >> 30;
     let hint = "expected a size such as 512M, 16G or 16GiB";
     bytes.ok_or_else(|| format!("{hint}, from 1M to {max}G"))

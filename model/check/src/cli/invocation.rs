@@ -74,7 +74,5 @@ fn checkout(package: &Path) -> Option<PathBuf> {
 
 /// Quotes a path for a POSIX shell, if it needs quoting.
 pub fn quoted(path: &Path) -> String {
-    let path = path.to_string_lossy();
-    let is_plain = path.chars().all(|c| c.is_alphanumeric() || "/._+-".contains(c));
-    if is_plain { path.into() } else { format!("'{}'", path.replace('\'', r"'\''")) }
+    shlex::try_quote(&path.to_string_lossy()).expect("a path has no NUL").into_owned()
 }

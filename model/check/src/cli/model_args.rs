@@ -18,6 +18,7 @@ use klog_search::failure::Failure;
 use klog_search::scenario::Scenario;
 use klog_search::system::scope::Scope;
 use klog_trace::bounds::{self, Bounds};
+use klog_trace::usage::spelled;
 use serde_json::Value;
 
 use super::exit::UsageError;
@@ -99,14 +100,20 @@ pub struct ModelArgs {
     /// Number of brokers, 1 to 5.
     #[arg(long, help_heading = CLUSTER, value_parser = in_range(1..=5))]
     pub brokers: Option<u8>,
+    /// Kafka's name for the number of brokers that are no spares.
+    #[arg(long, alias = "replication.factor", hide = true, value_parser = in_range(1..=5))]
+    #[arg(conflicts_with_all = ["brokers", "spares"])]
+    pub replication_factor: Option<u8>,
     /// `min.insync.replicas`, 1 to 5.
     #[arg(long, help_heading = CLUSTER, value_parser = in_range(1..=5))]
+    #[arg(aliases = ["min.insync.replicas", "min-insync-replicas"])]
     pub min_isr: Option<u8>,
     /// Number of records that clients produce.
     #[arg(long, help_heading = CLUSTER, value_parser = in_range(0..=20))]
     pub records: Option<u8>,
     /// An `acks` setting that producers may use; may be repeated.
     #[arg(long, value_enum, allow_negative_numbers = true, help_heading = CLUSTER)]
+    #[arg(value_delimiter = ',')]
     pub acks: Vec<Acks>,
     /// Budget of leadership moves.
     #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
@@ -174,9 +181,11 @@ pub struct ModelArgs {
     pub flush: Option<Flush>,
     /// Whether the controller tracks eligible leader replicas (KIP-966).
     #[arg(long, value_enum, help_heading = SETTINGS)]
+    #[arg(alias = "eligible.leader.replicas.version")]
     pub elr: Option<Elr>,
     /// Whether a broker outside ISR and ELR may be elected.
     #[arg(long, value_enum, help_heading = SETTINGS)]
+    #[arg(alias = "unclean.leader.election.enable")]
     pub unclean: Option<Unclean>,
     /// Whether a broker may apply several metadata records in one step.
     #[arg(long, value_enum, help_heading = SETTINGS)]
@@ -248,10 +257,10 @@ choice! {
     /// See [`bounds::Elr`].
     Elr = bounds::Elr {
         /// A replica that leaves the ISR can stay eligible for election.
-        #[value(alias = "true")]
+        #[value(aliases = ["true", "yes", "1"])]
         On,
         /// No ELR, as before KIP-966.
-        #[value(alias = "false")]
+        #[value(aliases = ["false", "no", "0"])]
         Off,
     }
 }
@@ -261,10 +270,10 @@ choice! {
     Unclean = bounds::Unclean {
         /// Only if ISR and ELR are empty: klog then compares the replicas' logs, and Kafka elects
         /// the last known leader.
-        #[value(alias = "false")]
+        #[value(aliases = ["false", "no", "off"])]
         Forbidden,
         /// Any active replica may be elected if no member of the ISR or ELR is available.
-        #[value(alias = "true")]
+        #[value(aliases = ["true", "yes", "on"])]
         Allowed,
     }
 }
@@ -304,6 +313,16 @@ pub enum Acks {
 }
 
 pub type Resolved = Result<(Scenario, Protocol, Bounds), UsageError>;
+
+/// Returns the flag of [`ModelArgs`] that a file or a setting names, in any spelling.
+pub fn flag_named(name: &str) -> Option<String> {
+    let flags = <ModelArgs as clap::Args>::augment_args(clap::Command::new("run"));
+    flags.get_arguments().find_map(|flag| {
+        let long = flag.get_long()?;
+        let names = flag.get_all_aliases().into_iter().flatten().chain([long]);
+        spelled(name, names).map(|_| long.to_owned())
+    })
+}
 
 impl ModelArgs {
     /// Looks up the scenario and the protocol, and applies the overrides.
@@ -466,7 +485,8 @@ impl ModelArgs {
     /// Applies the flags to a scenario's bounds.
     pub fn apply(&self, mut bounds: Bounds) -> Bounds {
         let set = |field: &mut u8, flag: Option<u8>| *field = flag.unwrap_or(*field);
-        set(&mut bounds.brokers, self.brokers);
+        let with_spares = self.replication_factor.map(|replicas| replicas + bounds.spares);
+        set(&mut bounds.brokers, self.brokers.or(with_spares));
         set(&mut bounds.min_isr, self.min_isr);
         set(&mut bounds.records, self.records);
         set(&mut bounds.moves, self.moves);

@@ -13,13 +13,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use crate::suite;
-use clap::{CommandFactory as _, Parser};
+use clap::Parser;
 use klog_model::PLAIN;
 use klog_search::job::Method;
 use klog_search::report::{Job, Outcome, Report, run, run_twice};
 use klog_search::system::scope::Scope;
 use klog_search::text;
 use klog_search::{Files, Limits};
+use klog_settings::command_line::problem;
 use klog_trace::property::Kind;
 use klog_trace::usage::{print_error, spelled};
 use schemars::JsonSchema;
@@ -31,14 +32,13 @@ use super::args::{self, SearchOptions, ShowProgress};
 use super::exit::{CommandResult, UsageError};
 use super::foreign::FileKind;
 use super::formats::colourize;
-use super::model_args::{DEFAULT_PROTOCOL, ModelArgs};
+use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, flag_named};
 use super::overview;
 use super::progress::{ProgressReporter, can_redraw};
 use super::run::{evaluate, goal, limits};
 use super::verdict::{Criterion, Verdict};
 use crate::given::{self, Replaced};
 use crate::names::CUSTOM;
-use crate::names::arguments::{hints, respell};
 use crate::parallel::{parallel_map, threads};
 use crate::protocol_file::{parse_json, read_json};
 use crate::subject;
@@ -216,12 +216,8 @@ fn question(row: &SuiteRow) -> Result<Question, UsageError> {
     row.refuse_release_in_bounds()?;
 
     // Turn the row into a command line, and let clap parse it.
-    let words = ["run".to_owned()].into_iter().chain(row.flags()).map(Into::into);
-    let words = respell(&Flags::command(), words);
-    let describe = |error| {
-        let problem = hints::problem(&Flags::command(), &words, &error);
-        format!("{problem}; see `check run --help`")
-    };
+    let words: Vec<_> = ["run".to_owned()].into_iter().chain(row.flags()).map(Into::into).collect();
+    let describe = |error| format!("{}; see `check run --help`", problem(&words, &error));
     let mut flags = Flags::try_parse_from(&words).map_err(describe)?;
     flags.model.folder.clone_from(&row.folder);
     // Further failures could shorten the path whose length the row expects.
@@ -432,8 +428,11 @@ impl SuiteRow {
                 Flag::Word(word) => vec![word.clone()],
                 Flag::Words(words) => words.clone(),
             };
-            let name = name.trim_start_matches('-').replace('_', "-");
-            flags.extend(values.iter().map(|value| format!("--{name}={value}")));
+            let name = name.trim_start_matches('-');
+            let name = flag_named(name).unwrap_or_else(|| name.to_owned());
+            for value in values {
+                flags.push(format!("--{name}={}", value.to_lowercase().replace(['_', ' '], "-")));
+            }
         }
         flags
     }

@@ -9,7 +9,7 @@ mod named;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use klog_trace::usage::{in_plain_words, plain_text, print_error};
+use klog_trace::usage::{plain_text, print_error};
 use klog_trace::{Header, Trace};
 
 use super::exit::UsageError;
@@ -44,7 +44,7 @@ pub fn read_trace(path: &Path) -> Result<Trace, UsageError> {
 /// Reads the trace in a file, or else the built-in trace that `path` names. An error is one line
 /// with the path and the remedy.
 pub fn load(path: &Path) -> Result<Trace, UsageError> {
-    let at_path = |problem: String| in_plain_words(&format!("{}: {problem}", path.display()));
+    let at_path = |problem: String| format!("{}: {problem}", path.display());
     if let Some((_, bytes)) = embedded_fallback(path).find(|(file, _)| *file == relative(path)) {
         return parse(bytes).map_err(at_path);
     }

@@ -7,7 +7,6 @@
 //! additions, and a *line* is one rule written as `NAME: EXPRESSION`. `klog` has steps that
 //! `plain-isr` lacks, and `CODE` names the real implementation.
 
-use std::fmt::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
@@ -24,6 +23,7 @@ use klog_trace::property::violations;
 use klog_trace::usage::spelled;
 use levelwise::panic_message;
 use maud::{Markup, html};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use super::free::{self, Link, Obstacles};
@@ -841,19 +841,10 @@ fn path(query: &Query, story: Option<&Story>) -> Result<Vec<StepCode>, String> {
     Ok([from_story, &StepCode::parse(path)?].concat())
 }
 
+/// Encodes a value for a link.
 pub fn percent_encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'_' | b'.' => {
-                encoded.push(char::from(byte));
-            }
-            _ => {
-                let _ = write!(encoded, "%{byte:02X}");
-            }
-        }
-    }
-    encoded
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -377,11 +377,7 @@ impl Cluster {
 
     /// Counts a broker's exit if the ordered `exit_cause` explains it. Otherwise records a failure.
     fn account_for(&mut self, broker: Node, exit_cause: Option<ExitCause>, ending: &Ending) {
-        // The broker's process prints the system's error in plain words.
-        let mentions = |errno| {
-            let error = klog_trace::usage::in_plain_words(&io::Error::from(errno).to_string());
-            ending.last_line().contains(&error)
-        };
+        let mentions = |errno| ending.last_line().contains(&io::Error::from(errno).to_string());
         let status = ending.status;
         let reason = ending.reason();
         // No fault excuses a panic.

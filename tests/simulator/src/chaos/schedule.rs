@@ -226,9 +226,8 @@ impl Header {
 
 impl Step {
     fn parse(line: &str, brokers: Node) -> Result<Self, String> {
-        let step: Self = serde_json::from_str(line).map_err(|error| {
-            format!("{}; correct this step", klog_trace::json::problem(&error, line))
-        })?;
+        let step: Self = serde_json::from_str(line)
+            .map_err(|error| format!("{}; correct this step", klog_trace::json::problem(&error)))?;
         if let Some(unknown) = step.brokers().into_iter().find(|id| !(1..=brokers).contains(id)) {
             return Err(format!("there is no broker {unknown}; write 1 to {brokers}"));
         }

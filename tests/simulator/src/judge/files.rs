@@ -77,7 +77,7 @@ impl Reader {
     fn parse<T: DeserializeOwned>(&self) -> Result<T, Finding> {
         let text = str::from_utf8(&self.text).map_err(|_| self.unreadable("not UTF-8 text"))?;
         serde_json::from_str(text.trim_end()).map_err(|error| {
-            let what = klog_trace::json::problem(&error, text);
+            let what = klog_trace::json::problem(&error);
             self.unreadable(format!("column {}: {}", error.column(), super::short(&what)))
         })
     }

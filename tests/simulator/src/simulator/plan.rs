@@ -554,5 +554,5 @@ fn parse_failure(line: &str, stage: &Stage) -> Result<Failure, String> {
 
 fn parse<T: DeserializeOwned>(line: &str) -> Result<T, String> {
     serde_json::from_str(line)
-        .map_err(|error| format!("{}; correct this line", klog_trace::json::problem(&error, line)))
+        .map_err(|error| format!("{}; correct this line", klog_trace::json::problem(&error)))
 }

@@ -7,14 +7,14 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 
 use klog_trace::usage::print_error;
 use klog_trace::{Expect, Trace, check_header};
+use rayon::prelude::*;
 use serde::Serialize;
 
 use crate::corrupt::{Detection, Survey, reason, survey};
-use klog_harness::cli::shared::{Format, UNEXPECTED, complain, cores};
+use klog_harness::cli::shared::{Format, UNEXPECTED, complain};
 use klog_harness::cli::verdict::Verdict;
 use klog_harness::corrupt::Change;
 use klog_harness::files;
@@ -166,33 +166,16 @@ fn percent(part: u64, all: u64) -> f64 {
 
 /// Changes every field of every trace, on a thread for each core.
 fn survey_all(traces: &[Trace]) -> Survey {
-    let cores = cores();
-    let begun = &AtomicUsize::new(0);
-    let workers: Vec<Survey> = thread::scope(|scope| {
-        let worker = |core| {
-            scope.spawn(move || {
-                let mut of_worker = Survey::default();
-                let share = traces.iter().skip(core).step_by(cores);
-                for trace in share {
-                    let number = begun.fetch_add(1, Ordering::Relaxed) + 1;
-                    klog_harness::cli::progress::status(format!(
-                        "trace {number} of {}",
-                        traces.len()
-                    ));
-                    of_worker.merge(survey(trace));
-                }
-                of_worker
-            })
-        };
-        let workers: Vec<_> = (0..cores).map(worker).collect();
-        workers.into_iter().map(|worker| worker.join().expect("a worker panicked")).collect()
+    let begun = AtomicUsize::new(0);
+    let surveys = traces.par_iter().map(|trace| {
+        let number = begun.fetch_add(1, Ordering::Relaxed) + 1;
+        klog_harness::cli::progress::status(format!("trace {number} of {}", traces.len()));
+        survey(trace)
     });
-
-    let mut merged = Survey::default();
-    for worker in workers {
-        merged.merge(worker);
-    }
-    merged
+    surveys.reduce(Survey::default, |mut all, more| {
+        all.merge(more);
+        all
+    })
 }
 
 fn describe(document: &Document) -> String {

@@ -7,9 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread::scope;
 
 use klog::mutant;
 use klog::storage::disk::MemDisk;
@@ -24,6 +22,8 @@ use klog_search::system::System;
 use klog_search::system::state::{State, StateExt as _};
 use klog_sim::rng::XorShift;
 use klog_trace::{Action, Trace};
+use rayon::ThreadPoolBuilder;
+use rayon::prelude::*;
 
 use super::{catch_panic, reasons, silence_panics};
 use klog_conform::lockstep::{WalkSummary, agrees, walk};
@@ -395,24 +395,7 @@ pub(super) fn find_first<T: Sync, R: Send>(
     threads: usize,
     find: impl Fn(&T) -> Option<R> + Sync,
 ) -> Option<(usize, R)> {
-    let next = AtomicUsize::new(0);
-    let best: Mutex<Option<(usize, R)>> = Mutex::new(None);
-    let worker = || loop {
-        let index = next.fetch_add(1, Ordering::Relaxed);
-        let Some(item) = items.get(index) else { return };
-        let Some(found) = find(item) else { continue };
-        let mut best = best.lock().expect("not poisoned");
-        if best.as_ref().is_none_or(|(earlier, _)| index < *earlier) {
-            *best = Some((index, found));
-        }
-        // Stop the other threads: every item that they have not started comes after this one.
-        next.store(items.len(), Ordering::Relaxed);
-        return;
-    };
-    scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(worker);
-        }
-    });
-    best.into_inner().expect("not poisoned")
+    let pool = ThreadPoolBuilder::new().num_threads(threads).build().expect("threads");
+    let numbered = items.par_iter().enumerate();
+    pool.install(|| numbered.find_map_first(|(index, item)| Some((index, find(item)?))))
 }

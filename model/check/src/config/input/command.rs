@@ -167,51 +167,10 @@ fn commands<'a>(fields: &[&'a Node]) -> Vec<Vec<Word<'a>>> {
     commands
 }
 
-/// Splits a script into commands and words, as a shell does. `$(…)` stays within one word.
+/// Splits a script into commands and words. A script with an open quotation is one word.
 fn split(script: &str) -> Vec<Vec<String>> {
-    let mut commands = Vec::new();
-    let mut words = Vec::new();
-    let mut word = String::new();
-    // The character that ends the current quotation or substitution, if one is open.
-    let mut closing = None;
-
-    let mut chars = script.chars().peekable();
-    while let Some(c) = chars.next() {
-        match (closing, c) {
-            (Some(end), _) if c == end => {
-                // Quotes are dropped, but a substitution keeps its delimiters.
-                if matches!(c, ')' | '`') {
-                    word.push(c);
-                }
-                closing = None;
-            }
-            // A backslash escapes the next character, or joins two lines.
-            (None | Some('"'), '\\') => word.extend(chars.next().filter(|next| *next != '\n')),
-            (None, '"' | '\'') => closing = Some(c),
-            (None, '`' | '(') if c == '`' || word.ends_with('$') => {
-                word.push(c);
-                closing = Some(if c == '(' { ')' } else { c });
-            }
-            // Skip a comment.
-            (None, '#') if word.is_empty() => {
-                while chars.next_if(|next| *next != '\n').is_some() {}
-            }
-            (None, ' ' | '\t' | '\n' | ';' | '&' | '|' | '(' | ')') => {
-                if !word.is_empty() {
-                    words.push(std::mem::take(&mut word));
-                }
-                let ends_command = !matches!(c, ' ' | '\t');
-                if ends_command {
-                    commands.push(std::mem::take(&mut words));
-                }
-            }
-            _ => word.push(c),
-        }
-    }
-
-    if !word.is_empty() {
-        words.push(word);
-    }
-    commands.push(words);
-    commands
+    // Make every operator a word of its own. A line feed stays, because it ends a comment.
+    let marked = script.replace("\\\n", "").replace([';', '&', '|'], " ; ").replace('\n', "\n ; ");
+    let words = shlex::split(&marked).unwrap_or_else(|| vec![script.to_owned()]);
+    words.split(|word| word == ";").map(<[String]>::to_vec).collect()
 }

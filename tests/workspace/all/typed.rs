@@ -64,20 +64,13 @@ fn kafkas_words_mean_our_flags() {
     for (guess, meant) in [
         ("run --replication-factor 3", "--brokers 3"),
         ("run replication.factor=3", "--brokers 3"),
-        ("run -brokers 3.0", "--brokers 3"),
-        ("run --messages 1e1", "--records 10"),
+        ("run --replication-factor 3 --scenario reassign", "--brokers 4 --scenario reassign"),
         ("run --min.insync.replicas 2", "--min-isr 2"),
-        ("run --config min.insync.replicas=2", "--min-isr 2"),
+        ("run min.insync.replicas=2", "--min-isr 2"),
         ("run --unclean on", "--unclean allowed"),
-        ("run --unclean", "--unclean allowed"),
-        ("run --unclean.leader.election.enable=no", "--unclean forbidden"),
+        ("run --unclean.leader.election.enable=false", "--unclean forbidden"),
         ("run --eligible.leader.replicas.version 0", "--elr off"),
         ("run --acks 1,-1", "--acks 1 --acks all"),
-        ("run --version 0.10", "--protocol kafka-0.10"),
-        ("0.10", "--protocol kafka-0.10"),
-        ("run mine.json lag", "--protocol mine.json --scenario lag"),
-        ("KIP-101 lag", "--fault truncate-to-hw --scenario lag"),
-        ("--fault KIP-101,KIP-279 lag", "--fault KIP-101 --fault KIP-279 --scenario lag"),
     ] {
         let guessed = subject(&folder, &format!("check {guess}"));
         assert_eq!(guessed, subject(&folder, &format!("check run {meant}")), "{guess}");
@@ -85,48 +78,18 @@ fn kafkas_words_mean_our_flags() {
 }
 
 #[test]
-fn a_guess_prints_what_the_documented_command_prints() {
-    let folder = folder();
-    for (guess, meant) in [
-        ("check protocols", "check list protocols"),
-        ("check list versions", "check list protocols"),
-        ("check version", "check --version"),
-        ("check show --trace loss.jsonl --format svg", "check show loss.jsonl --as svg"),
-        ("check show --fault truncate-to-hw", "check show traces/diverge/truncate-to-hw.jsonl"),
-        ("check export without-epochs --dot", "check export loss.jsonl --to dot"),
-        ("check compare kafka plain-isr X1", "check compare kafka plain-isr --trace X1"),
-        ("klog version", "klog --version"),
-        ("klog topics --create --help", "klog topic create --help"),
-    ] {
-        let guessed = typed(&folder, guess);
-        assert_eq!(guessed.code, Some(exit::OK), "{guess}: {}", guessed.err);
-        assert_eq!(guessed.out, typed(&folder, meant).out, "{guess}");
-    }
-}
-
-#[test]
-fn an_uncertain_guess_gets_a_hint() {
+fn a_wrong_command_line_gets_one_line_with_a_hint() {
     let folder = folder();
     for (line, hint) in [
-        ("check list", "add one of protocols, faults, rules"),
-        ("check export loss.jsonl", "add one of svg, html"),
-        ("check explain", "a built-in trace such as KIP-101"),
-        ("check run --replication-factor 3 --spares 1", "counts the replicas and any spares"),
-        ("check run --rf 3 --scenario reassign", "counts the replicas and any spares"),
-        ("check run 4", "name it with a flag"),
+        ("check export loss.jsonl", "--to <FORMAT>; see `check export --help`"),
+        ("check run --replication-factor 3 --spares 1", "cannot be used with '--spares"),
         ("check run --unclean maybe", "forbidden, allowed"),
-        ("check run --brokers three", "write a whole number"),
-        ("check run --timeout 10", "--max-seconds limits the search"),
-        ("check run --flush.messages 1", "it is a flag of `check config`"),
-        ("check --brokers 3", "it is a flag of `check run`"),
-        ("check server.properties", "run `check config server.properties`"),
-        ("check loss.jsonl", "run `check explain loss.jsonl`"),
+        ("check run --protocl klog", "a similar argument exists: '--protocol'"),
+        ("check explian X1", "'explain'"),
         ("check suite ci", "run `check --suite ci`"),
-        ("check find b1.hw = 1", "the whole predicate in quotes"),
-        ("conform loss.jsonl", "run `conform replay loss.jsonl`"),
-        ("klog start", "`klog cluster` starts a cluster"),
+        ("conform kafka lose", "see `conform kafka lose --help`"),
         ("klog cluster --brokers=0", "for '--nodes <NODES>'"),
-        ("klog serve absent.properties", "cannot read absent.properties"),
+        ("klog scram-user alice hunter2", "write the password to standard input"),
     ] {
         assert_refused(&folder, line, hint);
     }
@@ -140,9 +103,7 @@ fn klog_takes_the_flags_of_kafkas_tools() {
 
     // Each line is refused before it connects, and the reason shows how it was read.
     for (line, hint) in [
-        (format!("klog topics {broker} --create"), "write `klog topic create TOPIC`"),
         (format!("klog produce a {broker} --producer.config absent"), "cannot read absent"),
-        (format!("klog topic create a {broker} --min-isr 2"), "--config min.insync.replicas=N"),
         (format!("klog consume a {broker} --group b"), "see `klog consume --help`"),
     ] {
         assert_refused(&folder, &line, hint);
@@ -197,7 +158,7 @@ fn what_is_no_trace_is_named() {
         ("KAFKA-7415", "has several faults"),
         ("one-crash", "this is a scenario, not a trace"),
         ("notes.txt", "this is not a trace"),
-        ("notes.txt/x", "a file is where the path needs a folder"),
+        ("notes.txt/x", "Not a directory"),
         ("indented.json", "one JSON object on each line"),
         ("suite.json", "this is a suite, not a trace; give it to `check suite`"),
         ("server.properties", "give it to `check config`"),
@@ -211,35 +172,15 @@ fn what_is_no_trace_is_named() {
 }
 
 #[test]
-fn errors_of_the_system_are_in_plain_words() {
+fn an_error_of_the_system_has_its_path_and_a_remedy() {
     let folder = folder();
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let taken = listener.local_addr().expect("an address");
-
     for (line, words) in [
-        (&*format!("check explore --address {taken}"), ": the port is in use; choose"),
-        ("check suite absent", "absent: it does not exist; name"),
-        ("check suite folder", "folder: it is a folder, not a file; name"),
-        ("check site notes.txt", "notes.txt: a file of that name is in the way; name"),
-        ("conform accept absent", "absent: it does not exist; name"),
-        ("klog serve --config folder", "folder: it is a folder, not a file; name"),
-        ("klog dump-log absent", "absent: it does not exist; name"),
+        ("check suite absent", "absent: No such file or directory (os error 2); name"),
+        ("conform accept absent", "absent: No such file or directory (os error 2); name"),
+        ("klog serve --config folder", "folder: Is a directory (os error 21); name"),
     ] {
         assert_refused(&folder, line, words);
     }
-    assert!(!typed(&folder, "conform accept absent --json").out.contains("os error"));
-}
-
-/// Model and broker share no crate, so each has the table.
-#[test]
-fn both_sides_word_the_errors_of_the_system_alike() {
-    let table = |file| {
-        let text = read(file);
-        let (_, below) = text.split_once("fn meaning(").expect(file);
-        below.split_once("\n}\n").expect(file).0.to_owned()
-    };
-
-    assert_eq!(table("traces/src/usage.rs"), table("impl/src/program/wording.rs"));
 }
 
 /// Replaces the suite file with one row that has these fields.
@@ -260,18 +201,14 @@ fn a_suite_takes_the_natural_json_of_a_bound() {
 }
 
 #[test]
-fn a_mistake_in_a_suite_is_told_in_its_own_terms() {
+fn a_mistake_in_a_suite_is_told_with_its_place() {
     let folder = folder();
     for (fields, hint) in [
         (r#""bounds": {"crashes": 2.5}"#, "line 2: invalid value '2.5' for '--crashes"),
-        (r#""bounds": {"crashes": null}"#, "write a whole number"),
+        (r#""bounds": {"crashes": null}"#, "invalid value 'null'"),
         (r#""bounds": {"version": 2.0}"#, "line 2: `version` is no bound; write the release"),
-        (
-            r#""protocol": 2.10"#,
-            r#"line 2, column 17: `protocol` must be text in double quotes, as in "2.10"; see"#,
-        ),
-        (r#""bounds": []"#, "`bounds` must be an object in { }, not a list"),
-        (r#""steps": -1"#, "`steps` must be a whole number from 0 up, not -1"),
+        (r#""protocol": 2.10"#, "line 2, column 17: invalid type: floating point `2.1`"),
+        (r#""steps": -1"#, "line 2, column 12: invalid value: integer `-1`"),
     ] {
         write_suite(&folder, fields);
         assert_refused(&folder, "check suite suite.json", hint);

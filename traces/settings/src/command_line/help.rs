@@ -1,4 +1,4 @@
-//! Fits `--help` on one screen, for `check` and `conform`.
+//! Fits `--help` on one screen.
 //!
 //! Each page has a description, the few commands and flags that most people need, the names of the
 //! others, and examples (`after_help`). `PROGRAM help COMMAND` describes them all.
@@ -6,26 +6,28 @@
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
-use clap::error::ErrorKind;
-use clap::{Arg, ArgAction, Command, Parser};
+use clap::{Arg, ArgAction, Command};
+use textwrap::{Options, WordSplitter, fill};
 
-use crate::screen::{LINES, WIDTH, wrap};
+// The size of a screen.
+const LINES: usize = 50;
+const WIDTH: usize = 100;
 
 /// `--help` describes no more flags than this, if it has a heading left to fold.
 const MOST_FLAGS: usize = 12;
 
-/// Parses a command line like [`Parser::try_parse_from`]. `--help` describes only the `common`
-/// subcommands. `help` describes all.
-pub fn parse<T: Parser>(words: &[OsString], common: &[&str]) -> Result<T, clap::Error> {
-    T::try_parse_from(words).map_err(|error| match error.kind() {
-        // `arrange` renders every help page, so call it only when help is needed.
-        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            let wants_all = words.get(1).is_some_and(|word| word == "help");
-            let command = if wants_all { T::command() } else { list_only(&T::command(), common) };
-            arrange(command, "").try_get_matches_from(words).err().unwrap_or(error)
-        }
-        _ => error,
-    })
+/// Returns the program with its help laid out for these words. `--help` describes only the `common`
+/// subcommands, and `help` describes all.
+pub fn arranged(program: Command, words: &[OsString], common: &[&str]) -> Command {
+    let wants_all = words.get(1).is_some_and(|word| word == "help");
+    arrange(if wants_all { program } else { list_only(&program, common) }, "")
+}
+
+/// Wraps `text` after `label`, with a hanging indent.
+fn wrap(label: &str, text: &str) -> String {
+    let indent = " ".repeat(label.len());
+    let options = Options::new(WIDTH).initial_indent(label).subsequent_indent(&indent);
+    fill(text.trim_end(), options.word_splitter(WordSplitter::NoHyphenation)) + "\n"
 }
 
 /// Describes the `common` subcommands, and only names the others.

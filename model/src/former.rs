@@ -1,10 +1,7 @@
 //! klog's former metadata versions, as faults, and the protocol that a trace was recorded under.
 //!
-//! The model has only the newest rules, and a *fault* replaces one of them by a broken one. So an
-//! older version of klog is the newest plus one fault for each later improvement. The versions `V1`
-//! to `V5` are those of klog's metadata. A protocol *inherits* the faults that its name stands for.
-//! The *safeguards* are the recorded epoch starts and the replicas' objections, which are switched
-//! on and off apart from the version.
+//! The model has only the newest rules. So an older version of klog is the newest plus one fault for
+//! each later improvement.
 
 use klog_trace::MetadataVersion::{self, V1, V2, V3, V4, V5};
 use klog_trace::{RuleSet, Trace};
@@ -15,8 +12,8 @@ use crate::fault::Fault;
 /// The faults of recovery that every release of Kafka has, as has klog at metadata version 1.
 pub const KAFKA_RECOVERY: &[Fault] = &[Fault::CrashCountsAsPowerLoss, Fault::ElectLastKnownLeader];
 
-/// The faults that every release of Kafka has, as has klog below metadata version 3. The format of
-/// a trace implies them, so its header does not list them.
+/// The faults that every release of Kafka has, as has klog below metadata version 3. A trace
+/// states that version, and does not list them.
 pub const FORMER_RULES: &[Fault] = &[
     Fault::ReassignmentWithoutFlush,
     Fault::StaleLogStart,
@@ -108,7 +105,7 @@ impl Protocol {
     /// Returns the version of `klog` on which to replay a trace. The expected result in the trace's
     /// header applies to that version.
     pub fn klog_for(trace: &Trace) -> Self {
-        Self::of_rule_set(RuleSet::of(trace))
+        Self::of_rule_set(trace.header.rule_set())
     }
 
     /// Returns the faults that a trace was recorded with, but that its header may not list. Older
@@ -117,7 +114,7 @@ impl Protocol {
     pub fn implied_by(trace: &Trace) -> &'static [Fault] {
         let version = Self::by_name(&trace.header.protocol);
         let is_release = version.is_some_and(|version| !version.is_correct());
-        if is_release || RuleSet::of(trace).metadata == V1 { KAFKA_RECOVERY } else { &[] }
+        if is_release || trace.header.rule_set().metadata == V1 { KAFKA_RECOVERY } else { &[] }
     }
 
     /// Returns the protocol that a trace was recorded under, or `None` if a fault in it is unknown.
@@ -130,18 +127,16 @@ impl Protocol {
         let named = Self::former_model_of(trace).or_else(|| Self::by_name(name));
         let named = named.unwrap_or_else(Self::plain).named(name);
 
-        // Every release of Kafka has the rules from before `V3`. So has a trace of klog whose steps
-        // would depend on the rules of `V3`, but whose format is older than those.
-        let is_before_v3 = named.rule_set().metadata < V3 || trace.lacks_latest_rules();
+        // Every release of Kafka has the rules from before `V3`.
+        let recorded = trace.header.rule_set();
+        let is_before_v3 = named.rule_set().metadata < V3 || recorded.metadata < V3;
 
         // Its faults are those that the header lists, and those that older programs left out.
         let listed = trace.header.faults.iter().map(|fault| Fault::by_name(fault));
         let faults = listed.collect::<Option<_>>()?;
         let protocol = Self { faults, ..named }.with_faults(Self::implied_by(trace));
 
-        // Add the faults of the metadata version, which a header does not list. The trace's format
-        // implies that version, and its header says whether the safeguards were on.
-        let recorded = RuleSet::of(trace);
+        // Add the faults of the metadata version, which a header does not list.
         let protocol = match recorded.metadata {
             _ if is_before_v3 => protocol.with_former_rules(),
             V3 => protocol.based_on(V3, VERSION_3_RULES),

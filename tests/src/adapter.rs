@@ -141,7 +141,7 @@ impl<D: Storage> Cluster<D> {
     pub fn for_trace(trace: &Trace) -> Result<Self, AdapterError> {
         let wrong_disks = trace.header.wrong_disks.unwrap_or(0);
         Self::with_elections(
-            RuleSet::of(trace),
+            trace.header.rule_set(),
             &trace.header.bounds,
             wrong_disks,
             trace.header.elections,

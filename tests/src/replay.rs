@@ -18,7 +18,6 @@ use klog_trace::bounds::Elr;
 use klog_trace::diff::{Difference, diff};
 use klog_trace::property::Property;
 use klog_trace::property::violations;
-use klog_trace::trace::LAST_KNOWN_ELR_VERSION;
 use klog_trace::trace::{CommittedRecord, Divergence};
 use klog_trace::{
     Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, Ghost, MetadataVersion,
@@ -175,16 +174,6 @@ fn check_shape(trace: &Trace) -> Result<(), Box<Failure>> {
     })
 }
 
-/// Whether the trace says what the last known ELR is. One before format 3 does not, and neither
-/// does a later one whose protocol keeps none.
-pub fn shows_last_known_elr(trace: &Trace) -> bool {
-    let mut controllers = trace.steps.iter().filter_map(|step| step.controller.as_ref());
-    let is_of_klog = trace.header.has_safeguards() && trace.header.faults.is_empty();
-    trace.header.version == LAST_KNOWN_ELR_VERSION
-        || is_of_klog
-        || controllers.any(|controller| !controller.last_known_elr.is_empty())
-}
-
 /// A replay in progress.
 struct Run<'t, D: Storage> {
     trace: &'t Trace,
@@ -216,7 +205,7 @@ impl<'t, D: Storage> Run<'t, D> {
             expected_controller: trace.start.controller.clone(),
             observed: ClusterView::new(brokers, controller, bounds.policy()),
             is_mutated: false,
-            shows_last_known_elr: shows_last_known_elr(trace),
+            shows_last_known_elr: trace.shows_last_known_elr(),
             steps: 0,
             stale_rechecks: 0,
         };
@@ -370,7 +359,7 @@ impl<'t, D: Storage> Run<'t, D> {
     fn violations(&self) -> impl Iterator<Item = (&'static str, String)> {
         let is_one_copy_promised = || {
             self.observed.policy.elr == Elr::On
-                && MetadataVersion::of(self.trace) > MetadataVersion::V1
+                && self.trace.header.rule_set().metadata > MetadataVersion::V1
                 && self.trace.header.property != Property::NoStaleTruncation.id()
         };
         let last_copy =

@@ -42,10 +42,6 @@ impl<'a> TraceBuilder<'a> {
         }
 
         trace.header.steps = trace.steps.len();
-        // Ask for the format version of the model's rules. `needed_version` reads that request, and
-        // lowers it if the steps are the same under older rules.
-        trace.header.version = self.system.rule_set().metadata.trace_format();
-        trace.header.version = trace.needed_version();
         trace
     }
 }

@@ -17,9 +17,11 @@ mod elections;
 mod fixture;
 pub mod ghost;
 pub mod json;
+mod legacy;
 pub mod message;
 pub mod progress;
 pub mod property;
+mod shape;
 pub mod trace;
 pub mod usage;
 mod version;
@@ -32,7 +34,7 @@ pub use elections::Elections;
 pub use ghost::Ghost;
 pub use message::{ClientResponse, Envelope, Image, Message};
 pub use trace::{Divergence, Expect, Header, Step, Trace, TraceError, check_header};
-pub use version::{FULL_KLOG, KLOG, MetadataVersion, PLAIN, RuleSet, Safeguards};
+pub use version::{FULL_KLOG, KLOG, MetadataVersion, PLAIN, RecordedRules, RuleSet, Safeguards};
 pub use view::{
     BrokerView, ClusterView, ControllerView, EpochStart, ProcessState, Record, Role, World,
 };

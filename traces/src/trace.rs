@@ -1,49 +1,27 @@
 //! The trace file and its validation: JSON Lines with a header, the initial state, then one step
 //! per line.
-//!
-//! A trace is one run of the model: each step has an action and everything that it changed. A
-//! *view* is a node's complete state, and an *image* is the controller's metadata. Each format
-//! version has added rules to klog. A trace is written in the oldest format whose rules explain its
-//! steps, so a trace *meets* some rules if they can make a difference in it.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::action::{Action, CONTROLLER, Connection, Node};
-use crate::assignment::Assignment;
+use crate::action::{Action, Connection, Node};
 use crate::bounds::Bounds;
 use crate::elections::Elections;
-use crate::json;
-use crate::message::{ClientResponse, Envelope, Image, Message};
+use crate::message::{ClientResponse, Envelope};
 use crate::progress::Progress;
 use crate::property::{Kind, Property};
-use crate::view::{BrokerView, ClusterView, ControllerView, EpochStart, ProcessState, Role};
+use crate::version::{KLOG, PLAIN, RecordedRules, RuleSet};
+use crate::view::{BrokerView, ClusterView, ControllerView};
 use crate::witness::{Transition, Witness};
+use crate::{json, legacy};
 
 /// The value of `format` in every header.
 pub const FORMAT: &str = "klog-trace";
-/// The format version of a trace that does not depend on the recovery rules (docs/recovery.md), or
-/// that was recorded with Kafka's recovery rules.
-pub const VERSION: u32 = 1;
-/// The format version of a trace that depends on klog's recovery rules. Its fields are the same as
-/// in [`VERSION`].
-pub const RECOVERY_VERSION: u32 = 2;
-/// The format version of a trace in which the controller has a last known ELR.
-pub const LAST_KNOWN_ELR_VERSION: u32 = 3;
-/// The format version of a trace that depends on rules D8, J11, J12, T11, W1 to W7, Y9 or Z7.
-pub(crate) const SAFEGUARDS_VERSION: u32 = 4;
-/// The format version of a trace with rules EP1 to EP3.
-pub(crate) const STARTS_VERSION: u32 = 5;
-/// The format version of a trace that depends on rules EP4 to EP6, and the newest that this crate
-/// reads.
-pub const LATEST_VERSION: u32 = 6;
-
-/// How formats 1 and 2 write [`Action::ElectByLogs`].
-const FORMER_ELECTION: Action = Action::Tick { broker: CONTROLLER };
+/// The format version that is written. Every earlier one is still read.
+pub const VERSION: u32 = 7;
 
 /// Where a correct implementation must diverge from a trace of a faulty protocol. It is predicted
 /// by running the model's correct and faulty rules on the same actions.
@@ -79,11 +57,13 @@ pub enum Expect {
 pub struct Header {
     /// Always `klog-trace`.
     pub format: String,
-    /// The format version. It is the highest that applies: 6, 5 or 4 if the trace depends on the
-    /// rules of metadata version 5, 4 or 3, then 3 if the controller ever has a last known ELR, 2
-    /// if the trace depends on klog's recovery rules, and otherwise 1.
+    /// The format version.
     pub version: u32,
-    /// The protocol that the model ran, as in `check list protocols`. Without `wrong_disks`,
+    /// The rules of klog that the protocol is based on, and on which the trace is replayed. Formats
+    /// 1 to 6 lack this field, and the parser infers it from their steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<RecordedRules>,
+    /// The protocol that the model ran, as in `check list protocols`. Without the safeguards,
     /// `klog` stands for `plain-isr`.
     pub protocol: String,
     /// The faults injected into the rules, as in `check list faults`.
@@ -92,8 +72,7 @@ pub struct Header {
     pub scenario: String,
     /// The cluster's size and configuration, and the budgets that the steps stay within.
     pub bounds: Bounds,
-    /// The budget of wrong disks. If there is one, even of 0, the trace shows the state by which
-    /// replicas check each other.
+    /// The budget of wrong disks, if there is one. It needs the safeguards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wrong_disks: Option<u8>,
     /// The number of kept epoch starts, and the budget of forced elections.
@@ -117,13 +96,14 @@ pub struct Header {
 }
 
 impl Header {
-    /// The header of a conforming trace under `klog`, which shows nothing yet. [`Trace::new`] fills
-    /// in the fields that depend on the steps.
+    /// The header of a conforming trace under `plain-isr`, which shows nothing yet. [`Trace::new`]
+    /// fills in the fields that depend on the steps.
     pub fn new(scenario: &str, bounds: Bounds) -> Self {
         Self {
             format: FORMAT.into(),
             version: VERSION,
-            protocol: "klog".into(),
+            rules: Some(RuleSet::PLAIN.into()),
+            protocol: KLOG.into(),
             faults: Vec::new(),
             scenario: scenario.into(),
             bounds,
@@ -136,6 +116,21 @@ impl Header {
             steps: 0,
             fingerprint: String::new(),
         }
+    }
+
+    /// The rules under which to replay the trace.
+    pub fn rule_set(&self) -> RuleSet {
+        self.rules.map_or(RuleSet::PLAIN, RuleSet::from)
+    }
+
+    /// Whether the trace was recorded with epoch starts or objections.
+    pub fn has_safeguards(&self) -> bool {
+        self.rule_set().has_safeguards()
+    }
+
+    /// The name that `check list protocols` has for the trace's protocol.
+    pub fn protocol_name(&self) -> &str {
+        if self.protocol == KLOG && !self.has_safeguards() { PLAIN } else { &self.protocol }
     }
 }
 
@@ -227,7 +222,7 @@ impl Step {
     }
 }
 
-/// A parsed trace file.
+/// One run of the model. Each step has an action and everything that it changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Trace {
@@ -260,14 +255,13 @@ impl fmt::Display for TraceError {
 }
 
 const RECORD_AGAIN: &str = "record it again with `check run --record`";
-const FIX_LINE: &str = "fix the line, or record the trace again";
+pub(crate) const FIX_LINE: &str = "fix the line, or record the trace again";
 
 impl Trace {
-    /// Assembles a trace, and sets its header's version, number of steps and fingerprint.
+    /// Assembles a trace, and sets its header's number of steps and fingerprint.
     pub fn new(header: Header, start: Start, steps: Vec<Step>) -> Self {
         let mut trace = Self { header, start, steps };
         trace.header.steps = trace.steps.len();
-        trace.header.version = trace.needed_version();
         trace.header.fingerprint = trace.fingerprint();
         trace
     }
@@ -317,230 +311,43 @@ impl Trace {
         }
 
         let mut trace = Self { header, start, steps };
-        // Formats 1 and 2 write the election by logs as a tick of the controller.
-        if trace.header.version < LAST_KNOWN_ELR_VERSION {
-            trace.replace_action(FORMER_ELECTION, Action::ElectByLogs);
+        if trace.header.version < VERSION {
+            legacy::complete(&mut trace).map_err(|what| fail(1, what, "fix the header"))?;
         }
         trace.check_shape()?;
         trace.check_names()?;
         Ok(trace)
     }
 
-    /// Returns the format version in which to record this trace. The trace depends on the recovery
-    /// rules if the ISR and ELR are ever both empty, or if an ELR member restarts after a crash.
-    ///
-    /// The steps do not always show under which rules a reassignment was recorded, so the recorder
-    /// asks for [`LATEST_VERSION`] in the header.
-    pub fn needed_version(&self) -> u32 {
-        // From the newest format down, take the first whose rules can make a difference here. From
-        // format 4 on, the header must also say that the recorder has run those rules.
-        if self.header.version == LATEST_VERSION && self.meets_the_horizon() {
-            return LATEST_VERSION;
-        }
-        if self.header.version >= STARTS_VERSION && self.header.has_safeguards() {
-            return STARTS_VERSION;
-        }
-        if self.header.version >= SAFEGUARDS_VERSION && self.meets_format_4_rules() {
-            return SAFEGUARDS_VERSION;
-        }
-        if self.has_last_known_elr() {
-            return LAST_KNOWN_ELR_VERSION;
-        }
-        if self.meets_recovery_rules() { RECOVERY_VERSION } else { VERSION }
-    }
-
-    /// Whether the ISR and ELR are ever both empty, or an ELR member restarts after a crash.
-    fn meets_recovery_rules(&self) -> bool {
-        // The controller's image and the state of each process, before the step.
-        let mut image = &self.start.controller.image;
-        let mut process_states = BTreeMap::new();
-
-        for step in &self.steps {
-            let restarts = |node: &Node| step.action == Action::Restart { broker: *node };
-            let was_in_state = |node: &Node, life| process_states.get(node) == Some(&life);
-
-            // By Kafka's rules, a member leaves the ELR when it restarts without a clean shutdown.
-            // klog keeps one that has only crashed, and compares logs if nobody is left.
-            let leaves_elr =
-                |node: &Node| restarts(node) && !was_in_state(node, ProcessState::Stopped);
-            let ends_crash =
-                |node: &Node| restarts(node) && was_in_state(node, ProcessState::Crashed);
-
-            let has_no_candidate = image.isr.is_empty() && image.elr.iter().all(leaves_elr);
-            if has_no_candidate || image.elr.iter().any(ends_crash) {
-                return true;
-            }
-
-            if let Some(controller) = &step.controller {
-                image = &controller.image;
-            }
-            process_states.extend(step.brokers.iter().map(|(node, view)| (*node, view.life)));
-        }
-        false
-    }
-
-    /// Whether rules EP4 to EP6 can make a difference. They concern the *horizon*: how far back the
-    /// controller remembers the offsets at which leader epochs start. So they matter after an
-    /// unclean election, and when the controller forgets a start or has more than it must keep.
-    pub(crate) fn meets_the_horizon(&self) -> bool {
-        let mut earlier_starts: &[EpochStart] = &[];
-        for controller in self.steps.iter().filter_map(|step| step.controller.as_ref()) {
-            let image = &controller.image;
-            let starts = &image.epoch_starts[..];
-
-            // A start at or above the newest one was replaced by it, and not forgotten.
-            let newest = starts.last().map_or(0, |start| start.offset);
-            let is_forgotten = |old: &EpochStart| old.offset < newest && !starts.contains(old);
-            let forgets = earlier_starts.iter().any(is_forgotten);
-            let has_surplus = starts.len() > Elections::USUAL.kept_starts.get().into();
-            let was_unclean = image.history.is_some_and(|history| history.unclean_epoch > 0);
-            if forgets || has_surplus || was_unclean {
-                return true;
-            }
-            earlier_starts = starts;
-        }
-        !self.header.elections.are_usual()
-    }
-
-    /// Whether the rules of [`SAFEGUARDS_VERSION`] can make a difference.
-    fn meets_format_4_rules(&self) -> bool {
-        let actions = || self.steps.iter().map(|step| step.action);
-        let deletes = actions().any(|action| matches!(action, Action::DeleteRecords { .. }));
-
-        self.header.has_safeguards()
-            || self.reassigns_or_elects_uncleanly()
-            || self.changes_min_isr_without_leader()
-            || self.ends_a_log_below_its_checkpoint()
-            || (deletes && actions().any(|action| action == Action::ElectByLogs))
-    }
-
-    fn changes_min_isr_without_leader(&self) -> bool {
-        let mut image = &self.start.controller.image;
-        self.steps.iter().any(|step| {
-            let has_only_elr = image.isr.is_empty() && !image.elr.is_empty();
-            image = step.controller.as_ref().map_or(image, |controller| &controller.image);
-            has_only_elr && matches!(step.action, Action::ChangeMinIsr { .. })
-        })
-    }
-
-    fn ends_a_log_below_its_checkpoint(&self) -> bool {
-        let mut checkpoints = BTreeMap::new();
-        self.steps.iter().flat_map(|step| &step.brokers).any(|(broker, view)| {
-            let before = checkpoints.insert(broker, view.hw_checkpoint).unwrap_or(0);
-            usize::from(before) > view.log.len()
-        })
-    }
-
-    fn reassigns_or_elects_uncleanly(&self) -> bool {
-        let mut before = &self.start.controller.image;
-        self.steps.iter().any(|step| {
-            let after = step.controller.as_ref().map_or(before, |controller| &controller.image);
-            let is_outside = after.leader.is_some_and(|leader| !before.is_candidate(leader));
-            before = after;
-            matches!(step.action, Action::Reassign { .. })
-                || (is_outside && step.action != Action::ElectByLogs)
-        })
-    }
-
-    /// Whether the trace would depend on the rules of format 4, but was recorded without
-    /// them. It then shows klog at a metadata version below 3.
-    pub fn lacks_latest_rules(&self) -> bool {
-        self.header.version < SAFEGUARDS_VERSION && self.meets_format_4_rules()
-    }
-
-    fn has_last_known_elr(&self) -> bool {
-        let later = self.steps.iter().filter_map(|step| step.controller.as_ref());
-        later.chain([&self.start.controller]).any(|view| !view.last_known_elr.is_empty())
-    }
-
-    /// Checks that the trace has steps, and that its initial state and actions name exactly the
-    /// brokers of its bounds.
-    pub fn check_shape(&self) -> Result<(), TraceError> {
-        let fail = |line, what| {
-            let remedy = if line == 1 { "fix the header" } else { FIX_LINE };
-            Err(TraceError { line, column: 0, what, remedy })
-        };
-
-        let Bounds { brokers, min_isr, .. } = self.header.bounds;
-        if brokers == 0 || min_isr == 0 {
-            return fail(1, "a partition needs a broker and a min ISR of at least 1".to_owned());
-        }
-        if self.header.version < LAST_KNOWN_ELR_VERSION && self.has_last_known_elr() {
-            return fail(1, format!("a last known ELR needs version {LAST_KNOWN_ELR_VERSION}"));
-        }
-        let has_epoch_starts =
-            self.header.version == LATEST_VERSION && self.header.has_safeguards();
-        if !self.header.elections.are_usual() && !has_epoch_starts {
-            return fail(
-                1,
-                format!("`elections` needs version {LATEST_VERSION} and `wrong_disks`"),
-            );
-        }
-        if self.header.bounds.spares >= brokers {
-            return fail(1, "a partition needs a broker that is not a spare".to_owned());
-        }
-
-        if !self.start.brokers.keys().copied().eq(1..=brokers) {
-            return fail(2, format!("the start line must list brokers 1 to {brokers}"));
-        }
-        if self.steps.is_empty() {
-            return fail(2, "the trace has no steps".to_owned());
-        }
-        for (line, step) in (3..).zip(&self.steps) {
-            check_step_shape(&self.header.bounds, step).or_else(|what| fail(line, what))?;
-        }
-        Ok(())
-    }
-
-    /// Checks that views, messages and responses refer only to brokers and values within the
-    /// bounds, so that properties can index by them. [`Trace::check_shape`] covers the actions.
-    pub fn check_names(&self) -> Result<(), TraceError> {
-        let bounds = &self.header.bounds;
-        let error_in = |line, what| TraceError { line, column: 0, what, remedy: FIX_LINE };
-
-        check_start_names(bounds, &self.start).map_err(|what| error_in(2, what))?;
-        for (line, step) in (3..).zip(&self.steps) {
-            check_step_names(bounds, step).map_err(|what| error_in(line, what))?;
-        }
-        Ok(())
-    }
-
     /// FNV-1a of the whole text with an empty `fingerprint` in its header, as 16 hexadecimal
     /// digits.
     pub fn fingerprint(&self) -> String {
-        let written = self.as_written();
+        let written = legacy::as_written(self);
         let header = Header { fingerprint: String::new(), ..written.header.clone() };
         format!("{:016x}", fnv1a(&written.text_under(&header)))
     }
 
     /// Serializes the trace, in the format that its header names. Equal traces give equal bytes.
     pub fn to_text(&self) -> String {
-        let written = self.as_written();
+        let written = legacy::as_written(self);
         written.text_under(&written.header)
+    }
+
+    /// Whether the trace says what the last known ELR is. A fault may leave a protocol without one.
+    pub fn shows_last_known_elr(&self) -> bool {
+        let has_field = self.header.version >= legacy::LAST_KNOWN_ELR;
+        (has_field && self.header.faults.is_empty()) || self.has_last_known_elr()
+    }
+
+    pub(crate) fn has_last_known_elr(&self) -> bool {
+        let later = self.steps.iter().filter_map(|step| step.controller.as_ref());
+        later.chain([&self.start.controller]).any(|view| !view.last_known_elr.is_empty())
     }
 
     fn text_under(&self, header: &Header) -> String {
         let mut text = line(header) + &line(&self.start);
         text.extend(self.steps.iter().map(line));
         text
-    }
-
-    /// The trace with its actions spelled as its format spells them.
-    fn as_written(&self) -> Cow<'_, Self> {
-        let mut actions = self.steps.iter().map(|step| &step.action).chain(&self.header.skipped);
-        let is_former = self.header.version < LAST_KNOWN_ELR_VERSION;
-        let mut written = Cow::Borrowed(self);
-        if is_former && actions.any(|action| *action == Action::ElectByLogs) {
-            written.to_mut().replace_action(Action::ElectByLogs, FORMER_ELECTION);
-        }
-        written
-    }
-
-    fn replace_action(&mut self, old: Action, new: Action) {
-        let taken = self.steps.iter_mut().map(|step| &mut step.action);
-        for action in taken.chain(&mut self.header.skipped).filter(|action| **action == old) {
-            *action = new;
-        }
     }
 }
 
@@ -562,11 +369,9 @@ fn parse_header(line: &str) -> Result<Header, TraceError> {
             let what = format!("format `{}`, expected `{FORMAT}`", label.format);
             return fail(what, "name a trace written by `check run --record`");
         }
-        if !(VERSION..=LATEST_VERSION).contains(&label.version) {
-            let what = format!(
-                "version {}, this program reads versions {VERSION} to {LATEST_VERSION}",
-                label.version
-            );
+        if !(1..=VERSION).contains(&label.version) {
+            let what =
+                format!("version {}, this program reads versions 1 to {VERSION}", label.version);
             return fail(what, "use the program that wrote it, or record it again");
         }
     }
@@ -584,109 +389,6 @@ fn parse_line<T: for<'a> Deserialize<'a>>(number: usize, line: &str) -> Result<T
     })
 }
 
-/// Checks the brokers and the value that a step's action names, and the brokers that it changes.
-fn check_step_shape(bounds: &Bounds, step: &Step) -> Result<(), String> {
-    if let Action::Reassign { to } = step.action {
-        check_ids(bounds, to.nodes())?;
-    }
-    if let Action::Send { value, .. } = step.action {
-        check_values(bounds, [value])?;
-    }
-
-    // Only a reset may name the controller.
-    let is_reset = matches!(step.action, Action::Reset { .. });
-    let in_action = step.action.nodes().into_iter().flatten();
-    check_ids(bounds, in_action.filter(|id| !is_reset || *id != CONTROLLER))?;
-    check_ids(bounds, step.published_to.iter().chain(step.brokers.keys()).copied())
-}
-
-fn check_start_names(bounds: &Bounds, start: &Start) -> Result<(), String> {
-    for view in start.brokers.values() {
-        check_broker(bounds, view)?;
-    }
-    check_controller(bounds, &start.controller)?;
-    for message in &start.in_flight {
-        check_message(bounds, message)?;
-    }
-    Ok(())
-}
-
-fn check_step_names(bounds: &Bounds, step: &Step) -> Result<(), String> {
-    for view in step.brokers.values() {
-        check_broker(bounds, view)?;
-    }
-    if let Some(controller) = &step.controller {
-        check_controller(bounds, controller)?;
-    }
-    for message in &step.sent {
-        check_message(bounds, message)?;
-    }
-    check_values(bounds, step.answers.iter().map(|response| response.value))
-}
-
-fn check_ids(bounds: &Bounds, named: impl IntoIterator<Item = Node>) -> Result<(), String> {
-    let brokers = bounds.brokers;
-    match named.into_iter().find(|id| !(1..=brokers).contains(id)) {
-        Some(id) => Err(format!("b{id} is not one of the {brokers} brokers")),
-        None => Ok(()),
-    }
-}
-
-fn check_registrations(bounds: &Bounds, registered: usize) -> Result<(), String> {
-    let brokers = bounds.brokers;
-    if registered != usize::from(brokers) {
-        return Err(format!("{registered} brokers are registered, but the bounds have {brokers}"));
-    }
-    Ok(())
-}
-
-fn check_values(bounds: &Bounds, named: impl IntoIterator<Item = u8>) -> Result<(), String> {
-    // A second producer writes one more value.
-    let records = if bounds.has_two_producers() { bounds.records + 1 } else { bounds.records };
-    match named.into_iter().find(|value| !(1..=records).contains(value)) {
-        Some(value) => Err(format!("value {value} is not one of the {records} produced")),
-        None => Ok(()),
-    }
-}
-
-fn check_broker(bounds: &Bounds, view: &BrokerView) -> Result<(), String> {
-    check_values(bounds, view.waiting.iter().map(|waiting| waiting.value))?;
-    match &view.role {
-        Role::None => Ok(()),
-        Role::Follower { leader, .. } => check_ids(bounds, *leader),
-        Role::Leader { isr, pending, followers, known, .. } => {
-            let proposed = pending.iter().flat_map(|proposal| &proposal.isr).map(|(id, _)| *id);
-            let followers = followers.iter().map(|follower| follower.broker);
-            check_ids(bounds, isr.iter().copied().chain(proposed).chain(followers))?;
-            check_registrations(bounds, known.len())
-        }
-    }
-}
-
-fn check_controller(bounds: &Bounds, view: &ControllerView) -> Result<(), String> {
-    check_ids(bounds, view.last_known_elr.iter().copied())?;
-    std::iter::once(&view.image).chain(&view.old).try_for_each(|image| {
-        let Image { leader, last_leader, isr, elr, brokers, .. } = image;
-        check_ids(bounds, leader.iter().chain(last_leader).chain(isr).chain(elr).copied())?;
-        if let Some(Assignment { replicas, adding, removing }) = &image.assignment {
-            check_ids(bounds, replicas.iter().chain(adding).chain(removing).copied())?;
-        }
-        check_registrations(bounds, brokers.len())
-    })
-}
-
-fn check_message(bounds: &Bounds, sent: &Envelope) -> Result<(), String> {
-    match &*sent.message {
-        Message::AlterPartition { isr, .. } => {
-            check_ids(bounds, isr.iter().map(|(id, _)| *id).chain([sent.from]))
-        }
-        Message::AlterPartitionAnswer { isr, .. } => {
-            check_ids(bounds, isr.iter().copied().chain([sent.to]))
-        }
-        _ => check_ids(bounds, [sent.from, sent.to]),
-    }
-}
-
 /// Checks a trace's header against its steps: the fingerprint, and the verdict on its property or
 /// witness.
 ///
@@ -700,11 +402,6 @@ pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
         return fail(format!(
             "the fingerprint of this text is {fingerprint}, so it was changed after it was recorded"
         ));
-    }
-
-    let needed = trace.needed_version();
-    if header.version > needed {
-        return fail(format!("these steps need version {needed}, not {}", header.version));
     }
 
     let id = header.property.as_str();

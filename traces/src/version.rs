@@ -1,18 +1,9 @@
 //! Which of klog's rules a cluster, a protocol or a trace has: its [`RuleSet`].
-//!
-//! A header has no field for that. Its format implies the metadata version, and a budget of wrong
-//! disks, even of 0, stands for the safeguards. Only this file reads a header in that way.
-//!
-//! Two numberings meet here. Each [`MetadataVersion`] of klog has added rules. A trace's *format
-//! version* says which of them it was recorded with: formats 2 and 3 have those of `V2`, and
-//! formats 4, 5 and 6 those of `V3`, `V4` and `V5`. A trace is written in the oldest format whose
-//! rules explain its steps, so an old format means an old version only if the later rules could
-//! have made a difference.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use crate::bounds::{Bounds, Elr};
-use crate::trace::{
-    Header, LATEST_VERSION, RECOVERY_VERSION, SAFEGUARDS_VERSION, STARTS_VERSION, Trace, VERSION,
-};
 
 /// The name of the protocol that `klog serve` runs.
 pub const KLOG: &str = "klog";
@@ -33,10 +24,11 @@ pub struct RuleSet {
 }
 
 /// A metadata version of klog. This is not the format version of a trace.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "u8", try_from = "u8")]
 pub enum MetadataVersion {
     /// A partition recovers as in Kafka.
-    V1,
+    V1 = 1,
     /// Adds the recovery rules: a crash is no power loss, and the controller compares logs.
     V2,
     /// Adds rules D8, J11, J12, T11, Y9 and Z7, and to the safeguards rules W1 to W7.
@@ -71,13 +63,7 @@ impl RuleSet {
         Self { metadata, safeguards: Safeguards::Off }
     }
 
-    /// The rules under which to replay a trace.
-    pub fn of(trace: &Trace) -> Self {
-        Self::plain_at(MetadataVersion::of(trace)).facing(trace.header.wrong_disks)
-    }
-
-    /// Translates the released spelling of the safeguards, which defend against wrong disks: any
-    /// budget of those turns them on.
+    /// The safeguards defend against wrong disks, so any budget of those turns them on.
     #[must_use]
     pub fn facing(self, wrong_disks: Option<u8>) -> Self {
         match wrong_disks {
@@ -109,50 +95,42 @@ impl RuleSet {
     }
 }
 
-impl MetadataVersion {
-    /// The version at which to replay a trace. That is the newest, unless the trace depends on
-    /// rules that it was recorded without.
-    pub fn of(trace: &Trace) -> Self {
-        // `VERSION` is format 1, which lacks the recovery rules. They would have made a difference
-        // if the ISR and the ELR are ever both empty, or if a member of the ELR restarts after a
-        // crash.
-        if trace.header.version == VERSION && trace.needed_version() == RECOVERY_VERSION {
-            return Self::V1;
-        }
-        // The format is older than 4, whose rules would have made a difference, for example to a
-        // reassignment or an unclean election.
-        if trace.lacks_latest_rules() {
-            return Self::V2;
-        }
-        // Before format 5, the safeguards had no epoch starts.
-        if trace.header.version < STARTS_VERSION && trace.header.has_safeguards() {
-            return Self::V3;
-        }
-        // `V5` changes which epoch starts the controller may forget. That makes a difference only
-        // if it forgets one or has more than it must keep, or after an unclean election.
-        let is_older = trace.header.version < LATEST_VERSION;
-        if is_older && trace.meets_the_horizon() { Self::V4 } else { Self::V5 }
-    }
+/// A [`RuleSet`] as the header of a trace states it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RecordedRules {
+    /// The metadata version of klog whose rules apply.
+    #[schemars(with = "u8", range(min = 1, max = 5))]
+    pub metadata_version: MetadataVersion,
+    /// Whether epoch starts and objections are in force. If so, the trace shows their state.
+    pub safeguards: bool,
+}
 
-    /// The format version to ask for when recording; see [`Trace::needed_version`].
-    pub fn trace_format(self) -> u32 {
-        match self {
-            Self::V1 | Self::V2 => VERSION,
-            Self::V3 => SAFEGUARDS_VERSION,
-            Self::V4 => STARTS_VERSION,
-            Self::V5 => LATEST_VERSION,
-        }
+impl From<RuleSet> for RecordedRules {
+    fn from(rule_set: RuleSet) -> Self {
+        Self { metadata_version: rule_set.metadata, safeguards: rule_set.has_safeguards() }
     }
 }
 
-impl Header {
-    /// Whether the trace was recorded with epoch starts or objections.
-    pub fn has_safeguards(&self) -> bool {
-        RuleSet::PLAIN.facing(self.wrong_disks).has_safeguards()
+impl From<RecordedRules> for RuleSet {
+    fn from(rules: RecordedRules) -> Self {
+        let safeguards = if rules.safeguards { Safeguards::Always } else { Safeguards::Off };
+        Self { metadata: rules.metadata_version, safeguards }
     }
+}
 
-    /// The name that `check list protocols` has for the trace's protocol.
-    pub fn protocol_name(&self) -> &str {
-        if self.protocol == KLOG && !self.has_safeguards() { PLAIN } else { &self.protocol }
+impl From<MetadataVersion> for u8 {
+    fn from(version: MetadataVersion) -> Self {
+        version as Self
+    }
+}
+
+impl TryFrom<u8> for MetadataVersion {
+    type Error = String;
+
+    fn try_from(number: u8) -> Result<Self, String> {
+        let known = [Self::V1, Self::V2, Self::V3, Self::V4, Self::V5];
+        let found = known.into_iter().find(|version| u8::from(*version) == number);
+        found.ok_or_else(|| format!("metadata version {number}, this program knows 1 to 5"))
     }
 }

@@ -9,7 +9,7 @@
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::diff::{Difference, diff};
 use klog_trace::trace::{DiscardedMessage, Divergence, Expect, Header, Start};
-use klog_trace::{Action, FULL_KLOG, PLAIN, Step, Trace};
+use klog_trace::{Action, FULL_KLOG, MetadataVersion, PLAIN, Step, Trace};
 
 use crate::system::network;
 use crate::system::state::{State, StateExt as _};
@@ -85,17 +85,20 @@ fn assemble(
     // A header has no field for a limit on all failures together. If the search had one, the header
     // gets the budgets that this path has spent.
     let mut header = Header::new(purpose.scenario, system.scope().bounds_for(&path));
-    header.wrong_disks = system.scope().wrong_disks;
+    // Kafka's recovery is listed among the faults, and a replay runs the code without it.
+    let mut rule_set = system.rule_set();
+    rule_set.metadata = rule_set.metadata.max(MetadataVersion::V2);
+    header.rules = Some(rule_set.into());
+    header.wrong_disks = system.scope().wrong_disks.filter(|most| *most > 0);
     header.elections = system.scope().elections;
-    // These two are variants of klog, and keep the header's default name. Whether the header has a
-    // budget of wrong disks tells them apart.
+    // These two are variants of klog, and keep the header's default name. The safeguards tell them
+    // apart.
     if ![PLAIN, FULL_KLOG].contains(&system.protocol.name.as_str()) {
         header.protocol.clone_from(&system.protocol.name);
     }
-    // The rules of an older metadata version are modelled as faults. The format version implies
+    // The rules of an older metadata version are modelled as faults. The header's `rules` imply
     // those, so they are not listed.
     header.faults = system.protocol.without_former_rules().fault_names();
-    header.version = system.rule_set().metadata.trace_format();
     header.property = purpose.property.into();
     header.verdict = purpose.verdict.into();
     header.expect = expect;

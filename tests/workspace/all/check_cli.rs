@@ -318,7 +318,7 @@ fn a_trace_that_cannot_be_read_ends_with_2_and_the_place() {
     let field = "{\"step\":1,\"colour\":\"red\",";
     let cases = [
         (whole.replace("{\"step\":1,", field), "line 3, column ", "fix the line"),
-        (whole.replace("\"version\":1", "\"version\":9"), "line 1: version 9", "use the program"),
+        (whole.replace("\"version\":7", "\"version\":9"), "line 1: version 9", "use the program"),
         (whole[..cut].to_owned(), &format!("line {last}, column "), "the line is truncated"),
         (String::new(), "line 1: the file is empty", "record it again"),
     ];

@@ -409,7 +409,7 @@ fn trace_schema() -> Value {
     }
     json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": "klog-trace, version 1: one line of a trace",
+        "title": "klog-trace, versions 1 to 7: one line of a trace",
         "description": "Line 1 is a header, line 2 the start, every later line a step.",
         "oneOf": [
             {"$ref": "#/$defs/header"},

@@ -22,7 +22,7 @@ fn check_run(flags: &str) -> (Option<i32>, String) {
 fn a_trace_of_format_5_is_replayed_under_metadata_version_4() {
     let text = read("tests/released/8ba2680/traces/unclean-election.jsonl");
     let trace = Trace::parse(&text).unwrap();
-    assert_eq!((MetadataVersion::of(&trace), trace.to_text()), (MetadataVersion::V4, text));
+    assert_eq!((trace.header.rule_set().metadata, trace.to_text()), (MetadataVersion::V4, text));
     assert!(klog_conform::replay(&trace).is_ok());
 
     let path: Vec<_> = trace.steps.iter().map(|step| step.action).collect();

@@ -95,7 +95,7 @@ fn a_replica_is_dropped_only_after_the_remaining_one_has_flushed() {
     assert_eq!(skipped(&[reassign(&[2]), apply(2), complete, loses]), [loses]);
 
     let trace = replayed(&system, &[&COPIED[..], &[reassign(&[2]), apply(2), complete]].concat());
-    assert_eq!((trace.header.version, trace.steps[4].brokers[&2].flushed), (4, 1));
+    assert_eq!(trace.steps[4].brokers[&2].flushed, 1);
     crash_points::check(&trace).expect("a crash leaves what was flushed");
 }
 
@@ -116,7 +116,7 @@ fn a_trace_of_the_former_rules_drops_at_once_and_still_replays() {
     let bounds = scenario::by_name("put-back").unwrap().bounds;
     let trace =
         replayed(&System::new(Protocol::plain().with_former_rules(), bounds), &[reassign(&[2])]);
-    assert_eq!((trace.header.version, trace.header.faults.len()), (1, 0));
+    assert_eq!(trace.header.faults.len(), 0);
     assert_eq!(trace.steps[0].controller.as_ref().unwrap().image.replica_count(), 1);
     assert_eq!(Protocol::of_trace(&trace).unwrap().rule_set().metadata, MetadataVersion::V2);
 }

@@ -55,7 +55,7 @@ fn a_trace_keeps_the_rules_that_it_was_recorded_with() {
         ("d1216bd/traces/truncate-to-hw", MetadataVersion::V5),
     ] {
         let trace = Trace::parse(&read(&format!("tests/released/{name}.jsonl"))).unwrap();
-        assert_eq!(MetadataVersion::of(&trace), version, "{name}");
+        assert_eq!(trace.header.rule_set().metadata, version, "{name}");
     }
 }
 

@@ -15,7 +15,7 @@ use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::{Files, Limits, scenario};
 use klog_trace::bounds::{Bounds, Elr};
-use klog_trace::{Acks, Action, RuleSet};
+use klog_trace::{Acks, Action};
 
 use crate::check_cli::refused;
 use crate::support::{exit, run};
@@ -100,7 +100,7 @@ fn a_header_decodes_to_the_rules_that_were_in_force() {
         let purpose = Purpose { scenario: "elr", property: "committed-survives", verdict: "holds" };
         let trace = record(&system, &[Action::Produce { broker: 1, acks: Acks::All }], &purpose);
 
-        assert_eq!(RuleSet::of(&trace), system.rule_set(), "{spelled:?}");
+        assert_eq!(trace.header.rule_set(), system.rule_set(), "{spelled:?}");
         assert_eq!(Protocol::of_trace(&trace).unwrap().rule_set(), system.rule_set());
         assert_eq!(trace_protocol_spec(&trace).ok().as_deref(), spelled);
     }

@@ -91,9 +91,9 @@ fn errors_name_the_line_and_the_remedy() {
     let unknown = text.replacen("\"step\":1", "\"colour\":1,\"step\":1", 1);
     let message = error(&unknown);
     assert!(message.starts_with("line 3, column 9: unknown field `colour`"), "{message}");
-    let version = error(&text.replace("\"version\":1", "\"version\":7"));
+    let version = error(&text.replace("\"version\":7", "\"version\":8"));
     assert!(
-        version.starts_with("line 1: version 7, this program reads versions 1 to 6"),
+        version.starts_with("line 1: version 8, this program reads versions 1 to 7"),
         "{version}"
     );
     let format = error(&text.replace("klog-trace", "other"));
@@ -105,6 +105,24 @@ fn errors_name_the_line_and_the_remedy() {
     let swapped = text.replace("\"step\":2", "\"step\":3");
     assert!(error(&swapped).starts_with("line 4: found step 3, expected step 2"));
     assert!(error("").starts_with("line 1: the file is empty"));
+}
+
+#[test]
+fn a_header_states_rules_that_klog_has_had() {
+    let text = sample().to_text();
+    let rules = r#""rules":{"metadata_version":5,"safeguards":false},"#;
+    assert!(text.contains(rules), "{text}");
+
+    for (from, to, complaint) in [
+        (rules, "", "the header lacks `rules`"),
+        (r#""version":7"#, r#""version":6"#, "`rules` needs version 7"),
+        (r#"_version":5"#, r#"_version":6"#, "metadata version 6, this program knows 1 to 5"),
+        (r#"5,"safeguards":false"#, r#"2,"safeguards":true"#, "need metadata version 3"),
+        (r#""property""#, r#""wrong_disks":1,"property""#, "`wrong_disks` needs the safeguards"),
+    ] {
+        let message = error(&text.replacen(from, to, 1));
+        assert!(message.starts_with("line 1") && message.contains(complaint), "{message}");
+    }
 }
 
 #[test]

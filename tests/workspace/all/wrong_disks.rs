@@ -43,7 +43,10 @@ fn a_trace_of_format_4_is_replayed_without_epoch_starts() {
     for name in ["wrong-disk-lost-suffix", "obey-any-leader"] {
         let text = read(&format!("tests/released/a0cc7f3/traces/{name}.jsonl"));
         let trace = Trace::parse(&text).unwrap();
-        assert_eq!((MetadataVersion::of(&trace), trace.to_text()), (MetadataVersion::V3, text));
+        assert_eq!(
+            (trace.header.rule_set().metadata, trace.to_text()),
+            (MetadataVersion::V3, text)
+        );
         assert!(klog_conform::replay(&trace).is_ok(), "{name}");
         let path: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
         let system = System::new(Protocol::of_trace(&trace).unwrap(), &trace);

@@ -11,7 +11,6 @@ pub mod command;
 
 use std::collections::BTreeMap;
 
-use klog_conform::replay::shows_last_known_elr;
 use klog_harness::corrupt::{Change, Corruption, value_corruptions};
 use klog_model::Protocol;
 use klog_search::record::step_of;
@@ -140,7 +139,7 @@ fn check_against_model(trace: &Trace) -> Detection {
         }
         // Some traces leave the last known ELR out of the controller's state.
         let mut controller = outcome.row.controller().clone();
-        if !shows_last_known_elr(trace) {
+        if !trace.shows_last_known_elr() {
             controller.last_known_elr.clear();
         }
         // As with the brokers, the step must list the controller if it changed, and may if not.

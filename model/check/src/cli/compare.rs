@@ -16,7 +16,7 @@ use klog_model::{FULL_KLOG, KLOG, PLAIN, Protocol, releases};
 use klog_show::lanes::lanes_text;
 use klog_show::narrator::Narration;
 use klog_show::text::indented;
-use klog_trace::{RuleSet, Trace};
+use klog_trace::Trace;
 
 use super::args::Compare;
 use super::exit::{self, CommandResult};
@@ -39,7 +39,7 @@ impl Side {
     fn resolve(typed: &str, trace: &Trace) -> Result<Self, String> {
         let protocol = protocol_or_file(typed, Path::new(""))?;
         // A trace without epoch starts lacks the steps by which klog's leaders begin.
-        let protocol = protocol.with_safeguards(RuleSet::of(trace).safeguards);
+        let protocol = protocol.with_safeguards(trace.header.rule_set().safeguards);
         let rules = protocol_spec(&protocol);
 
         // Those safeguards decide whether the protocol is called `klog` or `plain-isr`.

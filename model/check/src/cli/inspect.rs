@@ -122,9 +122,10 @@ pub fn explain(command: &Explain) -> CommandResult {
     verdict.extend(gap.map(|gap| gap.evidence()));
 
     let Invocation { check, conform, .. } = Invocation::current();
-    let next = match header.wrong_disks {
-        None => format!("{check} explore {}", quoted(&command.trace)),
-        Some(_) => format!("{conform} replay {}", quoted(&command.trace)),
+    let next = if header.has_safeguards() {
+        format!("{conform} replay {}", quoted(&command.trace))
+    } else {
+        format!("{check} explore {}", quoted(&command.trace))
     };
     let parts =
         [head, steps(&narration, command.verbose), paragraphs(verdict) + &next_command(&next)];

@@ -22,7 +22,7 @@ use klog_search::system::scope::Scope;
 use klog_search::text::any_failures;
 use klog_trace::bounds::Bounds;
 use klog_trace::trace::{Header, Start};
-use klog_trace::{Action, Connection, Envelope, MetadataVersion, RuleSet, Step, Trace};
+use klog_trace::{Action, Connection, Envelope, MetadataVersion, Step, Trace};
 
 use super::library::{Item, Library, NavigatorCache, Story};
 use super::link::StepCode;
@@ -315,9 +315,10 @@ pub fn protocol_spec(protocol: &Protocol) -> String {
 pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
     let version = names::recorded_version(trace)?;
-    // The format of an older trace implies some faults, which its header does not list. Among them
+    // The rules of a trace imply some faults, which its header does not list. Among them
     // are the `FORMER_RULES`, which Kafka has, and klog below metadata version 3.
-    let is_former = version.rule_set().metadata < MetadataVersion::V3 || trace.lacks_latest_rules();
+    let is_former =
+        version.rule_set().metadata.min(header.rule_set().metadata) < MetadataVersion::V3;
     let former_rules = FORMER_RULES.iter().filter(|_| is_former);
     let implied = Protocol::implied_by(trace).iter().chain(former_rules);
     let mut listed: Vec<String> = header.faults.clone();
@@ -331,7 +332,7 @@ pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
 
     let parts: Vec<&str> = [&base.name].into_iter().chain(added).map(String::as_str).collect();
     let protocol = names::protocol(&parts.join("+"))?;
-    Ok(protocol_spec(&protocol.with_safeguards(RuleSet::of(trace).safeguards)))
+    Ok(protocol_spec(&protocol.with_safeguards(trace.header.rule_set().safeguards)))
 }
 
 /// Returns a navigator with the trace's protocol and bounds. Fails if the protocol is unknown.

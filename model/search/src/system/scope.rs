@@ -26,9 +26,11 @@ pub struct Scope {
 
 impl From<&Trace> for Scope {
     fn from(trace: &Trace) -> Self {
-        Self::from(trace.header.bounds.clone())
-            .with_wrong_disks(trace.header.wrong_disks)
-            .with_elections(trace.header.elections)
+        let header = &trace.header;
+        let wrong_disks = header.wrong_disks.or(header.has_safeguards().then_some(0));
+        Self::from(header.bounds.clone())
+            .with_wrong_disks(wrong_disks)
+            .with_elections(header.elections)
     }
 }
 

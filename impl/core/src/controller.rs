@@ -7,9 +7,8 @@
 //! replica may have lost data, `controller/election.rs` elects a leader by comparing their logs.
 //! It also learns of a loss from a replica that objects to its leader (`controller/checks.rs`).
 //!
-//! The *safeguards* are klog's additions from its metadata version 3 on. With them, a reassignment
-//! drops a replica only after the others have flushed, and replicas check their leader. A *dispute*
-//! lasts from a replica's objection, which deposes the leader, until the next election.
+//! From metadata version 3 on, replicas check their leader, and a reassignment drops a replica only
+//! after the others have flushed.
 
 mod checks;
 mod dispute;

@@ -1,10 +1,5 @@
 //! What the controller keeps so that replicas can check each other, and how it handles their
 //! objections (rules W1 to W5, W9, W10). `election.rs` has the election that follows one.
-//!
-//! A replica *objects* if its leader seems to have lost committed records. The controller then
-//! opens a *dispute*: it deposes the leader, and the next election compares the replicas' logs. The
-//! `History` says which missing records are legitimate. Its *starts* are the offsets at which the
-//! leader epochs began, and its *horizon* says how far back they are known.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,4 @@
 //! What an election must know of the objection that led to it (rules W6, W8).
-//!
-//! A replica *objects* if its leader seems to lack a record that the replica knows to be committed.
-//! The controller then deposes the leader, and elects the next one by comparing the logs that the
-//! replicas report. A report lists each leader epoch of the log with its first offset.
 
 use serde::{Deserialize, Serialize};
 

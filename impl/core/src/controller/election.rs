@@ -2,10 +2,7 @@
 //! metadata. Any one log may be wrong, so the winner must have whatever another may have committed.
 //!
 //! Each replica reports its log as a list of leader epochs with their first offsets. A log
-//! *continues* another if the other is a prefix of it. The *starts* are the offsets at which the
-//! leader epochs began, as the controller has recorded them. A log is *outdated* if its last record
-//! is older than a start that is forgotten. In a *dispute*, a replica has objected that the deposed
-//! leader lacks a committed record, and the winner must have that record.
+//! *continues* another if the other is a prefix of it.
 //!
 //! `deletable` is the offset below which records may be deleted. The partition *has forked* from an
 //! unclean election until its ISR is full again.

@@ -2,10 +2,6 @@
 //!
 //! It trusts the log of a former ISR member, so a disk that has gone back can mislead it. It stays
 //! because every broker must apply the older entries of the metadata log as their release did.
-//!
-//! A log *continues* another if the other is a prefix of it. The `members` are the replicas that
-//! have been in the ISR since it last had min ISR members. The `restored` ones run on a backup, and
-//! `has_forked` says that the ISR has not been full since an unclean election.
 
 use std::cmp::Reverse;
 

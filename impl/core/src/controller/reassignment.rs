@@ -1,8 +1,7 @@
 //! Partition reassignment (KIP-455): starting, cancelling and completing a move to other brokers.
 //!
-//! With klog's *safeguards*, which begin at its metadata version 3, a replica is dropped only after
-//! the ISR members that remain have flushed their logs. The reassignment *relies on* those members
-//! until then. `apply_record` applies a new assignment and ISR as one change of the partition.
+//! From metadata version 3 on, a replica is dropped only after the ISR members that remain have
+//! flushed their logs. The reassignment *relies on* those members until then.
 
 use super::{Controller, ControllerEffect, Election};
 use crate::replica::Replica;

@@ -1,7 +1,6 @@
 //! Collects the replicas' logs when none is known to have all committed records (rules Y2 to Y4,
 //! Y8). `election.rs` chooses among them.
 //!
-//! A *dispute* lasts from a replica's objection, which deposes the leader, until the next election.
 //! The objection is a *false alarm* if the deposed leader's report shows that it has the record in
 //! question. A *choice* is *pending* while the winner of an unclean or forced election has not yet
 //! had the start of its epoch recorded.

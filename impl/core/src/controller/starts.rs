@@ -4,9 +4,9 @@
 //! log how much of it is still part of the partition, and what a leader has lacked never returns.
 //! A log that is older than what the controller remembers leads only by an operator's choice.
 //!
-//! Old starts are forgotten, and the *horizon* says how far back they reach. A log is *outdated* if
-//! its last record is older than that. An epoch *forks* if the earlier starts do not describe its
-//! leader's log, which then is kept whole while those starts are dropped.
+//! Old starts are forgotten, and the *horizon* says how far back they reach. An epoch *forks* if
+//! the earlier starts do not describe its leader's log, which then is kept whole while those starts
+//! are dropped.
 
 use std::num::NonZero;
 

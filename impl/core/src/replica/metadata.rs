@@ -1,7 +1,5 @@
 //! Metadata updates, and the role changes that follow from them.
 //!
-//! An *image* is a snapshot of the metadata. The *notice* beside it has what concerns only this
-//! replica, including its *checks*: the facts by which it notices that a leader has lost records.
 //! An elected replica may lead only once the controller has recorded the offset at which its epoch
 //! starts, and that offset arrives in the checks of a later update.
 

@@ -2,10 +2,6 @@
 //!
 //! A broker's disk may be wrong without the broker knowing it. So a replica gives up no record that
 //! it knows to be committed unless the metadata explains it. It keeps its log, and objects.
-//!
-//! The metadata's explanations are the [`Checks`]. A deletion explains a log start up to
-//! `deletable`. An unclean election explains the loss of records from leader epochs before
-//! `defends_from`.
 
 use serde::{Deserialize, Serialize};
 

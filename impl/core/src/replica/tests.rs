@@ -2,6 +2,12 @@
 //!
 //! Effects are executed on a plain list of records. After each step the list must match the
 //! replica's log state, so a missing or misplaced effect fails the test at once.
+//!
+//! Nothing is delivered unless the test says so. A *decision* is the response to a proposal. Broker
+//! n starts with broker epoch n, and each `move_leader` begins the next leader epoch.
+//!
+//! A fetch acknowledges what the follower had when it sent it. So one round copies a record, and a
+//! second one lets the leader commit it.
 
 mod departures;
 mod follower;

@@ -1,10 +1,5 @@
 //! Tests what the model leaves out: refutations, forced elections and metadata that was rolled
 //! back.
-//!
-//! A replica *objects* if its leader lacks a committed record. That opens a *dispute*, in which the
-//! replicas `report` their logs and the controller elects one, or waits for an operator to `force`
-//! an election. An elected broker `begin`s its epoch by having its start offset recorded. A log is
-//! *outdated* if it is older than the starts that the controller still keeps.
 
 use super::*;
 use crate::controller::{ControllerInput, Elr, LogReport, RecoveryInput, UncleanElection};

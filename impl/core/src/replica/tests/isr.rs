@@ -1,9 +1,6 @@
 //! Joining and leaving the ISR over all combinations of inputs, and follower progress.
 //!
-//! Broker 1 leads the replicas 1 to 3. An *observation* is a fetch as the leader sees it: its
-//! offset, the leader's LEO and the time. Rule E1 lets a follower join if it is active, fetches
-//! with its registered broker epoch, and has reached the high watermark and the epoch's start,
-//! while no other change is pending.
+//! Broker 1 leads the replicas 1 to 3.
 
 use super::{T0, ids};
 use crate::replica::io::{AlterPartitionRequest, BrokerImage, BrokerState};

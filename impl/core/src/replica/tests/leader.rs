@@ -1,15 +1,4 @@
 //! The leader's rules, check by check.
-//!
-//! `World::new(n, min_isr)` has a controller and the brokers 1 to n, which are all in the ISR.
-//! Broker 1 leads at first. Nothing is delivered unless the test says so: `apply_metadata` gives a
-//! broker the newest metadata, and `fetch_round` is a follower's fetch with its response. A
-//! *proposal* is an AlterPartition request, and a *decision* is its response. `produce` takes a
-//! broker and `acks`, and `tick` fires a broker's timers.
-//!
-//! A fetch acknowledges what the follower had when it sent it. So one round copies a record, and a
-//! second one lets the leader commit it. `deliver_fetch` and `deliver_reply` are the two halves of
-//! a round. `shrink_isr` lets the lag limit pass, and completes the ISR change that follows. Each
-//! `move_leader` begins the next leader epoch, and broker n starts with broker epoch n.
 
 use super::{ACKS_ALL, ACKS_LEADER, FetchResult, MAX_LAG_MS, T0, World, fetch_result};
 use crate::replica::Role;

@@ -1,7 +1,4 @@
 //! The real file system. It needs Unix, where a directory can be flushed.
-//!
-//! `patiently` retries a call while the process is out of file descriptors. `OPEN` counts the open
-//! files, so that the broker can stay within its limit.
 
 use std::fs;
 use std::io::{self, ErrorKind, Write as _};

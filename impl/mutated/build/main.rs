@@ -1,5 +1,5 @@
 //! Copies the sources of `klog`, `klog-core` and `klog-quorum` to `OUT_DIR` and weaves in the
-//! mutants, which are deliberate bugs that each sit behind a run-time switch.
+//! mutants, each behind a run-time switch.
 //!
 //! `klog` itself is compiled from the unchanged files.
 

@@ -21,7 +21,7 @@
 //!   inserted as it is. It must behave like the original while `$on` is false.
 //!
 //! `cargo check -p klog-mutated` reports a row that does not apply.
-//! `cargo run --features mutants --bin conform -- mutants` shows what kills each mutant.
+//! `cargo run -p xtask --features mutants -- mutants` shows what kills each mutant.
 
 /// One row of the table.
 #[derive(Clone, Copy, Debug)]

@@ -1,8 +1,7 @@
 //! Applies the substitutions of `table.rs` to a source file, each behind a run-time switch.
 //!
-//! A `Change` names a mutant, the original text (`was`), and its replacement (`becomes`). A *site*
-//! is the place of such a text in the file. Sites may nest, and the inner ones are then woven
-//! first.
+//! A *site* is the place of such a text in the file. Sites may nest, and the inner ones are then
+//! woven first.
 
 use super::table::Change;
 

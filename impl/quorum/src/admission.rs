@@ -6,10 +6,10 @@
 //! acknowledged that entry. Once it has really reached both, the member is *admitted* and may
 //! become a candidate. The file `catching-up` exists until then.
 //!
-//! A running member keeps a *note* of its term and last entry in the machine's memory (`note.rs`).
-//! One that starts without a note, as after a reboot, is *unverified*: its disk may have gone back
-//! unnoticed. It obeys the same rules, but needs fewer responses. Following a leader is no
-//! shortcut, because the member may have forgotten that it has elected that leader's successor.
+//! A member that starts without its note (`note.rs`), as after a reboot, is *unverified*: its disk
+//! may have gone back unnoticed. It obeys the same rules, but needs fewer responses. Following a
+//! leader is no shortcut, because the member may have forgotten that it has elected that leader's
+//! successor.
 
 use std::io;
 use std::sync::Mutex;

@@ -1,9 +1,7 @@
 //! Responds to the requests of members.
 //!
-//! Raft's requests go to openraft, and the others to the module that handles them. Before that, the
-//! *admission* (`admission.rs`) rejects what this member may not do yet, because its folder may
-//! have lost votes or entries. An [`Answer`] is a response with a payload of raw bytes, or a
-//! failure. `unknown` turns an error into a failure after which the request may have taken effect.
+//! Raft's requests go to openraft, and the others to the module that handles them. Before that,
+//! `admission.rs` rejects what this member may not do yet.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! Sends a request to the leader, and retries while that is safe.
 //!
-//! A request fails in one of two ways. After `Failed::Undone` it certainly had no effect, and after
-//! `Failed::Unknown` it may have had one. Only a proposal must not take effect twice.
+//! Only a proposal must not take effect twice.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,10 +9,6 @@
 //! process. In openraft a vote is *committed* once its candidate has won, so a committed vote names
 //! the leader. A follower grants no vote during the *lease* that each heartbeat of its leader
 //! renews.
-//!
-//! A voter's `admission` says whether it has caught up on what its folder may have lost. Its
-//! `truce` is a backoff after it has voted, and `precedence` makes it let another candidate go
-//! first.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -3,8 +3,7 @@
 //! A file is the line [`FORMAT`] followed by records. It is created atomically with its first
 //! record, so that one is never torn.
 //!
-//! A record is a header of `HEADER` bytes, with the body's length and two checksums, and then the
-//! body (`record.rs`). Only `log` is appended to. The other files are replaced as a whole.
+//! Only `log` is appended to. The other files are replaced as a whole.
 
 use std::io;
 use std::path::{Path, PathBuf};

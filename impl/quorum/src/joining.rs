@@ -1,9 +1,8 @@
 //! The tasks that join the quorum as an observer, and rejoin it after a folder was lost.
 //!
-//! A member with an empty or restored folder is *in doubt*: it may have forgotten votes and
-//! acknowledgements that it sent. Only the other voters can rely on those messages. The member
-//! therefore asks each voter for its term and last entry, in a *survey*. The highest ones are its
-//! *bound*, and it is *admitted* once it has caught up to that. A majority of responses is not
+//! A member in doubt (`admission.rs`) may have forgotten votes and acknowledgements that it sent.
+//! Only the other voters can rely on those messages. The member therefore asks each voter for its
+//! term and last entry, and takes the highest ones as its bound. A majority of responses is not
 //! enough: a candidate outside that majority may still be counting a forgotten vote. The list of
 //! voters to ask comes from the most up-to-date log.
 //!
@@ -14,11 +13,10 @@
 //!
 //! If no member has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
 //! folders, a committed entry may have no copy left. The voters then wait until the operator has
-//! them begin a *new history* from the best surviving log (`recovery.rs`).
+//! them begin a new history from the best surviving log (`recovery.rs`).
 //!
-//! A member is *unverified* if it cannot tell whether its disk went back, as after a reboot. It
-//! waits briefly for all voters, and then makes do with a majority. If it is configured to be
-//! strict, that majority must not include itself (`majority.rs`).
+//! An unverified member waits briefly for all voters, and then makes do with a majority. If it is
+//! configured to be strict, that majority must not include itself (`majority.rs`).
 //!
 //! An observer need not ask every voter. It only has to catch up to the entry that made it an
 //! observer, because it counts towards no majority after that entry.

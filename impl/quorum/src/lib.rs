@@ -1,7 +1,7 @@
 //! A replicated log of commands, built on openraft. Commands are opaque bytes.
 //!
-//! Each broker runs one *member*, which is a voter or an observer. In the code, `Voter` is the
-//! state of either kind. A member's *folder* is the directory with its vote, log and snapshot.
+//! Each broker runs one *member*, which is a voter or an observer. A member's *folder* is the
+//! directory with its vote, log and snapshot.
 //!
 //! A voter accesses time, tasks, randomness, sockets and files only through its
 //! [`Host`](klog_host::Host). Its work runs in tasks of that host, so any executor may poll the

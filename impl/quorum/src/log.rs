@@ -1,10 +1,7 @@
 //! Stores the Raft vote and entries: in memory for reads, and as a journal in the file `log`.
 //!
 //! The journal is a sequence of changes, each a tag and its fields, and startup replays them. A
-//! purge rewrites the whole file. An [`Image`] is the stored snapshot of the state machine. The
-//! [`Note`] repeats the durable term and last entry in the machine's memory, which reveals a disk
-//! that has gone back. The [`Truce`] is the backoff after a vote, which lets a slow election
-//! finish.
+//! purge rewrites the whole file.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;

@@ -1,7 +1,7 @@
 //! Adapts the caller's state machine to openraft, and stores its snapshot.
 //!
-//! An [`Image`] is a snapshot as this crate stores it. Its file holds the id of the last entry, the
-//! serialized state, and the membership as JSON.
+//! The snapshot's file holds the id of the last entry, the serialized state, and the membership as
+//! JSON.
 
 use std::collections::BTreeSet;
 use std::io;

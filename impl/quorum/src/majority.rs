@@ -1,10 +1,6 @@
-//! Lets a strict, unverified member catch up with a majority of the other voters, while some are
-//! silent.
-//!
-//! A member is *unverified* if it cannot tell whether its disk went back, as after a reboot. With
-//! the *strict* setting it does not count itself in that majority. A *survey* asks every member for
-//! its term, vote and last entry. A responder is *undoubted* unless it knows that its own folder
-//! was empty or restored.
+//! Lets a strict, unverified member catch up while some voters are silent. It needs a majority of
+//! the other voters. A responder is *undoubted* unless it knows that its own folder was empty or
+//! restored.
 //!
 //! At most one disk has silently gone back. If it is this member's, the others are right, and a
 //! majority of them knows every election and commit that has happened. But a silent voter may still

@@ -4,11 +4,7 @@
 //! automatically. The operator requests all other changes, and the leader rejects any that would
 //! leave the quorum without a majority.
 //!
-//! A [`Node`] is a member's entry in the replicated membership. It has the member's address, the
-//! `former` addresses that it has left, and `since`, the number of committed entries when its id
-//! was added. A *peer* is this member's connection to another. The leader is *confirmed* while a
-//! majority has acknowledged it within the election timeout. A [`Step`] is a change as openraft
-//! takes it.
+//! The leader is *confirmed* while a majority has acknowledged it within the election timeout.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

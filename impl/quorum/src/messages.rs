@@ -3,9 +3,7 @@
 //! These types are serialized as JSON, and every release must understand them. So they hold no type
 //! of openraft, a field keeps its name on the wire, and a new field has a default.
 //!
-//! A message may be followed by a *payload* of raw bytes. A member's *folder* is the directory with
-//! its vote and log, and has a random id. A *new history* is what the quorum continues with after
-//! most voters have lost their folders.
+//! A message may be followed by a *payload* of raw bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -3,9 +3,6 @@
 //! As openraft advises, a late call stays in flight, because dropping it would close its
 //! connection. Pings find a peer that has stopped responding, and then all calls to it fail
 //! together.
-//!
-//! The `admission` says whether this member has caught up on what its folder may have lost. The
-//! `truce` is its backoff after a vote, and `precedence` lets a candidate with a lower id go first.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;

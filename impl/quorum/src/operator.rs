@@ -1,7 +1,6 @@
 //! Asks the voters for a recovery, from a process that is no member.
 //!
-//! A *recovery* lets the quorum continue after most voters have lost their folders. The operator
-//! connects to a voter's port like a member, under an id that no member has.
+//! The operator connects to a voter's port like a member, under an id that no member has.
 
 use std::collections::BTreeSet;
 use std::io;

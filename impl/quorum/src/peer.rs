@@ -1,9 +1,7 @@
 //! The outgoing connections to another member, and whether that member is reachable.
 //!
 //! One connection stays open for pings, which notice a failure. Each request takes an idle
-//! connection or opens another. A connection begins with a [`Hello`], which carries *marks*: a mark
-//! is the id of a member's folder with the term and entry count that it has reached. Members
-//! remember each other's marks, and so notice a folder that was restored from an older copy.
+//! connection or opens another.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,8 +1,7 @@
 //! Tracks the other members as they join, change address and leave.
 //!
 //! A member's address can come from two places: the settings, which name the initial voters, and
-//! its [`Node`] in the replicated membership. A node also lists the `former` addresses that the
-//! member has left, and says whether the member `has_joined` with an address of its own choice.
+//! its [`Node`] in the replicated membership.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,10 +1,6 @@
 //! The voter's listener: checks incoming connections and reads their requests.
 //!
 //! A connection begins with a [`Hello`], and the response is `Ok` or the reason for rejecting it.
-//! The `Hello` carries *marks*: a mark is the id of a member's folder with the term and entry count
-//! that it has reached. Members remember each other's marks, and so notice a folder that was
-//! restored from an older copy. A member's `admission` knows whether its own folder may have lost
-//! votes or entries.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,7 +1,6 @@
 //! The handle through which a broker uses its member of the quorum.
 //!
-//! The member runs in tasks of its own, which form a *scope* and stop together. Most methods start
-//! such a task or read the member's state (`Voter`). The member is a voter or an observer.
+//! The member runs in tasks of its own. Most methods start such a task or read the member's state.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};

@@ -8,10 +8,8 @@
 //! snapshot first, so a second attempt continues from the first. Any step can be interrupted: the
 //! voters then keep waiting, or they catch up with the new history by the rule for an empty voter.
 //!
-//! A *survey* asks every member what its folder holds. A voter is *in doubt* if its folder is empty
-//! or restored from a copy, and it has not caught up. The coordinator sends three requests. `Halt`
-//! keeps the voters in doubt out of the old history, `Fork` fetches the snapshot, and `Begin`
-//! installs it.
+//! The coordinator sends three requests. `Halt` keeps the voters in doubt out of the old history,
+//! `Fork` fetches the snapshot, and `Begin` installs it.
 
 use std::sync::Arc;
 

@@ -1,9 +1,7 @@
 //! A voter's lifecycle: recovery, background tasks and fatal errors.
 //!
-//! Startup reads the folder (`Stored`), restores the state machine from its snapshot (`image`), and
-//! then starts openraft and the background tasks. The `Admission` keeps the member out of Raft
-//! while its folder may have lost votes or entries. All tasks belong to one *scope*, and stop
-//! together when an `Owner` of it is dropped.
+//! Startup reads the folder, restores the state machine from its snapshot, and then starts openraft
+//! and the background tasks.
 
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;

@@ -8,10 +8,7 @@
 //! | `cluster` | the committed commands name the cluster again |
 //!
 //! `folder-ids` holds a random id for the folder and the position that it has reached, and is read
-//! into a [`Memory`]. `catching-up` exists while the folder is *in doubt*, because it began empty
-//! or was restored from a copy. `origin` only shows that `folder-ids` has existed. The [`Note`] is
-//! outside the folder, in the machine's memory. It has the last process's term and last entry, and
-//! so reveals a folder that has gone back.
+//! into a [`Memory`]. `origin` only shows that `folder-ids` has existed.
 
 use std::collections::BTreeSet;
 use std::io;

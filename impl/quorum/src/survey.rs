@@ -1,8 +1,6 @@
 //! Asks the other members what their folders hold.
 //!
-//! A member does this to catch up after it may have lost votes or entries, and before a recovery. A
-//! folder is *in doubt* if it began empty or was restored from a copy, until its member has caught
-//! up. A member is *unverified* if it cannot tell whether its disk went back, as after a reboot.
+//! A member does this to catch up after it may have lost votes or entries, and before a recovery.
 //! Every log has entry 0, which lists the initial voters, so only further entries come from a
 //! leader.
 

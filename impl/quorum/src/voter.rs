@@ -2,11 +2,6 @@
 //!
 //! Despite its name, [`Voter`] serves observers too. Entry 0 of the log holds the initial
 //! membership.
-//!
-//! A request that fails with `Failed::Undone` had no effect, so its sender may repeat it. After
-//! `Failed::Unknown` it may have had one. A *peer* is this member's connection to another. The
-//! leader keeps a *session* for each member, with the time of its last accepted heartbeat. The
-//! `admission` says whether this member has caught up on what its folder may have lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;

@@ -1,10 +1,6 @@
 //! Voters whose folder is empty, was restored from an older copy, or belongs to another cluster.
 //!
 //! Such a voter may have forgotten entries, and must wait for all others before it takes part.
-//! `roles` returns the leader and the two followers. `wipe` removes a voter's folder, `reboot`
-//! removes what it has noted in the machine's memory, and `running.clear()` kills all voters. A
-//! voter's `awaited` says what it waits for. The file `folder-ids` holds *marks*: the term and the
-//! number of entries that each voter has reported for each of its folders.
 //!
 //! In most tests the `whole` voter has every committed command, the `stale` one has missed the
 //! last, and the third has forgotten it. The latter two are a majority, and must elect nobody.

@@ -1,9 +1,4 @@
 //! Elections and replication.
-//!
-//! Each voter's state is the list of the commands that it has applied. `roles` returns the leader
-//! and the two followers, and `running.clear()` kills all voters. `heard` returns a value only on a
-//! leader that a majority has confirmed. `LONG` bounds what must happen, `SHORT` is the wait for
-//! what must not, and the election timeout `NEVER` keeps the timer from starting an election.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;

@@ -3,20 +3,6 @@
 //! Each test has three roles. The *whole* voter and the *victim* have committed a command, and the
 //! *stale* one has missed it. The victim's file is then damaged. If the victim may have lost the
 //! command, it must wait for the whole voter, and not form a majority with the stale one.
-//!
-//! A voter's folder has these files:
-//!
-//! | file | content |
-//! |---|---|
-//! | `log`, `snapshot` | Raft's vote and entries, and the state that replaces the oldest entries |
-//! | `folder-ids` | the folder's id, and the *marks*: how far this and the other voters have come |
-//! | `origin` | nothing; it shows that `folder-ids` has existed |
-//! | `catching-up` | a marker that exists until an empty or restored voter has caught up |
-//! | `cluster` | the cluster id |
-//! | `lock` | nothing; it keeps a second process out |
-//!
-//! The state machine lists the first line of each command. `running.clear()` kills all voters, and
-//! a voter's `awaited` says what it waits for, if that is more than a majority.
 
 use std::fs;
 use std::path::Path;

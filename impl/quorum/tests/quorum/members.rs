@@ -1,8 +1,5 @@
 //! Observers, and changes to the set of voters.
 //!
-//! `Promote` makes an observer a voter, `Demote` does the reverse, and `Forget` removes an
-//! observer. `running.clear()` kills all members, and `wipe` also removes one's folder.
-//! `chunk_limits` of 0 drops all traffic to a member. A member's `awaited` says what it waits for.
 //! The command "version 1" sets the state machine's version to one that allows no change of the
 //! members.
 

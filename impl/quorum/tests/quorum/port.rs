@@ -1,8 +1,4 @@
 //! Malformed input and misconfigured peers on a voter's port.
-//!
-//! A frame is its length in 4 bytes, the length of a JSON message in 8 bytes, that message, and a
-//! payload. The first message on a connection is a hello, to which the voter responds
-//! `{"Ok":null}`.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};

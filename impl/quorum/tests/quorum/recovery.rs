@@ -1,14 +1,7 @@
 //! Most voters lose their folders.
 //!
-//! The quorum then waits until an operator calls `recover` and accepts the loss. It continues with
-//! a *new history* from the most up-to-date surviving log, whose member is the `source`. Each
-//! member's state is the list of its commands, and the state machine adds the command "fork" where
-//! a new history begins. `wipe` kills a member and removes its folder, and `chunk_limits` of 0
-//! drops all traffic to a member.
-//!
-//! `with_a_command(n)` starts `n` voters that all have the command "a", and `join` adds an
-//! observer. `assert_waits` checks that a voter gives this reason for waiting, and that no leader
-//! is elected. An empty voter has the marker file `catching-up`.
+//! The quorum then waits until an operator calls `recover` and accepts the loss. The state machine
+//! of the tests adds the command "fork" where a new history begins.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::{fs, thread};

@@ -1,8 +1,7 @@
 //! The messages that the releases `159bd1e` and `0f2bed2` send and expect, as literal JSON.
 //!
-//! The test plays voter 2 against a real voter 1. A frame is its length in 4 bytes, the length of
-//! the message in 8 bytes, the message, and a payload. The field names are those of openraft, where
-//! an entry's `leader_id` is its term, and a vote is `committed` once its candidate has won.
+//! The test plays voter 2 against a real voter 1. The field names are those of openraft, where an
+//! entry's `leader_id` is its term, and a vote is `committed` once its candidate has won.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,12 +1,4 @@
 //! A voter's disk silently goes back, or the voter cannot tell because its machine has restarted.
-//!
-//! A running voter keeps a *note* of its term and last entry in the machine's memory, which reveals
-//! a disk that went back. A reboot erases the note. The voter then waits briefly for all others,
-//! and makes do with a majority. A *strict* voter needs a majority of the *other* voters instead.
-//! `assert_waits` checks that a voter gives this reason for waiting, and that no leader is elected.
-//!
-//! `with_a_command(n)` starts `n` voters that all have the command "a". `running.clear()` kills all
-//! voters, and `running.retain` kills some. `DEFAULT_TIMEOUT` is the election timeout.
 
 use std::fs;
 use std::sync::atomic::Ordering::SeqCst;

@@ -1,9 +1,6 @@
 //! An empty voter asks scripted voters, whose folders change between its rounds.
 //!
-//! A voter with an empty folder asks each other voter for its term, last entry and folder id, by
-//! requesting a pre-vote. It must repeat that until two rounds in a row show the same folder ids. A
-//! frame is its length in 4 bytes, the length of a JSON message in 8 bytes, that message, and a
-//! payload.
+//! The voter must ask, by requesting pre-votes, until two rounds in a row show the same folder ids.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,8 +1,4 @@
 //! Heartbeats and sessions, as the leader tracks them.
-//!
-//! On the leader, `heard` gives each member's `silence` since its last accepted heartbeat, and
-//! whether its port refuses connections. `roles` returns the leader and the two followers. Behind
-//! relays, a connection to a member stalls once it carries more than its `chunk_limits` at once.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};

@@ -1,8 +1,7 @@
 //! A single voter and its folder.
 //!
 //! The file `log` is a first line of 14 bytes, followed by records that each have a header of 16
-//! bytes. A voter's `damage` lists what it has repaired at startup. The election timeout `NEVER`
-//! keeps the timer out of the tests.
+//! bytes.
 
 use std::fs;
 use std::time::Duration;

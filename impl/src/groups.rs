@@ -4,9 +4,6 @@
 //! returns the records that persist the change. The caller holds back each reply until all earlier
 //! records are committed, and discards the whole state if a commit fails. [`membership`] implements
 //! the rebalance of one group.
-//!
-//! A `Call` is a request for one group, and a `Step` collects the records and replies that it
-//! causes.
 
 pub mod membership;
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! A broker for one partition, without threads or sockets.
 //!
-//! A [`Node`] wraps a shard, the part of `klog serve` that runs a set of partitions. It uses the
-//! same request handling (`server/steps/`), so a trace replayed on it runs the code that serves
-//! clients. It opens no connection and reads no clock: the caller delivers frames and passes the
-//! time, and the frames to send are appended to `out`.
+//! A [`Node`] wraps a shard with one partition. It uses the request handling of `klog serve`
+//! (`server/steps/`), so a trace replayed on it runs the code that serves clients. It opens no
+//! connection and reads no clock: the caller delivers frames and passes the time, and the frames to
+//! send are appended to `out`.
 //!
 //! Every fetch gets an immediate response. Delayed produces complete only in
 //! [`Node::complete_produces`], which the caller calls after each step.
@@ -12,13 +12,6 @@
 //! [`Node::shut_down`], which the next incarnation detects with [`take_clean_shutdown`]. A
 //! standalone node keeps the checkpoints in the partition's own directory. In a broker,
 //! [`crate::storage::data::LogDirs`] keeps them for all partitions; see [`Node::with_log`].
-//!
-//! A *frame* is one Kafka message with its length prefix. The *core* is the partition's replication
-//! state machine, `Replica`.
-//!
-//! Each call runs one *round* of the shard, which handles an input and collects the outputs.
-//! `Hosted` is the shard's one replica, with its log and its pending requests. `touch` returns it,
-//! and marks it so that the round sends its messages.
 
 mod controller;
 mod error;

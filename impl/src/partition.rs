@@ -3,8 +3,7 @@
 //! The remaining effects of a step are messages, which the [`server`](crate::server) sends.
 //!
 //! The *core* is the replication state machine, `Replica`. It does no I/O and sees only the offsets
-//! and epochs of batches, so their bytes travel beside each input as a `Payload`. A `Watch` writes
-//! the step to the process log, which `conform accept` checks against the model.
+//! and epochs of batches, so their bytes travel beside each input as a `Payload`.
 
 mod producers;
 pub mod records;

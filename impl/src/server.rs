@@ -10,11 +10,6 @@
 //! access time, sockets and files through a [`klog_host::Host`]. In `klog serve` each task has its
 //! own thread. In `conform simulate` all brokers share one thread.
 //!
-//! A *shard* is a subset of the broker's partitions, served by one task. It works in *rounds*: it
-//! handles the queued requests, flushes, and responds. A partition's *core* is its replication
-//! state machine. A *parked* fetch is Kafka's delayed fetch. Records that are *set aside* are kept
-//! in a stray directory for the operator instead of being deleted.
-//!
 //! Each file uses only those below it:
 //!
 //! | file | job |

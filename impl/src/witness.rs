@@ -5,10 +5,8 @@
 //! that another process could observe. [`event`] defines the format. The log is not flushed, so it
 //! does not survive a real power loss.
 //!
-//! A `Witness` is the writer of that log, and a `Watch` is its handle for one partition. Events use
-//! short field names: `of` is the partition, `took` the input, `did` the effects, and `shows` the
-//! controller's state afterwards. A replica's `Standing` is the part of its state that seldom
-//! changes. The *judge* is the checker in `conform accept`.
+//! Events use short field names: `of` is the partition, `took` the input, `did` the effects, and
+//! `shows` the controller's state afterwards.
 
 pub mod event;
 mod file;

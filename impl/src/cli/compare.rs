@@ -3,9 +3,9 @@
 //! The replica with the newest leader epoch counts as the leader. Every follower would truncate the
 //! records that the leader lacks.
 //!
-//! The comparison first scans each log (a `Survey`), and computes the *cuts*: the offset to which
-//! each replica would truncate if it followed each other one. Then it reads all logs side by side,
-//! and gives each record that some replica lacks a [`Fate`].
+//! The comparison first scans each log, and computes where each replica would truncate to follow
+//! each other one. Then it reads all logs side by side, and gives each record that some replica
+//! lacks a [`Fate`].
 
 mod export;
 mod report;

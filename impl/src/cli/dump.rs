@@ -3,9 +3,7 @@
 //! The command uses [`Printer`], which prints while it reads. [`read`] returns a whole [`Dump`].
 //! Neither changes any file.
 //!
-//! Both rest on a `Survey`, the read-only scan that a starting broker makes too. It tells a *torn
-//! tail*, an incomplete write at the end of the log, from *damage*, which is any other invalid
-//! data.
+//! Both rest on the read-only scan that a starting broker makes too.
 
 mod entries;
 pub(crate) mod rows;

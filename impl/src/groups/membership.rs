@@ -9,8 +9,7 @@
 //! is stored when it becomes stable or empty, and the next coordinator resumes from that state.
 //!
 //! A *static* member has a `group.instance.id` that survives restarts, and a *dynamic* member has
-//! none. A *protocol* is an assignor. A `Step` has the current time, and collects the replies to
-//! requests that were deferred.
+//! none. A *protocol* is an assignor.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,6 @@
 //! Tests of groups on a fake clock. A failover restores the coordinator from its records.
 //!
-//! A `World` is a coordinator with one group. In the tests, `a` is the JoinGroup response of the
-//! group's leader, and `b` that of its follower.
+//! In the tests, `a` is the JoinGroup response of the group's leader, and `b` that of its follower.
 
 use super::membership::Member;
 use super::*;

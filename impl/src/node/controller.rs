@@ -1,8 +1,7 @@
 //! The wire protocol layer around the controller, which receives AlterPartition frames and outputs
 //! responses and metadata updates.
 //!
-//! It stands in for the metadata quorum when a trace is replayed on `Node`s. A *frame* is one Kafka
-//! message with its length prefix.
+//! It stands in for the metadata quorum when a trace is replayed on `Node`s.
 
 use super::shell::{self, alter_partition_error, read_request};
 use super::{NodeError, Outgoing, Peer};

@@ -3,10 +3,6 @@
 //! Unlike a real broker, a node has no connections and no controller quorum. It matches responses
 //! to requests by correlation id, and sends ISR changes as AlterPartition frames to a
 //! [`ControllerNode`](super::ControllerNode). A node can also follow a Kafka leader.
-//!
-//! A *frame* is one Kafka message with its length prefix. An `Answer` is one partition's part of a
-//! fetch response, and a node has only one partition. `round` passes it to the code that a real
-//! broker runs.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

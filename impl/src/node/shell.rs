@@ -1,10 +1,5 @@
-//! Runs the broker's code for a node. A broker divides its partitions among shards, and a node has
-//! one shard with one partition. Each call runs one round, in which the shard handles an input and
-//! its outputs are collected.
-//!
-//! A *frame* is one Kafka message with its length prefix. `Splitter` turns a request into work for
-//! the shard and an `Exchange`, which collects the results until the response is complete. A
-//! `Ticket` identifies the request.
+//! Runs the broker's code for a node, which has one shard with one partition. Each call runs one
+//! round of that shard.
 
 use super::error::MAX_PARTITIONS;
 use super::{Direction, Node, NodeConfig, NodeError, Outgoing, Peer};

@@ -1,14 +1,6 @@
 //! Nodes on memory disks, with each frame delivered by the test.
 //!
-//! A `Node` is a broker for one partition, without threads or sockets. It takes *frames*, which are
-//! Kafka messages with their length prefix, and appends those that it sends to `out`. In most
-//! tests, `pair[0]` is broker 1, which leads, and `pair[1]` is broker 2, which follows.
-//!
-//! A `FaultyDisk` fails once it is armed with a `Fault`: `after` calls of the kind `on` succeed,
-//! and the next one fails, having written `tear` bytes if it is an append. In a simulated power
-//! loss, `Survival` says which unflushed changes reach the disk. Opening a node returns a
-//! `Recovery`, whose `cut` is the torn tail that was truncated, if any. The *marker* is the file
-//! that a clean shutdown leaves.
+//! In most tests, `pair[0]` is broker 1, which leads, and `pair[1]` is broker 2, which follows.
 
 mod kafka;
 mod log_start;

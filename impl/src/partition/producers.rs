@@ -4,9 +4,6 @@
 //! snapshot preserves the state of deleted records, and the log cleaner keeps the headers of each
 //! producer's last batches. `producers/forgetting.rs` has what happens to state that is too old or
 //! lost.
-//!
-//! A snapshot entry is an array of eight numbers, in Kafka's order: producer id, producer epoch,
-//! last sequence, last offset, last offset delta, timestamp, and two fields about transactions.
 
 mod forgetting;
 

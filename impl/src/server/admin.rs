@@ -2,9 +2,6 @@
 //!
 //! Every broker serves all of them: it reads its own copy of the metadata, and proposes changes to
 //! the quorum. A response borrows its strings, so each handler collects outcomes, then encodes.
-//!
-//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. A
-//! `Requester` has the request's version and listener, and encodes the response frame.
 
 mod cluster;
 mod configs;

@@ -7,10 +7,7 @@
 //! for decompression. Each frame reserves all its memory at once. These two rules keep requests
 //! from deadlocking while they wait for memory.
 //!
-//! A *shard* is a subset of the broker's partitions, served by one task. A request about records is
-//! *split* into one part for each shard involved. The `Exchange` in the connection's queue of
-//! responses then collects their results. A *frame* is a request's bytes with their length prefix,
-//! and a *charge* is a reservation of request memory.
+//! A *charge* is a reservation of request memory.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;

@@ -2,11 +2,6 @@
 //!
 //! Events are counted where they happen. All other values are read at each scrape, from the
 //! metadata and from the shards.
-//!
-//! A *shard* is a subset of the broker's partitions, served by one task. Each gives a `Report` on
-//! every replica that it hosts. Each partition has its own `Controller`: the state machine in the
-//! metadata that decides its leader and ISR. The *active controller* is the broker that leads the
-//! metadata quorum, and only it gets a result from `quorum.heard()`.
 
 use std::io::{self, ErrorKind};
 use std::sync::atomic::Ordering;

@@ -2,11 +2,6 @@
 //!
 //! If every log of a partition with records is empty, it waits for an operator, because a disk may
 //! only be unmounted. After this flush, a power loss cannot cause that.
-//!
-//! A *shard* is a subset of the broker's partitions, served by one task. A leader's shard sends its
-//! report to the task in this file, which flushes the log's first segment. The report then goes to
-//! `checks`, the task that proposes it to the metadata quorum. `host.settle()` waits out the
-//! latency of disk calls in the simulator, and does nothing on a real host.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,4 @@
 //! Reads frames from a socket, with a deadline and bounded memory.
-//!
-//! A *frame* is one Kafka message: a length prefix of 4 bytes, and then that many bytes. The `Host`
-//! is the real or simulated machine, and its `until` returns `None` if the deadline comes first.
 
 use std::io::{self, ErrorKind};
 use std::ops::Range;

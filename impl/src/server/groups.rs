@@ -1,10 +1,5 @@
 //! Requests about groups. Each group's part goes to the shard that hosts the group's partition of
 //! `__consumer_offsets`, and the response is assembled from the replies.
-//!
-//! A *shard* is a subset of the broker's partitions, served by one task. A handler turns its
-//! request into a `Call`, and gets the coordinator's `Reply` or an error code. A `Place` is a
-//! topic's name and a partition's index. A `Requester` has the request's version and listener, and
-//! encodes the response frame.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,6 @@
 //! Compares the logs that a starting broker has found with the metadata.
 //!
-//! The broker does this after it has caught up with the metadata, and before it serves any log. A
-//! log is *intact* if it still has every record that the broker's previous incarnation
-//! acknowledged. A *damaged* log stays closed until it is repaired. Each partition has its own
-//! `Controller`: the state machine in the metadata that decides its leader and ISR.
+//! The broker does this after it has caught up with the metadata, and before it serves any log.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,4 @@
 //! How a starting broker finds or founds its cluster, and raises the metadata version.
-//!
-//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. The
-//! *metadata version* selects the commands and rules in effect, and a `Begin` command raises it by
-//! one. An `Identity` is the cluster id and node id that the data folders store. `insist` proposes
-//! a command until its outcome is known.
 
 use std::num::NonZero;
 use std::sync::Arc;

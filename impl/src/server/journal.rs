@@ -1,8 +1,5 @@
 //! The broker's log on standard error. Each line is a text message, or a JSON object with the
 //! message, the event's name and its fields.
-//!
-//! A *shard* is a subset of the broker's partitions, served by one task. It reports what happens to
-//! its replicas as `Event`s, which `note` turns into lines and metrics.
 
 use std::ops::Range;
 

@@ -1,9 +1,8 @@
 //! A shard's replica fetcher connection to one leader.
 //!
-//! A *shard* is a subset of the broker's partitions, served by one task. It queues one fetch for
-//! each partition that it follows. The link's task combines the queued fetches into one Fetch
-//! request, and sends the response back to the shard. A fetch is *parked* while the leader delays
-//! it to wait for records. A *nudge* is a second, empty request, which ends that wait.
+//! The shard queues one fetch for each partition that it follows. The link's task combines the
+//! queued fetches into one Fetch request, and sends the response back to the shard. A *nudge* is a
+//! second, empty request, which ends the leader's wait for records.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

@@ -1,8 +1,7 @@
 //! The SASL exchange that starts each connection on a SASL listener.
 //!
 //! A client may first send ApiVersions. It then sends SaslHandshake to choose a mechanism, and
-//! exchanges SCRAM messages, which SASL calls *tokens*. A frame is a message with its length prefix
-//! of 4 bytes.
+//! exchanges SCRAM messages, which SASL calls *tokens*.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;

@@ -4,13 +4,8 @@
 //! Applying is deterministic, so all copies agree. No change is visible before it is committed
 //! (rule K2).
 //!
-//! The *quorum* is a Raft group, as in KRaft. Each partition has its own `Controller`: the state
-//! machine in the metadata that decides its leader and ISR. The *registry* is a `Controller`
-//! without a partition, which only tracks the brokers. Every controller has its own copy of the
-//! brokers, so an input about a broker goes to all of them.
-//!
-//! The `witness`, if the broker has one, writes the process log: a record of every step, which
-//! `conform accept` checks against the model.
+//! The *registry* is a `Controller` without a partition, which only tracks the brokers. Every
+//! controller has its own copy of the brokers, so an input about a broker goes to all of them.
 //!
 //! Each command has a *serial number*, from which new topic ids and producer ids are derived. It is
 //! the command's index in the metadata log, plus a jump for each time that part of that log was

@@ -1,14 +1,7 @@
 //! A running broker and its controlled shutdown, on a real or simulated host.
 //!
-//! A *shard* is a subset of the broker's partitions, served by one task. The *quorum* is the Raft
-//! group that replicates the cluster's metadata, as in KRaft. A broker *resigns* by having it
-//! commit a controlled shutdown, which hands the broker's partitions over. The `witness`, if the
-//! broker has one, writes the process log: a record of every step, which `conform accept` checks
-//! against the model.
-//!
-//! A running broker keeps *notes* in shared memory (`Acknowledged`) of how far each log has
-//! acknowledged records. After a crash, they let the next startup find out whether its logs are
-//! complete.
+//! A broker *resigns* by having the quorum commit a controlled shutdown, which hands the broker's
+//! partitions over.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,8 +1,7 @@
 //! Announces a broker's profile (its topic defaults, inter-broker listener and identity) to the
 //! cluster, and warns when the brokers' defaults differ.
 //!
-//! The brokers must agree on a topic default before it takes effect. `runs_after` sleeps, and
-//! returns false once the broker has stopped.
+//! The brokers must agree on a topic default before it takes effect.
 
 use std::sync::Arc;
 

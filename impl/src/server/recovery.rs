@@ -1,11 +1,6 @@
 //! Reports this broker's log for each leaderless partition, so that the controller can elect a
 //! leader by comparing the logs (rule Y4). Also reports the logs that are flushed for a
 //! reassignment (rule J12), and warns about partitions that stay leaderless.
-//!
-//! One task on each broker watches the metadata for these cases. Each partition has its own
-//! `Controller`: the state machine in the metadata that decides its leader and ISR. A report
-//! reaches it as a command, which the metadata quorum commits. `shared.reports()` collects the
-//! status of every replica on this broker.
 
 pub mod checks;
 

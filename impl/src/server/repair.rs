@@ -3,14 +3,6 @@
 //! A damaged log stays closed. A new one is built from its good batches, and the holes between them
 //! are filled from any replica that has those records, even from one that is damaged elsewhere.
 //! Records are given up only if the metadata or the leader explains their absence.
-//!
-//! A `Rebuild` is that new log, which grows in offset order. A *hole* is a range of damaged or
-//! missing offsets that a good batch follows. A log's *front* is its first records, and `deletable`
-//! is the offset below which the controller has allowed deletions. A damaged log is *believed* if
-//! it is known to belong to the topic, and its leader epochs can be read.
-//!
-//! A replica's `SourceLog` describes the log from which it was asked to supply records.
-//! `runs_after` sleeps, and returns false once the broker has stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

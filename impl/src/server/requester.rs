@@ -1,7 +1,4 @@
 //! The request context for the handlers of groups, topics and logins.
-//!
-//! A handler gets a `Requester` beside the decoded request, and returns what `response` makes of
-//! its message.
 
 use super::shared::Shared;
 use super::steps::exchange::Asked;

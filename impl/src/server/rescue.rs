@@ -1,8 +1,7 @@
 //! Recovers the quorum after most voters have lost their disks.
 //!
-//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. The crate
-//! `klog_quorum` does the work. This file gives it a broker's settings, and converts its result for
-//! `klog quorum`.
+//! The crate `klog_quorum` does the work. This file gives it a broker's settings, and converts its
+//! result for `klog quorum`.
 
 use std::sync::Arc;
 

@@ -3,10 +3,6 @@
 //! The task that completes the oldest response, usually a shard, writes it if the write would not
 //! block. Otherwise a writer task, started on demand, takes over. Where possible, a consumer's
 //! records go from the page cache to the socket with zero-copy.
-//!
-//! A *shard* is a subset of the broker's partitions, served by one task. The shards add their
-//! results to a request's `Exchange`, which is *complete* once it has all of them. An encoded
-//! response is a list of *pieces*: bytes in memory, or ranges of a file.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice};

@@ -3,10 +3,7 @@
 //! A replica steps back by having its broker fenced in that partition only. It then leaves the ISR
 //! and hands the partition over. The broker's other replicas, as on another disk, are not affected.
 //!
-//! The tasks that serve the partitions (the shards) note each replica that lacks room. The task in
-//! this file acts on those notes. A folder's *reserve* is some files that only take up space, and
-//! that are deleted to complete a write on a full disk. The folder counts as full until `refill`
-//! has created them again.
+//! The shards note each replica that lacks room, and the task in this file acts on those notes.
 
 use std::collections::BTreeSet;
 use std::io;

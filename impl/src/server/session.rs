@@ -1,8 +1,6 @@
 //! A broker's session with the quorum, from registration to shutdown (rules BR1 to BR5).
 //!
-//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. Every broker
-//! proposes commands to it, and its leader is the active controller. The *broker epoch* identifies
-//! one registration. `runs_after` sleeps, and returns false once the broker has stopped.
+//! Every broker proposes commands to the quorum, whose leader is the *active controller*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,9 +1,4 @@
 //! The state that all tasks of a broker share: host, quorum, metadata and the shards' inboxes.
-//!
-//! The *host* is the real or simulated machine. The *quorum* is the Raft group that replicates the
-//! cluster's metadata, as in KRaft. A *shard* is a subset of the broker's partitions, served by one
-//! task. Other tasks reach it by `Mail`. The `witness`, if the broker has one, writes the process
-//! log: a record of every step, which `conform accept` checks against the model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;

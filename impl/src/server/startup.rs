@@ -1,10 +1,4 @@
 //! A broker's start: it takes its ports, starts its voter, recovers its logs, and registers.
-//!
-//! The *voter* is the broker's member of the Raft quorum that replicates the metadata. A log is
-//! *intact* if it has every record that the previous incarnation acknowledged. To tell that after a
-//! crash, a broker keeps notes in shared memory (`Acknowledged`). A *shard* is a subset of the
-//! broker's partitions, served by one task. `host.settle()` waits out the latency of disk calls in
-//! the simulator, and does nothing on a real host.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

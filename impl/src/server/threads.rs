@@ -2,9 +2,8 @@
 //!
 //! This host also handles TLS and the login to other brokers, so the tasks see only plain sockets.
 //!
-//! A `Host` is the broker's only access to its machine, so that the simulator can replace it. Here
-//! a `poll_` method may block, because its task has the thread to itself. It returns `Pending` only
-//! after a socket timeout or a similar interruption.
+//! Here a `poll_` method may block, because its task has the thread to itself. It returns `Pending`
+//! only after a socket timeout or a similar interruption.
 
 #![expect(
     clippy::disallowed_methods,

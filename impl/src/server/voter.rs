@@ -1,9 +1,6 @@
 //! Starts this broker's member of the quorum, and applies the committed commands to the metadata.
 //!
-//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. Its state
-//! machine is `Applier`, which publishes the metadata to the broker's other tasks. The `witness`,
-//! if the broker has one, writes the process log: a record of every step, which `conform accept`
-//! checks against the model.
+//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;

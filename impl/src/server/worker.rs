@@ -1,10 +1,7 @@
 //! A shard's task: it passes messages and time to the shard, flushes, and sends the shard's output.
 //!
-//! A *shard* is a subset of the broker's partitions, with the logic that serves them. It does not
-//! wait for anything, so the `Worker` does that for it. The worker runs in *rounds*: it handles its
-//! `Mail`, runs the timers, flushes, and only then sends responses. A partition is *touched* once
-//! the round has used it. `host.settle()` waits out the latency of disk calls in the simulator, and
-//! does nothing on a real host.
+//! The shard does not wait for anything, so the `Worker` does that for it. In each round it handles
+//! its `Mail`, runs the timers, flushes, and only then sends responses.
 //!
 //! | file in `worker/` | job |
 //! |---|---|

@@ -1,8 +1,8 @@
 //! A broker's data folders (`log.dirs`) in Kafka's layout: startup, checkpoints and clean shutdown.
 //!
-//! Startup has two phases. First every log is *surveyed*: it is scanned, and nothing is repaired
-//! (`folder.rs`). Only then is each log recovered, so a startup that rejects a log leaves all logs
-//! untouched. [`layout`] reads the files at the root of a data folder.
+//! Startup has two phases. First every log is surveyed, and nothing is repaired (`folder.rs`). Only
+//! then is each log recovered, so a startup that rejects a log leaves all logs untouched.
+//! [`layout`] reads the files at the root of a data folder.
 //!
 //! Startup also finds out whether records may have been lost. A clean shutdown leaves a marker file
 //! in each folder, which counts only if every log is *whole*, with nothing to truncate and no sign

@@ -1,7 +1,4 @@
 //! The field types of Kafka's protocol and their encodings, over a bounds-checked reader.
-//!
-//! Each type implements [`Codec`]. Three small macros write the implementations for numbers, and
-//! for the types that are sent as a number.
 
 use std::fmt;
 use std::marker::PhantomData;

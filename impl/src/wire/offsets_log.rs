@@ -2,10 +2,7 @@
 //!
 //! A key begins with its type, and a value with its version.
 //!
-//! `structs!` generates each struct with its `Codec`, which reads and writes the fields in order.
-//! Its first line gives the range of versions. `[3..]` before a field gives the versions that have
-//! it, and `= -1` its value in the others. `unused` fields are skipped when read, and `tagged` ones
-//! are Kafka's tagged fields.
+//! `messages.rs` explains the notation.
 
 use super::codec::{Codec, Decoded, Reader, TopicId, Version, write_tagged_field, write_varint};
 use super::schema::{ApiSpec, ascending, codec, field_default, structs};

@@ -4,8 +4,7 @@
 //! each API's structs. `codec!` and `field_default!` each resolve an optional part of a field for
 //! `structs!`. The descriptions themselves are in `messages.rs`.
 //!
-//! A *flexible* version is one with varint lengths and tagged fields (KIP-482). A `Codec` is the
-//! encoding of a type: it has `read`, `write`, and `min_size` for the smallest encoded size.
+//! A *flexible* version is one with varint lengths and tagged fields (KIP-482).
 
 use super::codec::Version;
 

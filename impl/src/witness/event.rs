@@ -1,12 +1,7 @@
 //! The events of a process log: format `klog-process`, versions 3 to 5.
 //!
-//! They have all the lines of version 2 ([`super::line`]) unchanged, plus the events defined
-//! here.
-//!
-//! A process log records every step of a broker's replicas and controllers, so that
-//! `conform accept` can check them against the model. In an event, `of` is the partition, `index`
-//! the position of the command in the metadata log, `took` the input, `did` the effects, and
-//! `shows` the controller's state afterwards.
+//! They have all the lines of version 2 ([`super::line`]) unchanged, plus the events defined here.
+//! In an event, `index` is the position of the command in the metadata log.
 
 use std::fmt;
 use std::num::NonZero;

@@ -1,8 +1,8 @@
 //! Process log files: naming them, writing them, and ending the log of a killed process.
 //!
-//! A process log records every step of one incarnation of a broker, for `conform accept`. It has
-//! one JSON value on each line: a header, the events, and an *end line*, which says how the process
-//! ended and counts the events. A running process holds a lock on its file.
+//! Each incarnation of a broker has one file. It has one JSON value on each line: a header, the
+//! events, and an *end line*, which says how the process ended and counts the events. A running
+//! process holds a lock on its file.
 
 #![expect(clippy::disallowed_methods, reason = "the process log is a real file")]
 

@@ -3,10 +3,6 @@
 //! A log has a [`Header`], events, and a [`Line::End`], each as a line of JSON. To keep lines
 //! short, the epoch cache is written as a digest and the delayed produces as a count. The most
 //! common structs are written as arrays, in field order.
-//!
-//! The log records every step of a broker's replicas and controllers, so that `conform accept` can
-//! check them against the model. In a line, `of` is the partition, `took` the input, `did` the
-//! effects, and `shows` the controller's state afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;

@@ -1,8 +1,7 @@
 //! The text output of `klog compare`.
 //!
-//! It has four parts: the replicas, the *cuts* (where each replica would truncate to follow each
-//! other one), the ranges of records that some replica lacks, and a verdict. A range's *fate* says
-//! whether the leader has it, and whether it was committed. Replicas are given by their index.
+//! It has four parts: the replicas, the cuts, the ranges of records that some replica lacks, and a
+//! verdict.
 
 use std::fmt;
 

@@ -1,9 +1,7 @@
 //! A single-threaded cluster for the demo: brokers, a controller and the links between them.
 //!
-//! Each broker is a [`Node`]: a replica of one partition, with a real log. A step of a node takes
-//! an input and returns the *frames* to send, which are encoded Kafka requests and responses.
-//! Frames are queued until a scenario delivers them, which lets it control order, loss and crashes.
-//! Metadata is not queued: each *image*, the controller's whole current state, reaches all running
+//! Each broker is a [`Node`] with a real log. Frames are queued until a scenario delivers them,
+//! which lets it control order, loss and crashes. Metadata is not queued, but reaches all running
 //! brokers at once.
 
 use std::collections::{BTreeMap, VecDeque};

@@ -1,9 +1,7 @@
 //! The demo's scenarios, in the order of the report. Each drives a cluster and checks the results.
 //!
 //! The cluster has one partition. Broker `ONE` leads at first, and `TWO` follows. Nothing happens
-//! by itself: `produce` sends one record, `fetch(follower, leader, ..)` delivers one fetch and its
-//! response, and `tick` fires a broker's timers. `claims.check(claim, actual, expected)` ends the
-//! demo with an error unless the two values are equal.
+//! unless the scenario says so.
 
 use std::path::Path;
 

@@ -1,8 +1,4 @@
 //! The command `klog describe`: brokers, partitions and groups, with their offsets and lags.
-//!
-//! A *row* is one line of a printed table, and one object of the JSON output. `Admin` is a
-//! connection to one broker, and a `Broker` has one unless it is fenced or does not respond. `cell`
-//! formats a list, with `-` for an empty one, and `shown` replaces control characters.
 
 use std::collections::{BTreeMap, BTreeSet};
 

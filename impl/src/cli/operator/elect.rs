@@ -3,9 +3,6 @@
 //! Without `--accept-loss` it only reports, for each such partition, which brokers it waits for and
 //! its *cost*: the committed records that a forced election could lose. With it, the command sends
 //! Kafka's ElectLeaders request for unclean elections.
-//!
-//! A `PartitionRow` has a partition's metadata, and in `log_ends` the LEO of each replica, or
-//! `None` if that replica's broker did not report one. `Admin` is a connection to one broker.
 
 use std::fmt::Write as _;
 

@@ -1,8 +1,7 @@
 //! The leaders of a topic's partitions, for the commands that read and write records.
 //!
-//! `Access` has the connection options of the command line, and an `Admin` is a connection to one
-//! broker. A request that fails with `OperatorError::Unavailable` is retried, and one that fails
-//! with `Refused` is not.
+//! A request that fails with `OperatorError::Unavailable` is retried, and one that fails with
+//! `Refused` is not.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -1,8 +1,7 @@
 //! The command `klog produce`: an idempotent producer with acks=all, for lines of text.
 //!
 //! The input is sent in *chunks*: the lines that can be read without waiting. Each chunk becomes
-//! one batch for each partition that it has lines for. `Leaders` finds the leaders of the topic's
-//! partitions, and keeps connections to them.
+//! one batch for each partition that it has lines for.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read};

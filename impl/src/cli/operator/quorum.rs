@@ -1,7 +1,6 @@
 //! The command `klog quorum`, which shows and changes the voters of the controller quorum.
 //!
-//! It uses Kafka's requests for a KRaft quorum (KIP-853). A member's *folder* is its metadata
-//! directory, whose id has the same form as a topic id. `Admin` is a connection to one broker.
+//! It uses Kafka's requests for a KRaft quorum (KIP-853).
 
 mod recover;
 

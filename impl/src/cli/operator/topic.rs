@@ -1,7 +1,4 @@
 //! The command `klog topic`, a client of klog or of Kafka.
-//!
-//! Each action is one or a few Kafka admin requests, sent over an `Admin`, a connection to one
-//! broker. `shown` replaces the control characters in text that comes from a broker.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,9 +1,4 @@
 //! A node's compatibility with Kafka's error codes, API versions, compacted logs and markers.
-//!
-//! The helpers come from the parent module. `pair` returns a leader, its follower, and the
-//! follower's first fetch. `receive` delivers a frame to a node and returns what the node sends,
-//! and `single_frame` unwraps that. `produced_one` returns the error and base offset of a produce
-//! response.
 
 use std::io::Write as _;
 

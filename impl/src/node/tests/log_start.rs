@@ -1,9 +1,7 @@
 //! A former leader rejoins as a follower, and the new leader's log starts near the offset where
 //! their logs diverge. Batches may have several records.
 //!
-//! The brokers have the ids 1 and 2, so the follower is `3 - leader`. The helpers come from the
-//! parent module: `receive` delivers a frame to a node and returns what the node sends, and
-//! `single_frame` unwraps that.
+//! The brokers have the ids 1 and 2, so the follower is `3 - leader`.
 //!
 //! A *tail* is the batches that one broker has beyond those that both have. A batch is *signed* if
 //! it comes from the idempotent producer. Writing the same signed batch again shows whether the

@@ -1,8 +1,6 @@
 //! Requests that describe brokers, partitions and log directories.
 //!
-//! They use this broker's own copy of the metadata. Each partition has its own `Controller`: the
-//! state machine in the metadata that decides its leader and ISR. A `Requester` has the request's
-//! version and listener, and encodes the response frame.
+//! They use this broker's own copy of the metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -3,10 +3,6 @@
 //! A topic's setting has up to four sources. In order of precedence, they are the topic's override,
 //! the cluster's dynamic default, the static default from the brokers' files, and the built-in
 //! default. As in Kafka, the value of each source is called a *synonym*.
-//!
-//! `Changes` holds `draft`, the request's own copy of the metadata. Its `make` tries a command on
-//! that copy, and then has the quorum commit it. A `Requester` has the request's version and
-//! listener, and encodes the response frame.
 
 use std::collections::BTreeMap;
 

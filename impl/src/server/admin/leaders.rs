@@ -1,9 +1,4 @@
 //! Requests that move leaders and replicas.
-//!
-//! Each partition has its own `Controller`: the state machine in the metadata that decides its
-//! leader and ISR. `Changes` holds `draft`, the request's own copy of the metadata. Its `make`
-//! tries a command on that copy, and then has the quorum commit it. A `Requester` has the request's
-//! version and listener, and encodes the response frame.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,8 +1,4 @@
 //! Requests about the quorum's members. Each goes to the quorum's leader.
-//!
-//! The *quorum* is the Raft group that replicates the cluster's metadata, as in KRaft. Every broker
-//! is a member of it, either as a voter or as an observer. A member's *folder* id identifies the
-//! directory that holds its copy of the metadata log, and is what Kafka calls a directory id.
 
 use std::time::Duration;
 

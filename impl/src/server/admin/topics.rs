@@ -1,8 +1,4 @@
 //! Requests that create, grow and delete topics.
-//!
-//! `Changes` holds `draft`, the request's own copy of the metadata. Its `make` tries a command on
-//! that copy, and then has the quorum commit it. A `Requester` has the request's version and
-//! listener, and encodes the response frame.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

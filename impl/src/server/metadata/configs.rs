@@ -3,11 +3,6 @@
 //!
 //! All replicas and the controller must use the same value. A static default therefore changes only
 //! once every broker has the new value. The exception is a longer retention, which applies at once.
-//!
-//! A broker announces its static defaults in its `Profile`. A topic's effective settings are in two
-//! structs: `TopicConfig`, and `Intake` for the checks of produced batches. The `witness`, if the
-//! broker has one, writes the process log: a record of every step, which `conform accept` checks
-//! against the model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

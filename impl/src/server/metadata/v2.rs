@@ -1,9 +1,4 @@
 //! The commands that exist from metadata version 2 on.
-//!
-//! Every broker applies the committed commands to its copy of the metadata. Each partition has its
-//! own `Controller`: the state machine in the metadata that decides its leader and ISR. The
-//! `witness`, if the broker has one, writes the process log: a record of every step, which
-//! `conform accept` checks against the model.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,13 +1,7 @@
 //! The commands that exist from metadata version 3 on.
 //!
-//! Every broker applies the committed commands to its copy of the metadata. Each partition has its
-//! own `Controller`: the state machine in the metadata that decides its leader and ISR. Version 3
-//! enables its *safeguards*: replicas object to a leader that lacks committed records, a deletion
-//! must be allowed first, and a reassignment waits for flushes. The replicas' reports for the first
-//! two are called *checks*.
-//!
-//! The `witness`, if the broker has one, writes the process log: a record of every step, which
-//! `conform accept` checks against the model.
+//! Version 3 enables the controller's safeguards: replicas object to a leader that lacks committed
+//! records, a deletion must be allowed first, and a reassignment waits for flushes.
 
 use std::sync::Arc;
 

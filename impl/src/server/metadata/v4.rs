@@ -1,9 +1,6 @@
 //! Metadata version 4, in which the controller records where each leader epoch starts.
 //!
-//! An epoch's *start* is the offset of its first record. An elected broker reports its log, and
-//! leads once the start is recorded. Each partition has its own `Controller`: the state machine in
-//! the metadata that decides its leader and ISR. The `witness`, if the broker has one, writes the
-//! process log: a record of every step, which `conform accept` checks against the model.
+//! An elected broker reports its log, and leads once the start is recorded.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,11 +1,8 @@
 //! Metadata version 5, in which the controller forgets no epoch start that a replica needs, and a
 //! broker can be fenced in single partitions.
 //!
-//! An epoch's *start* is the offset of its first record. Each partition has its own `Controller`:
-//! the state machine in the metadata that decides its leader and ISR. It has its own copy of the
-//! brokers' states, so a broker with a full disk can be fenced there alone. The `witness`, if the
-//! broker has one, writes the process log: a record of every step, which `conform accept` checks
-//! against the model.
+//! Each partition's controller has its own copy of the brokers' states, so a broker with a full
+//! disk can be fenced there alone.
 
 use std::collections::BTreeSet;
 use std::num::NonZero;

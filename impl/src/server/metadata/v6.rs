@@ -3,10 +3,6 @@
 //! A partition with a single replica has min ISR 1 by default, and keeps it during a reassignment.
 //! Otherwise it would refuse acks=all until a new replica has copied the whole log. The topics that
 //! had Kafka's default of 1 when the version began keep that, until a setting gives them a value.
-//!
-//! Each partition has its own `Controller`: the state machine in the metadata that decides its
-//! leader and ISR. The `witness`, if the broker has one, writes the process log: a record of every
-//! step, which `conform accept` checks against the model.
 
 use serde::{Deserialize, Serialize};
 

@@ -2,10 +2,6 @@
 //!
 //! Version 1 is plain JSON. Later versions wrap the JSON, as in `{"metadata-version-2":...}`. The
 //! wrapper makes a version 1 broker fail, where it would otherwise silently ignore the new fields.
-//!
-//! An *entry* is a command in the metadata log, and each metadata version has its own enum of
-//! commands. The `witness`, if the broker has one, writes the process log: a record of every step,
-//! which `conform accept` checks against the model.
 
 use std::io;
 

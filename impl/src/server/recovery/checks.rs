@@ -1,10 +1,7 @@
 //! Passes what this broker's replicas have to say to the controller: objections, deletions that
 //! they plan, their first records, and where their logs end on election (rules W1 to W5, EP1).
 //!
-//! Such a message is a `CheckInput`. A replica *objects* if following its leader would cost it
-//! committed records, and the controller then deposes that leader. The tasks that serve the
-//! partitions (the shards) send their inputs to the one task in this file. It proposes them to the
-//! metadata quorum.
+//! The shards send these inputs to the one task in this file, which proposes them to the quorum.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;

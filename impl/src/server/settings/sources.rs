@@ -1,8 +1,4 @@
 //! Reads settings from a file, the environment and the command line.
-//!
-//! Each source adds `Entry`s, and `Sources::settings` applies them to a `Draft` of the settings.
-//! The table in `table.rs` has a *row* for each setting, with its synonyms and its `Treatment`:
-//! whether klog honours it, ignores it, or accepts only some values.
 
 use std::collections::BTreeMap;
 

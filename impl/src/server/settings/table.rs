@@ -3,19 +3,7 @@
 //! A setting is rejected only if ignoring it would change which data is kept or who has access.
 //!
 //! Each row of `SETTINGS` gives some names of broker settings a `Treatment`. A supported one is
-//! parsed into the `Draft`, which holds the settings until they are checked against each other. The
-//! rows use these parsers, each of which returns a value or says what to write instead:
-//!
-//! | parser | accepts |
-//! |---|---|
-//! | `number(text, range)` | a whole number in the range; `INT` is `i32::MAX` |
-//! | `at_most(text, least, most)` | the same, but lowers a number above `most` to `most` |
-//! | `unless_unlimited(text, least, if_unlimited)` | a number, or -1 for `if_unlimited` |
-//! | `ms(least)` | a duration of at least `least` milliseconds |
-//! | `pause` | a duration in milliseconds, where 0 counts as 1 |
-//!
-//! A topic setting has a `Kind` instead of a parser: `Int(least, most)`, `Long(least)`, a `Choice`
-//! of one value, or a `List` of several.
+//! parsed into the `Draft` by a parser from `values.rs`. A topic setting has a `Kind` instead.
 
 use std::path::PathBuf;
 use std::time::Duration;

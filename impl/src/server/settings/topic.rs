@@ -1,8 +1,7 @@
 //! A topic's settings.
 //!
-//! Settings are stored as validated text, by name (`Values`). `resolve` turns layers of them, such
-//! as a topic's overrides and the defaults, into the two structs that the broker uses:
-//! `TopicConfig` and `Intake`.
+//! Settings are stored as validated text, by name. `resolve` turns layers of them, such as a
+//! topic's overrides and the defaults, into the structs that the broker uses.
 
 use std::collections::BTreeMap;
 
@@ -139,8 +138,7 @@ impl TopicConfig {
 /// The validated values of a topic's settings, by name.
 pub type Values = BTreeMap<String, String>;
 
-/// The settings for validating and converting produced batches. They are separate from
-/// [`TopicConfig`] because adding fields to that public struct would break the API.
+/// The settings for validating and converting produced batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Intake {

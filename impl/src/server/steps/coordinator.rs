@@ -9,11 +9,6 @@
 //! acknowledged write rules that out. The replies of a step that writes nothing wait for a
 //! [`RollCall`] of the ISR instead. Only a heartbeat does not, because it reads no offset and no
 //! assignment, and a member must not lose its session over a slow follower.
-//!
-//! `Hosted` is one replica on this broker, with its log and its pending requests. A *round* is one
-//! pass of the task that serves this partition's shard, a subset of the broker's partitions. It has
-//! the current time, and collects the outputs in `round.out`. A `Step` has the records and the
-//! replies that one call or tick of the groups has produced.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;

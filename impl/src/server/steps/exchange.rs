@@ -1,10 +1,9 @@
 //! An in-flight request: collects the shards' results and encodes the response.
 //!
-//! A *shard* is a subset of the broker's partitions, served by one task. One request can involve
-//! several, and its `Exchange` is complete once all have responded. A produce or an offset lookup
-//! gets one `Outcome` for each partition. A fetch gets a `FetchUpdate` from each shard, and further
-//! ones while it waits for records. Results are stored by the partition's *position* in the
-//! request.
+//! One request can involve several shards, and its `Exchange` is complete once all have responded.
+//! A produce or an offset lookup gets one `Outcome` for each partition. A fetch gets a
+//! `FetchUpdate` from each shard, and further ones while it waits for records. Results are stored
+//! by the partition's *position* in the request.
 
 use super::parts::{FetchUpdate, Fetched, NO_MEMORY, Outcome, Piece, Wait};
 use crate::types::ErrorCode;

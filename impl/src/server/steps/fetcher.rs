@@ -1,8 +1,7 @@
 //! The follower's side of a fetch: combines the fetches of many partitions into one request, and
 //! splits the response into an input for each partition.
 //!
-//! A *frame* is an encoded message. An `Answer` does not copy its records, but points into the
-//! response's frame. Its `spans` say where each batch lies within those records.
+//! An `Answer` does not copy its records, but points into the response's frame.
 
 use std::ops::Range;
 

@@ -3,12 +3,6 @@
 //! Messages from the core ([`Replica`]) are held back until [`Hosted::release`], which follows the
 //! round's flush.
 //!
-//! A *round* is one pass of the task that serves this partition's shard, a subset of the broker's
-//! partitions. It has the current time, and collects the outputs in `round.out`. The core is the
-//! replication state machine, and decides without any I/O. `Partition` executes its writes to the
-//! log. The `witness`, if the broker has one, writes the process log: a record of every step, which
-//! `conform accept` checks against the model.
-//!
 //! | file in `hosted/` | job |
 //! |---|---|
 //! | `reads.rs` | fetches and lookups |
@@ -91,6 +85,7 @@ struct BackedOffFetch {
     fetch: FetchRequest,
 }
 
+/// One replica on this broker, with its log and its pending requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Hosted<D> {
     pub partition: Partition<D>,

@@ -1,8 +1,7 @@
 //! Validates and converts a produced batch before the replica state machine sees it (rule G1).
 //!
-//! The limits come from the topic's settings, which are in two structs: `TopicConfig` and `Intake`.
 //! A batch that needs no change is not copied, but referred to by its position in the request's
-//! bytes, the *frame*.
+//! frame.
 
 use ErrorCode::{CorruptMessage, InvalidRecord, InvalidTimestamp, MessageTooLarge};
 

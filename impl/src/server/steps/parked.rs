@@ -1,11 +1,7 @@
 //! A shard's parked (delayed) fetches, which wait for enough records or for their timeout
 //! (rule F9). A connection has at most one.
 //!
-//! A *shard* is a subset of the broker's partitions, served by one task. A fetch can involve
-//! several shards, and this file tracks only one shard's part of it. The shard passes its new
-//! results to the connection as a `FetchUpdate`. A `Ticket` identifies the request, and a
-//! *position* is a partition's place in it. `Hosted` is one replica on this broker, with its log
-//! and its pending requests.
+//! A fetch can involve several shards, and this file tracks only one shard's part of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,4 @@
 //! A shard's inputs and outputs: the parts of requests and of their responses.
-//!
-//! A *shard* is a subset of the broker's partitions, served by one task. A connection splits each
-//! request into `Work` for the shards, and assembles the response from their `Outcome`s and
-//! `FetchUpdate`s. A shard works in *rounds*: it handles the queued work, flushes, and then sends
-//! its `Output`s.
 
 use std::hash::{Hash, Hasher};
 use std::ops::Range;

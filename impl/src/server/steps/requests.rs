@@ -1,11 +1,7 @@
 //! Splits requests about records into work for the shards. Batches are validated here, so that the
 //! shards spend no time on that.
 //!
-//! A *shard* is a subset of the broker's partitions, served by one task. Splitting gives each shard
-//! its `Work`, in which every partition has its *position* in the request. It also gives an
-//! `Exchange`, which collects the results by position. A partition that fails here has its error in
-//! the exchange at once. The request's `Shape` is its list of topics and partitions, which the
-//! response repeats.
+//! A partition that fails here has its error in the exchange at once.
 
 use std::collections::BTreeMap;
 

@@ -3,10 +3,6 @@
 //! The work happens elsewhere. The leader deletes by advancing the log start in the core, and its
 //! followers adopt that offset. Each replica compacts its own log
 //! ([`crate::storage::log::cleaner`]).
-//!
-//! A *cleaning* is one compaction. It runs in another task and writes new segments, which are then
-//! *swapped* in. As in Kafka, the part of the log that is not yet compacted is *dirty*. `Times` is
-//! the log's time index.
 
 use serde::{Deserialize, Serialize};
 

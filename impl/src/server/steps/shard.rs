@@ -6,9 +6,7 @@
 //! ([`Shard::release`]). Each phase is a separate call, so that the replay of a model trace can
 //! skip the phases that are separate actions in the model.
 //!
-//! `Hosted` is one replica on this broker, with its log and its pending requests. A `Ticket`
-//! identifies a request, and a `Slot` one partition in it. A partition is *touched* once the round
-//! has used it.
+//! A partition is *touched* once the round has used it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -1,10 +1,5 @@
 //! Runs log cleaning, checkpoints and the flushes of closed segments in separate tasks, because
 //! they take too long for a round.
-//!
-//! `Worker` is the task of a shard, which serves a subset of the broker's partitions. A *round* is
-//! one pass of its loop, and the background tasks report back by `Mail`. A *cleaning* is one
-//! compaction. Its new segments replace the old ones in a *swap* of several steps, with flushes in
-//! between. A *closing* is the flushes that a log needs after it has rolled or deleted segments.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -2,11 +2,6 @@
 //!
 //! If the damage is found later, the broker first restarts to get a new broker epoch. The ISR, the
 //! ELR and in-flight fetches all assume that a log is not lost within a broker epoch.
-//!
-//! `Worker` is the task of a shard, which serves a subset of the broker's partitions.
-//! `storage.damaged` has the closed logs that were found damaged at startup, and `self.damaged` the
-//! open ones that were found damaged since. To *set aside* records is to keep them in a stray
-//! directory for the operator, instead of deleting them.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};

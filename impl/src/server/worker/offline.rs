@@ -1,10 +1,8 @@
 //! Delays removing or replacing a log until the partition's leader responds. The leader in the
 //! metadata may be dead and come back with an empty disk, which would make this log the last copy.
 //!
-//! `Worker` is the task of a shard, which serves a subset of the broker's partitions. A replica
-//! that waits like this is *offline*. The worker *probes* its leader with ListOffsets from a
-//! background task, and the leader is *serving* if it responds with an offset. A replica's
-//! `Keeping` decides which records it copies to a stray directory before it drops them.
+//! A replica that waits like this is *offline*. The worker *probes* its leader with ListOffsets
+//! from a background task, and the leader is *serving* if it responds with an offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,8 +2,6 @@
 //!
 //! Kafka has no such request. It is [`KEY`] followed by JSON, and the response is JSON. A broker
 //! that does not know it closes the connection.
-//!
-//! `Worker` is the task of a shard, which serves a subset of the broker's partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,10 +1,6 @@
 //! Opens, updates and deletes a shard's replicas to match the metadata.
 //!
-//! `Worker` is the task of a shard, which serves a subset of the broker's partitions. To *host* a
-//! replica is to open its log and serve it. Each partition has its own `Controller`: the state
-//! machine in the metadata that decides its leader and ISR. A replica's `Keeping` is the metadata
-//! that tells whether its log may be the last copy of committed records. Such a log is *set aside*
-//! in a stray directory instead of being deleted.
+//! A log that may be the last copy of committed records is set aside instead of being deleted.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

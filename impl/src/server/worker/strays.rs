@@ -1,8 +1,7 @@
 //! Sets aside the logs of topics that are missing from the metadata: their records are kept in
 //! stray directories for the operator.
 //!
-//! A *stray directory* is a partition's directory under a new name, which no replica serves. A
-//! missing topic need not have been deleted, because part of the metadata may have been lost.
+//! A missing topic need not have been deleted, because part of the metadata may have been lost.
 
 use std::ops::Range;
 

@@ -6,9 +6,8 @@
 //! records the result in the metadata, where a replica that is later restored from a backup finds
 //! it.
 //!
-//! `Worker` is the task of a shard, which serves a subset of the broker's partitions. It starts an
-//! `Inquiry` in the background. A *purge* is the permission, recorded in the metadata, to remove a
-//! partition's tombstones below an offset.
+//! A *purge* is the permission, recorded in the metadata, to remove a partition's tombstones below
+//! an offset.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

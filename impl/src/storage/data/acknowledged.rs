@@ -1,5 +1,5 @@
 //! How far a running broker has acknowledged each log. The next startup uses this to decide which
-//! logs are intact, meaning that they still have every acknowledged record (rule Y1).
+//! logs are intact (rule Y1).
 //!
 //! There are two files. The *entries file* is in a directory in memory, so it survives a crash of
 //! the process, and is not affected if the disk is restored to an older state. It consists of

@@ -1,13 +1,4 @@
 //! One data folder: its lock, its identity, its checkpoints, and the scan of its logs at startup.
-//!
-//! A *survey* is a scan of a log that repairs nothing. Who starts (`Starter`) decides what happens
-//! on damage. A tool fails. A broker resets a damaged checkpoint file, and lists a damaged log in
-//! `Started::damaged`, to be repaired later from other replicas.
-//!
-//! A *provisional copy* is a `-stray` directory with records that were truncated from a log, and
-//! that the broker keeps for a while (`provisional.rs`). A log's *summary file* is a cache that
-//! lets a broker skip validating the log below its recovery point. `notes` are lines for the
-//! operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};

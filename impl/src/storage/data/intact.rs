@@ -1,10 +1,9 @@
-//! Determines which logs are intact: they have every record that the broker's previous incarnation
-//! acknowledged (rule D3).
+//! Determines which logs are intact (rule D3).
 //!
 //! After a clean shutdown every log is intact. After a crash, each recovered log is compared with
-//! its *entry*: the end offset, last epoch and size that the previous process noted in a file in
-//! memory before each acknowledgement (`acknowledged.rs`). The broker reports the intact logs when
-//! it registers, and the controller treats those replicas as cleanly shut down (rule Y1).
+//! the entry that the previous process noted for it (`acknowledged.rs`). The broker reports the
+//! intact logs when it registers, and the controller treats those replicas as cleanly shut down
+//! (rule Y1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,10 +1,9 @@
 //! Provisional copies of truncated records.
 //!
 //! Before a follower truncates its log after an ordinary leader change, it copies the records to a
-//! *stray* directory: one next to the log's, whose name ends in `-stray`, and that no broker
-//! serves. A marker file makes that copy *provisional*. It then belongs to its partition's log, and
-//! the broker deletes it without telling anyone once it is obsolete. Removing the marker hands it
-//! over to the operator.
+//! stray directory. A marker file makes that copy *provisional*. It then belongs to its partition's
+//! log, and the broker deletes it without telling anyone once it is obsolete. Removing the marker
+//! hands it over to the operator.
 
 use super::LogDirs;
 use super::layout::TopicPartition;

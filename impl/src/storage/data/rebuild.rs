@@ -7,10 +7,9 @@
 //! and is filled from another replica. The damaged log is *believed* if it belongs to the topic and
 //! its leader epochs can be read. Otherwise nothing is taken from it.
 //!
-//! The new log is built in a *scratch* directory, whose name ends in `-delete`. Once complete, it
-//! is renamed to one that ends in [`COMPLETE`]. From then on a starting broker finishes the
-//! exchange. A damaged log that may still matter is kept as a *stray*, in a directory that no
-//! broker serves.
+//! The new log is built in a scratch directory. Once complete, it is renamed to one that ends in
+//! [`COMPLETE`]. From then on a starting broker finishes the exchange. A damaged log that may still
+//! matter is set aside.
 
 use std::ops::Range;
 use std::path::Path;

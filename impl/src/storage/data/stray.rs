@@ -1,9 +1,9 @@
-//! Preserves records that a broker stops serving but must not destroy. They go into a directory
-//! next to the partition's. It has Kafka's `-stray` suffix, so no broker reads or deletes it.
+//! Sets records aside that a broker stops serving but must not destroy. They go into a *stray
+//! directory* next to the partition's. It has Kafka's `-stray` suffix, so no broker reads or
+//! deletes it.
 //!
 //! A copy is made in a *scratch* directory, whose name ends in `-delete`, and is renamed once it is
-//! complete. Startup deletes the scratch directories that a crash has left. A *provisional* copy is
-//! one that the broker may delete again by itself (`provisional.rs`).
+//! complete. Startup deletes the scratch directories that a crash has left.
 
 use std::ops::Range;
 use std::path::PathBuf;

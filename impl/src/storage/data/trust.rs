@@ -1,7 +1,6 @@
 //! Decides whether a starting broker may skip validating a log below its recovery point.
 //!
-//! The *summary file* is a cache in a log's directory, with the state that the broker has derived
-//! from the log's batches. Here only its existence and its time of change matter.
+//! Only the existence of the log's summary file and its time of change matter here.
 
 use super::layout::Directory;
 use crate::storage::disk::{Disk as _, FsDisk};

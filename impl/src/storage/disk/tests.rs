@@ -1,9 +1,5 @@
 //! Tests that every `Disk` implementation meets the contract. Also tests power loss and fault
 //! injection.
-//!
-//! `MemDisk` simulates a power loss, in which a `Survival` says what each file keeps of its
-//! unflushed changes. `FaultyDisk` fails one call: an armed `Fault` lets `after` calls succeed, and
-//! if the next is an append, `tear` bytes of it are still written.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

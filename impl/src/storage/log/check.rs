@@ -3,9 +3,6 @@
 //!
 //! A batch's checksum covers neither its base offset nor its leader epoch. So the offset is checked
 //! against the neighbouring batches, and the epoch against the log's epoch checkpoint.
-//!
-//! An [`Extent`] is a byte range of whole batches in one segment, with the offset at which they
-//! end. `first_byte` looks up in the offset index where to begin reading for an offset.
 
 use std::ops::Range;
 

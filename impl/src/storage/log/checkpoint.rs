@@ -1,8 +1,7 @@
 //! The small files next to the segments, each replaced atomically and durably.
 //!
 //! They hold the leader epochs, the high watermark, the log start, a truncation in progress and the
-//! clean shutdown marker. All but the last use Kafka's checkpoint format: a version line, a count
-//! line, and one line per entry. `checkpoint/text.rs` has that format, and its checksum.
+//! clean shutdown marker. All but the last use Kafka's checkpoint format (`checkpoint/text.rs`).
 
 mod text;
 

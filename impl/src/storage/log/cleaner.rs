@@ -1,4 +1,5 @@
-//! Log compaction, which keeps only the latest record of each key, at its original offset.
+//! Log compaction, which keeps only the latest record of each key, at its original offset. One run
+//! of it is a *cleaning*.
 //!
 //! [`Log::plan_cleaning`] selects closed segments. [`Cleaning::run`] writes their replacements, and
 //! can run on any thread. [`Log::swap_in`] installs the replacements oldest first, so a value is

@@ -1,7 +1,7 @@
 //! Gives one log the bytes of another: a copy of its tail, or a link to a whole segment.
 //!
 //! The copy preserves records that are about to be truncated. The link serves the repair of a
-//! damaged log, which builds a new log beside it. A [`Salvage`] reads that log's good batches.
+//! damaged log, which builds a new log beside it.
 //!
 //! A copy gets two small files that recovery reads: an empty `compacted` file, which allows any gap
 //! in the offsets, and `log-start`, which hides the records below an offset.

@@ -1,4 +1,4 @@
-//! Deletes the front of a log.
+//! Deletes the *front* of a log, which is its oldest records.
 //!
 //! A standalone log makes each step durable by itself, and stores its start in its own `log-start`
 //! file. A broker stores the starts of all logs of a data folder in one file,

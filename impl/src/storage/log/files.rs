@@ -6,8 +6,8 @@
 //! A crash can interrupt any of these steps.
 //!
 //! Recovery therefore removes every `.cleaned` and `.deleted` file, and finishes the swap of each
-//! usable `.swap` file. An *intent* is the stored target of a truncation that a crash interrupted.
-//! *Companions* are the files beside a segment other than its log file and its offset index.
+//! usable `.swap` file. *Companions* are the files beside a segment other than its log file and its
+//! offset index.
 
 use super::LogError;
 use super::checkpoint::Intent;

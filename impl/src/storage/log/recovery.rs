@@ -3,11 +3,9 @@
 //! A [`Survey`] validates everything first, so damage is an error that leaves the files untouched.
 //! This file makes the repairs that the survey calls for.
 //!
-//! The survey says where the valid batches end, and why. A *torn tail* is an incomplete write at
-//! the end of the log, and *damage* is any other invalid data. An *intent* is the stored target of
-//! a truncation that a crash interrupted, which recovery finishes. The survey's `outer` offsets are
-//! the log's entries in the checkpoints of its data folder, and are all 0 if it has none. Its
-//! `checkpoints` are the same offsets, corrected for later truncations and deletions.
+//! The survey's `outer` offsets are the log's entries in the checkpoints of its data folder, and
+//! are all 0 if it has none. Its `checkpoints` are the same offsets, corrected for later
+//! truncations and deletions.
 
 use std::ops::ControlFlow;
 

@@ -4,8 +4,8 @@
 //! A broker cannot wait for that, and flushes it in the background. Until then a marker file says
 //! that the segment may be incomplete, so that recovery can tell a power loss from damage.
 //!
-//! That background flush is called *closing*. It also serves a *sweep*, which removes the segments
-//! below the log start once the producer snapshot at that offset is durable (`deletion.rs`).
+//! That background flush is called *closing*. It also serves the sweep of deleted segments
+//! (`deletion.rs`).
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;

@@ -2,11 +2,6 @@
 //!
 //! A batch's checksum covers neither its base offset nor its leader epoch. So a batch is good only
 //! if the epoch checkpoint confirms its epoch, and its neighbours confirm its offset.
-//!
-//! Compaction leaves gaps in the offsets too. The log's `compacted` file says where: it holds the
-//! offset below which gaps within a segment are expected. If it is empty, any gap is expected. If
-//! it was found damaged, it holds `COMPACTED_ANYWHERE`, which explains any gap except one before
-//! the log's last batch.
 
 use klog_host::Limit;
 

@@ -3,8 +3,6 @@
 //!
 //! Kafka writes one entry per producer. klog writes one entry for each batch that it remembers for
 //! deduplication, oldest first. Kafka can read such a file, and uses each producer's last entry.
-//!
-//! A log keeps the names of its snapshot files in `companions`, among those of Kafka's indexes.
 
 use super::files::SNAPSHOT;
 use super::{Log, LogError, checkpoint, split_name};

@@ -4,14 +4,14 @@
 //! agree.
 //!
 //! The scan ends at the first *defect*. That is a *torn tail* if a crash explains it: invalid bytes
-//! at the end of the last segment, with no valid batch after them. Anything else is *damage*. An
-//! *intent* is the stored target of a truncation that a crash interrupted, and the scan reads the
-//! log as if that truncation had finished. An *orphan* is an index whose segment is missing.
+//! at the end of the last segment, with no valid batch after them. Anything else is *damage*. The
+//! scan reads the log as if an interrupted truncation had finished. An *orphan* is an index whose
+//! segment is missing.
 //!
 //! A gap in the offsets is a defect unless compaction explains it. Kafka's cleaner checkpoint and
-//! klog's `compacted` file each give an offset below which gaps are expected. If the latter was
-//! found damaged, it holds `COMPACTED_ANYWHERE`, which explains any gap but one before the last
-//! batch.
+//! klog's `compacted` file each give an offset below which gaps are expected. An empty `compacted`
+//! file allows any gap. If the file was found damaged, it holds `COMPACTED_ANYWHERE`, which
+//! explains any gap but one before the last batch.
 
 use std::ops::ControlFlow;
 

@@ -4,9 +4,7 @@
 //! each of which must be durable before the next. A broker does those flushes in the background.
 //!
 //! A new segment is first named `.cleaned`, then `.swap` once recovery may rely on it, and at last
-//! gets its plain name. Before that, the log's `compacted` file must allow the gaps in its offsets:
-//! it holds the offset below which gaps are due to compaction. A *group* is a run of adjacent old
-//! segments with their one replacement, which is `None` if nothing changed.
+//! gets its plain name. Before that, the log's `compacted` file must allow the gaps in its offsets.
 
 use super::cleaner::{Cleaned, Group, segment_count};
 use super::files::{CLEANED, SNAPSHOT, SWAP};

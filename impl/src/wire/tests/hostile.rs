@@ -1,9 +1,4 @@
 //! Malformed input: a decoder returns a message or an error, within its memory bound.
-//!
-//! A frame is a length prefix of 4 bytes, a header and a message. `cases(count, is_sparse)` returns
-//! a valid frame of every message in every version. Its values count up from `count`, and if it is
-//! sparse, every nullable field is null. `request_frame` and `response_frame` encode a message in
-//! its default version, and `samples` has the smallest value of some structs.
 
 use std::sync::LazyLock;
 

@@ -1,9 +1,5 @@
 //! Compares messages that have several versions with the oracle. Covers fields that only some
 //! versions have, defaults, non-flexible encodings and long tagged fields.
-//!
-//! The *oracle* is the crate `kafka-protocol` (`kp`). `structs!` generates each struct with its
-//! `Codec`. `[4..]` before a field gives the versions that have it, and `= true` its value in the
-//! others.
 
 use kafka_protocol::messages as kp;
 use kafka_protocol::protocol::{Encodable, StrBytes};

@@ -4,12 +4,6 @@
 //! it from a leader whose disk is wrong (rule W2). Followers learn the new log start from their
 //! next fetch. The metadata records each allowed deletion, and a replica that has missed one
 //! carries it out when it leads.
-//!
-//! `Hosted` is one replica on this broker, with its log and its pending requests. A *round* is one
-//! pass of the task that serves this partition's shard, a subset of the broker's partitions. It has
-//! the current time, and collects the outputs in `round.out`. A `Slot` identifies one partition of
-//! one request, and gets exactly one outcome. The replica's *checks* come with the metadata, and
-//! have `deletable`: the offset below which the controller has allowed deletions.
 
 use super::Hosted;
 use crate::controller::CheckInput;

@@ -1,16 +1,15 @@
 //! Decides which records a replica must copy to a stray directory before it truncates them.
 //!
-//! Records that may be committed, and on no other replica, are *set aside*. The high watermark can
+//! Records that may be committed, and on no other replica, are set aside. The high watermark can
 //! understate what is committed: it lags on a follower, and falls back to the last checkpoint after
 //! a crash. The decision therefore also considers unclean elections.
 //!
-//! Records that merely diverge from the leader's get a *provisional* copy, because their truncation
+//! Records that merely diverge from the leader's get a provisional copy, because their truncation
 //! may be stale: that leader may have been deposed, and a later one may have committed the records
 //! (docs/recovery.md).
 //!
-//! A stray directory lies beside the log, and no replica serves it. A copy that is set aside
-//! stays there, and the operator is warned. A provisional copy is deleted silently once it is
-//! obsolete. It is set aside too if an unclean election comes first.
+//! A copy that is set aside stays there, and the operator is warned. A provisional copy is deleted
+//! silently once it is obsolete. It is set aside too if an unclean election comes first.
 
 use std::ops::Range;
 

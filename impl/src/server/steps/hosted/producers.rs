@@ -3,8 +3,6 @@
 //! A follower that resumes at its leader's log start has never seen the deleted batches, and could
 //! not recognise their retries. So it asks the leader for that state, before it fetches again and
 //! joins the ISR. A leader that lacks the state asks the members of its ISR.
-//!
-//! `Hosted` is one replica on this broker, with its log and its pending requests.
 
 use serde::{Deserialize, Serialize};
 

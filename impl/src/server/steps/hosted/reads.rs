@@ -1,14 +1,6 @@
 //! A leader's reads: fetches, and lookups of offsets.
 //!
-//! `Hosted` is one replica on this broker, with its log and its pending requests. The *core* is the
-//! partition's replication state machine, `Replica`. It decides which offsets a request may read,
-//! and leaves its response in `held`. This file then reads the records, as a `Piece`: bytes in
-//! memory, or a range of a file for a zero-copy send. A fetch is *parked* while it waits for
-//! records. The `witness`, if the broker has one, writes the process log: a record of every step,
-//! which `conform accept` checks against the model.
-//!
-//! An *extent* is a range of whole batches in one segment file. Only a replica in a real broker has
-//! `keeping`, and only that one survives damage to its log. A standalone `Node` fails instead.
+//! The core decides which offsets a request may read, and this file then reads the records.
 
 use super::{FollowerStart, Hosted};
 use crate::partition::records::headers;

@@ -1,9 +1,8 @@
 //! What a replica does on a full disk: it takes no more records, but goes on with everything else.
 //!
-//! `Hosted` is one replica on this broker, with its log and its pending requests. A disk's
-//! *reserve* is some files that only take up space, and that small writes may use up. Before a
-//! truncation, a replica copies the affected records to a stray directory, so even a truncation
-//! needs room. If there is none, the fetch response or the metadata that would cause it must wait.
+//! Before a truncation, a replica copies the affected records to a stray directory, so even a
+//! truncation needs room. If there is none, the fetch response or the metadata that would cause it
+//! must wait.
 
 use klog_host::Room;
 

@@ -1,9 +1,7 @@
 //! A log's summary: its producer state and time index. Both can be rebuilt from the batches. The
 //! broker stores them periodically, so that at startup it reads only the later batches.
 //!
-//! `Hosted` is one replica on this broker, with its log and its pending requests. Its time index is
-//! part of `retention`. Only a broker stores summaries. A standalone `Node` does not, and is
-//! recognised by having no `keeping`.
+//! A standalone `Node` stores no summaries.
 
 use klog_host::Limit;
 

@@ -1,13 +1,5 @@
 //! Tests that every kind of truncation copies records to a stray directory if they may be the last
 //! copy.
-//!
-//! `Hosted` is one replica on this broker, with its log and its pending requests. A *stray
-//! directory* lies beside the log, and keeps truncated records for the operator. `Keeping` is the
-//! metadata that decides what goes there. Its `unclean` is the epoch of the last unclean election.
-//!
-//! Truncated records are *set aside* for good if the log predates that election. Otherwise only
-//! those that have diverged from the leader's get a *provisional* copy, which is deleted once they
-//! cannot be the last copy of committed records.
 
 use super::*;
 use crate::controller::{Controller, Elr};

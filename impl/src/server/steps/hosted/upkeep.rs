@@ -1,11 +1,7 @@
 //! A replica's log maintenance: flushes, rolls and compaction.
 //!
-//! `Hosted` is one replica on this broker, with its log and its pending requests. A *round* is one
-//! pass of the task that serves this partition's shard, a subset of the broker's partitions. It has
-//! the current time, and collects the outputs in `round.out`. A *cleaning* is one compaction of the
-//! log. It is planned here, runs in another task, and writes new segments, which are then swapped
-//! in. A tombstone is removed only below `clean_everywhere`, the offset up to which every replica
-//! has compacted.
+//! A cleaning is planned here and runs in another task. A tombstone is removed only below
+//! `clean_everywhere`, the offset up to which every replica has compacted.
 
 use super::Hosted;
 use crate::partition::Partition;

@@ -1,9 +1,7 @@
 //! Decides whether a starting broker can trust what its previous incarnation noted as acknowledged.
 //!
-//! A running broker keeps one *entry* for each log, with the end offset and size that it has
-//! acknowledged, in a file in memory. That file begins with a header that names the broker epoch
-//! and the machine's boot. The data folder has a copy of the header in `.klog_acknowledged`. The
-//! entries count only if the two headers are equal and the machine has not restarted.
+//! The entries count only if their file has the same header as `.klog_acknowledged` in the data
+//! folder, and the machine has not restarted.
 
 use std::collections::BTreeMap;
 

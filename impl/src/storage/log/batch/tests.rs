@@ -1,9 +1,8 @@
 //! Tests the batch format with a known vector, with the `kafka-protocol` crate, and on corrupt
 //! data.
 //!
-//! The *oracle* is that crate's implementation of the format. In a batch, bytes 0 to 7 are the base
-//! offset, 8 to 11 the length, 12 to 15 the leader epoch, and 17 to 20 the checksum of all that
-//! follows.
+//! In a batch, bytes 0 to 7 are the base offset, 8 to 11 the length, 12 to 15 the leader epoch, and
+//! 17 to 20 the checksum of all that follows.
 
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;

@@ -1,12 +1,4 @@
 //! Compares compaction with an oracle on every short log, and injects a crash at each disk call.
-//!
-//! `SMALL` gives segments of one or two batches. A power loss keeps either a file's flushed state
-//! (`Survival::FLUSHED`) or all its changes (`Survival::ALL`). An armed `Fault` lets `after`
-//! changing calls succeed, and then fails them all, like a crash.
-//!
-//! A cleaning has three parts: `plan_cleaning` selects the closed segments, `run` writes their
-//! replacements, and `swap_in` begins to install those. A `Policy` says what may be removed. The
-//! log's `compacted` file holds the offset below which gaps in the offsets are due to compaction.
 
 use std::collections::BTreeMap;
 

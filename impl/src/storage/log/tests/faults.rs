@@ -1,8 +1,4 @@
 //! Disk failures: the log reports the error, rejects further writes, and recovers when reopened.
-//!
-//! An armed `Fault` lets `after` calls succeed and fails the next one. If that is an append, `tear`
-//! bytes of it are still written. `put(log, epoch, values)` appends one batch as the leader, and
-//! `values` reads each record back as its epoch and value. `SMALL` gives segments of two batches.
 
 use super::{
     Disk, Epoch, FIRST_LOG, FsDisk, Log, LogConfig, LogError, MemDisk, Offset, SMALL, TestDisk,

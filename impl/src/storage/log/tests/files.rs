@@ -1,7 +1,4 @@
 //! The checkpoint files: Kafka's layout, and the errors for corrupt files.
-//!
-//! A checkpoint has a version line, a line with the number of entries, and one line for each entry.
-//! klog adds a checksum as blanks at the end, which the tests trim.
 
 use std::collections::BTreeMap;
 

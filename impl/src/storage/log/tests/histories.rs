@@ -1,7 +1,4 @@
 //! Every short history of operations, compared with a naive oracle.
-//!
-//! `put` appends a batch as the leader, `replicated` encodes one as a leader sends it, and `values`
-//! reads each record back as its epoch and value. `SMALL` gives segments of two batches.
 
 use super::{
     Disk, FsDisk, Log, LogConfig, MemDisk, Offset, Recovery, SMALL, TestDisk, epochs, open, put,

@@ -1,10 +1,4 @@
 //! Logs as Kafka leaves them: with gaps, old formats, preallocated ends and half-done swaps.
-//!
-//! `replicated(base, epoch, values)` encodes a batch as a leader sends it, and `put` appends one as
-//! the leader. `SMALL` gives segments of two batches. An armed `Fault` lets `after` changing calls
-//! succeed, and then fails them all, like a crash.
-//!
-//! An empty file `compacted` tells klog that any gap in the offsets is due to compaction.
 
 use std::io::Write as _;
 

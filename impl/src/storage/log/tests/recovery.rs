@@ -1,8 +1,5 @@
 //! Tests recovery by truncating a file, or flipping a bit in it, at each byte position in turn.
 //!
-//! `put(log, epoch, values)` appends one batch as the leader, and `values` reads each record back
-//! as its epoch and value. `open` returns the log and its `Recovery`, whose `cut` is the torn tail.
-//!
 //! In a batch, bytes 0 to 7 are the base offset and bytes 12 to 15 the leader epoch. The checksum
 //! covers neither.
 

@@ -1,9 +1,5 @@
 //! A roll and a new epoch wait for no flush, and a power loss afterwards still leaves a prefix.
 //!
-//! After `defer_flushes`, a log leaves the flushes of its closed segments to a broker, which calls
-//! `begin_closing`, flushes the files, and calls `finish_closing`. The same step removes deleted
-//! segments, once their producer snapshot is durable. `put(log, epoch, values)` appends one batch.
-//!
 //! `flushed` is the offset that the log knows to be durable, and `durable` the one that really is.
 //! A log here rolls only on `roll_now`.
 

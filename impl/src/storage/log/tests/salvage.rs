@@ -1,10 +1,4 @@
 //! No flipped bit makes a checkpoint say something else, or a damaged log yield a wrong batch.
-//!
-//! A `Salvage` reads the *good* batches of a damaged log: those whose checksum, epoch and offset
-//! can be confirmed. The checksum does not cover the base offset, which is a batch's first 8 bytes.
-//! The file `compacted` says which gaps in the offsets are due to compaction. If it was found
-//! damaged, it holds `COMPACTED_ANYWHERE`. `filled` returns a log of five batches in three
-//! segments.
 
 use super::*;
 use crate::storage::log::batch;

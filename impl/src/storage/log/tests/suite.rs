@@ -1,10 +1,4 @@
 //! Tests the log's operations and file layout, both in memory and on the file system.
-//!
-//! `put(log, epoch, values)` appends one batch as the leader, `produced` encodes one as a producer
-//! does, and `replicated(base, epoch, values)` as a leader sends it. `values` reads each record
-//! back as its epoch and value. `filled` returns a log of five batches, which begin and end at
-//! `BOUNDS`: 0, 1, 3, 6, 7 and 8. It uses `SMALL`, which gives segments of two batches. `open`
-//! returns the log and its `Recovery`, which is the default if nothing was repaired.
 
 use super::{
     BOUNDS, Epoch, FIRST_INDEX, FIRST_LOG, FsDisk, Log, LogConfig, LogError, MemDisk, Offset,

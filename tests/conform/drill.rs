@@ -10,10 +10,6 @@
 //! | `audit.rs` | the last writes and reads, which decide whether a record is lost |
 //! | `record.rs` | what happened in an attempt |
 //! | `protocol.rs`, `driver.rs` | the messages to and from a driver, and `conform`'s side of them |
-//!
-//! A *drill* is a short list of steps, such as writes, pauses and kills, with which some faulty
-//! protocol loses a record in the model. A *driver* is a child process that carries the steps out
-//! on one system.
 
 pub mod attempt;
 mod audit;

@@ -2,9 +2,6 @@
 //!
 //! The model decides which actions are enabled. The real code executes them, and everything shown
 //! is observed on the real code.
-//!
-//! The Explorer is the browser view that steps through a scenario. A *side* is one protocol that it
-//! runs, a *story* is a stored path that it shows, and the `Library` lists both.
 
 use std::sync::Arc;
 

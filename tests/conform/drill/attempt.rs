@@ -1,10 +1,4 @@
 //! One drill on one new cluster: takes the steps, brings every broker back, and reads the log.
-//!
-//! A *script* is a drill that the model has found, or a line of steps that the user has typed. The
-//! *driver* is the child process that runs the cluster, and its *greeting* says what it can do. The
-//! `Operator` sends it the steps, and keeps the `Record` of the attempt. The *pace* is how long the
-//! brokers run undisturbed after a step, and `session` is their session timeout. An attempt is *off
-//! course* once the cluster has reacted otherwise than expected.
 
 use std::path::Path;
 use std::time::Duration;

@@ -3,9 +3,7 @@
 //! A read counts only if it reaches a new, acknowledged record, which shows that the high watermark
 //! has caught up. A record is lost if two such reads miss it, and the cluster settles between them.
 //!
-//! The `Operator` talks to the cluster. Its `writes` is the number of the latest record, and its
-//! *pace* is the unit of all waits. Each try to write record 3 has a value of its own: `r3`, then
-//! `r3-2`, and so on. `Obstacle::Missed` means that something did not work this time.
+//! Each try to write record 3 has a value of its own: `r3`, then `r3-2`, and so on.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

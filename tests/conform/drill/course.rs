@@ -7,8 +7,6 @@
 //! The model's brokers b1, b2 and b3 are *parts*, and a `Cast` says which real broker plays each. A
 //! *situation* is the leader, the ISR and the acknowledged records. A step lists in `then` the
 //! situations on the way to the loss, and in `or` those that a system without the bug may be in.
-//! The `Operator` takes the steps, and `seen` is the last situation that it saw. After a *hurried*
-//! step the next comes at once, and after any other the brokers run for one *pace*.
 
 use klog_drill::drill::{Drill, Situation, Step};
 use klog_drill::operation::Operation;

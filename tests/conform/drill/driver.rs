@@ -1,8 +1,7 @@
 //! `conform`'s side of the driver protocol.
 //!
-//! A *driver* is a child process that runs a cluster of the system under test. It first prints a
-//! greeting, and then answers each request with one line of JSON. Its responses are checked here,
-//! so that a bug in the driver is not taken for a lost record.
+//! The driver's responses are checked here, so that a bug in the driver is not taken for a lost
+//! record.
 
 use std::path::Path;
 use std::process::Command;

@@ -2,12 +2,8 @@
 //!
 //! Waits depend on the steps and not on the model, so `--steps` repeats a drill's timing.
 //!
-//! The *driver* is the child process that runs the cluster, and `roles` tracks which brokers lead,
-//! are paused, cut off or down. A broker is *heard* if it runs and can reach the controller. The
-//! *incumbent* is a leader that was paused or cut off, and whose successor has not been awaited
-//! yet. After a *hurried* step the next comes at once. The drill is *off course* once a step has
-//! failed, or the cluster has reacted otherwise than expected. `Obstacle::Missed` is a request that
-//! did not work this time.
+//! A broker is *heard* if it runs and can reach the controller. The *incumbent* is a leader that
+//! was paused or cut off, and whose successor has not been awaited yet.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;

@@ -1,8 +1,7 @@
 //! What happened in an attempt, and its result.
 //!
-//! An *attempt* is one run of a drill's steps on a new cluster. It is *off course* once the cluster
-//! has reacted otherwise than expected. A `Record` is the account of an attempt. The records in the
-//! cluster's log appear here as their values, such as `r3`.
+//! An *attempt* is one run of a drill's steps on a new cluster. The records in the cluster's log
+//! appear here as their values, such as `r3`.
 
 use std::collections::BTreeSet;
 
@@ -55,6 +54,7 @@ pub struct Event {
     pub then: String,
 }
 
+/// The account of one attempt.
 #[derive(Clone, Debug, Default, Serialize)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about an attempt")]
 pub struct Record {

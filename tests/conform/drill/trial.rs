@@ -1,9 +1,4 @@
 //! Attempts a drill until it has a result.
-//!
-//! A *trial* is all attempts of one drill, each on a new cluster, and a `Record` is the account of
-//! one attempt. An attempt is *off course* if the cluster reacted otherwise than the model. The
-//! *prediction* says whether the model of this system keeps or loses the record. The *pace* is how
-//! long the brokers run undisturbed after each step.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -34,6 +29,7 @@ pub struct Plan<'a> {
     pub keep: Option<&'a Path>,
 }
 
+/// All attempts of one drill, each on a new cluster.
 #[derive(Debug, Default)]
 pub struct Trial {
     pub records: Vec<Record>,

@@ -4,9 +4,8 @@
 //! broker, and the cluster shows that it has noticed each failure.
 //!
 //! A *line* is the text of `--steps`. Its steps name brokers by role, such as `leader`, and one
-//! step can stand for operations on several brokers. The `Operator` takes those on the cluster.
-//! After a *hurried* step, written with `!`, the next comes at once. A broker is *away* while it is
-//! paused, cut off or down, and *heard* if it runs and can reach the controller.
+//! step can stand for operations on several brokers. After a *hurried* step, written with `!`, the
+//! next comes at once. A broker is *away* while it is paused, cut off or down.
 
 use std::thread::sleep;
 

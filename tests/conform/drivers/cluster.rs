@@ -3,9 +3,7 @@
 //! The cluster has one more node than the drill has brokers. That node is the controller, holds no
 //! replica, and is never disturbed.
 //!
-//! A driver is the child process through which `conform drill` runs a real cluster. It reads one
-//! request per line, such as to write a record or to kill a broker, and prints one response. To
-//! *cut* a link is to hold its bytes in a proxy. To *drop the tail* is to take from a killed
+//! To *cut* a link is to hold its bytes in a proxy. To *drop the tail* is to take from a killed
 //! broker's log what it had not flushed, as a power loss may.
 
 use std::collections::BTreeMap;

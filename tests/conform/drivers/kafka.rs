@@ -1,8 +1,4 @@
 //! Stock Apache Kafka from Maven Central: on ZooKeeper before 3.7, and with KRaft from then on.
-//!
-//! This file tells the driver of `conform drill` how to configure and start the nodes. The `Layout`
-//! has their addresses and folders. The node `CONTROLLER` holds no replica, and is never disturbed.
-//! To let a drill *cut* a link, brokers reach each other through a proxy.
 
 use std::fmt::Write as _;
 use std::fs;

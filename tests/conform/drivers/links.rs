@@ -1,7 +1,6 @@
 //! The links of a cluster, which pass through a proxy. A cut holds their bytes until it is healed.
 //!
-//! An *entrance* is a port of the proxy that forwards to one listener. A *lane* is one kind of
-//! traffic from one node to another, such as fetch requests. In a `Link`, the controller is node 0.
+//! In a `Link`, the controller is node 0.
 
 use std::io;
 use std::net::SocketAddr;

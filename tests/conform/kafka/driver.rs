@@ -1,8 +1,6 @@
 //! Builds the Java project and drives Kafka's classes through a trace, in a child process.
 //!
-//! A trace lists the model's steps, with the states after each. Kafka gets only the actions, and
-//! responds with an [`Observation`] of its own state after each. A state's *ghost* is the history
-//! that properties need and no node stores, such as which records were ever committed.
+//! Kafka gets only the actions, and responds with an [`Observation`] of its own state after each.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};

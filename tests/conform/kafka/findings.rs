@@ -1,8 +1,4 @@
 //! Evaluates the properties on the states of a run, and finds the faults behind a violation.
-//!
-//! `kafka-4.x` is the model with the *faults*, or broken rules, that Kafka has. A [`Run`] is the
-//! states that Kafka, or the model, went through in the steps of a trace. A *gap* is one of the
-//! flaws of Kafka that docs/findings.md reports.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,9 +1,7 @@
 //! The *limits* of the model: known differences between the protocol `kafka-4.x` and Apache Kafka,
 //! each with its reason.
 //!
-//! A replay drives Kafka's classes through a trace of the model, and compares an [`Observation`]
-//! after each step. At the first [`Mismatch`], [`of`] looks for a limit that explains it. A
-//! *proposal* is a leader's AlterPartition request.
+//! At a replay's first [`Mismatch`], [`of`] looks for a limit that explains it.
 
 use klog_search::system::state::State;
 use klog_trace::action::{CONTROLLER, Node};

@@ -4,9 +4,6 @@
 //! difference if it first departs from the trace in the same step, and either matches Kafka in
 //! every field of that step or does not enable the step. A difference also counts as explained if
 //! one of the [`limits`] applies.
-//!
-//! A *fault* is a broken rule of the model, and `kafka-4.x` is the model with those that Kafka has.
-//! A [`Run`] is what Kafka's classes did in the steps of a trace.
 
 use std::collections::BTreeMap;
 

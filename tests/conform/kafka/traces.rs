@@ -1,9 +1,4 @@
 //! Generates traces of the protocol `kafka-4.x`: its core set, random walks, and scripts.
-//!
-//! `kafka-4.x` is the model with Kafka's own flaws, and its traces are replayed on Kafka's classes.
-//! The *core set* covers every *class* of step, where steps of one class differ only in numbers.
-//! *Bounds* give the cluster, and a *budget* for each kind of failure, which is how often it may
-//! happen.
 
 use std::collections::BTreeMap;
 

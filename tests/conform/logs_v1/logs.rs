@@ -8,8 +8,7 @@
 //! are related only by message numbers and shared events ([`EventKind`]).
 //!
 //! An event says what the process `took` as input, which messages it `sent`, and last, under the
-//! key `shows`, its state afterwards. The *bounds* of a run have a *budget* for each kind of
-//! failure, which is how often it may happen.
+//! key `shows`, its state afterwards.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -10,10 +10,7 @@
 //! running. An exit is delayed until no other event can be taken. If that leads to a dead end, the
 //! last few hundred events are tried in other orders.
 //!
-//! Each process has a log, and process 0 is the controller. An event says what the process `took`
-//! as input, and what it `did`. A *shared* event, such as a broken connection, is in the logs of
-//! all its participants. The [`Walk`] is the model's current state: `try_step` computes a step
-//! without taking it, `go` takes that step, and `go_to` returns to a state that `row` has saved.
+//! Process 0 is the controller.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;

@@ -8,8 +8,7 @@
 //! | `cluster.rs`, `process.rs` | the supervisor, and a broker as its child |
 //! | `proxy.rs`, `power.rs` | the network between brokers, and what a power loss does to a log |
 //!
-//! The clients and the judge of their responses are those of the simulator. A *process log* has the
-//! steps of one broker process, which a second judge checks against the model.
+//! The clients and the judge of their responses are those of the simulator.
 
 mod cluster;
 mod episodes;

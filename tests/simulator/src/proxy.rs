@@ -4,9 +4,8 @@
 //! pair. All followers connect to a leader's advertised listener, so the proxy identifies them by
 //! their client id.
 //!
-//! A *lane* is one direction of the fetch or quorum connections, and a *link* is a lane between two
-//! brokers. Its *flow* says whether the bytes are forwarded, delayed, held or cut. A connection is
-//! *stranded* if its sender's end is closed while its requests are kept, to be delivered late.
+//! A connection is *stranded* if its sender's end is closed while its requests are kept, to be
+//! delivered late.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};

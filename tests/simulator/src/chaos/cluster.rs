@@ -1,10 +1,5 @@
 //! The supervisor: it starts, signals and kills the brokers, adds end markers to their process
 //! logs, and collects what they report.
-//!
-//! A *process log* is the file in which one broker process records its steps for the judge. A
-//! *view* is a broker's copy of the metadata, which it reports whenever it changes. Brokers reach
-//! each other only through a proxy that injects network faults. An *entrance* is a port of that
-//! proxy, which forwards to one port of one broker.
 
 use std::fs;
 use std::io;

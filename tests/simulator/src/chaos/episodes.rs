@@ -3,9 +3,7 @@
 //! Correct code and mutants get the same schedules.
 //!
 //! An episode gives the roles `a`, `b` and `c` to the first three brokers, and `a` leads at first.
-//! It is written with the methods of `Script`, at the end of this file. A *lane* is one direction
-//! of the fetch or quorum connections. Its *flow* says whether the proxy between the brokers
-//! forwards, delays, holds or drops the bytes.
+//! It is written with the methods of `Script`, at the end of this file.
 //!
 //! Schedules contain only failures that the protocol promises to survive, so no record may be lost.
 //! Only one broker per run ever loses power, and no other broker dies in the same episode. The

@@ -1,10 +1,6 @@
 //! Executes the steps of a schedule under client load, and then reads every replica back.
 //!
-//! A *schedule* is a list of steps, such as killing a broker or holding back its fetches. The steps
-//! form *episodes*, and the cluster is healed before each. A *lane* is one direction of the fetch
-//! or quorum connections, and its *flow* says whether the proxy forwards, delays, holds or drops
-//! the bytes. To *strand* requests is to close their sender's connection but keep them for later
-//! delivery. `reach` records which of the planned kinds of failure really happened.
+//! The cluster is healed before each episode.
 
 use std::io;
 use std::sync::Arc;

@@ -1,19 +1,8 @@
 //! Runs the model's controller on one input, with the ids and epochs of a real cluster.
 //!
-//! The judge of process logs calls this for each logged step of the controller, and compares the
-//! result with the log. The model works on small numbers, so every function here has three parts.
-//! It converts the state through a `Window`, which maps real ids, epochs and offsets to small ones.
-//! It runs the model's `on_event` on that *view*. Then `adopt` converts the view back.
-//!
-//! An *image* is a partition's published metadata. In an *election by logs*, the replicas report
-//! their logs and the controller compares them. An *objection* is a replica's report that the
-//! leader lacks committed records. It deposes the leader and opens a *dispute*, which such an
-//! election settles. A *start* is the offset at which a leader epoch began, as the controller
-//! recorded it. A partition is *safeguarded* from metadata version 3 on.
-//!
-//! The controller must allow each deletion of records in advance, and `deletable` is the offset
-//! below which it has. It forgets old starts, and a log is *outdated* if its last epoch is older
-//! than those that it still knows.
+//! The model works on small numbers, so every function here has three parts. It converts the state
+//! through a `Window`. It runs the model's `on_event` on that *view*. Then `adopt` converts the
+//! view back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,19 +1,12 @@
-//! Runs the model's *election by logs* on real offsets and epochs (rules Y2 to Y9, W3, W6 to W10).
-//! When the ISR and ELR are empty, the replicas report their logs, and the controller compares them
-//! to pick a leader.
+//! Runs the model's election by logs on real offsets and epochs (rules Y2 to Y9, W3, W6 to W10), to
+//! predict whom the real controller elects.
 //!
-//! The judge of process logs uses this to predict whom the real controller elects. The terms are:
+//! The *accused* is the leader that an objection has deposed. A replica's *standing* says whether
+//! it was the last leader, was in the last known ELR, or is an *outsider*. A *holding* is its
+//! standing with its log.
 //!
-//! * A *dispute* begins when a replica objects that the leader, the *accused*, lacks committed
-//!   records. The leader is deposed, and an election by logs follows.
-//! * A *start* is a leader epoch with the offset at which it began, as the controller recorded it.
-//!   Old ones may be forgotten, and the *horizon* says how far back they are complete.
-//! * A replica's *standing* says whether it was the last leader, was in the last known ELR, or is
-//!   an *outsider*. A *holding* is its standing with its log.
-//! * `History` is what the metadata says of the partition's past, from metadata version 3 on.
-//!
-//! A partition is *safeguarded* if it has that `History`. The model's logs have one record for each
-//! range between two *boundaries*, which are the offsets that matter in the election.
+//! The model's logs have one record for each range between two *boundaries*, which are the offsets
+//! that matter in the election.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,4 @@
 //! Reads a process log from a file line by line, and checks that it is complete.
-//!
-//! A *process log* has the steps of one broker process, as one JSON value per line. The first line
-//! is a header, and the last is an *end marker*, which says how the process ended and how many
-//! events precede it.
 
 use std::fmt::Display;
 use std::fs::{self, File};

@@ -1,11 +1,8 @@
 //! The controller's state by which replicas check each other, with real offsets and epochs (rules
 //! W1 to W8).
 //!
-//! The controller sends each replica its *checks* along with the partition's metadata. They are the
-//! facts about the past against which the replica checks its leader. A follower that finds
-//! committed records missing at the leader *objects*. The controller then deposes the leader and
-//! opens a *dispute*, which the next election settles. The objection is *refuted* if the deposed
-//! leader turns out to have the record.
+//! A partition is *safeguarded* if it has this state, as it does from metadata version 3 on. An
+//! objection is *refuted* if the deposed leader turns out to have the record.
 
 use klog::controller::{LogEnd, LogReport};
 use klog::replica::io::{Checks, PartitionImage};

@@ -1,8 +1,7 @@
 //! Stores and searches the metadata images that the controller has published for a partition.
 //!
-//! An *image* is the partition's assignment, leader, ISR and ELR, with the brokers' registrations.
-//! The judge of process logs uses the searches here to check that a broker's action, such as the
-//! deletion of a log, is justified by some image that the broker can have seen.
+//! The judge uses the searches to check that a broker's action, such as the deletion of a log, is
+//! justified by some image that the broker can have seen.
 
 use std::hash::{Hash, Hasher as _};
 

@@ -1,7 +1,4 @@
 //! Process logs in memory, and a writer for the equivalent files.
-//!
-//! A *process log* has the steps of one broker process, which the judge checks against the model.
-//! As a file it has a header, one event per line, and an end marker.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};

@@ -4,9 +4,6 @@
 //! disables another's, so no backtracking is needed: if all brokers wait, no order exists.
 //!
 //! Each log has the events of one broker process, and a broker's logs are read one after the other.
-//! In a logged step, `took` is the input, `did` has the effects and `shows` is the state
-//! afterwards. Judging an event may fail with `Obstacle::NotYet`, which makes its broker wait, or
-//! with `Obstacle::Never`, which refuses the run.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

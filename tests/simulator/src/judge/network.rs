@@ -1,9 +1,7 @@
 //! A partition's messages in flight. Each is matched by content, and delivered at most once.
 //!
-//! The judge of process logs uses this to check that every message which a replica or the
-//! controller receives was sent before. In a logged `Step`, `took` is the input, `did` has the
-//! effects, and `crcs` has the checksums of the batches in the input. A *proposal* is an
-//! AlterPartition request, and `Reread` evaluates a parked fetch again.
+//! The judge uses this to check that every message which a replica or the controller receives was
+//! sent before.
 
 use std::collections::BTreeMap;
 

@@ -1,14 +1,6 @@
 //! Tracks one partition across all logs: checks that an event can be next, and applies its effects.
 //!
-//! The judge merges the brokers' process logs, and passes each event of this partition to
-//! `Partition::judge`. `Obstacle::NotYet` means that another broker's event must come first, and
-//! any other error that the model forbids the event. A logged step has its input in `took`, its
-//! effects in `did`, and the controller's resulting state in `shows`.
-//!
-//! An *image* is a version of the partition's metadata, identified by its position among those
-//! published. A replica's *checks* come with an image, and are the facts against which it checks
-//! its leader. A replica is *restored* when a process recovers its log from disk. A disk is
-//! *altered* if its files were changed from outside, for example by restoring a backup.
+//! An image is identified by its position among those published.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,8 +2,6 @@
 //!
 //! A disk is *altered* if its files were changed from outside, for example by restoring a backup.
 //! The judge then checks that the log which the replica recovers is a part of one that it once had.
-//! A `Log` here has only offsets and an epoch cache. Its *front* is the records that were deleted
-//! when its log start advanced.
 
 use klog::types::{Epoch, Offset};
 use klog::witness::line::Offsets;

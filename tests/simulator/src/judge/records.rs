@@ -2,11 +2,6 @@
 //!
 //! Only one process appends in a leader epoch, so an epoch and an offset identify a batch. A
 //! consumer may fetch any batch, so a small entry is kept for each.
-//!
-//! The judge of process logs calls this as it follows each replica. At the end of the run,
-//! `Records::acknowledged` looks for acknowledged records that a later leader lacks. A batch has
-//! the offsets `base..next`. A `Log` has only offsets and an epoch cache, and may be compacted
-//! below its offset `cleaned`. A disk is *altered* if its files were changed from outside.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

@@ -1,10 +1,7 @@
 //! Checks the log that a replica recovers from disk, and derives the model's state from it.
 //!
-//! The judge of process logs calls this when a broker opens a replica. `Restored` is what the
-//! broker logged then, and `Ending` is how its previous process ended. The check tries each log
-//! that such an ending can leave, until the model's restart from one gives the logged offsets and
-//! epochs. A disk is *altered* if its files were changed from outside, for example by restoring a
-//! backup.
+//! The check tries each log that such an ending can leave, until the model's restart from one gives
+//! the logged offsets and epochs.
 
 use klog::types::{BrokerId, Offset};
 use klog::witness::line::{Ending, EpochsDigest, Offsets, Restored, Standing};

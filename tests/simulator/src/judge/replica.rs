@@ -1,10 +1,4 @@
 //! Checks each logged step and recovery of one replica against the model, across restarts.
-//!
-//! A logged `Step` has its input in `took`, its effects in `did`, and the state afterwards.
-//! `Stepper` computes what the model does with that input, and the two must agree. A replica's
-//! *standing* is its role with its epochs. An *image* is a version of the partition's metadata, and
-//! the *checks* that come with it are the facts against which a replica checks its leader. An
-//! *objection* is its report that the leader fails such a check.
 
 use std::collections::BTreeSet;
 

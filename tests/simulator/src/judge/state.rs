@@ -1,12 +1,11 @@
-//! The model's broker state with real offsets and epochs, and its conversion to and from a
-//! *window*, which maps them to the model's small numbers (`window.rs`).
+//! The model's broker state with real offsets and epochs, and its conversion to and from the
+//! model's small numbers (`window.rs`).
 //!
 //! The judge computes this state itself. Logged state is compared with it, never copied into it.
 //!
 //! One step of the model has three parts. `State::prepare` builds the model's broker, which is
 //! called a *view*. `Reaction::run` runs the model on it, and `State::adopt` copies the result
-//! back. In a window, `small` converts a number for the model, and `real` converts it back. A
-//! replica's *standing* is its role with its epochs.
+//! back.
 
 use std::collections::VecDeque;
 use std::rc::Rc;

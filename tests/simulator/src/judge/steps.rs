@@ -1,13 +1,6 @@
 //! Computes the effects that the model expects for each input of a real replica.
 //!
-//! The judge of process logs compares the result with what the replica has logged. The model works
-//! on small numbers, so each input takes three steps. `State::prepare` builds a *reaction*: the
-//! model's broker (its `view`), the event, and a *window* that maps real offsets and epochs to
-//! small ones (`small`) and back (`real`). `Reaction::run` runs the model, and `State::adopt`
-//! copies its state back. An event that comes from no peer names `CONTROLLER` as its sender.
-//!
-//! A replica's *standing* is its role with its epochs. Its *checks* are the facts about the past
-//! that the controller has sent it. It *objects* to a leader whose response contradicts them.
+//! An event that comes from no peer names `CONTROLLER` as its sender.
 
 use std::sync::Arc;
 

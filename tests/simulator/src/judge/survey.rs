@@ -1,8 +1,7 @@
 //! A first pass over a run's logs, which checks that they are complete and from one cluster.
 //!
-//! Each broker process writes one log, and its *incarnation* is its number among that broker's
-//! processes. This pass also collects what the judge's second pass must know in advance: the
-//! metadata log indexes of each partition's controller steps, and of its upgrades.
+//! It also collects what the second pass must know in advance: the metadata log indexes of each
+//! partition's controller steps, and of its upgrades.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

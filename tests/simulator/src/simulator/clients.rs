@@ -1,10 +1,5 @@
-//! The clients of `conform chaos`, for simulated and for real brokers. They speak Kafka's protocol
-//! to the brokers, and nothing else.
-//!
-//! `Work` describes the topics and the clients, and `Habits` the timing of one client. The `Scene`
-//! is the state that they share. It includes the *judge*, to which they show every response. A
-//! `Place` is a partition of a topic. A *chore* is an admin operation that the operator repeats. A
-//! *probe* checks that one partition serves in time.
+//! The clients of `conform simulate` and `conform chaos`. They speak Kafka's protocol to the
+//! brokers, and nothing else.
 //!
 //! | file | job |
 //! |---|---|

@@ -7,11 +7,8 @@
 //! by a failure that destroys the last copy, is *excused*: it does not fail the run.
 //!
 //! `Copies::see` follows every event that a broker logs, and `Copies::hit` recounts after a failure
-//! has changed a disk. A logged step has its input in `took`, its effects in `did`, and the
-//! controller's state in `shows`. A *hole* is a batch that a failure has taken from before the end
-//! of a log. A batch is *destroyed* if no replica has a good copy. A log's *front* is its oldest
-//! records. An *election by logs* compares the logs that the replicas report, because the ISR and
-//! ELR are empty.
+//! has changed a disk. A *hole* is a batch that a failure has taken from before the end of a log. A
+//! batch is *destroyed* if no replica has a good copy.
 
 pub mod logs;
 #[cfg(test)]

@@ -1,8 +1,7 @@
-//! The plan of an ordinary day. Nothing fails, and an operator does one job after another.
+//! The plan of an *ordinary day*: a run in which nothing fails, and an operator does one *job*
+//! after another, such as a rolling restart.
 //!
-//! The *stage* is the part of a plan that describes the brokers and the workload. A *passing* topic
-//! is one that a job creates and removes. An `Ending` says how its records go: by deletion of the
-//! topic, by retention or by compaction. `spread` draws a roughly log-uniform number.
+//! A *passing* topic is one that a job creates and removes.
 
 use std::collections::BTreeMap;
 

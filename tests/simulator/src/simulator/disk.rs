@@ -1,8 +1,4 @@
 //! A simulated disk. Its calls take time, can fail, and can crash the calling process.
-//!
-//! A `Disk` belongs to a machine and outlives its processes. It holds the injected failures, and a
-//! `Store` with the files, which are identified by number. A `Mount` is one process's access to the
-//! disk, and implements the broker's `Files`. That process's `Life` says whether it has ended.
 
 mod store;
 mod tamper;

@@ -1,8 +1,6 @@
 //! Names the kind of a failure as `--episode` does.
 //!
-//! `What` is a failure in the plan of a simulated run. The names serve to report which kinds were
-//! planned, and which really happened. A *cut* is a network fault, and `at_call` delays a death
-//! until the middle of a later disk call.
+//! The names serve to report which kinds were planned, and which really happened.
 
 use super::network::{CutEffect, Lane};
 use super::plan::{Death, Links, Tamper, What};

@@ -1,8 +1,4 @@
 //! The simulated machine as one process sees it: its [`Host`], its ports and its sockets.
-//!
-//! The `World` has the clock, the network and the disks of all machines. Machine 0 runs the
-//! clients, and every other one runs the broker with its id. A process's `Life` says whether it has
-//! ended.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};

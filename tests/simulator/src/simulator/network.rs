@@ -1,9 +1,7 @@
-//! The network: ordered byte streams with latency and bounded buffers, and the faults (*cuts*) that
-//! delay, drop or refuse their traffic.
+//! The network: ordered byte streams with latency and bounded buffers, and the cuts that delay,
+//! drop or refuse their traffic.
 //!
-//! A connection has two *sides*, `CALLER` and `CALLED`, and a *pipe* for what each side sends. Its
-//! `Route` names the two machines and the port. Each side is owned by a process, whose `Life` says
-//! whether and how it has ended.
+//! A connection has two *sides*, `CALLER` and `CALLED`, and a *pipe* for what each side sends.
 
 mod routes;
 

@@ -1,9 +1,4 @@
 //! The plan of a run, and its file format: a header line, then one failure per line.
-//!
-//! The header is the *stage*: the brokers, their settings and the workload. A failure says `What`
-//! happens to `Who`, when, and for how long. A *cut* is a network fault, and a *lane* is a kind of
-//! connection that it affects. An *ordinary day* is a run without failures, in which an operator
-//! does jobs such as a rolling restart.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,13 +1,8 @@
 //! Runs a plan: injects its failures under client load, heals the cluster, and checks the result.
 //!
-//! The `World` simulates the machines, and the `Cluster` restarts the brokers on them. Three checks
-//! look at a run. The clients check their responses. `Copies` checks that no leader lacks a
-//! committed record that still had a copy. The *judge* checks each broker's *process log*, which
-//! has its steps, against the model. The *story* is the run's timeline, and its *reach* says which
-//! kinds of failure really happened.
-//!
-//! A broker has *fixed limits*, such as the number of producers that a partition remembers. A plan
-//! may *lower* them, so that a short run reaches them.
+//! Three checks look at a run. The clients check their responses. `Copies` checks that no leader
+//! lacks a committed record that still had a copy. The judge checks each broker's process log
+//! against the model.
 
 mod cluster;
 mod day;

@@ -1,9 +1,4 @@
 //! Shrinks a failed run to fewer failures and a simpler workload that still fail in the same way.
-//!
-//! A plan has a list of temporary failures, and a *stage* with everything else. That includes the
-//! workload, the length `ms` of the period of failures, and perhaps slow disks or a *lasting cut*,
-//! which isolates a minority after that period. A stage with a `day` has no failures, only an
-//! operator's jobs.
 
 use std::time::Duration;
 

@@ -2,11 +2,6 @@
 //!
 //! A seed enables some kinds of failure, each at its own rate, and omits the rest (Groce et al.,
 //! "Swarm Testing", 2012). No kind is tailored to a known bug.
-//!
-//! A plan has a *stage*, which describes the brokers and the workload, and a list of failures. A
-//! failure says `What` happens to `Who`. It may wait for a *cue*, which is a broker's action such
-//! as a truncation. A *cut* is a network fault, and a *lane* is a kind of connection. An *ordinary
-//! day* is a run without failures.
 
 use std::collections::BTreeMap;
 

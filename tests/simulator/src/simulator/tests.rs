@@ -1,7 +1,4 @@
 //! Tests of the simulated machine. Whole runs are tested in `tests/workspace`.
-//!
-//! A `World` has the simulated clock, network and disks. `world.boot(id)` starts a process without
-//! tasks on a machine. Machine 0 is the clients'.
 
 mod disk;
 mod every_file;

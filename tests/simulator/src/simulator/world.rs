@@ -1,9 +1,7 @@
 //! The machines of a run: their clocks, their disks, the network between them, and their processes.
 //!
 //! Machine 0 runs the clients and the simulator's own tasks, and every other one runs the broker
-//! with its id. A process's `Life` says whether and how it has ended. `copies` tracks which
-//! committed records still have a copy on some disk, and the *journal* has every line that a
-//! process has logged.
+//! with its id. The *journal* has every line that a process has logged.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU64};

@@ -1,10 +1,4 @@
 //! Admin requests. Each returns the response's error code, or `None` if there is no response.
-//!
-//! A topic that is deleted and created again has several *incarnations*.
-//!
-//! The simulator's clients send these. A topic is named by its index in the workload, and a `Place`
-//! is one of its partitions. The *judge* checks what clients see. It is told of each deletion of
-//! records, which explains a later log start.
 
 use std::time::Duration;
 

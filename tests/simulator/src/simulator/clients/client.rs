@@ -1,11 +1,4 @@
 //! The common part of every client: its connections to brokers and its cached metadata.
-//!
-//! A topic that is deleted and created again has several *incarnations*, numbered from 0.
-//!
-//! A `Place` is a partition of a topic, and a topic is named by its index in the workload. The
-//! `Scene` is what all clients share: the host, the workload, and the *judge* that checks their
-//! responses. `Habits` are one client's pauses and timeouts. A *probe* is a check that the cluster
-//! serves in time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,11 +1,6 @@
 //! Consumers. Each reads all partitions, and fetches those with the same leader in one request.
 //!
-//! A `Place` is a partition of a topic, and its `Layout` is the metadata that the client has of it.
-//! A topic that is deleted and created again has several *incarnations*. The client shows every
-//! response to the *judge*, which looks for anomalies.
-//!
-//! `rng.size(n)` draws a number below 2^n, and favours small ones. `round` and `look_up` return
-//! `None` if they give up, and the next round then starts afresh.
+//! A method returns `None` if it gives up, and the next round then starts afresh.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,7 @@
 //! The client of an ordinary day's jobs. It is an idempotent producer and an admin client, and it
 //! retries each request until that succeeds.
 //!
-//! An *ordinary day* is a simulated run without failures, in which an operator does *jobs* such as
-//! a rolling restart. A `Place` is a partition of a topic, and its `Layout` is the metadata that
-//! the client has of it. A batch is *open* until it is acknowledged or given up.
+//! A batch is *open* until it is acknowledged or given up.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -11,12 +11,8 @@
 //! | `groups.rs` | assignments and committed offsets |
 //! | `losses.rs` | losses that are excused because no copy survived |
 //!
-//! A topic that is deleted and created again has several *incarnations*, numbered from 0. A loss of
-//! records is *excused* if no broker is at fault, so it does not fail the run.
-//!
-//! A `Place` is a partition of a topic. For each, `Asked` has the requests that were sent, and a
-//! `Log` has what the responses have shown. A `Ledger` borrows both for the checks. A finding's
-//! *class* is a short label, such as `duplicate`.
+//! A topic that is deleted and created again has several *incarnations*, numbered from 0. A
+//! finding's *class* is a short label, such as `duplicate`.
 
 mod asked;
 mod bounds;

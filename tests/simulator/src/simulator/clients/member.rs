@@ -1,9 +1,7 @@
 //! Consumer group members. They join, sync, send heartbeats, and commit offsets for the partitions
 //! of the first topic.
 //!
-//! A `Place` is a partition of a topic, and a topic is named by its index in the workload. The
-//! *judge* checks the responses of all clients. A request's method returns the response's error
-//! code, or `None` if there is no valid response.
+//! A request's method returns the response's error code, or `None` if there is no valid response.
 
 use klog::types::ErrorCode;
 use klog::wire::{self, ApiId};

@@ -1,10 +1,7 @@
 //! The operator. Each kind of admin operation (`Chore`) runs in its own task, and is
 //! logged for the run's timeline.
 //!
-//! A `Place` is a partition of a topic, and its `Layout` is the metadata that a broker has returned
-//! for it. A topic that is deleted and created again has several *incarnations*. The `scene` is
-//! what all clients share, including the *judge* that checks their responses. A method returns
-//! `None` if it gives up, and the next round then starts afresh.
+//! A method returns `None` if it gives up, and the next round then starts afresh.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

@@ -1,10 +1,8 @@
 //! Checks liveness: each partition must be served in time. At the end of a run each replica is made
 //! leader in turn, so that its whole log can be read back.
 //!
-//! A `Probe` checks one partition, which is called a `Place`. It retries until it succeeds, or
-//! until it has made no progress for its `patience`. A `Layout` is the partition's metadata as a
-//! broker has returned it. The *core* is the set of healthy brokers. The client shows every
-//! response to the *judge*, which looks for lost or wrong records.
+//! A probe retries until it succeeds, or until it has made no progress for its `patience`. The
+//! *core* is the set of healthy brokers.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -1,10 +1,4 @@
 //! Producers. Each writes to all partitions, with several requests in flight.
-//!
-//! A `Place` is a partition of a topic. Every batch and every response is shown to the *judge*,
-//! which looks for lost, repeated or reordered records. There `asked` has what was sent to a
-//! partition, and a *ledger* has what the responses showed. A `Draft` describes a record to write,
-//! and a `Stamp` is an idempotent batch's producer id, epoch and first sequence. A topic that is
-//! deleted and created again has several *incarnations*.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,9 +1,6 @@
 //! Fetch, ListOffsets and OffsetForLeaderEpoch, in any version. The judge sees every response.
 //!
-//! The *judge* looks for anomalies, and keeps a *ledger* of what the responses have shown of each
-//! log. A `Place` is a partition of a topic, and its `Layout` is the metadata that the client has
-//! of it. A topic that is deleted and created again has several *incarnations*, each with its own
-//! log. A method returns `None` if there is no usable response.
+//! A method returns `None` if there is no usable response.
 
 use klog::types::{Epoch, ErrorCode, Offset};
 use klog::wire::{self, ApiId, IsolationLevel, TopicId};

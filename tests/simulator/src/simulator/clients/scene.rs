@@ -1,8 +1,6 @@
 //! The state that all clients of a run share: the host, the workload and the judge.
 //!
-//! The *judge* checks every response that a client gets. It also needs the *losses*, which are the
-//! records whose last copy a failure has destroyed. A *lasting* topic exists from the start of the
-//! run. A *chore* is an admin operation that the operator repeats.
+//! A *lasting* topic exists from the start of the run.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,8 +1,6 @@
 //! The workload of a run. A seed switches each feature on or off, and chooses its rate.
 //!
-//! A *chore* is an admin operation that the operator repeats. A *scripted* run drives real brokers
-//! through a fixed schedule of faults. An *ordinary day* is a simulated run without failures, and a
-//! *passing* topic is one that such a day creates and removes again.
+//! A *scripted* run drives real brokers through a fixed schedule of faults.
 
 mod ordinary;
 
@@ -119,6 +117,7 @@ pub(super) struct Group {
     pub churns: bool,
 }
 
+/// An admin operation that the operator repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Chore {

@@ -1,8 +1,6 @@
 //! The logs on a disk, read from its bytes without the broker's recovery.
 //!
-//! The simulator uses this to count the copies of each record that a failure has left. The
-//! simulated disk knows which bits it has flipped, and calls those bytes *rotten*. `written`
-//! returns a file's bytes without the flips.
+//! The simulator uses this to count the copies of each record that a failure has left.
 
 use std::collections::BTreeMap;
 use std::path::Path;

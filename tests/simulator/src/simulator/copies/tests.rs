@@ -1,12 +1,7 @@
 //! Tests that a lost record is tolerated only if a failure has destroyed its last copy.
 //!
 //! A log is written as a string, with one digit per record for its leader epoch, and a dash for a
-//! deleted record. A *hole* is a batch that a failure has taken from before the end of a log, and a
-//! log's *front* is its oldest records.
-//!
-//! `Copies` is the simulator's count of which committed records still have a copy, and `hit`
-//! recounts after a failure. It *excuses* a loss for which no broker is at fault. An array of disks
-//! is indexed by broker id, so its first entry is empty. `Survival` has the totals.
+//! deleted record. An array of disks is indexed by broker id, so its first entry is empty.
 
 use klog::storage::log::batch::{self, NewRecord};
 use klog::types::Offset;

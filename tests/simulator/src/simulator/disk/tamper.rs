@@ -1,8 +1,6 @@
 //! Changes to a disk that no broker has made, and a view of the disk that does not disturb it.
 //!
-//! The disk's store numbers its files and directories, as inodes are numbered, and a `Node` is such
-//! a number. A rollback to a `Snapshot` keeps the numbers, while restoring a `Backup` creates new
-//! files.
+//! A rollback to a `Snapshot` keeps the numbers, while restoring a `Backup` creates new files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

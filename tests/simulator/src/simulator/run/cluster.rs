@@ -1,10 +1,4 @@
 //! The supervisor, which restarts each broker whenever it is down, and collects its events.
-//!
-//! A `BrokerSlot` is what lasts across a broker's restarts, and an `Incarnation` is one of its
-//! processes. The broker reports each of its steps to a *witness*, and these events become its
-//! *process log* for the model's judge. A *cue* is a broker's action, such as a truncation, for
-//! which a failure can wait. The `Stage` is the planned setup of the brokers, and the *journal* has
-//! the lines that they log. A disk is *altered* if its files were changed from outside.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,14 +1,4 @@
 //! Does the jobs of an ordinary day, and checks that each has its effect in time.
-//!
-//! An *ordinary day* is a simulated run without failures. Its *jobs* are an operator's, such as a
-//! rolling restart. The `Guest` is the client that sends their requests. `Peace` reports every
-//! warning, election or fencing that the current `Cause` does not explain. A topic is named by its
-//! index in the workload, and an `Ending` says how its records go: by deletion of the topic, by
-//! retention or by compaction.
-//!
-//! `guest.write(topic, count, bytes)` writes that many records of this size to each partition, and
-//! waits until they are acknowledged. `note` adds a line to the run's timeline, and `note_tried`
-//! records that a kind of job has really happened.
 
 mod outages;
 

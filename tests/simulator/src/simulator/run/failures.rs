@@ -1,9 +1,7 @@
 //! Injects a failure: selects the brokers that it hits, applies it, and later undoes it.
 //!
-//! A failure in a plan says `What` happens and to `Who`, by id or by role. It may wait for a *cue*,
-//! which is a broker's action such as a truncation. A *cut* is a network fault, and its *lanes* are
-//! the kinds of connection that it affects. The supervisor restarts a broker that has exited,
-//! unless a failure *holds* it down. `heals_at` is the time by which every failure ends.
+//! The supervisor restarts a broker that has exited, unless a failure *holds* it down. `heals_at`
+//! is the time by which every failure ends.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -1,9 +1,8 @@
 //! Simulates an operator who does what the brokers' messages and the manual say.
 //!
-//! The operator reads the *journal*, which has the JSON lines that the brokers log. Unlike a real
-//! one, it also consults `Copies`, the simulator's knowledge of which records still have a copy on
-//! some disk. So it accepts a loss only where no broker could have avoided it, and any other
-//! problem is left to fail the run.
+//! The operator reads what the brokers log. Unlike a real one, it also consults `Copies`, the
+//! simulator's knowledge of which records still have a copy on some disk. So it accepts a loss only
+//! where no broker could have avoided it, and any other problem is left to fail the run.
 
 use std::collections::BTreeMap;
 use std::path::Path;

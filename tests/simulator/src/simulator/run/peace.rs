@@ -1,9 +1,8 @@
 //! Checks that a healthy cluster is left in peace: every warning, election, fencing and file must
 //! have a cause.
 //!
-//! This runs during an *ordinary day*, which is a simulated run without failures. The operator sets
-//! the `Cause` while it does a job, such as a restart. The *journal* has the JSON lines that the
-//! brokers log, and a finding's *class* is the label that begins its text.
+//! This runs during an ordinary day. The operator sets the `Cause` while it does a job, such as a
+//! restart.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

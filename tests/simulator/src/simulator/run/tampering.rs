@@ -1,9 +1,7 @@
 //! Damages, removes or restores the files of a broker, and changes or loses voters.
 //!
-//! `Tamper` says how the files are changed, and `Stop` how the broker is stopped for that. Each
-//! change to a disk goes through `Cluster::change`, which recounts the copies of committed records.
-//! A broker's *slot* is the supervisor's state for it. An *empty voter* is one that may lack the
-//! metadata log. `heals_at` is the time by which every failure ends.
+//! Each change to a disk goes through `Cluster::change`, which recounts the copies of committed
+//! records. An *empty voter* is one that may lack the metadata log.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,7 @@
 //! Tests of simulated files, and of the data that survives each failure.
 //!
-//! `world.boot(1)` starts a process on machine 1, and `world.end` ends it by a crash or a power
-//! loss. A disk's contents are written as text: `a12` is a file `a` with some bytes of value 1,
-//! followed by some of value 2. A 0 stands for bytes that never reached the disk.
+//! A disk's contents are written as text: `a12` is a file `a` with some bytes of value 1, followed
+//! by some of value 2. A 0 stands for bytes that never reached the disk.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};

@@ -2,9 +2,6 @@
 //!
 //! Each run is a seed's simulated plan whose failures are replaced. It must have no finding, and
 //! lose no committed record.
-//!
-//! A `Failure` says `What` happens to `Who`. `Tamper` changes a broker's files while `stop` keeps
-//! it down. The outcome's `story` is the run's timeline.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,8 +1,4 @@
 //! Tests of simulated connections under failures.
-//!
-//! `in_world(seed, work)` runs `work` on the clients' machine of a new simulated world.
-//! `world.boot(1)` starts a process on broker 1's machine, and `world.end` ends it. A *cut* is a
-//! network fault, and the *caller* is the side that has connected.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

@@ -1,7 +1,4 @@
 //! Tests of task scheduling and simulated time.
-//!
-//! `in_world(seed, work)` runs `work` on the clients' machine of a new simulated world, whose clock
-//! is `host`. `world.boot(1)` starts a process on machine 1, and `spawn` gives it a task.
 
 use std::collections::BTreeSet;
 use std::future::{pending, poll_fn};

@@ -2,8 +2,7 @@
 //! reach a recreated topic.
 //!
 //! The clients record each batch and each DeleteRecords here before they send it. The other checks
-//! use this to tell what a log may contain, and how far it may be deleted. The `Verdict` has the
-//! current time, and collects the counts and the anomalies.
+//! use this to tell what a log may contain, and how far it may be deleted.
 
 use std::time::Duration;
 

@@ -4,11 +4,6 @@
 //!
 //! A leader that does not know it was deposed returns stale offsets. So an offset is compared only
 //! with offsets from the same or an earlier leader epoch.
-//!
-//! A `Ledger` has what clients know of one partition: `asked` has the batches and deletions that
-//! they sent, `log` has what the responses showed, and `verdict` has the time and collects the
-//! findings. A `Committed` batch is at the offsets `base..end`, and `batch` is its index in
-//! `asked.batches`. A topic with `keys` is compacted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

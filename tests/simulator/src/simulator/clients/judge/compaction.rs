@@ -1,11 +1,5 @@
 //! Checks that the cleaner removes only superseded records and expiring tombstones.
 //!
-//! A `Ledger` has what clients know of one partition: `asked` has the batches that they sent, `log`
-//! has what the responses showed, and `verdict` collects the findings. `log.bases` maps a batch's
-//! number to its base offset, and `log.gaps` has the offsets that consumers found empty.
-//! `log.losses` lists the times when failures destroyed every copy of some records, which is no
-//! broker's fault.
-//!
 //! Here a record is *deleted* if the log start has passed it, by DeleteRecords or by retention.
 //! `may_start_at(offset + 1, time)` says whether that may have happened to `offset` by then.
 

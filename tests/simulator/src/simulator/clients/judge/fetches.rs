@@ -1,8 +1,5 @@
 //! Checks the size of fetch responses (KIP-74). Only the first batch may exceed a limit, and the
 //! first partition that has records must return some.
-//!
-//! The `Verdict` collects what the clients find: `anomaly` fails the run, and `note` only counts an
-//! event.
 
 use super::super::Place;
 use super::Verdict;

@@ -1,9 +1,6 @@
 //! Checks the assignments and committed offsets that group members receive.
 //!
 //! Each commit uses its own number as the offset, so a fetched offset identifies the commit.
-//!
-//! The `Judge` checks the responses of all clients. Its `verdict` has the current time, and
-//! collects the findings. A `Place` is a partition of a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

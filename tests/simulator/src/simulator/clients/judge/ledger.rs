@@ -1,11 +1,5 @@
 //! Tracks which batch is at which offset. A batch counts as committed once it is acknowledged with
 //! acks=all or polled, and is remembered even after it is deleted.
-//!
-//! The clients show each response to the `Ledger` of its partition. There `asked` has the batches
-//! that were sent, by number, and `verdict` has the time and collects the findings. A finding's
-//! *class* is a short label, such as `duplicate`. A polled record (`Seen`) names its batch and its
-//! index in it, so it can be compared with what was written. A batch has a `stamp` if its producer
-//! is idempotent, and a topic has `keys` if it is compacted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,11 +1,6 @@
 //! Makes the judge forget the tail of a log when failures have destroyed its last copy.
 //!
 //! The records before that tail are still checked, and so are all later responses.
-//!
-//! The simulator reports such a `Loss`, and the judge of the clients' responses *excuses* it. A
-//! loss has the lost `offsets`, the log `start` before it, and the batches that are `left`. If
-//! `is_at_front` is set, the records below `start` were destroyed. A `Ledger` has what clients know
-//! of one partition's log, and `bases` there maps a batch's number to its base offset.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

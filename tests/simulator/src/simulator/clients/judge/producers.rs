@@ -3,10 +3,6 @@
 //! There are two exceptions. A producer whose batches failures have all destroyed may go on at any
 //! sequence. And one that the partition has forgotten, because it has had too many, may skip
 //! sequences but never repeat one.
-//!
-//! A `Ledger` has what clients know of one partition: `asked` has the batches that they sent, and
-//! `log` has those that are known to be `Committed`, at the offsets `base..end`. A `Stamp` is a
-//! batch's producer id, epoch and first sequence. A topic with `keys` is compacted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,9 +3,6 @@
 //! Each test plays a short history of one partition to the judge of the clients' responses. Batches
 //! are numbered from 0 in the order in which they are sent. An expected finding is its kind with
 //! the label that begins its text.
-//!
-//! Most tests use `assert_only_bad_is_found(topic, [good, bad], finding, steps)`. It plays `steps`
-//! twice: with the value `good` there must be no finding, and with `bad` exactly that one.
 
 use std::time::Duration;
 

@@ -1,9 +1,4 @@
 //! The workload of an ordinary day. Its clients are as patient as Kafka's are by default.
-//!
-//! An *ordinary day* is a simulated run without failures, in which an operator does jobs such as a
-//! rolling restart. A *passing* topic is one that such a job creates and removes. A *chore* is an
-//! admin operation that is repeated all day, and comes with its mean pause in milliseconds. A topic
-//! with `keys` is compacted.
 
 use super::{Chore, Consumer, Group, Habits, Mode, Producer, Retention, Topic, Work};
 use crate::rng::SplitMix64;

@@ -1,10 +1,5 @@
 //! The jobs in which several brokers are down at once. Each is stopped cleanly while it is in
 //! sync, so every partition must serve soon after a majority of the voters is back.
-//!
-//! A *job* is a task of the operator in a simulated run without failures. `Restart` says what a
-//! broker finds when it returns: a rebooted machine or a new container, and perhaps a slow name
-//! server, or one that lacks its name for a while. `peace` reports every warning or election that
-//! its current `Cause` does not explain. A method that returns `None` has recorded a finding.
 
 use std::time::Duration;
 

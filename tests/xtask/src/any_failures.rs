@@ -4,9 +4,6 @@
 //! ```text
 //! cargo xtask any-failures [faults | mutants | NAME]...    # over two CPU hours for all
 //! ```
-//!
-//! A *change* is a protocol with one fault, which is a known broken rule, or with one mutant, which
-//! is a rule with an argument or its result changed.
 
 use klog_check::cli::exit;
 use klog_check::suite::{ANY_FAILURES, any_failures, standard_topic};

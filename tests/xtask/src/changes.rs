@@ -1,4 +1,5 @@
-//! The changed protocols that the examples try to catch, each with its name.
+//! The *changes* that `any-failures` and `walks` try to catch, each with its name. A change is a
+//! protocol with one fault or with one mutated rule.
 
 use crate::rule_mutants::{Mutant, survivors};
 use klog_model::Protocol;

@@ -1,13 +1,9 @@
 //! The core set: a few paths that cover every class of step.
 //!
-//! `class.rs` groups similar steps into classes. The classes are collected from every edge of every
-//! scenario. The paths run under wider bounds than any scenario, so that each can continue as long
-//! as an uncovered class is near. These paths have the rules of the protocol `plain-isr`, which any
-//! replica can follow. The broker, `klog serve`, adds rules of its own, and `shipped.rs` finds the
-//! paths for those.
-//!
-//! *Bounds* give the cluster, and a *budget* for each kind of failure, which is how often it may
-//! happen. A *scenario* is a named set of bounds that is small enough to search exhaustively.
+//! The classes are collected from every edge of every scenario. The paths run under wider bounds
+//! than any scenario, so that each can continue as long as an uncovered class is near. These paths
+//! have the rules of the protocol `plain-isr`, which any replica can follow. The broker,
+//! `klog serve`, adds rules of its own, and `shipped.rs` finds the paths for those.
 
 mod cases;
 pub mod command;

@@ -2,10 +2,6 @@
 //!
 //! [`value_corruptions`] and [`step_corruptions`] generate the corruptions; [`detect`] runs the
 //! same checks as `conform replay`.
-//!
-//! A trace has one line of JSON for its header, one for the initial state, and one for each step. A
-//! step lists its action, the states that it changes, and the messages that it sends or discards as
-//! stale.
 
 pub mod command;
 

@@ -2,9 +2,6 @@
 //!
 //! States are numbered in breadth-first order from the initial state, 0. The numbering does not
 //! depend on the number of threads.
-//!
-//! A `row` is a state of the model in packed form, and its *fingerprint* is the hash by which the
-//! search recognises it.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

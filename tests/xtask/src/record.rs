@@ -1,13 +1,7 @@
 //! The catalogue of the traces in `traces/`, each with its path, protocol and scenario.
 //!
-//! A trace records a path of the model, so that the real code can replay it. Each path leads to a
-//! *goal*: a violated property, or a *witness*, which is a situation such as an ISR shrink. An
-//! entry's `row` is that goal's id. A *fault* is a known change that breaks one of the rules, and a
-//! *script* is a path that is written out by hand.
-//!
-//! `klog` is the protocol that the broker runs. `plain-isr` is the same without its *safeguards*,
-//! the defences against a *wrong disk* that was rolled back or altered unnoticed. The *former
-//! rules* are those that klog had before later fixes.
+//! Each path leads to a *goal*: a violated property or a witness. An entry's `row` is that goal's
+//! id. The *former rules* are those that klog had before later fixes.
 
 pub mod command;
 mod scripts;

@@ -1,9 +1,9 @@
 //! `cargo xtask results`: measures the figures that are marked in a Markdown page, and updates the
 //! page.
 //!
-//! A *figure* is a sentence or a table, with the commands that measure it. A *mark* is a pair of
-//! HTML comments in the page, between which the figure is written. A slow figure keeps the output
-//! of its *finished* commands in a folder, so that an interrupted run can resume.
+//! A *mark* is a pair of HTML comments in the page, between which the figure is written. A slow
+//! figure keeps the output of its *finished* commands in a folder, so that an interrupted run can
+//! resume.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};

@@ -6,8 +6,7 @@
 //! cargo xtask walks speed           # beside stateright's `spawn_simulation`
 //! ```
 //!
-//! A *change* is a protocol with one fault, which is a known broken rule, or with one mutant. For
-//! each fault, the goal that it violates and the length of the shortest path to that are known.
+//! For each fault, the goal that it violates and the length of the shortest path to that are known.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

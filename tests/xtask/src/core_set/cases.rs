@@ -6,11 +6,6 @@
 //! Facts are hashed, and only the equality of two cases matters. So the order of the facts in a
 //! tuple means nothing, and a number is reduced to a comparison or capped wherever its size does
 //! not matter.
-//!
-//! The *image* is the controller's metadata of the partition. It lists the *epoch starts*, the
-//! offsets at which leaders began their epochs, and its *history* is what else the controller
-//! remembers for an election by logs. A broker *objects* if it refuses to follow its leader, and
-//! the controller then has a *dispute* to settle.
 
 use std::cmp::Ordering;
 use std::hash::Hash;

@@ -1,8 +1,8 @@
 //! `cargo xtask core`: generates the core set, a few traces that cover every class of step.
 //!
-//! A *class* groups the steps of the model that differ only in numbers. The set has three parts:
-//! paths that cover every class, counterexamples for the faults that those paths do not expose, and
-//! walks under the rules of `klog serve`, which the name `shipped` selects.
+//! The set has three parts: paths that cover every class, counterexamples for the faults that those
+//! paths do not expose, and walks under the rules of `klog serve`, which the name `shipped`
+//! selects.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -5,10 +5,8 @@
 //! class is the cost of the cheapest trace that covers it, and a path's value is the sum over its
 //! classes.
 //!
-//! A *class* groups the steps that differ only in numbers, and is *uncovered* until a chosen path
-//! has a step of it. A `row` is a state of the model in packed form. In a graph, state 0 is the
-//! initial state, an edge's `mark` is the number of its class, and `OUTSIDE` is the target of an
-//! edge that leaves the bounds.
+//! In a graph, state 0 is the initial state, an edge's `mark` is the number of its class, and
+//! `OUTSIDE` is the target of an edge that leaves the bounds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow::{Break, Continue};

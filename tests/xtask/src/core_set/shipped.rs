@@ -4,9 +4,7 @@
 //! go on from the paths that have shown a new case (`cases.rs`), and a few short paths are then
 //! chosen that have every case which was seen.
 //!
-//! A *case* is one combination of the facts that a rule reads in a step. A *cluster* is the bounds
-//! of a walk: its brokers, and the failures that may happen. Its `Elections` say how many epoch
-//! starts the controller is `keeping`, and how often an operator is `forcing` an election.
+//! A *cluster* is the bounds of a walk: its brokers, and the failures that may happen.
 
 use std::collections::{BTreeMap, BTreeSet};
 

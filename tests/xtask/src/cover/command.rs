@@ -1,8 +1,4 @@
 //! `cargo xtask cover`: covers every transition (edge) in the fewest steps, and replays those traces.
-//!
-//! The model's state graph is explored, and paths from its initial state are chosen that together
-//! take every edge. Each path is then replayed on the real code, which must have the model's state
-//! after every step.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -1,8 +1,8 @@
 //! Every figure that `cargo xtask results` can measure.
 //!
-//! A *figure* is a measured result in docs/results.md. Its `commands` are run, and its `reader`
-//! turns their output into one JSON value. By default that is the list of their JSON documents.
-//! `Reader::Words` instead gives the list of the numbers that stand where its pattern has a `#`.
+//! A figure's `commands` are run, and its `reader` turns their output into one JSON value. By
+//! default that is the list of their JSON documents. `Reader::Words` instead gives the list of the
+//! numbers that stand where its pattern has a `#`.
 //!
 //! The texts are templates, in which `{/0/traces}` is the value at that JSON pointer. `sentence`
 //! stands above the table, and `total` is the figure's one-line form. A table has a row for each

@@ -1,8 +1,6 @@
 //! The figure of the drills on real systems, which is also stored for `check site`.
 //!
-//! A *drill* is a list of steps with which a faulty protocol loses a record. Each command runs all
-//! drills on one system, and prints a JSON *report*. A *trial* is the result of one drill on one
-//! system. A drill is *off course* if the cluster reacted otherwise than the model.
+//! Each command runs all drills on one system, and prints a JSON report.
 
 use serde_json::{Value, json};
 

@@ -1,7 +1,4 @@
 //! Writes a figure's values as a sentence and a table.
-//!
-//! A *figure* is a measured result in docs/results.md. Its *values* are a JSON document, which its
-//! templates and its table refer to by JSON pointers.
 
 use klog_search::text::thousands;
 use serde_json::{Value, json};

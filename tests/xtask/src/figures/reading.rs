@@ -1,8 +1,4 @@
 //! Takes the values of figures from what their commands print.
-//!
-//! A *figure* is a measured result in docs/results.md. Each public function here reads the output
-//! of one kind of command, and returns the JSON values from which the figure's text is filled.
-//! `verbatim` marks a string that is not to be formatted as code.
 
 use serde_json::{Value, json};
 

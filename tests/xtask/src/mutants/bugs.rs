@@ -3,9 +3,7 @@
 //! With its mutants on, the implementation follows a faulty trace to the end.
 //! With them off, it diverges at the step that the header predicts.
 //!
-//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code,
-//! behind a switch of the same name. The further switch `UNWATCHED` turns the code's own assertions
-//! off.
+//! The switch `UNWATCHED` turns the code's own assertions off.
 
 use std::collections::BTreeMap;
 

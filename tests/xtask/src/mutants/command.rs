@@ -1,9 +1,6 @@
 //! `cargo xtask mutants`: reports which checks kill each mutant of the implementation.
 //!
-//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code,
-//! behind a switch. A check *kills* a mutant if it fails with that switch on. The *corpus* is the
-//! traces and scenarios that the checks use. A known *bug* is a stored trace of a fault, which the
-//! fault's mutant should follow to its end.
+//! The *corpus* is the traces and scenarios that the checks use.
 
 use clap::ValueEnum;
 use klog_trace::usage::print_error;

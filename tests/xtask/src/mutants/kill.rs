@@ -1,8 +1,7 @@
 //! Runs each conformance check against each mutant, to find which ones kill it.
 //!
-//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code,
-//! behind a switch that affects the whole process. A check *kills* the mutant if the code then
-//! differs from the correct model. A `row` is a state of the model in packed form.
+//! A mutant's switch affects the whole process. A check kills the mutant if the code then differs
+//! from the correct model.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};

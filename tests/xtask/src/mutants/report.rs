@@ -1,9 +1,4 @@
 //! Formats the results of `cargo xtask mutants` as text and Markdown.
-//!
-//! A *fault* is a broken rule of the model, and its *mutant* is the same bug in the real code. A
-//! [`Verdict`] says which checks have killed (detected) one mutant. A [`Bug`] is a stored trace of
-//! a fault: the mutant should have `followed` it to the end, and the unmutated code should have
-//! `parted` from it.
 
 use std::fmt::Write as _;
 

@@ -1,7 +1,6 @@
 //! `cargo xtask record`: writes the catalogue of traces.
 //!
-//! The *catalogue* lists the traces that the repository stores. Each entry is recorded by running
-//! its search again.
+//! Each entry is recorded by running its search again.
 
 use std::fmt::Write as _;
 use std::fs;

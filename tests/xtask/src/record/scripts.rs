@@ -1,7 +1,6 @@
 //! Paths that are written out, because they are too long for a search to find.
 //!
-//! Broker 1 leads at first. The helpers abbreviate the actions: `begin` has the controller record
-//! where a new leader's epoch starts, and `catch_up` applies all metadata that is queued.
+//! Broker 1 leads at first.
 
 use klog_check::scripts::{Script, apply, fetch, produce, response};
 use klog_model::Protocol;

@@ -1,7 +1,4 @@
 //! `cargo xtask rule-mutants`: mutation testing of the model's rules.
-//!
-//! A *mutant* is the model with one rule changed. It is searched in some small scenarios, and
-//! *survives* if no check notices the change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,9 +1,7 @@
-//! Evaluates a mutant: runs the suite's scenarios, smallest first, until one detects (*kills*) it.
+//! Evaluates a mutant: runs the suite's scenarios, smallest first, until one kills it.
 //!
-//! A *mutant* is one of the protocol's rules with an argument or its result changed. A *scenario*
-//! bounds a search, and lists the *witnesses* that it must reach, such as an ISR shrink. A *probe*
-//! is a search in which the mutant panics as soon as it differs from its rule. It shows whether a
-//! scenario can tell the two apart at all.
+//! A *probe* is a search in which the mutant panics as soon as it differs from its rule. It shows
+//! whether a scenario can tell the two apart at all.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};

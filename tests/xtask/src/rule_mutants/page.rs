@@ -1,9 +1,4 @@
 //! The output of `cargo xtask rule-mutants`: what kills each mutant, or why nothing does.
-//!
-//! A *mutant* is one of the protocol's rules with an argument or its result changed, and a
-//! verdict's `fate` is its outcome. It is killed (`Noticed`), equivalent to its rule (`Same`), not
-//! covered by any scenario (`NeverAsked`), or it survives. `reason` looks a mutant up in the list
-//! of known survivors.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

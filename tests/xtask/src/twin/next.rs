@@ -1,6 +1,5 @@
 //! The next-state relations of the TLA+ modules. Where the modules differ in an action, its
-//! variants follow each other, oldest first. A *presumed leader* is a replica that believes it
-//! leads.
+//! variants follow each other, oldest first.
 //!
 //! In the published modules, replicas read each other's state, and the controller's LeaderAndIsr
 //! requests form a list that is indexed by leader epoch. `state.quorum` is the controller's leader

@@ -1,7 +1,6 @@
 //! The invariants that are checked on the TLA+ modules.
 //!
-//! A *presumed leader* is a replica that believes it leads. The *quorum* holds the controller's
-//! state of the partition.
+//! The *quorum* holds the controller's state of the partition.
 
 use super::{Id, Set, State};
 

@@ -1,9 +1,7 @@
 //! Compares the port with TLC's results, using both the engine and a search that stores whole
 //! states.
 //!
-//! The *twin* is the Rust port of a public TLA+ module, with values for its constants. The *engine*
-//! is `levelwise`, which stores only fingerprints, and the *exact* search stores whole states. A
-//! *guard* is a condition of an action that a twin can be built without.
+//! The engine, `levelwise`, stores only fingerprints. The other search is called *exact*.
 //!
 //! A *size* such as `(3, 2, 2, 1)` gives the constants: the number of replicas, the log size, the
 //! number of records and the largest leader epoch. The initial state has depth 1, so a state at

@@ -1,9 +1,5 @@
 //! The actions' labels, their guards, and their symmetry under permutations of the replicas.
 //!
-//! `twin(module, size, without)` builds a ported TLA+ module. A size lists the replicas, the log
-//! size, the records and the largest leader epoch, and `without` is a guard to remove.
-//!
-//! `reachable` lists every state of a twin. An action's `by` is its name, and `who` its arguments.
 //! Replicas count from 0, but are displayed from `r1`.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,10 +1,4 @@
 //! Packing round-trips and is injective on all reachable states.
-//!
-//! `twin(module, size, without)` builds a ported TLA+ module. A size lists the replicas, the log
-//! size, the records and the largest leader epoch, and `without` is a guard to remove.
-//!
-//! `async_twin(replicas, max_offset, max_version, without)` builds the module AsyncIsr, and
-//! `reachable` lists every state of a twin. A state is packed into `u32` words.
 
 use std::collections::BTreeSet;
 

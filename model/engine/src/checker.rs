@@ -1,11 +1,7 @@
 //! Implements stateright's `Checker` on the result of a finished search.
 //!
-//! [`check`] runs the search on a *space*, which is a stateright model in the form that this crate
-//! explores. Each property of the model is one *goal* of the search, and bit n of `Options::goals`
-//! selects the n-th. A *hit* is stateright's discovery: a state that violates an `always` property
-//! or satisfies a `sometimes` property. An `eventually` property is checked afterwards, on the
-//! state graph, and its counterexample is a [`Lasso`]: a path that ends in a cycle or a terminal
-//! state.
+//! Each property of the model is one goal of the search. An `eventually` property is checked
+//! afterwards, on the state graph, and its counterexample is a [`Lasso`].
 
 use std::fmt::Debug;
 use std::hash::Hash;

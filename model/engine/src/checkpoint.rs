@@ -9,11 +9,6 @@
 //! lists belong to an incomplete level and are ignored.
 //!
 //! The states themselves are not stored. Resuming regenerates them by following the links.
-//!
-//! A *level* is the set of states at one depth of the breadth-first search. A *goal* is a property
-//! that the search checks, and its *hit* is the position of its first violation or witness. The
-//! counts say how often each *kind* of action was taken, how often each *guard* refused an action,
-//! and how many states satisfy each *tally*, a goal that is only counted.
 
 use std::fmt::Write as _;
 use std::fs::{self, File, TryLockError};

@@ -1,11 +1,10 @@
-//! The frontier: the states of one level (depth) of the search. They are stored in blocks, in
-//! memory or on disk. Each state is packed into a *row* of 32-bit words.
+//! The frontier: the states of one level, stored in blocks, in memory or on disk.
 //!
 //! A [`Frontier`] collects the next level, and becomes a [`Queue`] when that level is expanded.
 //!
-//! When memory runs short, the search *spills* blocks to a file. It also moves visited fingerprints
-//! to disk. After that, a state that looks new is *unconfirmed* until a batched lookup on disk has
-//! shown whether it is a duplicate. Unconfirmed states are always at the end of the frontier.
+//! Once fingerprints have been spilled, a state that looks new is *unconfirmed* until a batched
+//! lookup on disk has shown whether it is a duplicate. Unconfirmed states are always at the end of
+//! the frontier.
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -2,13 +2,8 @@
 //!
 //! A plain search keeps only one predecessor per state, which is not enough to find cycles or to
 //! decide what is reachable from every state. The graph keeps the kind and target of every action.
-//! It also records which states *hit* (satisfy) each *tally*, a state predicate that the checks can
-//! refer to. The states themselves are regenerated on demand ([`Graph::for_each_state`],
-//! [`Walk::replay`]).
-//!
-//! A [`Space`] is the model, as the search sees it. It packs each state into a *row* of 32-bit
-//! words, and *emits* the initial states and each state's actions to a [`Sink`], always in the same
-//! order. An *ordinal* is a position in that order. A *level* is the set of states at one depth.
+//! It also records which states hit each tally, so that the checks can refer to those. The states
+//! themselves are regenerated on demand ([`Graph::for_each_state`], [`Walk::replay`]).
 //!
 //! The graph takes 12 bytes per state, 6 per action, and one bit per state and tally, plus 16 to 24
 //! bytes per state while it is recorded.

@@ -1,11 +1,5 @@
 //! Spaces for stateright `Model`s: with interned states, with packed states, and with symmetry
 //! reduction.
-//!
-//! A [`Space`] is what the search explores. It represents each state as a *row* of 32-bit words,
-//! with a 64-bit fingerprint. Its `visit` method first reports to a [`Sink`] which *goals*
-//! (properties) a state *hits*, that is, violates or witnesses. Then it reports each action: as a
-//! `step` to a successor, as one that `stays` (a no-op), or as one that `leaves` the model's
-//! boundary.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -157,7 +151,7 @@ where
     }
 }
 
-/// Packs each state of a model into a *row*: a sequence of 32-bit words.
+/// Packs each state of a model into a row.
 ///
 /// `unpack` inverts `pack`, and two states have equal rows if and only if they are equal.
 pub trait Codec: Model {

@@ -1,8 +1,4 @@
 //! The options and limits of a search, and their validation.
-//!
-//! The search is breadth first. A *level* is the set of states at one depth, and is expanded in
-//! *rounds*, between which the limits are checked. A *goal* is a property, which is *hit* when the
-//! search finds a violation or a witness. To *spill* is to move data from memory to disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -1,8 +1,4 @@
 //! The result of a search: its verdict, its counts, and where it found violations and witnesses.
-//!
-//! A *goal* is a property that the search checks. It is *hit* by a state or step that violates an
-//! invariant, or that satisfies a condition to be reached. A *level* is the set of states at one
-//! depth of the breadth-first search, so a level and an index within it identify a state.
 
 use std::any::Any;
 

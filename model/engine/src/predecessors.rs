@@ -1,10 +1,7 @@
 //! The predecessor links of all states, in memory or spilled, from which paths are reconstructed.
 //!
-//! A state's *link* has two parts. The *parent* is the predecessor's index in the previous level.
-//! The *ordinal* is the index of the predecessor's action that leads to the state.
-//!
-//! A *level* is the set of states at one depth. The links of a complete level are packed into about
-//! one byte each. When memory runs short they are *spilled*: appended to a file, at 6 bytes each.
+//! The links of a complete level are packed into about one byte each. When memory runs short they
+//! are appended to a file, at 6 bytes each.
 
 use std::sync::Arc;
 

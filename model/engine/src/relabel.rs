@@ -1,9 +1,4 @@
 //! Wraps a space to change how its actions are grouped into kinds.
-//!
-//! A [`Space`] (a model, as the search sees it) reports each action of a state to a [`Sink`],
-//! together with the action's *kind*: the group under which it is counted and for which fairness is
-//! assumed. The wrapper puts a sink of its own in between, which replaces the kind and forwards all
-//! else.
 
 use crate::space::{Edits, Goal, MemoStats, Sink, Space};
 

@@ -1,9 +1,7 @@
 //! Reconstructs the path to a hit: follows predecessor links back, then replays the actions.
 //!
-//! A *hit* is the state or step at which the search found a violation or a witness. The search
-//! keeps no old states, but only how each was reached. A [`Space`] (the model) emits its initial
-//! states and each state's actions to a [`Sink`], always in the same order. So a path is determined
-//! by its *ordinals*, the positions in that order. States are packed into *rows* of 32-bit words.
+//! The search keeps no old states, but only how each was reached. A [`Space`] always emits in the
+//! same order, so a path is determined by its ordinals.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 

@@ -1,17 +1,9 @@
 //! Level-synchronous breadth-first search.
 //!
-//! A *level* is the set of states at one depth. It is expanded in *rounds*, between which the
-//! limits are checked. In a round the [`workers`] generate successors and insert them into the
-//! visited set, and the [`store`] keeps the new ones in the order in which a single thread would
-//! have found them. So the first hit of a goal has a shortest path, and counts, hits and paths do
-//! not depend on the number of threads.
-//!
-//! The *space* is the model. A *goal* is one of its properties, and is *hit* by a violation or a
-//! witness. A *tally* is a goal whose hits are only counted. A level is a [`Frontier`] while it is
-//! discovered, and a [`Queue`] while it is expanded. The workers return one *chunk* of results per
-//! block of states. A [`Bound`] is a reason to stop early. When memory runs short, the store
-//! *spills* to disk, and must then *confirm* that states which look new are not among those on
-//! disk.
+//! A level is expanded in *rounds*, between which the limits are checked. In a round the
+//! [`workers`] generate successors and insert them into the visited set, and the [`store`] keeps
+//! the new ones in the order in which a single thread would have found them. So the first hit of a
+//! goal has a shortest path, and counts, hits and paths do not depend on the number of threads.
 
 pub(crate) mod erased;
 mod resume;

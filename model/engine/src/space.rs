@@ -1,8 +1,8 @@
 //! The interface between a model and the search: a [`Space`] emits packed states to a [`Sink`].
 //!
-//! The search calls [`Space::visit`] for each state, and passes itself as the sink. A state is
-//! packed into a *row* of 32-bit words. A successor usually differs from its predecessor in only a
-//! few words, so a space may emit it as [`Edits`], which are applied only if the state is new.
+//! The search calls [`Space::visit`] for each state, and passes itself as the sink. A successor
+//! usually differs from its predecessor in only a few words, so a space may emit it as [`Edits`],
+//! which are applied only if the state is new.
 
 /// A predicate on states or steps that the search looks for or counts.
 ///

@@ -1,16 +1,15 @@
 //! Spilling to disk: the memory policy, and delayed duplicate detection against sorted runs.
 //!
-//! When the visited set is full, it is written to a sorted file (a *run*) and cleared. From then
-//! on, a state that is not in the visited set is only a *candidate* until it has been looked up in
-//! the runs. Lookups are batched and sorted, and happen before a level is expanded, before another
-//! run is written, and before counts are reported. So a search that spills finds the same states in
-//! the same order.
+//! When the visited set is full, it is written to a sorted run and cleared. From then on, a state
+//! that is not in the visited set is only a *candidate* until it has been looked up in the runs.
+//! Lookups are batched and sorted, and happen before a level is expanded, before another run is
+//! written, and before counts are reported. So a search that spills finds the same states in the
+//! same order.
 //!
 //! In this file, a *step* is the batch of states that are visited between two checks of memory.
 //!
 //! A run is read in *blocks* of fingerprints, and the first fingerprint of each block stays in
-//! memory as an index. A *link* records from which predecessor, and by which action, a state was
-//! reached.
+//! memory as an index.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

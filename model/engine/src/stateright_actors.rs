@@ -1,13 +1,7 @@
 //! Adapts stateright's [`ActorModel`] to a [`System`] with the same states, steps and counts.
 //!
-//! A [`System`] splits a state into parts that are interned separately: each actor's *local* state,
-//! the *world* (here the model's history), and the messages in flight. An interned value is known
-//! by its *number*. A *choice* is an enabled action. Taking it builds a [`Step`], in which an actor
-//! *reacts* to a message or an event. The engine memoizes each reaction, and the step then applies
-//! the reaction's *effects*, which here are the sent messages.
-//!
-//! A reaction's `flag` means here that stateright would ignore it as a no-op. Properties need
-//! stateright's own form of a state, which a *mirror* rebuilds.
+//! The system's world is the model's history, and the effects of a reaction are the messages that
+//! it sends. A reaction's `flag` means here that stateright would ignore it as a no-op.
 
 mod mirror;
 

@@ -1,16 +1,15 @@
 //! Actor systems with interned states and memoized reactions.
 //!
-//! A global state is a short *row* of numbers: each actor's interned local state, the interned
+//! A state's row is a short list of numbers: each actor's interned local state, the interned
 //! *world* (shared or ghost state), a few *plain words* (integers that are stored directly, such as
 //! fault budgets), and the interned messages in flight. A *choice* is an action that is enabled in
 //! a state. An actor's reaction to a message or event in a given local state is computed once per
 //! thread.
 //!
-//! [`Actors`] turns a [`System`] into a [`Space`] that the search can explore. A visit reports to
-//! the search's [`Sink`] which *goals* (properties) a state *hits*, that is, violates or witnesses.
-//! Sets of goals are bit masks, and a goal is *open* while the search still needs it evaluated. The
-//! visit then reports the successor of each choice. A system can opt in to one of two faster kinds
-//! of visit, which memoize whole steps: [`System::apart`] and [`System::has_footprints`].
+//! [`Actors`] turns a [`System`] into a [`Space`] that the search can explore. Sets of goals are
+//! bit masks, and a goal is *open* while the search still needs it evaluated. A system can opt in
+//! to one of two faster kinds of visit, which memoize whole steps: [`System::apart`] and
+//! [`System::has_footprints`].
 
 mod cache;
 mod footprints;

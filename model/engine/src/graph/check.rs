@@ -4,10 +4,8 @@
 //! check computes the [`Region`] in which a violating run can stay, finds its strongly connected
 //! components (SCCs), and picks the nearest one that meets the [`Acceptance`] condition.
 //!
-//! States are numbered in breadth-first order. A *goal* is here the index of a *tally*: a state
-//! predicate for which the graph has *marked* the states that satisfy it. A state is *expanded* if
-//! the graph has its actions. An action may *leave the bounds* of the model, and then has no
-//! target. A [`Scope`] says whether such actions, and no-ops, are ignored.
+//! A goal is here the index of a tally. An action that leaves the bounds of the model has no
+//! target.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,10 +1,7 @@
 //! Records the state graph during a search.
 //!
-//! A worker thread expands one block of states at a time. Its result is a [`Chunk`], which has the
-//! fingerprints of all successors, and an [`EdgeLog`] with the actions of each state. A successor
-//! is *fresh* if it was not in the visited set yet. States are numbered in discovery order. The
-//! chunks are recorded in that order too, so a fresh successor gets the next number, and every
-//! other successor has one already.
+//! States are numbered in discovery order. Each [`Chunk`] is recorded in that order too, so a fresh
+//! successor gets the next number, and every other successor has one already.
 //!
 //! A state's *marks* are a bit mask of the recorded state predicates that it satisfies.
 

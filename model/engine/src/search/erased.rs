@@ -2,11 +2,6 @@
 //!
 //! This saves compile time, because only the code that visits a block is generic over the model.
 //! The code for levels, threads, spilling and checkpoints is compiled once, in this crate.
-//!
-//! A space is the model, and its states are packed into *rows* of 32-bit words. Each method here
-//! only forwards to the [`Space`] method of the same name, or runs the space with a concrete
-//! receiver for its states: a [`Chunk`] during a search, and a [`Picker`] while a checkpoint is
-//! resumed.
 
 use super::resume::Picker;
 use super::workers::{Chunk, VisitConfig};

@@ -1,11 +1,9 @@
 //! Resumes a search from a checkpoint: loads the visited set and the predecessor links, then
 //! regenerates the frontier by expanding its ancestors again.
 //!
-//! A checkpoint holds no states. For each state of each *level* (depth), it has a fingerprint and a
-//! *link*: the index of the *parent* in the previous level, and the *ordinal* (position) of the
-//! action that the parent took. The states of the last level are needed as *rows*, in the model's
-//! packed form. So the model is run again from its initial states, level by level, and a [`Picker`]
-//! keeps only the successors that lead to the last level. These are called *wanted*.
+//! A checkpoint holds no states, but the rows of its last level are needed. So the model is run
+//! again from its initial states, level by level, and a [`Picker`] keeps only the successors that
+//! lead to the last level. These are called *wanted*.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,12 +1,8 @@
 //! Assigns the tasks of a round to threads, so that the round's phases overlap.
 //!
-//! A *chunk* holds the successors of one block of states. It is generated, inserted into each group
-//! of shards of the visited set, and compacted to its new states. Each group receives the chunks in
-//! order, so thread timing does not affect which states count as new.
-//!
-//! A *round* is a batch of blocks that the search expands between two checks of its limits. The
-//! visited set is split by fingerprint into *shards*, and the shards into at most one *group* per
-//! thread.
+//! A chunk is generated, inserted into each group of shards of the visited set, and compacted to
+//! its new states. Each group receives the chunks in order, so thread timing does not affect which
+//! states count as new.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};

@@ -1,11 +1,5 @@
 //! The storage of a search: visited set, predecessor links and checkpoint, and the order in which
 //! data is spilled when memory runs short.
-//!
-//! To *spill* is to move data to disk. The visited set is spilled as a *run*, a sorted file of
-//! fingerprints, and then starts empty. From then on, a state that is new to the visited set is
-//! only a *candidate*. To *confirm* the candidates is to look them up in the runs, and to drop the
-//! duplicates. The [`Spiller`] knows the limit on memory and decides what fits. A [`Chunk`] holds
-//! the successors that a worker generated from one block of states.
 
 use rayon::ThreadPool;
 use rayon::prelude::*;

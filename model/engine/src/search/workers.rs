@@ -5,11 +5,7 @@
 //! chunk by chunk in order. Finally each chunk is compacted to its new states, in emission order.
 //! The phases overlap as the [`Schedule`] allows, and no result depends on thread timing.
 //!
-//! A *round* is a batch of states that are expanded between two checks of the limits. The model (a
-//! [`Space`]) packs each state into a *row* of 32-bit words. It *emits* a state's actions to a
-//! [`Sink`], here the chunk, always in the same order. An action's position in that order is its
-//! *ordinal*. A successor is *fresh* if it was not in the visited set, which is split by
-//! fingerprint into *shards*. A *goal* is a property, and a *hit* is its violation or witness.
+//! A successor is *fresh* if it was not in the visited set.
 
 use std::mem::take;
 use std::panic::{AssertUnwindSafe, catch_unwind};

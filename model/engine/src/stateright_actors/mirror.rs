@@ -1,10 +1,7 @@
 //! Rebuilds stateright's `ActorModelState` from a row, so that properties can be evaluated on it.
 //!
-//! A *row* is the engine's packed form of a state, which is read through a [`RowView`]. It holds
-//! the interned *number* of each actor's *local* state, of the *world* (stateright's history), and
-//! of each message in flight. The messages are sorted by *key*, and oldest first within a key. On
-//! an ordered network the key identifies the queue from one actor to another. On an unordered
-//! network it identifies the message, so that all copies of a message form one "queue".
+//! On an ordered network a message's key identifies the queue from one actor to another. On an
+//! unordered network it identifies the message, so that all copies of a message form one "queue".
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;

@@ -1,10 +1,7 @@
 //! Declarations of what a system's steps depend on, so that visits can be memoized.
 //!
-//! A state consists of each actor's local state, the *world* (shared or ghost state), a few plain
-//! integers, and queues of messages. A *choice* is an enabled action, and a *step* is its
-//! execution. The search caches a step's changes under a hash of its [`Footprint`], and reuses them
-//! in every state that agrees on that part. A [`Summary`] lets a step depend on less than a whole
-//! actor.
+//! The search caches a step's changes under a hash of its [`Footprint`], and reuses them in every
+//! state that agrees on that part. A [`Summary`] lets a step depend on less than a whole actor.
 //!
 //! For example, take the delivery of the oldest message of queue `q` to actor 2, which reads
 //! nothing else. Its footprint has `actors: 1 << 2` and `consumes: Some((q, 1))`. The step is then

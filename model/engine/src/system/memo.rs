@@ -12,17 +12,7 @@
 //!
 //! Goals, steps and worlds take longest to compute, so all threads share those caches.
 //!
-//! The *world* is the state outside the actors and the network, and the *words* are a state's plain
-//! integers ([`System::words`]). A state's *sum* adds up one hash per component, and determines its
-//! fingerprint. A *step goal* is a goal that is evaluated on steps. A goal is *open* while the
-//! search still has to evaluate it.
-//!
-//! A state arrives as a *row* of interned numbers: one per actor, one for the world, then the
-//! words, and then one per message in flight. Messages are sorted by queue, oldest first, and a
-//! message's hash depends on how many are ahead of it in its queue. In a bit mask of messages, bit
-//! n stands for the n-th message of the visited row. A *choice* is an enabled action, and its
-//! *footprint* is the part of the state that it depends on. A system may also *discard* messages
-//! after a step, depending on the actors' new states.
+//! In a bit mask of messages, bit n stands for the n-th message of the visited row.
 
 mod canonical;
 mod components;

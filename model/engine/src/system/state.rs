@@ -4,11 +4,8 @@
 //! Each component contributes one hash, its *term*, to the state's *sum*. The fingerprint is
 //! derived from that sum, so a step only has to update the terms of the components that it changes.
 //!
-//! The components are each actor's *local* state, the *world* (shared or ghost state), a few plain
-//! *words* (integers), and the messages in flight. All but the words are interned. An interned
-//! entry has a *number*, which is stored in the state's packed form, the *row*. It also has a
-//! `mark`, which is its fingerprint. Messages are sorted by the *key* of their queue, oldest first,
-//! and a message's term depends on its position in its queue.
+//! An interned component has a *number*, which is stored in the row. Messages are sorted by the
+//! *key* of their queue, oldest first, and a message's term depends on its position in its queue.
 
 use std::hash::{Hash, Hasher};
 

@@ -1,10 +1,6 @@
 //! Builds the successor of a state, memoizing actors' reactions and changes of the world.
 //!
-//! A state consists of each actor's *local* state, the *world* (shared or ghost state), a few plain
-//! integers, and the messages in flight. Locals, worlds and messages are interned, and known by
-//! their *numbers*. A [`System`] executes an action by calling the methods of a [`Step`]. A
-//! *reaction* is what an actor does on a message or event: its new local state, and its *effects*,
-//! such as sends. It depends only on the local state and the input, so each thread computes it
+//! A reaction depends only on the actor's local state and the input, so each thread computes it
 //! once.
 
 use std::hash::{BuildHasherDefault, Hasher};

@@ -5,13 +5,8 @@
 //! per component, so a delta yields the successor's fingerprint without building the successor. The
 //! successor's row is built only if the state is new.
 //!
-//! A *row* is a packed state: one interned number for each actor's *local* state, one for the
-//! *world* (the shared state), a few plain words, and one for each message in flight. Messages are
-//! sorted by the *key* of their queue, oldest first. A message's hash ([`message_term`]) depends on
-//! how many are ahead of it in its queue. A *choice* is an enabled action. In a decomposable system
-//! it belongs either to a message at the head of its queue, or to one actor (an *own* choice, such
-//! as a timeout). An actor *hears* if it can receive messages. Successors go to the search's
-//! [`Sink`].
+//! A choice belongs either to a message at the head of its queue, or to one actor (an *own* choice,
+//! such as a timeout).
 
 use smallvec::SmallVec;
 

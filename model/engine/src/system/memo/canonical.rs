@@ -1,10 +1,8 @@
 //! Turns a successor into its *canonical* state: the one that represents all equivalent states.
 //!
-//! A state is a *row* of interned numbers: one per actor, one for the shared state, a few plain
-//! *words*, and one per message. Its *sum* adds up the hashes of these components, and determines
-//! its fingerprint. Each component also has *flags*, whose meaning only the [`System`] knows. From
-//! their union, the system predicts what canonicalization would do. Most states are canonical
-//! already, and most others need only a renaming that is cached for each component.
+//! Each component has *flags*, whose meaning only the [`System`] knows. From their union, the
+//! system predicts what canonicalization would do. Most states are canonical already, and most
+//! others need only a renaming that is cached for each component.
 //!
 //! A successor is a [`Target`] with its sum. It is either `Edited`, and then `self.next` holds its
 //! differences from the visited state `self.current`, or it is `Written` out in `self.row`.

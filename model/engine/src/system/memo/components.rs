@@ -1,12 +1,5 @@
 //! What a thread knows about each interned component, so that it can hash and rename a row without
 //! decoding it.
-//!
-//! A *row* is a packed state: one interned number for each actor's *local* state, one for the
-//! *world* (the shared state), a few plain *words*, and one for each message in flight. Locals,
-//! worlds and messages are the *components*. A state's *sum* adds up their fingerprints. Their
-//! *flags* let the [`System`] predict how a state is canonicalized. A *renaming* is one way to do
-//! so, which maps each component to another. The [`Visit`] gives access to the system and to the
-//! interned values.
 
 use std::num::Wrapping;
 use std::ops::Range;

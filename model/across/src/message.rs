@@ -1,11 +1,8 @@
 //! The messages that workers exchange.
 //!
-//! The search is breadth first, and each worker *owns* the states whose fingerprints hash to it. In
-//! each *level* (depth), a worker sends the successors that it generates to their owners, and then
-//! a report to everyone. A state travels as its *row*, the model's own sequence of 32-bit words. A
-//! *goal* is a property, and its *hit* is a violation or a witness. When the search is over, the
-//! workers follow the predecessors of each hit back to an initial state, one [`PathStep`] at a
-//! time.
+//! In each level, a worker sends the successors that it generates to their owners, and then a
+//! report to everyone. When the search is over, the workers follow the predecessors of each hit
+//! back to an initial state, one [`PathStep`] at a time.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,10 +1,8 @@
 //! How the states of a space are serialized for another process.
 //!
-//! A space is a model as the search sees it, and stores each state as a *row* of 32-bit words. The
-//! row of a packed model means the same in every process, and is sent as it is. The row of an actor
-//! system has one id for each actor's state, one for the *world* (the shared state), a few plain
-//! words, and one id for each message in flight. Those ids refer to values that one process has
-//! interned, so they must be translated.
+//! The row of a packed model means the same in every process, and is sent as it is. The row of an
+//! actor system has ids that refer to values which one process has interned, so they must be
+//! translated.
 
 use levelwise::fingerprint::{mix, of_words};
 use levelwise::system::{Actors, State, System};
@@ -21,9 +19,9 @@ pub struct UnpackError;
 
 /// A space whose states can be sent to another process.
 ///
-/// A state is stored as a *row* of words, which may include ids that are local to one process. The
-/// receiver therefore builds its own row from the packed bytes. Both rows must have the same
-/// fingerprint, and visiting them must emit the same events in the same order.
+/// A state's row may include ids that are local to one process. The receiver therefore builds its
+/// own row from the packed bytes. Both rows must have the same fingerprint, and visiting them must
+/// emit the same events in the same order.
 pub trait Portable: Space + Send + 'static {
     /// The sender's serialization state for one receiver, such as the ids already sent.
     type Told: Default;

@@ -2,12 +2,6 @@
 //!
 //! The dataflow has one operator, which drives a [`Shard`]. Its output is fed back to it with the
 //! next timestamp, so a timestamp is a level of the breadth-first search.
-//!
-//! Each worker thread has one shard, with the states whose fingerprints hash to it. All shards add
-//! up the same reports, so each arrives at the same [`Totals`]. A *goal* is a property, and a *hit*
-//! is its violation or witness. A path is a list of *ordinals*: the index of an initial state, and
-//! then of each action among those of its state. A [`Backtrace`] is such a list, collected from the
-//! end. The [`Monitor`] records the first failure of a connection or a worker.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -2,12 +2,6 @@
 //!
 //! A shard receives and sends [`Envelope`]s, and does not know how they are transported. For each
 //! level the dataflow calls `receive`, then `begin`, then `work` until the level is finished.
-//!
-//! A worker *owns* the states whose fingerprints hash to it. A *level* is the set of states at one
-//! depth, and the *frontier* is this worker's part of it. Each state is packed into a *row* of
-//! 32-bit words. A worker sends every successor to its owner, and ends the level with a report to
-//! all workers, which add them up to the same [`Totals`]. A *goal* is a property, and a *hit* is
-//! its violation or witness. An *ordinal* is the index of an action among those of its state.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, Hasher};

@@ -1,9 +1,7 @@
 //! The global state of the search: the sum of all level reports, and the decision to stop.
 //!
-//! A *level* is the set of states at one depth. After each, every worker sends a [`LevelReport`] to
-//! all workers, and each adds them up in the same order. So all reach the same decision without a
-//! coordinator. A *goal* is a property, and a *hit* is its violation or witness. A [`Bound`] is a
-//! reason to stop before every state is explored.
+//! Every worker adds up the [`LevelReport`]s in the same order, so all reach the same decision
+//! without a coordinator.
 
 use levelwise::{Bound, Counts, GoalKind, MemoStats, Space, Until, Verdict};
 

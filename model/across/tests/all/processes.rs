@@ -1,8 +1,4 @@
 //! Clusters on loopback. Each process is simulated by a thread with its own space.
-//!
-//! The space is `Stairs`, a small model of counters. A `summary` holds the verdict, the counts and
-//! the path lengths of a search, and `engine_summary` is that of the single-process engine. A
-//! cluster's `question` describes the search, and must be the same in all of its processes.
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};

@@ -1,9 +1,7 @@
 //! For any number of workers, the counts, verdicts and path lengths equal those of `levelwise`.
 //!
-//! The model is `Stairs`, a few counters that go up. Its *goals* are its four properties, and
-//! `SearchOptions::goals` selects them by a bit mask. Bit 0 is the invariant "never two twos". Bit
-//! 3 is an `eventually` property, which a search only counts. A *hit* is a violation or a witness,
-//! and its `ordinals` are the index of an initial state followed by the index of each action.
+//! `SearchOptions::goals` selects among the four properties of `Stairs` by a bit mask. Bit 0 is the
+//! invariant "never two twos". Bit 3 is an `eventually` property, which a search only counts.
 
 use std::sync::Arc;
 

@@ -1,8 +1,4 @@
 //! The search as a timely dataflow, in one process or across several machines.
-//!
-//! The engine `levelwise-timely` gives a path as *ordinals*: for each step, the index of its action
-//! among the enabled ones. Replaying them yields the actions. A set of goals is a bit mask, with
-//! one bit for each goal's number.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,9 +1,9 @@
 //! Breadth-first exploration with a visitor.
 //!
-//! The engine ([`crate`]) stores a state as a row of words and checks properties.
-//! This module serves searches that keep more data with each state (a real cluster, a client
-//! history), or that need every transition. States are numbered in the order in which they are
-//! found, which is the same for any number of threads. The first path to a state is a shortest one.
+//! The engine ([`crate`]) stores a state as a row of words and checks properties. This module
+//! serves searches that keep more data with each state (a real cluster, a client history), or that
+//! need every transition. States are numbered in the order in which they are found, which is the
+//! same for any number of threads. The first path to a state is a shortest one.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

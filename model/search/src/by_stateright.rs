@@ -3,9 +3,6 @@
 //!
 //! It runs with one goal per search, one thread and no depth bound, the settings under which its
 //! results are reliable (docs/contributing/decisions.md).
-//!
-//! A *goal* is a property to violate, or a *witness*: a situation that some step should show. Each
-//! goal has a number, and a set of goals is a bit mask. A *row* is a state in its encoded form.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};

@@ -1,7 +1,8 @@
 //! Sets of vectors as multi-valued decision diagrams. Nothing here knows about Kafka.
 //!
-//! All vectors have the same length, and a position in them is a *level*. A set is a node, with one
-//! edge for each value at its level. Equal sets are the same node.
+//! All vectors have the same length, and a position in them is a *level*. Level 0 is the top, so
+//! the levels *above* another have smaller numbers. A set is a node, with one edge for each value
+//! at its level. Equal sets are the same node.
 //!
 //! All nodes of a [`Forest`] lie in one array of *cells*, each of which is a pair of numbers. A set
 //! is the index of its node's first cell. A node has two header cells, and then one cell for each

@@ -3,12 +3,11 @@
 //! are the same to it. There are far fewer of these than transitions.
 //!
 //! The search treats a distinct step as one more state, without successors. So the engine finds the
-//! first path to each, whatever the number of threads. Every row ends with its own path.
+//! first path to each, whatever the number of threads.
 //!
-//! A *row* is a state as a list of `u32` words. Here it consists of the system's own row, the index
-//! of each action on the path to it, and the length of that path. The engine tells states apart by
-//! their fingerprints, which do not cover the path. A *sink* receives the successors of a visited
-//! state.
+//! A row here consists of the system's own row, the index of each action on the path to it, and the
+//! length of that path. The engine tells states apart by their fingerprints, which do not cover the
+//! path.
 
 use std::sync::Mutex;
 

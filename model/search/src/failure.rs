@@ -1,8 +1,7 @@
 //! The kinds of failure: everything for which a search has a budget.
 //!
-//! A *budget* says how often one kind of failure may happen in a run. A search may also have a
-//! *total*, which limits all kinds together. Wrong disks and forced elections do not count towards
-//! it.
+//! A search may also have a *total*, which limits all kinds together. Wrong disks and forced
+//! elections do not count towards it.
 
 use klog_trace::Action;
 use klog_trace::bounds::Budget;

@@ -1,9 +1,6 @@
 //! A job: a protocol, its bounds and its goals, and the choice of reductions for them.
 //!
-//! A *goal* is a property to violate, or a *witness*: a situation that the search should reach. A
-//! *reduction* lets a search visit fewer states without changing its verdicts. A search is
-//! *explicit* if it stores each state, and *symbolic* if it stores sets of them as decision
-//! diagrams.
+//! A *reduction* lets a search visit fewer states without changing its verdicts.
 
 use std::sync::Arc;
 

@@ -2,15 +2,10 @@
 //! that cannot lead to one. Verdicts and the lengths of shortest traces are preserved, as
 //! docs/contributing/reductions.md explains.
 //!
-//! A reduced state is a state of the system plus the election [`Orders`] that are consistent with
-//! the elections so far. An election has one successor for each broker that wins under one of these
-//! orders. Brokers are not renamed during the search. Instead, all states of a symmetry class have
-//! the same fingerprint, and the first one found represents the class.
-//!
-//! The engine stores a state as a *row* of `u32` words, to which this space appends one [`Tag`]. It
-//! visits a row, and a *sink* receives the results: `step` a successor, `stays` an action that
-//! changes nothing, and `leaves` an action whose successor is not explored. `open` is the bit mask
-//! of the goals that are still sought.
+//! A reduced state is a state of the system plus a [`Tag`] with the election [`Orders`] that are
+//! consistent with the elections so far. An election has one successor for each broker that wins
+//! under one of these orders. Brokers are not renamed during the search. Instead, all states of a
+//! symmetry class have the same fingerprint, and the first one found represents the class.
 
 mod class;
 pub mod confined;
@@ -86,11 +81,7 @@ impl Reductions {
     }
 
     /// Returns every reduction that is known to be sound for this search, or `None` if even
-    /// renaming is not. A *fault* is a known change to a rule, and an old release of Kafka is a
-    /// list of faults. The *safeguards* are klog's defences against wrong disks.
-    ///
-    /// The *former rules* are those that klog had before later fixes, and that Kafka still has. A
-    /// state is *safe* if no loss can follow it, and a *lazy* follower postpones its steps.
+    /// renaming is not.
     fn sound_for(protocol: &Protocol, bounds: &Bounds, target: Target) -> Option<Self> {
         // With the safeguards, the reductions are known to be sound only for the rules that the
         // broker runs.

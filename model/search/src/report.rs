@@ -1,8 +1,7 @@
 //! One run and its report: every property and witness of a scenario under a protocol.
 //!
-//! A *goal* is a property to violate, a progress property to lose, or a *witness*: a situation that
-//! the search should reach. Each goal is one [`Row`] of the report. A property of the kind
-//! `Witness` is a loss that the configuration may allow, so finding it is no violation.
+//! Each goal is one [`Row`] of the report. A property of the kind `Witness` is a loss that the
+//! configuration may allow, so finding it is no violation.
 
 pub mod walks;
 

@@ -1,9 +1,7 @@
-//! A scenario limits the brokers, records and failures of a search. It also lists *witnesses*:
-//! situations that the search must reach, such as an ISR shrink, to rule out a vacuous pass.
+//! The table of scenarios, each with its bounds and its witnesses.
 //!
-//! Most of this file is a table. In a row, `Bounds` has the cluster's size and the *budget* of each
-//! kind of failure, which is how often it may happen in one run. `shows(not, more)` lists the usual
-//! witnesses without those in `not`, and with those in `more`.
+//! In a row, `shows(not, more)` lists the usual witnesses without those in `not`, and with those in
+//! `more`.
 
 use klog_trace::Acks;
 use klog_trace::bounds::{Bounds, Clock, Elr, Flush, Unclean};

@@ -11,8 +11,7 @@
 //! | `phases.rs` | reaches every state |
 //! | `shortest.rs` | finds a shortest path to what was reached |
 //!
-//! A *goal* is a property to violate or a witness to reach. The *explicit* search stores each
-//! state, and always runs first, up to a number of states.
+//! The *explicit* search stores each state, and always runs first, up to a number of states.
 
 mod broker;
 mod controller;

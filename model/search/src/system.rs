@@ -10,11 +10,6 @@
 //! | `step.rs` | turns an action into an event for an actor |
 //! | `transport.rs` | delivers it, and puts the actor's output into the [`network`] |
 //! | `reduce.rs`, `symmetry.rs`, `unread.rs` | drop what cannot matter |
-//!
-//! A *row* is a state as the engine stores it: a list of the numbers under which its nodes and
-//! messages are interned. The field `row` of an [`Outcome`] is the decoded state. A *budget* limits
-//! how often one kind of failure may happen. A *stale* message can no longer have an effect, and
-//! `step.told` collects the observable output of a step.
 
 pub mod budgets;
 pub(crate) mod cursor;

@@ -1,8 +1,4 @@
 //! Formats the report of a run, or parts of it, as plain text.
-//!
-//! Each *row* of a report is a property, or a *witness*: a situation that the search should reach.
-//! A *scope* is a cluster with a *budget* for each kind of failure, and perhaps a *total* for all
-//! kinds together. The run is a search, or else a number of random walks.
 
 use std::fmt::Write as _;
 

@@ -8,11 +8,7 @@
 //! always will. The test below checks this on every transition within small bounds.
 //!
 //! `one-copy-suffices` says that a committed record is not lost while some broker still has a copy
-//! of it. Those are the *surviving* records. A *row* is a state as the engine stores it, and a
-//! *tally* counts the states with a certain history, such as too many failures.
-//!
-//! Each `Space` method but `visit` only forwards to the unreduced space. The engine calls `visit`
-//! on each state, and the `sink` receives that state's successors and the goals that it hits.
+//! of it. Those are the *surviving* records.
 
 use klog_model::rules::{RuleInfo, Rules};
 use klog_trace::bounds::Budget;

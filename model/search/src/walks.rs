@@ -3,10 +3,10 @@
 //! Walks are taken in *batches*. A batch depends only on the seed and its own number, and the first
 //! batch with a finding decides, so threads do not affect the result.
 //!
-//! A *goal* is a property to violate, and a *scope* is one cluster with its budgets of failures.
 //! Walks mostly test a *change*: a protocol with a fault or with a user's rule. A violation is
-//! *shared* if the unchanged rules have it too, and is then no finding. In a *stale truncation*, a
-//! late response removes the last copy of a record.
+//! *shared* if the unchanged rules have it too, and is then no finding. The unchanged rules of
+//! `plain-isr` have the *stale truncation*, in which a late response removes the last copy of a
+//! record. So walks that test a change *excuse* it: they count it, and go on.
 //!
 //! | file | job |
 //! |---|---|
@@ -16,10 +16,6 @@
 //! | `chooser.rs` | chooses its steps |
 //! | `situations.rs`, `landmarks.rs` | remember the rare states that it passes |
 //! | `shorten.rs` | shortens a finding |
-//!
-//! An *invariant* must always hold. A loss *outside the guarantee* follows more failures than the
-//! protocol claims to survive, so it violates none. The unchanged rules of `plain-isr` have the
-//! stale truncation, so walks that test a change *excuse* it: they count it, and go on.
 
 mod batch;
 mod chooser;

@@ -1,9 +1,8 @@
 //! A *program* is the list of the calls that a step has yet to make, in the order of their levels.
 //! Equal programs have the same number.
 //!
-//! A *call* runs one operation at one level of a diagram. Level 0 is the top, so the calls *above*
-//! a level are those with a smaller level number. Programs are stored as linked lists that share
-//! their tails, and a program's number is the index of its first link.
+//! Programs are stored as linked lists that share their tails, and a program's number is the index
+//! of its first link.
 
 use rustc_hash::FxHashMap;
 

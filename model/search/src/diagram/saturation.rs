@@ -5,10 +5,7 @@
 //! A call to a higher level waits until those are done. What an operation does to a value is asked
 //! once, and then remembered.
 //!
-//! A set is a node of a decision diagram, and an *edge* is a value of its level with the set of
-//! what follows that value. Level 0 is the top. A *program* is a numbered list of the calls that a
-//! step has yet to make, and `DONE` is the empty one. `above` is always the program of the calls
-//! that wait for higher levels.
+//! `above` is always the program of the calls that wait for higher levels.
 //!
 //! A step that has finished at one level leaves an [`Arrival`] on a shared list, from which the
 //! caller takes it. *Saturation* closes each lower level under its own steps, before it takes a

@@ -1,12 +1,4 @@
 //! Compares diagrams with plain sets, on seeded random vectors and steps.
-//!
-//! A diagram holds vectors with one value for each *level*. A step is a chain of *calls*, each of
-//! which runs one operation on the value of one level, and may add further calls. `of_value` hashes
-//! its argument with a seed, and serves as the source of random numbers.
-//!
-//! A `Forest` holds the nodes of many diagrams, and a `Set` is one of them. An *edge* is a value of
-//! the top level, with the set of what can follow it. A *collection* frees every node that the
-//! given sets do not need, and updates those sets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -169,7 +161,6 @@ fn a_step_on_a_set_is_a_step_on_each_vector() {
     }
 }
 
-/// *Saturation* finds all reachable vectors by closing each lower level under its own steps first.
 #[test]
 fn saturation_reaches_what_single_steps_reach() {
     let mut sizes = BTreeSet::new();

@@ -3,12 +3,6 @@
 //! Each component of a state is hashed once under every renaming. Summing over the components gives
 //! one hash of the state per renaming. Renaming the state only permutes these hashes, so the
 //! fingerprint combines them without regard to order.
-//!
-//! A *component* is a node's state, the history variables (the *ghost*), or an item in a network
-//! queue. Components are interned, and a state is a *row* of their numbers, so their hashes are
-//! cached by number. A row ends with a `Tag`, which holds the orders in which elections may still
-//! prefer the brokers. `Traits` hashes a component into one value for each broker, without the
-//! brokers' ids.
 
 use std::array;
 use std::collections::BTreeMap;

@@ -4,10 +4,8 @@
 //! broker by its position in that order. Each state tracks which orders are still possible, and
 //! both elections and the confinement narrow that set.
 //!
-//! The engine stores a state as a *row* of `u32` words. Here a row is the system's state, a `Tag`
-//! with the orders that are still possible, and one *word* with the state of the confinement's
-//! automaton. A *sink* receives the successors of a visited row, and a *class* is the fingerprint
-//! that all renamings of a state share.
+//! A row here is the system's state, a `Tag` with those orders, and one word with the state of the
+//! confinement's automaton.
 
 use klog_model::goal::Goal::Violate;
 use klog_model::order::{Order, Orders};

@@ -8,12 +8,8 @@
 //! - The controller accepts no proposal from a leader whose epoch has ended.
 //! - Where rule H1 applies, a leader commits nothing while its ISR is below the min ISR.
 //!
-//! The record is *promised* once it is appended or committed; [`Promise`] says which. The *last
-//! leader* is the one that remains when the budgets allow no further leader change.
-//!
-//! A *budget* says how many more failures of one kind may happen. A *proposal* is an AlterPartition
-//! request, and an *image* is the controller's metadata of the partition. A *keeper* is a broker
-//! that has the record, and is not about to truncate it.
+//! The *last leader* is the one that remains when the budgets allow no further leader change. A
+//! *keeper* is a broker that has the record, and is not about to truncate it.
 
 pub mod full_isr;
 

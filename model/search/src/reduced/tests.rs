@@ -1,13 +1,4 @@
 //! Each reduction is compared with the whole state graph of the unreduced system.
-//!
-//! The tests search for the loss of a single record. A *row* is an encoded state, and a reduced one
-//! ends in a `Tag` with the *orders* in which elections may still prefer the brokers. A *class* is
-//! the fingerprint that equivalent states share. A *safe* state claims that no loss can follow, and
-//! the *lazy* reduction postpones a follower's steps.
-//!
-//! A *version* names a protocol: a release of Kafka, `klog`, or `plain-isr`, which is klog without
-//! its defences against wrong disks. The *promise* is the event after which the record must not be
-//! lost: its append, or its commit.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -3,9 +3,8 @@
 //! Each function removes the broker ids from a copy of the component, and hashes all that remains.
 //! A new field is therefore included automatically, unless it is cleared here.
 //!
-//! A *component* is a node's state, the history variables (the *ghost*), or an item in a network
-//! queue. Whatever a component says about broker `n` goes into that broker's hash. So renaming the
-//! brokers only permutes the hashes, which lets a search recognize symmetric states.
+//! Whatever a component says about broker `n` goes into that broker's hash. So renaming the brokers
+//! only permutes the hashes, which lets a search recognize symmetric states.
 
 use std::hash::Hash;
 use std::mem::take;

@@ -1,8 +1,4 @@
-//! The report of random walks.
-//!
-//! Walks are taken in *batches*, each in the next of a list of *scopes*: clusters with their
-//! budgets of failures. A *finding* is a violated property with a short path to it. The report has
-//! the same form as that of a search, with one *row* for each property.
+//! The report of random walks, which has the same form as that of a search.
 
 use std::time::Instant;
 

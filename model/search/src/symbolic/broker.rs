@@ -1,18 +1,7 @@
 //! The operations of the symbolic search on one broker's state.
 //!
-//! The search splits a state into *parts*: the controller with the budgets of failures, each
-//! broker, the network's queues, and the *history* with the ghost variables. A step is a chain of
-//! *operations*, each of which reads and writes one part. An operation returns the part's new value
-//! and the operations that follow, or nothing if the step is not enabled.
-//!
-//! Values are interned: a `Local` is the number of a node's state, and an `Item` that of a message
-//! or a metadata record. A `Line` names the part that holds a queue. A *witness* is a situation
-//! that the search should reach, and `sight` notes those that a reaction shows.
-//!
-//! The controller's part has copies of which brokers are up. A *stale* message can no longer have
-//! an effect. To save states, a fetch response that only makes the follower fetch again is
-//! delivered within the step that sends it, if it is *alone* on its connection. A disk that *goes
-//! wrong* is rolled back or altered unnoticed.
+//! To save states, a fetch response that only makes the follower fetch again is delivered within
+//! the step that sends it, if it is *alone* on its connection.
 
 use klog_model::broker::{log_report, report};
 use klog_model::node::{Event, LogReport};

@@ -1,11 +1,5 @@
 //! The operations of the symbolic search on the controller and the budgets of failures.
 //!
-//! The search splits a state into *parts*, of which this is the top one. The others hold each
-//! broker, the network's queues (a `Line` names one), and the *history* with the ghost variables. A
-//! step is a chain of *operations*, each of which reads and writes one part, and returns the
-//! operations that follow. Values are interned: a `Local` is the number of a node's state, and an
-//! `Item` that of a message or a metadata record.
-//!
 //! Every failure begins here. A step checks all its guards before an actor reacts, so each reaction
 //! that is computed happens.
 

@@ -1,12 +1,5 @@
 //! The operations of the symbolic search on the ghost state and the client. Every produce begins
 //! here.
-//!
-//! The search splits a state into *parts*, and a step is a chain of *operations*, each on one part.
-//! The *ghost state* holds the history variables, such as the committed records. The parts of the
-//! nodes send a [`Change`] here, from which the next ghost state is computed.
-//!
-//! A *row* encodes a state as interned numbers: one `Local` for the controller, each broker and the
-//! client, and then the ghost state's number. `blank` is a row whose nodes carry no information.
 
 use klog_model::node::{Event, NodeState};
 use klog_trace::action::{CONTROLLER, Node};

@@ -1,10 +1,9 @@
 //! A state as a vector with one value for each of its *parts*, and the dispatch of operations.
 //!
 //! The parts are the controller with the budgets of failures, each broker, groups of the network's
-//! queues (a `Line` names one), and the *history* with the ghost variables. Each part is one
-//! *level* of the decision diagrams that hold sets of states, and its values are interned numbers.
-//! A step is a chain of *operations*, each of which reads and writes one part. A *row* is the
-//! explicit search's encoding of a whole state.
+//! queues, and the *history* with the ghost variables. Each part is one level of the decision
+//! diagrams, and its values are interned numbers. An operation returns its part's new value and the
+//! operations that follow, or nothing if the step is not enabled.
 
 use std::hash::Hash;
 use std::ops::RangeInclusive;

@@ -1,14 +1,8 @@
 //! Reaches every state by saturation. No step leads to an earlier [phase](Parts::phase), so the
 //! states of a finished one are counted, checked and freed.
 //!
-//! A set of states is a decision diagram. Its *top* level holds the controller and the budgets of
-//! failures, and an `Edge` is one value of that level with the set of what can go with it. A
-//! *phase* is a function of the top value: the failures so far, the leader epoch, and how far the
-//! cluster has recovered. `absorb` adds all that the lower levels reach by themselves, and returns
-//! the edges that lead to other top values.
-//!
-//! Properties are checked on *views*, which keep only the fields that they read. A witness without
-//! a view is noticed while the steps are computed, and is then removed from `sightings.open`.
+//! A *phase* is a function of the top level's value: the failures so far, the leader epoch, and how
+//! far the cluster has recovered.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

@@ -1,13 +1,8 @@
 //! The operations of the symbolic search on the network's queues. Every delivery begins here.
 //!
-//! The search splits a state into *parts*, and a step is a chain of *operations*, each on one part.
-//! A [`Line`] names one part: a broker's unapplied metadata records, its AlterPartition traffic
-//! (*proposals*), or the fetches to it with their responses. A line holds several FIFO *channels*,
-//! one for each sender, receiver, connection and kind of message.
-//!
-//! Values are interned: an `Item` is the number of a message or a record, and a `Local` that of a
-//! node's state. A request on a *broken* connection may still arrive, but its response is lost. A
-//! *stale* message can no longer have an effect.
+//! A [`Line`] has a broker's unapplied metadata records, its AlterPartition traffic, or the fetches
+//! to it with their responses. It holds several FIFO *channels*, one for each sender, receiver,
+//! connection and kind of message.
 
 use klog_model::node::{Event, LastImage};
 use klog_trace::action::{CONTROLLER, Connection, Node};

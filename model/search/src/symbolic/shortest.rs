@@ -1,9 +1,7 @@
 //! Finds shortest paths: forwards through sets, level by level, and then back from one state.
 //!
-//! A state is a vector with one value for each *part* of the system, such as a broker, and a set of
-//! states is a decision diagram. A *layer* is the set of the states at one distance from the start.
-//! The `Judge` says which goals a set hits. In the end the explicit system replays the states,
-//! which yields the actions and checks that both engines agree.
+//! A *layer* is the set of the states at one distance from the start. In the end the explicit
+//! system replays the states, which yields the actions and checks that both engines agree.
 
 use klog_trace::Action;
 use levelwise::system::System as _;

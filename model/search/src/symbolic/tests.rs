@@ -1,13 +1,4 @@
 //! Ties the symbolic search to the explicit one.
-//!
-//! The explicit search stores each state. The symbolic one splits a state into a *vector* of parts,
-//! and keeps sets of vectors as decision diagrams. It checks goals on *views*, which keep only the
-//! fields that the goals read. A *row* is the explicit encoding of a state. `of_value` hashes its
-//! argument with a seed, and serves as the source of random numbers.
-//!
-//! A *job* is a protocol with the bounds of a search, and a *goal* is a property to violate or a
-//! situation to reach. A *fault* is a known change that breaks one of the rules. Symmetry reduction
-//! is unsound for a protocol with an `asymmetric_rule`.
 
 use klog_model::fault::{Detection, Fault};
 use klog_model::{LADDER, Protocol};

@@ -3,11 +3,7 @@
 //! A *view* keeps only the fields that some goals read. Billions of states have few views, and the
 //! goals are checked on each of those. A test requires the same result as on the whole state.
 //!
-//! A set of states is a decision diagram with one level for each *part* of the system, such as a
-//! broker. Projecting each part onto a view gives the set of views. A *goal* is a property to
-//! violate or a *witness* to reach, and a set of goals is a bit mask. The *ghost* holds the history
-//! variables. A witness that a step shows has no view, and is noted in [`Sightings`] as the step is
-//! computed.
+//! A witness that a step shows has no view, and is noted in [`Sightings`] as the step is computed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

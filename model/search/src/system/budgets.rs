@@ -1,9 +1,8 @@
 //! The failures that may still happen in a state.
 //!
-//! A *budget* says how often one kind of failure may still happen. A search may also have a
-//! *total*, which limits all kinds together. It can *reserve* one failure of the total for a retry
-//! or a deletion, because another search covers the runs without those. The first send of a batch
-//! is no failure, but its retries are.
+//! A search can *reserve* one failure of its total for a retry or a deletion, because another
+//! search covers the runs without those. The first send of a batch is no failure, but its retries
+//! are.
 
 use klog_trace::Action;
 use klog_trace::bounds::{Bounds, Budget};

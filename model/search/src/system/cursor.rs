@@ -1,9 +1,6 @@
 //! Takes the steps of a search one at a time, without copying or locking.
 //!
-//! A *goal* is a property to violate or a witness to reach. Each has a number, so a set of goals,
-//! such as `sought` or `hits`, is a bit mask. Most goals are checked on states, and the *step
-//! goals* on steps. A step *deviates* if an actor would have reacted differently under the correct
-//! rules.
+//! A step *deviates* if an actor would have reacted differently under the correct rules.
 
 use klog_trace::Action;
 use levelwise::Space as _;

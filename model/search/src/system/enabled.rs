@@ -1,12 +1,6 @@
 //! The guards: which actions are enabled in a state.
 //!
 //! Disruptions (crashes, fences, ...) are limited by budgets; deliveries and recovery are not.
-//!
-//! A *budget* says how often one kind of disruption may still happen. Each function passes the
-//! enabled actions to the callback `each`. An *image* is the controller's metadata of the
-//! partition, and a *proposal* is an AlterPartition request. A *wrong disk* is one that goes back
-//! to an earlier snapshot, or is altered, while its broker is down. The *safeguards* are klog's
-//! defences against that, for which brokers send *reports* to the controller.
 
 use std::ops::RangeInclusive;
 

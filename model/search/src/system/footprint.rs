@@ -1,6 +1,6 @@
 //! What each action reads and writes, so that the engine can memoize whole steps.
 //!
-//! The tests below and `check --audit` verify these *footprints* against a search that memoizes no
+//! The tests below and `check --audit` verify these footprints against a search that memoizes no
 //! step.
 //!
 //! The engine executes a step once for each value of its footprint, and then reuses the result. So
@@ -16,9 +16,8 @@
 //! | `consumes` | the first items of one queue, which the step removes |
 //! | `words` | the budgets of failures |
 //!
-//! A *summary* hashes the part of a node's state that one cache depends on. The guards read
-//! `enabling`, and the test for stale messages reads `narrow`. The history variables read `wide` of
-//! every node, and also `exposed` of a node that the step changes.
+//! The guards read the summary `enabling`, and the test for stale messages reads `narrow`. The
+//! history variables read `wide` of every node, and also `exposed` of a node that the step changes.
 
 use std::hash::{Hash, Hasher};
 

@@ -3,10 +3,8 @@
 //! There is one message queue per sender, receiver and message kind, and one record queue per
 //! broker.
 //!
-//! All queues of a state form one list of interned items, sorted by each queue's numeric *key*. A
-//! [`Flight`] is an element of that list: its `number()` identifies the item, and its `message()`
-//! is the [`QueueItem`]. A `Step` is a successor under construction. A request on a *broken*
-//! connection is an *orphan*: it may still arrive, but its response is lost.
+//! All queues of a state form one list of interned items, sorted by each queue's numeric key. A
+//! request on a *broken* connection is an *orphan*: it may still arrive, but its response is lost.
 
 use std::sync::Arc;
 

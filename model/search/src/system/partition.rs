@@ -4,16 +4,6 @@
 //! (0), the brokers (from 1) and the client. The engine's *world* is the ghost state, which holds
 //! the history variables, and its *words* hold the budgets of failures. A step's `told` is its
 //! observable output.
-//!
-//! A *goal* is a property to violate, a progress property, or a *witness* to reach. The engine has
-//! 64 numbers for goals, and `open` is the bit mask of those that it still seeks. The first numbers
-//! are *tallies*, which only count states. The *safeguards* are klog's defences against a *wrong
-//! disk*, which has been rolled back or altered unnoticed. One of them is that the controller
-//! records the *epoch starts*: the offset at which each leader epoch began.
-//!
-//! A partition without a leader may hold an *election by logs*, in which the controller compares
-//! the logs that the replicas report. A *scope* is a cluster with its budgets of failures, and a
-//! *footprint* says what an action reads and writes, so that the engine can memoize the step.
 
 use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};

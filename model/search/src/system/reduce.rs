@@ -6,8 +6,7 @@
 //! then keeps. `model/check/src/rule/reductions.rs` finds the changes that need it.
 //!
 //! A message is *stale* if neither it nor its response can have an effect any more. A response is
-//! *idle* if it only makes the follower fetch again. A `step` is a successor under construction:
-//! `step.before` is the old state, `step.state` the new one, and `step.told` the observable output.
+//! *idle* if it only makes the follower fetch again.
 
 use klog_model::controller::checks::checks_of;
 use klog_model::controller::reassignment::relied_on;

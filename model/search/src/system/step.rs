@@ -1,9 +1,7 @@
 //! What each action does: which actor it reaches, with which event, and which budget it spends.
 //!
-//! A `step` is a successor under construction: `step.before` is the old state, `step.state` the new
-//! one, and `step.told` the observable output. `react(step, node, sender, event)` runs one node's
-//! actor, and carries out its effects. A *report* is what a broker tells the controller about its
-//! log. Reports are not queued, but computed from the broker's state when they arrive.
+//! A *report* is what a broker tells the controller about its log. Reports are not queued, but
+//! computed from the broker's state when they arrive.
 
 use klog_model::broker::{log_report, report};
 use klog_model::node::{Event, LastImage};

@@ -16,11 +16,10 @@
 //! - A broker epoch is only compared with those of the same broker, so it becomes its age.
 //! - Once no broker can crash any more, a running broker's checkpoint is cleared.
 //!
-//! In addition, the search may rename brokers (`search/reduced.rs`).
+//! In addition, the search may rename brokers (`reduced.rs`).
 //!
-//! A *component* of a state is a node, a queued item, or the *ghost* with the history variables. A
-//! [`Renaming`] rewrites each component by itself. Where broker epochs become ages, each broker's
-//! current epoch is the constant `REGISTERED`, its previous one is one less, and so on.
+//! Where broker epochs become ages, each broker's current epoch is the constant `REGISTERED`, its
+//! previous one is one less, and so on.
 
 mod renaming;
 

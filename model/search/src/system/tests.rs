@@ -1,11 +1,7 @@
 //! Tests that leaving out late or idle reports hides no outcome.
 //!
-//! A *report* is what a broker tells the controller about its log. It is *late* if it arrives after
-//! its sender has died. A report that the partition has had records is *idle* once no power loss is
-//! left.
-//!
-//! `BeginEpoch`, `Object` and `ReportRecords` are the arrivals of one broker's report, and
-//! `ElectByLogs` is the arrival of every broker's. All clusters here have brokers 1 and 2.
+//! A report is *late* if it arrives after its sender has died. A report that the partition has had
+//! records is *idle* once no power loss is left.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;

@@ -1,8 +1,6 @@
 //! How a message or an event reaches an actor, and where the actor's output goes.
 //!
-//! A `step` is a successor under construction: `step.before` is the old state, `step.state` the new
-//! one, and `step.told` the observable output. Messages are interned, and passed by number. A
-//! *message* waits in a queue, whereas an *event* reaches its actor within the same step.
+//! A message waits in a queue, whereas an event reaches its actor within the same step.
 
 use klog_model::node::Event;
 use klog_model::order::Order;

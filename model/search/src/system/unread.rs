@@ -5,10 +5,6 @@
 //! record is *brief* once it has lost what only a leader reads. An AlterPartition response
 //! *overtakes* the queued records whose partition epoch it has already told the leader of. A
 //! reassignment *relies on* the replicas that must flush their logs before it completes (rule J12).
-//!
-//! `Checks` are the facts in a record with which a broker verifies its own log and its leader's
-//! responses. An *epoch start* is the offset at which a leader epoch began, and an image's
-//! `history` is what the controller remembers of past epochs.
 
 use std::sync::Arc;
 

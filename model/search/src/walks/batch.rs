@@ -1,10 +1,5 @@
-//! A batch of walks in one cluster. Each walk learns from the earlier ones of its batch.
-//!
-//! A *landmark* is a rare state that an earlier walk has passed, with its *trail*: the steps that
-//! led there. Most walks start from one. A step *deviates* if the protocol's changed rules make a
-//! difference in it. The chooser picks random steps by a *mood*, which sets the odds of failures
-//! and writes, and it *holds* some channels back to delay their messages. `sought` is the bit mask
-//! of the goals to look for.
+//! A batch of walks in one cluster. Each walk learns from the earlier ones of its batch, and most
+//! start from a landmark that one of those has left.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -5,9 +5,8 @@
 //! channels that it *holds* back.
 //!
 //! A *channel* is one kind of action between certain nodes, such as the fetches from one broker to
-//! another. An enabled action is a failure, a write, *held*, or else *prompt*. The odds of each are
-//! the [`Mood`], which is drawn again now and then. An action *stutters* if it changes nothing. The
-//! `cursor` holds the current state.
+//! another. An enabled action is a failure, a write, held, or else *prompt*. The odds of each are
+//! the [`Mood`], which is drawn again now and then. An action *stutters* if it changes nothing.
 
 use klog_trace::Action;
 use klog_trace::action::Connection;

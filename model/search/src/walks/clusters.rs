@@ -1,8 +1,4 @@
 //! Draws the clusters in which walks are taken if the user names no scenario and no failure.
-//!
-//! A *scope* is a cluster's size and settings, with a budget for each kind of failure and a total
-//! for all. A *wrong disk* is rolled back or altered unnoticed, which only klog's *safeguards*
-//! defend against.
 
 use klog_trace::Acks;
 use klog_trace::action::Node;

@@ -1,9 +1,8 @@
 //! Remembers the cheapest way to each [situation](super::situations), so that later walks can
 //! start from the rare ones.
 //!
-//! A *situation* is a hash of a coarse description of a state, and each state is in several. A
-//! *landmark* is a state that a walk has kept, because no cheaper way to one of its situations was
-//! known. The *cost* of a way grows with its steps, and much more with its failures.
+//! A walk keeps a state as a landmark if no cheaper way to one of its situations was known. The
+//! *cost* of a way grows with its steps, and much more with its failures.
 
 use klog_trace::Action;
 use klog_trace::action::Node;

@@ -1,9 +1,6 @@
 //! Gives each batch its cluster and its number of walks, and runs the batches on all threads.
 //!
-//! A *batch* is a numbered group of walks in one cluster, or *scope*. A *find* is a goal that was
-//! hit, or a panic of the model. *The change* is what sets the protocol apart from the correct one:
-//! a fault, or a user's rule. A walk *meets* it in a step that the correct rules would take
-//! differently. `settled` lists the goals that are no longer sought.
+//! A walk *meets* the change in a step that the correct rules would take differently.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

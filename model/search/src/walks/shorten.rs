@@ -1,8 +1,7 @@
 //! Shortens the path of a walk to a goal.
 //!
 //! A *script* is a list of actions, of which those that are not enabled are skipped. So a step can
-//! be left out of a path without repairing the later ones. A *scope* is a cluster with its budgets
-//! of failures.
+//! be left out of a path without repairing the later ones.
 
 use std::sync::Arc;
 

@@ -4,10 +4,7 @@
 //! which of its beliefs and messages are out of date. It has no ids and no epochs. It only guides
 //! the walks, so leaving something out costs time, and never makes a verdict wrong.
 //!
-//! `Traits` hashes a sequence of such small facts. The *ghost* holds the history variables:
-//! `committed` has the value that was committed at each offset, and `choice` the log that an
-//! operator chose in a forced election. The controller's *kept starts* are the first offsets of the
-//! most recent leader epochs.
+//! The controller's *kept starts* are those of the most recent leader epochs.
 
 use std::cmp::Ordering;
 

@@ -1,11 +1,4 @@
-//! Tests the random walks. A *finding* is a violated property with a short path to it, and a
-//! *scope* is a cluster with its budgets of failures. A violation is *shared* if the `unchanged`
-//! protocol has it too. `with_own` replaces one of a protocol's rules.
-//!
-//! A *fault* is a known change that breaks one of the rules. `LOSS` is the goal of losing a
-//! committed record, and a result's `reach` has the statistics of its walks. `Protocol::plain()` is
-//! klog without its defences against a *wrong disk*, which has been rolled back or altered
-//! unnoticed.
+//! Tests the random walks.
 
 use klog_model::fault::Fault;
 use klog_trace::Acks;
@@ -87,7 +80,7 @@ fn what_the_unchanged_rules_violate_too_is_no_finding() {
 
 /// `one-copy-suffices` forbids the protocol to destroy the last copy of a committed record. Even
 /// the unchanged `plain()` rules can do that, when a late fetch response makes a follower truncate.
-/// So walks *excuse* such a truncation: they count it, and do not blame it on the change.
+/// So walks do not blame such a truncation on the change.
 #[test]
 fn only_a_response_is_excused_the_truncation_of_a_last_copy_and_that_is_counted() {
     const ONE_COPY: Goal = Goal::Violate(Property::OneCopySuffices);
@@ -119,8 +112,7 @@ fn a_rule_that_panics_ends_the_walks_with_its_path() {
     assert!(panic.message == "on purpose" && !panic.path.is_empty(), "{panic:?}");
 }
 
-/// A walk *meets* a change in a step that the correct rules would take differently. The scenario
-/// `one-crash` deletes no records, so a fault in deleting makes no difference there.
+/// The scenario `one-crash` deletes no records, so a fault in deleting makes no difference there.
 #[test]
 fn a_change_is_met_only_where_it_can_make_a_difference() {
     let meets = |fault, scenario| {

@@ -3,11 +3,6 @@
 //!
 //! Every broker must then acknowledge the record before it is committed. So a later leader can lack
 //! the record only if its acknowledgement was outdated.
-//!
-//! The search has a single record, at offset 0. A `Set` is a bit mask of brokers, and the *keepers*
-//! are those that have the record and are not about to truncate it. An `Ending` lists the deposed
-//! leaders that can still act, and the brokers that may lead last. Its `is_safe` says whether none
-//! of these can cause a loss.
 
 use klog_trace::bounds::Budget;
 use klog_trace::view::Role;

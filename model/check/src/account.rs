@@ -2,11 +2,6 @@
 //!
 //! [`blame`] finds the cause, and the [`Account`] puts it into words for the command line,
 //! `check config`, the Explorer and the exports.
-//!
-//! An *incident* is a lost record, diverged logs or a stalled commit. Each comes with the number of
-//! its step, the worst first. An account has a summary and labelled *rows*, such as the cause and
-//! the fix. A `System` is the model under one protocol, and `ending` replays a path in it. A *gap*
-//! is one of the known races in today's Kafka (docs/findings.md).
 
 pub mod blame;
 pub mod cause;

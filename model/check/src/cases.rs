@@ -2,10 +2,6 @@
 //!
 //! Comments and faults cite a report by its code, as in "bug B03". `check list cases` prints the
 //! table. To add a report, add an entry to its category below.
-//!
-//! A *fault* is a known change that breaks one of the model's rules. Its `Detection` names the
-//! scenario in which a search catches it, the violated property, and the length of the shortest
-//! counterexample. A goal's `row()` is its id and its kind.
 
 use std::fmt::Write as _;
 

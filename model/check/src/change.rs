@@ -5,10 +5,7 @@
 //! violate a property, the gap behind it is therefore *closed* on both sides, by klog's rules, and
 //! both are searched again.
 //!
-//! A *gap* is one of the known races in today's Kafka (docs/findings.md). It is a *fault* of the
-//! protocol `kafka-4.x`. A *stage* is one scenario of the sweep, and a *run* is the `Report` of one
-//! search, with a *row* for each property. `hits` says whether a run violates a property. The *old*
-//! side is Kafka without the change, and the *new* side has it.
+//! The *old* side is Kafka without the change, and the *new* side has it.
 
 use klog_model::fault::Fault;
 use klog_model::{KAFKA, Protocol};

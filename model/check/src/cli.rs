@@ -1,7 +1,4 @@
 //! The `check` command: parses the arguments, runs a subcommand, and sets the exit code.
-//!
-//! `dispatch` calls the module of each subcommand. A subcommand returns its result as text, and
-//! [`main`] prints it.
 
 // Input.
 mod args;

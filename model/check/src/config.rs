@@ -1,13 +1,7 @@
 //! Finds what a configuration can lose, by searching each small set of failures, smallest first.
 //!
-//! A *set* is a set of failures, and a *losing set* is one that can lose a record. A *trial*
-//! combines a set with a protocol and a topic's settings. An *orderly run* is a cheap test of a
-//! trial in which the cluster becomes idle after each failure, so that races hardly occur.
-//!
-//! A [`Row`] is the result for one set, and a line of the table that `check config` prints. A *gap*
-//! is one of the known races in Kafka's protocol (docs/findings.md), and an *ordinary* loss needs
-//! none. A *fault* is any rule in which a protocol falls short of klog's. The *gate* is the check
-//! that `--fail-on` asks for.
+//! A *set* is a set of failures, and a *losing set* is one that can lose a record. An *ordinary*
+//! loss needs none of Kafka's gaps.
 //!
 //! [`analyse`] does no I/O, and gives the same result for any number of threads.
 

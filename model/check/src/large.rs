@@ -2,9 +2,6 @@
 //!
 //! A few random walks come first. If they find nothing, the search is likely to run to its end, so
 //! it starts symbolically. If they find a violation, a limited search looks for the shortest one.
-//!
-//! A `Job` describes one search, and its *scope* is its bounds, with an optional limit on all
-//! failures together. A *walk* is one random path. A *symbolic* search keeps sets of states.
 
 use klog_search::job::Method;
 use klog_search::report::walks;

@@ -3,8 +3,8 @@
 //! combines searches into a verdict on a topic's settings, and [`account`] narrates a loss for
 //! all of them.
 //!
-//! The protocol's rules and the searches are in `klog-model`. The descriptions and drawings of
-//! states are in `klog-show`.
+//! The protocol's rules are in `klog-model`, and the searches in `klog-search`. The descriptions
+//! and drawings of states are in `klog-show`.
 
 #![expect(missing_docs, reason = "an inner crate")]
 

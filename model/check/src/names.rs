@@ -3,13 +3,8 @@
 //! Each function accepts any spelling that [`spelled`] accepts. An error is a one-line message for
 //! the user.
 //!
-//! A *fault* is a known bug, and a *rule* is one decision function of the model. A *line* is a rule
-//! written as `NAME: EXPRESSION`. A protocol is typed as *parts* joined by `+`: a version first,
-//! and then the faults and lines to add.
-//!
-//! The *safeguards* are what `klog` has beyond `plain-isr`: the controller records where each
-//! leader epoch starts, and a replica objects to a leader that lacks a committed record.
-//! `full-klog` is the version that keeps them when a fault or a line is added.
+//! A protocol is typed as *parts* joined by `+`: a version first, and then the faults and lines to
+//! add. `full-klog` is the version that keeps the safeguards when a fault or a line is added.
 
 use std::cmp::Reverse;
 use std::path::Path;

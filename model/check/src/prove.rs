@@ -1,11 +1,7 @@
 //! Runs the proof for a protocol: translates its faults into one-line rules, and finds the first
 //! proof obligation that fails.
 //!
-//! A *rule* is one decision function of the model, and a *line* is a rule written as
-//! `NAME: EXPRESSION`. A *fault* is a known bug, which consists of the lines that it replaces. A
-//! `Spec` is the transition system that results from the lines, with its invariant, and an
-//! *obligation* is one query to the solver. A model is *tied* if each of its transitions is a step
-//! of that system.
+//! A model is *tied* if each of its transitions is a step of the proved system.
 
 #[cfg(test)]
 mod census;

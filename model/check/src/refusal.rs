@@ -121,8 +121,7 @@ struct Candidate {
 }
 
 /// Searches towards high partition epochs, and panics as the model does if an epoch overflows.
-/// Brokers apply no metadata once the partition epoch is above `applies_until`. A *row* is a state
-/// encoded as a list of ids.
+/// Brokers apply no metadata once the partition epoch is above `applies_until`.
 fn climb(protocol: &Protocol, scope: &Scope, applies_until: u8) {
     let system = System::new(protocol.clone(), scope.clone());
     let mut seen = BTreeSet::new();

@@ -1,8 +1,4 @@
 //! Adds to a trace what its readers need: a title, the account with its cause, and its source.
-//!
-//! An *account* explains a loss or a violation in words. A *story* is a stored path with a caption
-//! for each step. A *gap* is one of the known races in today's Kafka (docs/findings.md). The
-//! *focus* is the rule that a page shows beside each step.
 
 use klog_search::system::System;
 use klog_search::text::within;

@@ -4,9 +4,7 @@
 //! For each rule, [`forms`] lists the [`facts`] (variables) that a line can use, and converts the
 //! line's value into the rule's result.
 //!
-//! A *rule* is one decision function of the model. Its own facts are the arguments of the correct
-//! rule. Its *further* facts are other values that are at hand where it is decided. A `Formula`
-//! refers to a fact by its index, with the own facts first.
+//! A `Formula` refers to a fact by its index, with the rule's own facts first.
 
 pub mod facts;
 pub mod forms;
@@ -45,8 +43,8 @@ pub(crate) const IMPLIED: &str = "drops_uncomparable_log";
 /// The start of the panic message when a one-line rule evaluates to an invalid result.
 pub(crate) const FAILED: &str = "the rule `";
 
-/// Returns the rules that `cargo xtask bench` and the tests run in both one-line and built-in form: five
-/// known faults, then five correct rules.
+/// Returns the rules that `cargo xtask bench` and the tests run in both one-line and built-in
+/// form: five known faults, then five correct rules.
 pub fn samples() -> Vec<(String, Option<Fault>)> {
     let broken = [
         ("joins", Fault::JoinAtHwOnly),

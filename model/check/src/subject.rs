@@ -2,11 +2,8 @@
 //!
 //! Properties hold trivially in a search that did not, so such a search is *vacuous*.
 //!
-//! A `Job` describes one search, and a *run* is its `Report`. This module fills in the report's
-//! `tried`, the kinds of failure that happened, and `unreached`, what was needed and never
-//! happened. A `Scope` is the bounds of a search, with an optional limit on all failures together.
-//! A *witness* is a situation that a search reports if it reaches it, such as an acknowledged
-//! write. A *probe* is a second, small search that looks for those.
+//! This module fills in a report's `tried` and `unreached`. A *probe* is a second, small search
+//! that looks for the subject.
 
 use klog_model::Protocol;
 use klog_model::rules::Rules;

@@ -1,14 +1,6 @@
 //! The standard and deep suites: their runs, and the expected result of each.
 //!
-//! A *run* searches one scenario under one protocol. A *goal* is a property to violate or a
-//! *witness* to reach, and its `row()` is its id and kind. A *fault* is a known change that breaks
-//! one of the rules. The *safeguards* are klog's defences against a *wrong disk*, which has been
-//! rolled back or altered unnoticed. The *ladder* is the list of Kafka's releases that changed the
-//! protocol.
-//!
-//! `klog` is the protocol that the broker runs, and `plain-isr` is the same without the safeguards.
-//! The *former rules* are the faults that every release of Kafka has, and that klog once had. A
-//! *cluster* such as `(3, 1, 2)` gives the numbers of brokers, records and failures.
+//! A *cluster* such as `(3, 1, 2)` gives the numbers of brokers, records and failures.
 
 use klog_model::Protocol;
 use klog_model::fault::{Detection, Fault};

@@ -11,11 +11,6 @@
 //! A bad rule can satisfy every property, for example by rejecting all writes. So writes must still
 //! succeed in every scenario. The change must also cause no new loss, even after
 //! failures that the durability guarantee does not cover.
-//!
-//! A `Job` describes one search, and a *run* is its `Report`, with a *row* for each property. A
-//! *witness* is a situation that a search tries to reach, such as a loss. A `Scope` is the bounds
-//! of a search, with an optional limit on all failures together. A scenario *catches* a known fault
-//! if the standard suite finds that fault in it.
 
 use std::cmp::Reverse;
 

@@ -1,12 +1,6 @@
-//! Finds the cause of an *incident* (a lost record, diverged logs or a stalled commit) or of a
-//! violation, by replaying its steps with fewer faults.
+//! Finds the cause of an incident or a violation, by replaying its steps with fewer faults.
 //!
-//! A *fault* is a known bug, and a *line* is a custom rule written in one line. A *gap* is one of
-//! the known races in today's Kafka (docs/findings.md). A `System` is the model under one protocol,
-//! and `under` gives it another. `ending` replays the enabled steps in it. The *guarantee* is that
-//! a committed record survives, unless min ISR copies are destroyed or an election is unclean.
-//! `outside_claim` says that such a thing has happened, and a `Cause` names it. `Protocol::plain()`
-//! has the correct rules, which this module calls `klog`.
+//! `Protocol::plain()` has the correct rules, which this module calls `klog`.
 
 use klog_model::Protocol;
 use klog_model::fault::Fault;
@@ -25,6 +19,7 @@ use crate::names;
 use crate::rule::forms::Form;
 use crate::rule::is_correct_line;
 
+/// The cause of an incident or a violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Blame {
     /// Faults or custom rules are the cause: the same steps do not cause this incident under

@@ -1,10 +1,5 @@
 //! The failures and settings that lose a record although every rule is followed, and the replays
 //! that tell them from a fault.
-//!
-//! The *guarantee* is that a committed record survives, unless min ISR copies are destroyed or an
-//! election is unclean. A `RecordHistory` lists the copies of one record, and how each was removed.
-//! The view's `ghost` has the history variables, such as whether an election was unclean. A *wrong
-//! disk* is one that changes unnoticed while its broker is down.
 
 use std::sync::Arc;
 

@@ -1,8 +1,5 @@
 //! Finds what becomes of the copies of a lost record on brokers that are down, by letting the model
 //! recover without another failure.
-//!
-//! A step's outcome has the next state in its field `row`. The method `row()` encodes a state as a
-//! list of ids, which can be compared.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};

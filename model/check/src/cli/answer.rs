@@ -3,19 +3,6 @@
 //!
 //! A verdict says one thing: that a record is lost, that the rules are not at fault for a loss, or
 //! what holds. A sentence that says that something holds names the failures that were tried.
-//!
-//! A *run* is the `Report` of one search. It has a *row* with the result of each property, and of
-//! each *witness*, which is a situation that the search tries to reach, such as a loss. A search is
-//! *exhausted* if it saw every state, *complete* if it is exhausted or found its only goal, and
-//! otherwise *bounded*. It is *vacuous* if no write succeeded, or a requested failure never
-//! happened. *Walks* are random paths, which prove nothing. The *guarantee* is that a committed
-//! record survives, unless min ISR copies are destroyed or an election is unclean. A loss outside
-//! it violates no property. An *account* explains a loss or a violation in words.
-//!
-//! `plain-isr` is klog's protocol without *epoch starts*, which are the controller's records of
-//! where each leader epoch begins. Without them a stale response can make a follower truncate the
-//! last copy of a record. That is the *stale truncation*. Walks *excuse* it, which means that they
-//! count it and report no violation.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,12 +1,5 @@
 //! `check compare`: replays one trace under two protocols, and reports where they diverge and which
 //! records each loses.
-//!
-//! A *side* is the replay under one of the two protocols.
-//!
-//! A `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
-//! names a step. The *safeguards* are the rules that `klog` has beyond `plain-isr`, such as
-//! recording where each leader epoch starts. A protocol is typed as a base with additions, as in
-//! `klog+truncate-to-hw`, and `parts` splits that.
 
 use std::fmt::Write as _;
 use std::path::Path;

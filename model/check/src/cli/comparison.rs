@@ -1,8 +1,8 @@
 //! `check list models`: the other public models of Kafka's ISR replication, compared with this one.
 //!
 //! Each statement about a model is based on the commit that its entry names. The TLC figures come
-//! from our own runs on two cores. The tests of `cargo xtask twin` assert the first
-//! model's figures.
+//! from our own runs on two cores. The tests of `cargo xtask twin` assert the first model's
+//! figures.
 
 pub struct PublicModel {
     pub repository: &'static str,

@@ -1,8 +1,4 @@
 //! `check config`: its flags, the files that it reads and writes, and its exit code.
-//!
-//! The files and flags become a `Plan`, which has a *group* for the partitions with equal settings.
-//! Each group is analysed, and is then a `Judged`. An analysis has a *row* for each set of
-//! failures. The *gate* turns the results into the exit code of `--fail-on` and `--strict`.
 
 mod assignments;
 mod files;

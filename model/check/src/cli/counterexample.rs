@@ -1,12 +1,5 @@
 //! A counterexample as text: its table, its steps in the model's terms, and the commands that
 //! examine it further.
-//!
-//! A *run* is the `Report` of one search. It has a *row* with the result of each property, and of
-//! each *witness*, which is a situation that the search tries to reach, such as a loss. A row's
-//! `path` has the steps to its violation or witness, and `told` has them as sentences. A
-//! `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
-//! names a step. A `Scope` is the bounds of a search, with an optional limit on all failures
-//! together.
 
 use std::fmt::Write as _;
 use std::path::Path;

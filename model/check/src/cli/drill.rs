@@ -1,11 +1,6 @@
 //! `check drill`: finds the steps with which an operator can force a loss.
 //!
-//! A *drill* is a list of steps, such as killing or pausing a broker, that loses a record in every
-//! order of messages. A *kit* is the set of steps that the operator may use. Each protocol is
-//! searched once with each kit.
-//!
-//! A record is in *danger* if a replica that could be elected lacks it. A *cause* is a set of
-//! faults with which a drill loses a record.
+//! Each protocol is searched once with each kit.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

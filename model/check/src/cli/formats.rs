@@ -1,11 +1,6 @@
 //! The output formats of a search: plain text, JSON, JUnit XML and GitHub annotations.
 //!
 //! docs/check.schema.json is generated from [`Document`] and [`Line`], doc comments included.
-//!
-//! A *run* is the `Report` of one search. It has a *row* with the result of each property, and of
-//! each *witness*, which is a situation that the search tries to reach, such as a loss. The
-//! *criterion* decides which results fail the command. A *sweep* checks changed rules in one
-//! scenario after another.
 
 mod change;
 mod failures;

@@ -1,9 +1,6 @@
 //! `check list`: the reference tables, generated from the definitions that the checker uses.
 //!
-//! A *topic* here is a kind of thing to list, such as faults or scenarios. Each thing becomes an
-//! `Entry`, which is printed as text or as Markdown. A *rule* is one decision function of the
-//! model, and its *facts* are the variables that it reads. A *fault* is a known bug that replaces
-//! rules.
+//! A *topic* here is a kind of thing to list, such as faults or scenarios.
 
 use std::fmt::Write as _;
 
@@ -284,8 +281,7 @@ fn rule(info: &RuleInfo) -> Entry {
         .with("example", &format!("--rule '{name}: {}'", form.example))
 }
 
-/// Lists the invariants, the progress properties, the witnesses, and then the other properties. A
-/// *witness* is a situation that a search tries to reach.
+/// Lists the invariants, the progress properties, the witnesses, and then the other properties.
 fn properties() -> Vec<Entry> {
     let entry = |id, description, kind: Kind| Entry::new(id, description).with("kind", kind.name());
     let property = |property: Property| {

@@ -1,12 +1,4 @@
 //! The flags that select what to check (scenario, protocol, faults, bounds), parsed and printed.
-//!
-//! A *scenario* is a named set of bounds, and a *budget* limits how often one kind of failure
-//! happens. A *fault* is a known bug, and a *line* is a rule of the user's, written in one line. A
-//! `Scope` is the bounds of a search, with an optional limit on all failures together.
-//!
-//! The *safeguards* are what `klog` has beyond `plain-isr`: the controller records where each
-//! leader epoch starts, and a replica objects to a leader that lacks a committed record. They
-//! defend against a *wrong disk*, which is one that changes unnoticed while its broker is down.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

@@ -1,10 +1,6 @@
 //! The overview that `check` prints without a subcommand. It shows whether acknowledged records
 //! survive with and without epoch-based truncation, and suggests further commands. `--suite ci`
 //! adds a summary of the standard suite.
-//!
-//! A `Job` describes one search, and a *run* is its `Report`, which has a *row* for each property.
-//! Each part of the overview returns its verdict and its text. The least of several verdicts is the
-//! worst.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;

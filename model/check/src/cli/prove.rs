@@ -1,15 +1,5 @@
 //! `check prove`: proves a protocol safe, shows a trace that loses a record, or names the proof
 //! obligation that fails.
-//!
-//! A `Spec` is the protocol as a transition system with an inductive invariant, which consists of
-//! *clauses*. An *obligation* is one query to the solver, such as that one step keeps one clause. A
-//! *change* is a fault or a rule of the user's, and `is_read` says whether the proof covers it.
-//! Changed rules are also searched within bounds, and a *run* is the report of one such search.
-//!
-//! `KLOG` is the specification of the rules that `klog serve` runs, for which `is_shipped` is true.
-//! `PLAIN` is that of `plain-isr`, which lacks klog's defences against wrong disks and is the base
-//! of every change. A search is *vacuous* if no write succeeded or a requested failure never
-//! happened.
 
 mod audit;
 

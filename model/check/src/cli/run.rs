@@ -1,15 +1,4 @@
 //! `check run`, and the setup of a search that it shares with the suites.
-//!
-//! A `Job` describes one search, and a *run* is its `Report`. A `Scope` is the bounds of a search,
-//! with an optional limit on all failures together. `--failures` can need several scopes, and each
-//! becomes a job. A *sweep* checks changed rules in one scenario after another. Its searches are
-//! its *stages*. A search keeps single states, or *sets* of them if it is symbolic. A *wrong disk*
-//! is one that changes unnoticed while its broker is down.
-//!
-//! The *safeguards* are what `klog` has beyond `plain-isr`: the controller records where each
-//! leader epoch starts, and a replica objects to a leader that lacks a committed record.
-//! `Protocol::facing` turns them on if there is any budget of wrong disks, even one of 0. A search
-//! is *vacuous* if no write succeeded or a requested failure never happened.
 
 use std::fs;
 use std::sync::atomic::AtomicBool;

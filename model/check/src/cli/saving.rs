@@ -1,7 +1,4 @@
 //! Writing trace files, and naming those that `--record` saves.
-//!
-//! A `Report` has a *row* for each property and *witness*, which is a situation that the search
-//! tries to reach. A row's path is its counterexample, or the steps to its witness.
 
 use std::fs::{self, File};
 use std::io;

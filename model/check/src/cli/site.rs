@@ -1,8 +1,4 @@
 //! `check site`: writes every story and the table of drills as pages that need no server.
-//!
-//! A *story* is a stored path with a caption for each step. Two of them are the *sides* of the main
-//! question, without and with leader epochs, and the index shows their answers. A *gap* is one of
-//! the known races in today's Kafka (docs/findings.md).
 
 use std::fs;
 use std::path::PathBuf;

@@ -2,9 +2,7 @@
 //!
 //! docs/suite.schema.json is generated from [`SuiteFile`], doc comments included.
 //!
-//! A `Job` describes one search, and a `Report` is its result. A row of a suite file becomes one
-//! job, or several if it asks for any N failures. A *witness* is a situation that a search tries to
-//! reach, such as a loss.
+//! A row of a suite file becomes one job, or several if it asks for any N failures.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,8 +1,6 @@
 //! Runs the independent searches of `--failures`.
 //!
-//! A `Job` describes one search, and a `Report` is its result. A violation is *unknown* unless it
-//! is the one that `plain-isr` (klog without its records of where epochs start) is known to have: a
-//! stale response truncates the last copy of a record. The searches go on after that one.
+//! The searches go on after the stale truncation, which `plain-isr` is known to have.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

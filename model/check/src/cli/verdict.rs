@@ -1,13 +1,7 @@
 //! Decides the verdict of searches, from what they explored and what they reached. The text, every
 //! other format and the exit code follow from it.
 //!
-//! A *witness* is a situation that the search is expected to reach. It does not count as missing if
-//! the search stopped at a limit.
-//!
-//! A *run* is the `Report` of one search, and has a *row* for each property and witness. A search
-//! is *exhausted* if it saw every state, *complete* if it is exhausted or found its only goal, and
-//! otherwise *bounded*. It is *vacuous* if no write succeeded or a requested failure never
-//! happened, and `unreached` then lists what is missing.
+//! A witness does not count as missing if the search stopped at a limit.
 
 use klog_search::report::{Audit, Outcome, Report, Row};
 use klog_search::scenario;

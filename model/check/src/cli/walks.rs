@@ -1,8 +1,4 @@
 //! `check run --engine walks`.
-//!
-//! A *walk* is one random path through the model. Walks store no states, so they can find a
-//! violation at any size, and never show that there is none. A `Job` describes one search, and its
-//! *scope* is its bounds. A *wrong disk* is one that changes unnoticed while its broker is down.
 
 use klog_model::{FULL_KLOG, KLOG, Protocol};
 use klog_search::report::walks;

@@ -1,13 +1,7 @@
-//! Finds the smallest change of settings that helps against ordinary failures, which are those that
-//! lose a record without a gap in Kafka.
+//! Finds the smallest change of settings that helps against ordinary losses.
 //!
 //! A change is tried in orderly runs, and in a bounded search of each set that loses a record now.
 //! `check config` with the new settings searches every interleaving.
-//!
-//! A *gap* is one of the known races in Kafka's protocol (docs/findings.md). An *orderly run* lets
-//! the cluster become idle after each failure, so it is cheap and has hardly any races. A *trial*
-//! is the model for one protocol, one topic's settings and one set of failures, and a *row* is the
-//! result for one set. A *blackout* is a set that can take the power or the disk of every replica.
 
 use klog_model::{KAFKA, Protocol};
 use klog_search::Limits;

@@ -3,10 +3,9 @@
 //! The model's budgets only count failures. They cannot express that the brokers of a zone fail
 //! together, that a lost disk keeps no records, or that a replica stays out of sync.
 //!
-//! So each state of a search carries an [`Allowance`], which counts the failures that are left. A
-//! zone fails in several steps, one for each broker. Meanwhile the brokers that have yet to fail
-//! are *due*, and nearly every other step is forbidden. In a bit mask of brokers, `1 << n` stands
-//! for broker `n`.
+//! So each state of a search carries an [`Allowance`]. A zone fails in several steps, one for each
+//! broker. Meanwhile the brokers that have yet to fail are *due*, and nearly every other step is
+//! forbidden. In a bit mask of brokers, `1 << n` stands for broker `n`.
 
 use klog_trace::action::Node;
 use klog_trace::bounds::Budget;

@@ -1,9 +1,5 @@
 //! The answer in the order in which an operator needs it: what is down now, whether the topics are
 //! safe, and what to change. The terminal, the JSON and the Explorer all print this one value.
-//!
-//! A *group* is the partitions that have equal settings, and a `Judged` is a group with the result
-//! of its analysis. A topic *falls short* if at most two failures lose a record without one of
-//! Kafka's known races.
 
 use std::fmt;
 

@@ -1,8 +1,6 @@
 //! Says which assumed values decide the answer, so that they can stand beside the verdict.
 //!
-//! A value is *assumed* if no file or flag gives it. A *group* is the partitions that have equal
-//! settings, and a `Judged` is a group with the result of its analysis. The *gate* is the check
-//! that `--fail-on` asks for.
+//! A value is *assumed* if no file or flag gives it.
 
 use klog_model::KAFKA;
 

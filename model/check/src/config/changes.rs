@@ -1,8 +1,4 @@
 //! Turns the advice into a list of changes, each with its reason, and says what they cost.
-//!
-//! A `Key` names one of the settings that the analysis varies, and the files may spell it in
-//! several ways. A `Pin` is a version setting, such as `inter.broker.protocol.version`, whose old
-//! value withholds a fix.
 
 use std::collections::BTreeSet;
 use std::fmt;

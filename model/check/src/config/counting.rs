@@ -1,8 +1,7 @@
 //! Tests the analysis against an independent prediction that only counts copies of the record.
 //!
-//! The analysis here consists of *orderly runs*, in which the cluster becomes idle after each
-//! failure. A *placement* such as `a,b,b` names the zone of each replica. `plain-isr` has klog's
-//! rules, without Kafka's faults.
+//! The analysis here consists of orderly runs. A *placement* such as `a,b,b` names the zone of each
+//! replica.
 
 use klog_model::{KAFKA, Protocol};
 

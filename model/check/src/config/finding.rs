@@ -1,9 +1,4 @@
 //! The result of searching one set of failures for a loss, with the path to that loss.
-//!
-//! A `Trial` is the model for one protocol, one topic's settings and one set of failures. Its
-//! *starts* are alternative setup steps, which take the out-of-sync replicas out of the ISR. A
-//! *script* is the steps after those, and can be replayed in another trial. `Action::Verdict` is
-//! the step in which a leader answers a produce.
 
 use klog_search::record::{start_of, step_of};
 use klog_search::system::System;

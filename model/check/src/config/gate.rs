@@ -1,10 +1,8 @@
 //! Decides whether a configuration passes `--fail-on` and `--strict`. The sentence, the JSON and
 //! the exit code all follow from the one [`Verdict`].
 //!
-//! A *group* is the partitions that have equal settings, and a `Judged` is a group with the result
-//! of its analysis. A gate fails on an *objection*, which is a loss or a needed change that was
-//! found. It is undecided on a *doubt*, which means that too little was read or searched. An
-//! *ordinary* loss needs none of the known races, or *gaps*, in Kafka's protocol.
+//! A gate fails on an *objection*, which is a loss or a needed change that was found. It is
+//! undecided on a *doubt*, which means that too little was read or searched.
 
 use std::collections::BTreeSet;
 

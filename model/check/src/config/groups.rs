@@ -1,11 +1,5 @@
 //! Combines files and flags into groups of partitions with equal settings. Each group is searched
 //! once.
-//!
-//! [`plan`] is the entry. `Sources` has what the input files say, and a `Stated` is one value with
-//! its *place*, which is the file and line or the flag. A `Key` names one of the six settings that
-//! every partition has, such as the min ISR. A *release* of Kafka is modelled as a protocol with
-//! *faults*, which are the fixes that it lacks. A *pin* is an old version setting that adds such
-//! faults. A *row* is a group's line in the printed overview.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,6 +58,7 @@ pub enum Condition {
     Online,
 }
 
+/// The partitions that have equal settings.
 #[derive(Debug)]
 pub struct Group {
     /// The settings of the first partition. The other partitions differ at most in the order of

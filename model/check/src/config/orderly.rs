@@ -1,15 +1,11 @@
 //! Explores *orderly* runs, in which the cluster becomes idle after each failure and after the
-//! produce. Each such idle state is a *stage*.
+//! produce.
 //!
 //! A failed broker returns only when the partition has no leader. As an exception, if the failures
 //! include a zone failure, any failed broker may return before the record is produced.
 //!
 //! There are few orderly runs, so exploring them finds losses that are too deep for a search of all
 //! interleavings. They contain hardly any races, so they cannot show that a configuration is safe.
-//!
-//! A stage's *outline* omits broker ids and epochs, so stages with equal outlines are equivalent.
-//! An *event* is a produce, a failure or the return of a broker, and leads from one stage to the
-//! next.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,9 +1,7 @@
 //! Summarizes the results for all groups of partitions, worst first.
 //!
-//! A *group* is the partitions that have equal settings. An analysis has one *row* for each set of
-//! failures that it tried. An *ordinary* loss needs none of Kafka's known races. A group *falls
-//! short* if at most two failures cause such a loss, unless they are a *blackout*, which hits every
-//! replica. A *place* says where a setting was read.
+//! A group *falls short* if at most two failures cause an ordinary loss, unless they are a
+//! blackout.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

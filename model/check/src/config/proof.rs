@@ -1,8 +1,7 @@
 //! The sets of failures that the theorems of `check prove` cover. Those theorems say, for clusters
 //! of any size, when a committed record survives.
 //!
-//! A `Trial` is the model for one protocol, one topic's settings and one set of failures. Its
-//! `bounds` say how often each kind of failure may happen. A covered trial needs no search.
+//! A covered trial needs no search.
 
 use klog_trace::Acks;
 

@@ -3,9 +3,6 @@
 //! With five brokers, the races at that point are too deep for a search from the initial state. So
 //! the cluster is run until it is idle after the first failure, and only the later steps are
 //! interleaved. This search can find a loss, but cannot rule one out.
-//!
-//! A `Trial` is the model for one set of failures, with the steps that lead to its starting states.
-//! A `Stage` is a state in which the cluster is idle, with the run that led there.
 
 use klog_search::Limits;
 use klog_trace::property::Property;

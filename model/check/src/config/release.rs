@@ -1,8 +1,4 @@
 //! Decides which release of Kafka runs, and what follows from that.
-//!
-//! The model has one `Protocol` for each range of releases that replicate in the same way. Its
-//! *faults* are the fixes that it lacks. `Sources` has what the input files say, and a *place*
-//! tells the user where a value was read or why it is assumed.
 
 use klog_model::Protocol;
 use klog_model::fault::Fault;

@@ -1,11 +1,4 @@
 //! The result for one set of failures, which is one row of the table that `check config` prints.
-//!
-//! A `Finding` is the result of one search, with a `Path` if it found a loss. A *fault* is a rule
-//! in which the analysed protocol falls short of klog's. A *gap* is a fault that is one of Kafka's
-//! known races (docs/findings.md), and a loss is *ordinary* if it needs no gap. An *orderly run*
-//! lets the cluster become idle after each failure, so it is cheap and has hardly any races.
-//! `Path::of` replays a path's steps in a `Trial`, which is the model for one protocol and one set
-//! of failures.
 
 use serde::Serialize;
 

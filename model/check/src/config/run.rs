@@ -1,8 +1,5 @@
 //! A single run of the model. A run *settles* by taking *automatic* steps (metadata updates,
 //! message deliveries and lag checks) until nothing changes.
-//!
-//! The controller's `image` is its current metadata of the partition. In a bit mask of brokers,
-//! `1 << n` stands for broker `n`.
 
 use klog_search::system::System;
 use klog_search::system::state::{State, StateExt as _};

@@ -1,9 +1,7 @@
 //! Searches all interleavings of one set of failures, under a given protocol and settings.
 //!
-//! A `Trial` holds those three, and the model for them. The model's own budgets cannot express
-//! every kind of failure, such as that of a zone. So the search is *confined*: with each state it
-//! keeps an `Allowance`, which counts the failures that are left, and it takes only the steps that
-//! this allows.
+//! The model's own budgets cannot express every kind of failure, such as that of a zone. So the
+//! search takes only the steps that an `Allowance` allows.
 
 use klog_search::system::System;
 use klog_search::{Confinement, Limits, search_confined};

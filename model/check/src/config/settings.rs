@@ -81,6 +81,7 @@ pub fn numbered<T: PartialEq>(zones: &[T]) -> [u8; MAX_REPLICAS as usize] {
     racks
 }
 
+/// One of the six settings that every partition has, such as the min ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     Replicas,

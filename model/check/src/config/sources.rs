@@ -1,9 +1,8 @@
 //! Collects the settings from all input files, and decides which value takes effect.
 //!
 //! The readers in `input` add values, and `groups` looks them up. Each value belongs to a
-//! [`Scope`], such as one broker or one topic, and has a [`Rank`] within it. A `Key` names one of
-//! the six settings that every partition has, such as the min ISR. A *place* is the file and line
-//! to show in a message. A *mere broker* is one that is not a controller too.
+//! [`Scope`], such as one broker or one topic, and has a [`Rank`] within it. A *place* is the file
+//! and line to show in a message. A *mere broker* is one that is not a controller too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,10 +1,4 @@
-//! The stages of an orderly run (see [`super::orderly`]). A *stage* is a state in which the cluster
-//! is idle. An event, such as a failure or a restart, leads to the next stage.
-//!
-//! A `Run` is the model's state with the steps that led to it. It *settles* by delivering messages
-//! until nothing changes. A follower lags because its fetches are *held* back. An `Allowance`
-//! counts the failures that may still happen, and the controller's `image` is its current metadata.
-//! In a bit mask of replicas, `1 << n` stands for replica `n`.
+//! The stages of an orderly run (see [`super::orderly`]), and the events between them.
 
 use std::collections::BTreeSet;
 
@@ -32,6 +26,7 @@ pub enum Producers {
     Stuck,
 }
 
+/// A produce, a failure or the return of a broker. It leads from one stage to the next.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Event {
     Produce,
@@ -40,6 +35,7 @@ pub(super) enum Event {
     Return,
 }
 
+/// A state of an orderly run in which the cluster is idle, with the run that led there.
 #[derive(Clone)]
 pub(super) struct Stage<'a> {
     pub run: Run<'a>,

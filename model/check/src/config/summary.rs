@@ -1,10 +1,5 @@
 //! Puts an analysis into sentences: what the topic survives, how it loses a record, what to change,
 //! and what Kafka's gaps add. Notes then say what the search has left open.
-//!
-//! The analysis has one *row* for each set of failures that it tried. A *gap* is one of the known
-//! races in Kafka's protocol (docs/findings.md). A row's `lost` is the result of its search, and
-//! `without_gaps` is the result if those races were fixed. A loss is *ordinary* if it needs no gap.
-//! A search is *exhausted* if it saw every interleaving, and *bounded* if not.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,4 @@
 //! Tests the analysis of a topic's settings, and the advice that follows from it.
-//!
-//! A `Trial` is the model for one protocol, one topic's settings and one set of failures. An
-//! `Allowance` counts the failures that may still happen in it. An analysis has a *row* for each
-//! set of failures, and a `Summary` puts it into sentences. Replicas are numbered from 1, and
-//! replica 1 leads. `plain-isr` has klog's rules, and `KAFKA` names the latest release. The last
-//! argument of `placed` is the min ISR, and that of `summary` and `analysed` is the most failures
-//! in a set. A set is *proved* if a theorem of `check prove` covers it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,9 +1,4 @@
 //! Formats the rows of an analysis: the table, and the steps to each loss.
-//!
-//! A row is the result for one set of failures. Its `lost` is the search for the loss of an
-//! acknowledged record, and `vanishes` that for a record which consumers could read. Its `klog` is
-//! the result under klog's rules. An *account* explains a loss in words. The table's own terms are
-//! defined in [`words`].
 
 use std::fmt::Write as _;
 

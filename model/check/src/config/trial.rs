@@ -1,9 +1,6 @@
 //! A trial combines a set of failures, a protocol and a topic's settings with the starting states.
 //!
-//! A `Run` steps through the model, and *settles* by delivering messages until nothing changes. It
-//! keeps a follower out of sync by *holding* back its fetches. An `Allowance` counts the failures
-//! that may still happen. In a bit mask of replicas, `1 << n` stands for replica `n`, and replica 1
-//! leads at first.
+//! A follower is kept out of sync by *holding* back its fetches. Replica 1 leads at first.
 
 use klog_model::Protocol;
 use klog_search::system::System;

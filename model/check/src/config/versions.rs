@@ -1,8 +1,7 @@
 //! The settings that make a release of Kafka replicate as an older one did: the message format, the
 //! inter-broker protocol and the metadata version.
 //!
-//! A file that sets such a version *pins* it. The model represents each fix that a pin withholds as
-//! a `Fault` of the protocol.
+//! The model represents each fix that such a version withholds as a `Fault` of the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,12 +1,5 @@
 //! Replays one path under two protocols, to find where they first differ and which records each
 //! loses.
-//!
-//! A *side* is the replay under one protocol. An *incident* is a lost record, diverged logs or a
-//! stalled commit.
-//!
-//! A `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
-//! names a step. A `Scene` is the cluster's state with the history of each record. Records are
-//! named by their values, as in `v1`.
 
 use std::collections::BTreeSet;
 

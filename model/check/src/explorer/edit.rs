@@ -1,8 +1,6 @@
 //! Which rule a page shows, and what an edit of it does to the protocol.
 //!
-//! A *rule* is one decision function of the model. A *line* is a rule written as
-//! `NAME: EXPRESSION`, and a `Form` says how to write it. A *fault* is a known bug, which consists
-//! of the lines that it replaces. The *spelling* of a protocol joins its *parts* with `+`, as in
+//! The *spelling* of a protocol joins its parts with `+`, as in
 //! `plain-isr+truncate-to-hw+own:(diverging: false)`.
 
 use klog_model::Protocol;

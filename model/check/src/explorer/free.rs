@@ -1,10 +1,6 @@
 //! Free play: the cluster takes its own steps, while the user breaks brokers and links.
 //!
 //! A pause or a cut link is no step of the model. The steps that it prevents are just not chosen.
-//!
-//! A `Scene` is the cluster's state with the history of each record. A `Position` is the state at
-//! the end of a path, and a `Successor` is a step that is enabled there. The controller's `image`
-//! is its current metadata, and a *budget* limits how often one kind of failure may happen.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -1,7 +1,4 @@
 //! What the Explorer can open: scenarios, protocols, stories and imported traces.
-//!
-//! A `Navigator` replays paths through a `Side`, which is one protocol within the bounds of one
-//! scenario.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

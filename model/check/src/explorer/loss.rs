@@ -1,12 +1,4 @@
 //! Finds the shortest counterexample in the open scenario, and answers the main question.
-//!
-//! The main question is whether acknowledged records survive without and with leader epochs. A
-//! `Job` describes one search of the engine, and its `Report` has a row for each property. A path
-//! is returned as `StepCode`s, which are the hashes by which links name steps.
-//!
-//! The *guarantee* is that a committed record survives, unless min ISR copies are destroyed or an
-//! election is unclean. A *fault* is a known bug, and the *blame* of a loss names the faults and
-//! one-line rules that it needs.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,9 +1,6 @@
 //! Replays paths on the model or the real code, and caches the states along them.
 //!
-//! A path is a list of `StepCode`s, which are hashes of actions. A step that is not enabled is
-//! skipped, so one path can be replayed under any protocol. A `ClusterView` is a state in the form
-//! that properties and pictures read. A `Scene` is the cluster's state with the history of each
-//! record. A *witness* is a situation worth reaching, such as a truncation.
+//! A step that is not enabled is skipped, so one path can be replayed under any protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};

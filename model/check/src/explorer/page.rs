@@ -3,12 +3,6 @@
 //!
 //! A page is a function of its URL. Every button submits a form, so the page works without
 //! JavaScript.
-//!
-//! `PageState` is what the URL asks for. Its `path` is a list of steps, `at` is the current
-//! position on it, and `here()` is the path up to there. Its `navigator` replays paths under the
-//! page's protocol. A `Position` is the state at the end of a path, and a `Successor` is a step
-//! that is enabled there. `with` is set if a second protocol is compared, and `was` after the user
-//! has edited a rule.
 
 mod brokers;
 pub mod config;

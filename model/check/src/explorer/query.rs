@@ -1,11 +1,7 @@
 //! The query string of a page, and the page state that it resolves to.
 //!
 //! A [`Query`] holds both a state, such as the path and the position on it, and commands, such as
-//! `take` or `find`. [`PageState::resolve`] opens the protocols and applies the commands. A
-//! `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
-//! names a step. A *story* is a stored path with captions. `rules` is a protocol's name with any
-//! additions, and a *line* is one rule written as `NAME: EXPRESSION`. `klog` has steps that
-//! `plain-isr` lacks, and `CODE` names the real implementation.
+//! `take` or `find`. [`PageState::resolve`] opens the protocols and applies the commands.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;

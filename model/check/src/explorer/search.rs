@@ -1,9 +1,5 @@
 //! Small breadth-first searches from one state. They find a state that satisfies a predicate, find
 //! the step after which recovery is impossible, or group the reachable states.
-//!
-//! A `Side` is a state machine: the model under one protocol, or the real code. A `ClusterView` is
-//! its state in the form that predicates read. A path is a list of `StepCode`s, which are hashes of
-//! actions.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

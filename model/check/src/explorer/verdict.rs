@@ -2,10 +2,6 @@
 //!
 //! It takes a moment if the change loses a record, and a minute if it does not. So a [`Judge`]
 //! works in the background, while the page asks how far it has come.
-//!
-//! A *sweep* checks changed rules in one scenario after another. Each of its searches is a `Stage`,
-//! and a *run* is the `Report` of one. *Walks* are random paths through clusters that are too large
-//! to exhaust.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

@@ -3,14 +3,11 @@
 //!
 //! The proof runs independently of the search, so the search cannot hide an unsound proof.
 //!
-//! A *fault* is a known bug, and a *mutant* is a rule with one small change. The proof reads rules
-//! only as *lines*, which have the form `NAME: EXPRESSION` and whose variables are *facts*. So each
-//! mutant is first matched with an equivalent line.
+//! The proof reads rules only as lines, so each mutant is first matched with an equivalent line.
 //!
 //! The verdict on a change is `proved`, `loses`, `not proved` if neither side decides, `not read`
-//! if the proof does not cover it, or `WRONG` if the search refutes the proof. A mutant is *killed*
-//! if `cargo xtask rule-mutants` notices it, and *survives* otherwise. `reason` has an entry for each known
-//! survivor.
+//! if the proof does not cover it, or `WRONG` if the search refutes the proof. `reason` has an
+//! entry for each mutant that is known to survive `cargo xtask rule-mutants`.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,8 +1,4 @@
 //! Checks the fix that each report in docs/findings/ proposes, on top of Kafka's other rules.
-//!
-//! A *gap* is one of the known races in today's Kafka (docs/findings.md). The model has it as one
-//! or two *faults*. `Goal::Violate` is the violation of an invariant, and `Goal::Lose` that of a
-//! progress property.
 
 use klog_model::Protocol;
 use klog_model::fault::Fault;

@@ -1,8 +1,4 @@
 //! Checks the proof's one-line rules against the model's functions.
-//!
-//! A *line* is a rule written as `NAME: EXPRESSION`. `changes` turns a protocol's faults and rules
-//! into lines, and `is_read` says whether the proof covers one. `KLOG` and `PLAIN` are the
-//! specifications of klog's rules and of the plain ISR protocol.
 
 use klog_model::fault::Fault;
 use klog_model::rules::BrokerFacts;

@@ -1,8 +1,9 @@
 //! The vocabulary of one-line rules: *facts* (the variables that a rule can read), error codes and
 //! result types.
 //!
-//! A rule's arguments are Rust values. `Fact` converts each into a `Value` of the expression
-//! language. A *further* fact is one that the correct rule does not read.
+//! A rule's *own* facts come from the arguments of the correct Rust function. Its *further* facts
+//! are other values that are at hand where it is decided. A line can read those too, but the proof
+//! cannot.
 
 use klog_model::rules::{
     self, BrokerFacts, ControllerFacts, FetchCheck, Knowledge, LastResponse, Standing,

@@ -1,10 +1,5 @@
 //! The one-line form of each rule of the model.
 //!
-//! A *rule* is one decision function, and a *line* is a rule written as an expression, such as
-//! `joins: leo >= hw and eligible`. The variables that a line can read are its *facts*. A rule's
-//! *own* facts come from the arguments of the correct Rust function. Its *further* facts are other
-//! values that are at hand where it is decided. A line can read those too, but the proof cannot.
-//!
 //! To make a rule writable in one line, add a `form!` to `FORMS`, or a `switch!` to `SWITCHES`. The
 //! tests compare the entry with the rule's function.
 

@@ -2,9 +2,6 @@
 //!
 //! A built-in rule is a Rust function, which cannot say what it reads. So a [`Tracer`] replays the
 //! steps with each rule's line in its place. The tests of [`super::forms`] show that both agree.
-//!
-//! A *line* is a rule written as an expression, a `Form` describes it, and its *facts* are its
-//! variables. A *reading* is one evaluation: the values of the facts, and the result.
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};

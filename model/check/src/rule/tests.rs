@@ -1,7 +1,4 @@
 //! Compares one-line rules with the Rust functions, for every combination of small arguments.
-//!
-//! A *line* is a rule written as `NAME: EXPRESSION`. A `Form` has the correct line of a rule, and
-//! the *facts*, or variables, that a line can read.
 
 use klog_model::rules::{
     BrokerFacts, Candidate, FetchCheck, HwFacts, IsrChange, Join, LastResponse, LeaderLog,

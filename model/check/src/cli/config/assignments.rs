@@ -1,8 +1,5 @@
 //! Reads the arguments of `check config` that are not files: settings written as `name=value`, and
 //! the address of a cluster, which gets a hint.
-//!
-//! A `Key` names one of the six settings that every partition has, such as the min ISR. `spelled`
-//! looks a word up among names, and also accepts other spellings of them.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,4 @@
 //! Formats the result of `check config` for a terminal or as JSON.
-//!
-//! A *group* is the partitions that have equal settings, and a `Judged` is a group with its
-//! analysis. The *gate* is the check of `--fail-on` and `--strict`. The text is built as a list of
-//! paragraphs, and tables are cut to the *room*, in lines, that is left on one screen.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,4 @@
 //! Formats what a change adds to the violations of `kafka-4.x`, and what it removes.
-//!
-//! Each scenario was searched with and without the change. A `Finding` is a violated property with
-//! the index of its run, which is the report of one search. A *gap* is one of the known races in
-//! today's Kafka (docs/findings.md). A finding names the gaps that its counterexample needs.
 
 use std::collections::BTreeSet;
 

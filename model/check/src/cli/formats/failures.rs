@@ -1,12 +1,6 @@
 //! Formats the searches of `check run --failures` as plain text.
 //!
-//! Any N failures take several searches, which differ in the clock and in whether there are retries
-//! and deletions. A *run* is the `Report` of one search. It has a *row* with the result of each
-//! property, and of each *witness*, which is a situation that the search tries to reach, such as a
-//! loss. A search is *exhausted* if it saw every state, *complete* if it is exhausted or found its
-//! only goal, and otherwise *bounded*. `plain-isr` is klog's protocol without its records of where
-//! epochs start. It has one *known* violation: a stale response can make a follower truncate the
-//! last copy of a record. Every other violation is *unknown*.
+//! `plain-isr` has one *known* violation, the stale truncation. Every other violation is *unknown*.
 
 use klog_search::report::{Outcome, Report, Row};
 use klog_search::system::scope::Scope;

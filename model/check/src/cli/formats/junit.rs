@@ -1,10 +1,5 @@
 //! JUnit XML for Jenkins, GitLab and others: a test suite per run, with a test case per property
 //! and one for the search itself.
-//!
-//! A *run* is the `Report` of one search. It has a *row* with the result of each property, and of
-//! each *witness*, which is a situation that the search tries to reach, such as a loss. A row is
-//! *open* if the search did not decide it. A search is *vacuous* if no write succeeded or a
-//! requested failure never happened, and `unreached` then lists what is missing.
 
 use klog_search::report::{Outcome, Report, Row};
 use klog_search::text;

@@ -1,13 +1,4 @@
 //! Formats the result of `check run` as plain text: the trace, the verdict, and the next command.
-//!
-//! A *sweep* searches one scenario after another with the same rules; see [`crate::sweep`].
-//!
-//! A *run* is the `Report` of one search. It has a *row* with the result of each property, and of
-//! each *witness*, which is a situation that the search tries to reach, such as a loss. A search is
-//! *exhausted* if it saw every state, *complete* if it is exhausted or found its only goal, and
-//! otherwise *bounded*. `run.added` names the faults and rules that the user has added, and a *new
-//! loss* is one that occurs only with them. *Walks* are random paths through clusters that are too
-//! large to exhaust.
 
 use std::fmt::Write as _;
 

@@ -1,8 +1,4 @@
 //! A suite as plain text: a row for each search, fitted to the terminal.
-//!
-//! A *run* is the `Report` of one search, and a `Row` is its result for one property. The
-//! *guarantee* is that a committed record survives, unless min ISR copies are destroyed or an
-//! election is unclean. A loss outside it violates no property.
 
 use std::fmt::Write as _;
 

@@ -1,12 +1,4 @@
 //! The other modes of `check prove`: `--list`, `--tie`, `--audit` and `--fixes`.
-//!
-//! A `Spec` is the proved transition system, whose invariant consists of *clauses*. An *obligation*
-//! is one query to the solver. A scenario is *tied* if each transition, or *edge*, of the model
-//! checker in it is a step of that system. A *gap* is one of the known races in today's Kafka
-//! (docs/findings.md).
-//!
-//! The `FORMER_RULES` are the faults that every release of Kafka has, as has klog below metadata
-//! version 3. An example is a reassignment that drops a replica before the others have flushed.
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

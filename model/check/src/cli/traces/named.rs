@@ -1,9 +1,4 @@
 //! The built-in trace that a name stands for: that of a stored trace, a story, a gap or a fault.
-//!
-//! A *story* is a path with captions, which the Explorer plays. A *gap* is one of the known races
-//! in today's Kafka (docs/findings.md). A *fault* is a known bug, and can also be named by its
-//! report, such as `KIP-101`. `spelled` looks a word up among names, and also accepts other
-//! spellings of them.
 
 use std::path::Path;
 

@@ -1,9 +1,4 @@
 //! Reads the `--override` arguments in a container's command. Nothing is run or expanded.
-//!
-//! `Sources` collects the settings and warnings of all input files. A `Stated` is a value, or the
-//! reason why it cannot be read, with its *place*: the file and line to show. A `Node` is a parsed
-//! YAML value with its place. What is skipped goes to `unread`, which warns if it mentions a
-//! setting that matters.
 
 use klog_settings::quoting::HIDDEN;
 

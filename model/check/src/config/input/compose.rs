@@ -1,10 +1,4 @@
 //! Reads the settings of brokers and producers from a Docker Compose file.
-//!
-//! `Sources` collects the settings and warnings of all input files. A `Stated` is a value, or the
-//! reason why it cannot be read, with its *place*: the file and line to show. A `Node` is a parsed
-//! value with its file and line, and `Node::at` follows a path of keys. `Container::read` decides
-//! whether a service runs a broker, and returns its settings by name. This file also counts the
-//! brokers, where a count of `None` means that it is not known.
 
 use klog_settings::Secret;
 

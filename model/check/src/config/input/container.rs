@@ -1,10 +1,7 @@
 //! Reads a container of Compose or Kubernetes: whether it runs a broker, and with which settings.
 //!
-//! `Sources` collects the settings and warnings of all input files. A `Stated` is a value, or the
-//! reason why it cannot be read, with its *place*: the file and line to show. A later source of
-//! settings overrides an earlier one: a mounted file, then the environment variables, then
-//! `--override` in the command. What is skipped goes to `unread`, which warns if it mentions a
-//! setting that matters.
+//! A later source of settings overrides an earlier one: a mounted file, then the environment
+//! variables, then `--override` in the command.
 
 use std::collections::BTreeMap;
 

@@ -3,8 +3,7 @@
 //!
 //! That output has a heading for each topic, and then a line for each partition, as in
 //! `Topic: orders Partition: 0 Leader: 1 Replicas: 1,2,3 Isr: 1,2 Elr: 3`. A *label* is a word with
-//! its colon. A *place* is the file and line to show in a message. The results go into `Sources`,
-//! which collects what all input files say.
+//! its colon.
 
 use std::collections::BTreeSet;
 

@@ -2,9 +2,7 @@
 //! settings.
 //!
 //! A document is a Kubernetes resource, a Compose file, a flat list of settings or a Spring
-//! configuration. Anything else is refused. A `Node` is a parsed value with its file and line, and
-//! `Node::at` follows a path of keys. The settings go into `Sources`, which collects what all input
-//! files say.
+//! configuration. Anything else is refused.
 
 use super::kubernetes::{Resources, resources};
 use super::tree::{Node, Value};

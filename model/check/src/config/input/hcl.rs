@@ -2,8 +2,6 @@
 //!
 //! Any other expression becomes [`Value::Unknown`], which is an error only if its value is needed.
 //!
-//! A `Node` is a value with its *place*, which is a file and line. Numbers and booleans are kept as
-//! `Value::Text`, and `Node::is_string` tells them from strings. A node's `weight` is its size.
 //! Each step of an evaluation *spends* work, so that no module can keep the evaluator busy for
 //! long.
 

@@ -1,9 +1,4 @@
 //! Passes each Kubernetes resource to its reader, and warns of those that are skipped.
-//!
-//! A `Node` is a parsed value with its file and line, and `Node::at` follows a path of keys. The
-//! readers add to `Sources`, whose `understood` counts the settings, brokers and topics that were
-//! recognized. Comparing that count before and after a resource shows whether it had any. What is
-//! skipped goes to `unread`, which warns if it mentions a setting that matters.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,4 @@
 //! Reads the resources of Strimzi, and the `KafkaTopic` of Confluent for Kubernetes.
-//!
-//! A `Node` is a parsed value with its file and line, and `Node::at` follows a path of keys. The
-//! settings go into `Sources`, each with a `Scope`, which is the cluster, a topic or a producer. Of
-//! two values in one scope, the higher `Rank` wins.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,8 @@
 //! Reads properties files, environment files, and the lists of settings that Kafka's tools print.
 //!
 //! A text is split into *sections* at the headings that the tools print. A section is added as a
-//! whole, because its `node.id` or `process.roles` decides its `Scope`: the broker, controller or
-//! topic to which its settings apply. Of two values in one scope, the higher `Rank` wins. A *node*
-//! is a broker or a controller. `Sources` collects the settings and warnings of all input files. A
-//! `Stated` is a value, or the reason why it cannot be read, with its *place*: the file and line to
-//! show.
+//! whole, because its `node.id` or `process.roles` decides to which broker, controller or topic its
+//! settings apply.
 
 use std::collections::BTreeMap;
 use std::mem::replace;

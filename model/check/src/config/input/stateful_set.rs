@@ -1,10 +1,4 @@
 //! Reads the brokers of a Kubernetes `StatefulSet`, with the `ConfigMap`s that they use.
-//!
-//! A `Node` is a parsed value with its file and line, and `Node::at` follows a path of keys.
-//! `Container::read` decides whether a container runs a broker, and returns its settings by name.
-//! `Sources` collects the settings and warnings of all input files. A `Stated` is a value, or the
-//! reason why it cannot be read, with its *place*: the file and line to show. What is skipped goes
-//! to `unread`, which warns if it mentions a setting that matters.
 
 use std::collections::BTreeMap;
 use std::path::Path;

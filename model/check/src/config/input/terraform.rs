@@ -1,9 +1,4 @@
 //! Reads topic resources and MSK cluster configurations from a Terraform module.
-//!
-//! A `Context` evaluates Terraform's expressions to `Node`s, which are values with their file and
-//! line. A value that the files do not determine is *unknown*, and is an error only if it is
-//! needed. The settings and warnings go into `Sources`. There a `Scope` is the topic to which a
-//! value applies, and `Rank::Implied` marks a default that any stated value overrides.
 
 pub mod files;
 mod msk;

@@ -1,13 +1,12 @@
 //! Tests how files are resolved into groups of settings. No search runs here.
 //!
-//! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
-//! equal settings. `rows` shows each group as its topics, and then its replication factor, min ISR,
-//! `acks`, unclean elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
+//! `rows` shows each group as its topics, and then its replication factor, min ISR, `acks`, unclean
+//! elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
 //!
-//! `settings(text, topic, flags)` returns the settings of the first group. `STRIMZI` has a cluster
-//! `shop` on Kafka 3.9.0 with the topics `orders` and `audit`. `COMPOSE` has the brokers `one`
-//! (Confluent 7.8.1, which is Kafka 3.8) and `two` (Bitnami 4.1.0), a service that runs a tool in
-//! an old broker image, and a producer with acks=1. The tests edit these files with `replace`.
+//! `STRIMZI` has a cluster `shop` on Kafka 3.9.0 with the topics `orders` and `audit`. `COMPOSE`
+//! has the brokers `one` (Confluent 7.8.1, which is Kafka 3.8) and `two` (Bitnami 4.1.0), a service
+//! that runs a tool in an old broker image, and a producer with acks=1. The tests edit these files
+//! with `replace`.
 
 mod gate;
 mod msk;

@@ -1,9 +1,5 @@
 //! Draws the cluster with a menu on each broker. The menu offers the enabled steps, and explains
 //! why a crash, restart or power loss is disabled.
-//!
-//! `PageState` is what the URL asks for. A `Position` is the state at the end of a path, and a
-//! `Successor` is a step that is enabled there. A *budget* limits how often one kind of failure may
-//! happen in a scenario.
 
 use klog_show::lanes::svg::{Drawing, Options};
 use klog_show::narrator::narrate;

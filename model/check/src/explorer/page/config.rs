@@ -1,8 +1,4 @@
 //! The web page for `check config`: the settings, the result, and a link that replays each loss.
-//!
-//! A *group* is the partitions that have equal settings, and a `Judged` is a group with its
-//! `Analysis`. An analysis has a `Row` for each set of failures. The `Answer` is the verdict on all
-//! groups, with the changes to make.
 
 pub mod form;
 

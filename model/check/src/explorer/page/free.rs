@@ -1,9 +1,4 @@
 //! The controls of free play: what the user can do to brokers and links, the consumer, and a hint.
-//!
-//! In free play the cluster takes its own steps, and the user kills or pauses brokers and cuts
-//! links. Those pauses and cuts are the page's `obstacles`. A `Position` is the state at the end of
-//! a path, and a `Successor` is a step that is enabled there. A `Scene` is the cluster's state with
-//! the history of each record. A button named `take` submits the codes of the steps to take.
 
 use klog_model::Protocol;
 use klog_model::fault::Fault;

@@ -1,9 +1,4 @@
 //! Lists the enabled steps of a state, and the preconditions of the disabled ones.
-//!
-//! A `Position` is the state at the end of a path, and a `Successor` is a step that is enabled
-//! there. Its `same_as` is set if the step leads back to a recent state. `page.at` is the current
-//! position on the page's path. A *budget* limits how often one kind of failure may happen in a
-//! scenario.
 
 use klog_search::system::scope::Scope;
 use klog_search::text::any_failures;

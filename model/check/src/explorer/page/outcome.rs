@@ -1,10 +1,4 @@
 //! Says how things stand: what is lost and why, what is at risk, or that the story ends well.
-//!
-//! `PageState` is what the URL asks for. Its `path` is a list of steps, `at` is the current
-//! position on it, and `here()` is the path up to there. Its `navigator` replays paths under the
-//! page's protocol. An *incident* is a lost record, diverged logs or a stalled commit. An *account*
-//! explains one in words, and its *blame* is its cause. `with` is set if a second protocol is
-//! compared, and `was` after the user has edited a rule.
 
 use klog_model::PLAIN;
 use klog_show::account::with_code;

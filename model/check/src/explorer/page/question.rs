@@ -1,7 +1,6 @@
 //! The top of the home page, which shows the same steps with and without epoch-based truncation.
 //!
-//! Each of the two protocols is a *side*. Index 0 is the one without epochs, and index 1 the one
-//! with them. Each has a *story*, which is a stored path.
+//! Side 0 is the protocol without epochs, and side 1 the one with them.
 
 use klog_model::PLAIN;
 use klog_search::text::thousands;

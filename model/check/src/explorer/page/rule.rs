@@ -1,9 +1,4 @@
 //! The rule beside the picture: its line, what it reads in this step, and what an edit has changed.
-//!
-//! A *rule* is one decision function of the model, and its *line* is that function as an expression
-//! that the user can edit. A `Form` lists the *facts*, or variables, that the line can read. The
-//! *readings* are the values that rules read in the current step. `page.focus` is the rule on show,
-//! and `page.was` replays the path under the protocol before the last edit.
 
 use klog_show::account::with_code;
 use klog_show::predicate::any_of;

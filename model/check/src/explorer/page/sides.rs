@@ -1,9 +1,6 @@
 //! Two protocols side by side: the outcome of each, their pictures, and where they first differ.
 //!
-//! Side 0 is the page's own protocol, and side 1 the one to compare it with. A `Scene` is the
-//! cluster's state with the history of each record. An *incident* is a lost record, diverged logs
-//! or a stalled commit. A *parting* is a step after which the sides differ. The *main question*
-//! compares truncation without and with leader epochs.
+//! Side 0 is the page's own protocol, and side 1 the one to compare it with.
 
 use klog_show::account::{Account, LOST};
 use klog_show::incident::Incident;

@@ -1,12 +1,4 @@
 //! The debugger's tools, which a button in the header opens: find, watch, map and the invariants.
-//!
-//! A *watch* is an expression whose value is shown after each step. The *map* groups the reachable
-//! states by such values. `PageState` is what the URL asks for, and `here()` is its path up to the
-//! current step. Each button submits its name and value as a query parameter.
-//!
-//! The *guarantee* is that a committed record survives, unless min ISR copies are destroyed or an
-//! election is unclean. `outside_claim` says that such a thing has happened, and
-//! `within_claim_only` that an invariant then leaves out the affected records.
 
 use klog_show::lanes::without_copy;
 use klog_show::predicate::Watch;

@@ -1,7 +1,6 @@
 //! The verdict on an edited rule, and its progress.
 //!
-//! After an edit, the server searches the changed protocol in the background. A `Trial` is that
-//! work. The page's script polls [`address`], and gets what [`judged`] renders.
+//! The page's script polls [`address`], and gets what [`judged`] renders.
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -1,8 +1,5 @@
 //! Terraform's functions of lists. They keep the length of a list whose items are not known, which
 //! is enough to count a cluster's subnets.
-//!
-//! A `Node` is an evaluated value with its file and line. A *placeholder* is an item whose value is
-//! not known. `spend` counts work, and fails once a module has taken too much.
 
 use hcl_edit::expr::Expression;
 

@@ -3,9 +3,8 @@
 //! The attributes of a resource are known only once Terraform has created it. The number of its
 //! instances is in the files, so a reference to them gives that many unknown values.
 //!
-//! A `Node` is an evaluated value with its file and line. The *operators* of a reference are its
-//! steps after the first name: `.name`, `[index]` and the splats. The module's `has_failed` tells
-//! an enclosing `try` that an element was missing.
+//! The *operators* of a reference are its steps after the first name: `.name`, `[index]` and the
+//! splats.
 
 use std::collections::BTreeSet;
 

@@ -1,11 +1,6 @@
 //! Reads an Amazon MSK cluster: its release, its defaults, and the configuration that it uses.
 //!
 //! The defaults are those of AWS's developer guide, which docs/configurations.md cites.
-//!
-//! A `Context` evaluates Terraform's expressions to `Node`s, which are values with their file and
-//! line. The settings and warnings go into `Sources`. A default is added with `Rank::Implied`, so
-//! that any stated value overrides it. A *place* is the text that tells the user where a value
-//! comes from.
 
 use hcl_edit::expr::Expression;
 use hcl_edit::structure::Block;

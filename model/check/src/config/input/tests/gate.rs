@@ -1,9 +1,4 @@
 //! Tests that whatever could change the answer is read, refused, or named in a warning.
-//!
-//! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
-//! equal settings. `rows` shows each group as its topics, and then its replication factor, min ISR,
-//! `acks`, unclean elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
-//! `assert_warns` expects exactly one warning for each given text.
 
 use super::{assert_refused, plan_of, planned, rows};
 use crate::config::groups::{Condition, Flags, Plan};

@@ -1,9 +1,4 @@
 //! Tests the defaults of Amazon MSK, and the ways in which Terraform gives a cluster its zones.
-//!
-//! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
-//! equal settings. `rows` shows each group as its topics, and then its replication factor, min ISR,
-//! `acks`, unclean elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
-//! `assert_warns` expects exactly one warning for each given text.
 
 use super::gate::assert_warns;
 use super::{assert_refused, plan_of, planned, rows};

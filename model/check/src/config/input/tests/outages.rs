@@ -1,7 +1,4 @@
 //! Tests which outages a description shows, and what ends them.
-//!
-//! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
-//! equal settings.
 
 use super::gate::assert_warns;
 use super::{plan_of, planned};

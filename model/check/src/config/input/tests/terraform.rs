@@ -1,13 +1,4 @@
 //! Tests how Terraform modules are read.
-//!
-//! `plan_of` resolves one file's text into a `Plan`, which has a group for the partitions with
-//! equal settings. `rows` shows each group as its topics, and then its replication factor, min ISR,
-//! `acks`, unclean elections, ELR and `flush.messages`, as in `orders 3 2 all false 1 none`.
-//! `assert_refused` expects an error that contains the given text.
-//!
-//! `TERRAFORM` makes the topics `shop.orders` and `shop.audit` from `var.topics`, a map with those
-//! two keys. Its topic `logs` has `replication = 2` in line 19. `replicas` returns the first
-//! group's replication factor with all warnings.
 
 use super::*;
 

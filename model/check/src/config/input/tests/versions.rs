@@ -1,11 +1,4 @@
 //! Tests the settings whose effect depends on the release.
-//!
-//! A `Plan` has a group for the partitions with equal settings. A group's *faults* are the fixes of
-//! its release that its settings withhold. `assert_warns` expects exactly one warning for each
-//! given text.
-//!
-//! `under(release, lines)` plans a file with those lines for that release. The fault
-//! `truncate-to-hw` means that a follower has no leader epochs to truncate by.
 
 use super::gate::assert_warns;
 use super::{plan_of, planned};

@@ -1,8 +1,7 @@
 //! Renders and parses the two configuration forms: one with a field per setting, and one for a
 //! pasted file.
 //!
-//! The fields become the same `Flags` and files that `check config` takes. The resulting `Plan` has
-//! a group for the partitions with equal settings.
+//! The fields become the same `Flags` and files that `check config` takes.
 
 use std::collections::BTreeMap;
 

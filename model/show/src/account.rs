@@ -2,11 +2,6 @@
 //!
 //! The command line, the Explorer and the exports all show these rows. `klog-check` adds the cause
 //! and the fix, because it takes the protocol's rules to find them.
-//!
-//! An [`Incident`] says what went wrong on a path, and the [`History`] knows in which steps each
-//! record was written, committed, copied and removed. Brokers are named `b1`, `b2` and so on, and
-//! records `v1`, `v2` by their values. A [`ClusterView`] is the state of all nodes at the path's
-//! end.
 
 use klog_trace::{ClusterView, World as _};
 use maud::{Markup, html};

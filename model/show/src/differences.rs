@@ -1,9 +1,6 @@
 //! How two replays of the same step differ, in whatever matters to a record.
 //!
-//! A [`ClusterView`] is the state of all brokers and the controller. Its `ghost` is bookkeeping
-//! that no node can read, such as the committed value at each offset, and the controller's `image`
-//! is its metadata of the partition. Each state is turned into the same list of sentences, and the
-//! pairs that differ are returned.
+//! Each state is turned into the same list of sentences, and the pairs that differ are returned.
 
 use klog_trace::{ClusterView, World as _};
 

@@ -1,7 +1,4 @@
 //! Exports a trace in the formats of other tools.
-//!
-//! A trace is a recorded run of the model: a header, a start state and steps. Its header also says
-//! what a replay on the real code should do: conform in every step, or diverge at a predicted one.
 
 mod diagram;
 pub mod html;

@@ -1,8 +1,7 @@
 //! A trace as one SVG: the pictures of its decisive steps, side by side.
 //!
-//! A trace is a recorded run of the model. A [`Scene`] is the state after a step, with the
-//! *history* of each record so far. Scene 0 is the start. A *frame* is the picture of one scene,
-//! below a heading such as "Step 9: lost" and the sentence that describes the step.
+//! A *frame* is the picture of one scene, below a heading such as "Step 9: lost" and the sentence
+//! that describes the step.
 
 use std::fmt::Write as _;
 

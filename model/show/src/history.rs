@@ -1,13 +1,8 @@
 //! Tracks each record along a path: which broker wrote it, which brokers held it, and when they
 //! lost it.
 //!
-//! A history is updated step by step, and its size does not depend on the length of the path.
-//!
-//! A *path* is a run of the model. Its steps are numbered from 1, and a [`ClusterView`] is the
-//! state between two of them. A record is known by its *value*, and written `v1`. A broker is
-//! written `b1`. A record is *lost* if a client relies on it and the current leader lacks it.
-//! [`Appended`] detects that: it keeps a [`Loss`] entry for every record, whose `step` is 0 unless
-//! the record is lost. Two logs *diverge* if they differ at an offset that both brokers take for
+//! A history is updated step by step, and its size does not depend on the length of the path. Steps
+//! are numbered from 1. Two logs *diverge* if they differ at an offset that both brokers take for
 //! committed.
 
 use std::collections::BTreeMap;

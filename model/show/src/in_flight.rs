@@ -1,11 +1,8 @@
 //! Reconstructs the messages in flight along a trace, to match each delivery with the step that
 //! sent it. A trace records only sends and discards.
 //!
-//! A trace is a recorded run of the model, whose nodes are the controller and the brokers. Messages
-//! of one kind from one node to another form a FIFO *channel*, and a delivery takes the oldest. A
-//! request whose connection is `Broken`, by a reset or by its sender's exit, may still arrive, but
-//! gets no response. The controller's metadata records travel apart from the messages, in one queue
-//! per broker.
+//! A delivery takes the oldest message of its channel. The controller's metadata records travel
+//! apart from the messages, in one queue per broker.
 
 use std::collections::BTreeSet;
 

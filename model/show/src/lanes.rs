@@ -2,12 +2,6 @@
 //! offset.
 //!
 //! This file has the text form and the labels. The SVG uses the same labels, so the two agree.
-//!
-//! A [`ClusterView`] is one state of the model. Its `ghost` is bookkeeping that no node can read,
-//! such as the committed value at each offset. The controller's `image` is its metadata of the
-//! partition. In the labels, `b1` is a broker, `e0` a leader epoch, and `e0:1` the record with
-//! value 1 from that epoch. A leader's *proposal* is an AlterPartition request whose result it does
-//! not know yet, and its *maximal ISR* is its ISR plus the brokers that it has proposed to add.
 
 pub mod legend;
 pub mod svg;

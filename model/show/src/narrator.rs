@@ -4,11 +4,8 @@
 //! makes of it. It ends with any record that is lost by that. Every command, export and page takes
 //! its sentences from here; [`crate::text`] has the model's own terms.
 //!
-//! A [`Scene`] is one state of the model (its `view`), with the messages in flight and the
-//! `history` of each record. A record is known by its value and written `v1`, and a broker is
-//! written `b1`. The *actor* is the node at which a step happens. A typical sentence is "b3's fetch
-//! confirms v1, so b1 commits it", where ", so b1 " is the *link* from the event to the actor's
-//! first *reaction*.
+//! The *actor* is the node at which a step happens. A typical sentence is "b3's fetch confirms v1,
+//! so b1 commits it", where ", so b1 " is the *link* from the event to the actor's first reaction.
 
 mod broker;
 mod controller;

@@ -11,9 +11,6 @@
 //! Evaluation cannot fail. Whatever a state lacks (the epoch of a broker that is down, a record
 //! past the log end) is `none`, which equals only `none`. Any `<`, `<=`,
 //! `>` or `>=` with it is false, and nothing is `in` it.
-//!
-//! A *path* names a field of a state, such as `b1.hw`. A [`World`] is a state of the brokers and
-//! the controller. This file has the syntax tree and its evaluation, and `parse` builds the tree.
 
 pub mod formula;
 mod lookup;

@@ -1,9 +1,6 @@
 //! What the producer knows of its records, for the producer's row in a drawing.
 //!
-//! The model has no state for the producer, so this is reconstructed from the steps of a run. A
-//! record is known by its value, and written `v1`. `Produce` writes a new record. `Send` is the
-//! write of an idempotent producer, which may repeat a value. A step's `answers` are its responses
-//! to the producer.
+//! The model has no state for the producer, so this is reconstructed from the steps of a run.
 
 use std::collections::BTreeMap;
 

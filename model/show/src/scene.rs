@@ -1,9 +1,7 @@
 //! One state of a path, with the messages and history that its drawing shows.
 //!
-//! A *path* is a run of the model, and a trace is its recording. Each step of a trace lists only
-//! what it changes, so [`Scene::along`] rebuilds the states one by one. The *ghost* state is
-//! bookkeeping that no node can read, such as the committed records. The [`History`] says when each
-//! record was written, copied and lost. In the text, `b1` is a broker and `v1` a record.
+//! Each step of a trace lists only what it changes, so [`Scene::along`] rebuilds the states one by
+//! one.
 
 use std::fmt::Write as _;
 

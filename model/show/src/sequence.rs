@@ -4,10 +4,6 @@
 //! Each row is an SVG of its own, in percent of its size. So a page can put it beside a sentence of
 //! any height, at any width. A row has one label above its middle and one below, and so no label
 //! can cover another.
-//!
-//! A *path* is a run of the model. Its [`Narration`] has a sentence for each step, and the
-//! [`Scene`] after it: the state of the nodes, the messages in flight, and a history that includes
-//! what the producer sent and received.
 
 use std::fmt::Write as _;
 

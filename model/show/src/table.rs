@@ -1,8 +1,4 @@
 //! A path as a table: the sentence of each step, and beside it the replicas and the ISR after it.
-//!
-//! A *path* is a run of the model. Its [`Narration`] has a sentence for each step, and the *scene*
-//! after it, whose `view` is the state of all nodes. A state's line consists of *groups* of cells:
-//! one group for each broker that is shown, and one for the ISR.
 
 use klog_trace::action::Node;
 use klog_trace::{ClusterView, Role, World as _};

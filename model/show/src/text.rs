@@ -1,9 +1,7 @@
 //! The words for nodes, records and messages, and a path in the model's own terms.
 //!
-//! A *path* is a run of the model, and a trace is its recording. `b1` is a broker, `e0` a leader
-//! epoch, and `v1` the record with value 1. A *view* is the state of one node, or of all. The
-//! [`Narration`] adds a sentence and the resulting state to each step. A message whose name ends in
-//! `Answer` is a response, and `EpochEnd` is Kafka's OffsetsForLeaderEpoch request.
+//! `b1` is a broker, `e0` a leader epoch, and `v1` the record with value 1. A message whose name
+//! ends in `Answer` is a response, and `EpochEnd` is Kafka's OffsetsForLeaderEpoch request.
 
 use std::fmt::Write as _;
 

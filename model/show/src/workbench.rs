@@ -1,13 +1,7 @@
 //! The parts that the Explorer's page and a saved page have in common: the caption, the steps with
 //! their sequence diagram, the rule, the ending and the player.
 //!
-//! Both pages move to a step when a button named `go` is pressed.
-//!
-//! Both show a *path*, a run of the model, one step at a time. Step 0 is the start. The
-//! [`Narration`] has a sentence for each step, and a [`Turn`] marks one in which a record is
-//! acknowledged or comes to harm. The [`History`] knows the key steps of the path. A *story* is a
-//! path with a written commentary. The markup is in maud's syntax, where `p.note { ... }` is a `<p
-//! class="note">`.
+//! Both pages move to a step when a button named `go` is pressed. Step 0 is the start.
 
 use klog_trace::ClusterView;
 use maud::{Markup, PreEscaped, html};

@@ -1,9 +1,4 @@
 //! A trace in text-based diagram languages: Mermaid, PlantUML and Graphviz.
-//!
-//! A trace is a recorded run of the model. Node 0 is the controller, and the others are brokers.
-//! The [`Narration`] gives each step a sentence. [`InFlight`] follows the network along the trace,
-//! and says which message or metadata a step receives and in which step that was sent. Step 0
-//! stands for the start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -1,10 +1,6 @@
 //! A trace as one HTML file with the Explorer's player, captions and diagram. It needs no server.
 //!
-//! A trace is a recorded run of the model, and the Explorer is the web page that shows such runs. A
-//! [`Scene`] is a state with its messages in flight, and the [`Narration`] has a scene and a
-//! sentence for each step. The page holds one *frame* per step, and its script shows one at a time.
-//! An [`Account`] explains a lost record or diverged logs. A *story* is a trace with a written
-//! commentary.
+//! The page holds one frame per step, and its script shows one at a time.
 
 use klog_trace::Trace;
 use maud::{DOCTYPE, Markup, PreEscaped, html};

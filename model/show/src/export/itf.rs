@@ -2,10 +2,6 @@
 //!
 //! An optional value is a set of at most one member, so that a field has the same type in all
 //! states.
-//!
-//! A trace is a recorded run of the model. Each of its steps lists only the nodes that it changes,
-//! so the complete states are accumulated here. [`InFlight`] does the same for the network, and the
-//! [`Narration`] supplies a sentence for each step.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,4 @@
 //! Tests every format on every committed trace, and on names that contain markup.
-//!
-//! A trace is a recorded run of the model, and `committed()` returns those that are checked in.
-//! Each `assert_` function checks that an export is well formed and has every step.
 
 use std::collections::BTreeSet;
 use std::fs;

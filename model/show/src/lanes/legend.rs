@@ -1,8 +1,4 @@
 //! Explains the labels of a drawing.
-//!
-//! A drawing shows one [`Scene`]: the logs of the brokers, the controller, and the messages in
-//! flight. A message whose name ends in `Answer` is a response, and its `error` is Kafka's code, or
-//! 0 for none. `EpochEnd` is Kafka's OffsetsForLeaderEpoch request.
 
 use klog_trace::{Envelope, Message};
 use maud::{Markup, html};

@@ -3,16 +3,11 @@
 //! The Explorer's script animates each element that has a `data-key` from one scene to the next. A
 //! message moves from the row in its `data-from` to the row in its `data-to`.
 //!
-//! A [`Scene`] is one state of the model (its `view`), with the messages in flight and the
-//! `history` of each record. The view's `ghost` has the committed value at each offset. From top to
-//! bottom, the picture has the controller, the brokers, the committed records and the producer.
-//! Each offset is a column, and a record is a *cell* in it. A *wire* is the arrow of a message, and
-//! a *chip* is a small badge such as "ISR". Coordinates are in pixels from the top left, and a
-//! short string as the first argument of a drawing method lists CSS classes of [`STYLE`].
-//!
-//! Three methods do most of the drawing: `text(classes, x, baseline, words)`, `rect(classes, (x,
-//! y), (width, height), corner_radius)`, and `open(classes, key)`, which begins a group that lasts
-//! until `close`. The small numbers in their calls are offsets and paddings in pixels.
+//! From top to bottom, the picture has the controller, the brokers, the committed records and the
+//! producer. Each offset is a column, and a record is a *cell* in it. A *wire* is the arrow of a
+//! message, and a *chip* is a small badge such as "ISR". Coordinates are in pixels from the top
+//! left, and a short string as the first argument of a drawing method lists CSS classes of
+//! [`STYLE`].
 
 use std::cmp::Reverse;
 use std::fmt::Write as _;

@@ -1,11 +1,8 @@
 //! What a broker does in a step, as predicates such as `commits v1`, in the order of their causes.
 //!
-//! The narrator builds one sentence per step of the model, and these predicates follow the broker's
-//! name in it. A [`Change`] is the step with the states before and after it. A record is known by
-//! its value, and written `v1`. Each method of [`Reaction`] compares the broker's `old` and `new`
-//! state, and returns `None` if it has nothing to say. The model includes faulty protocols, so some
-//! predicates describe what a correct broker never does. `leads()` gives the epoch in which a
-//! broker believes that it leads, and a *proposal* is its pending AlterPartition request.
+//! Each method of [`Reaction`] compares the broker's `old` and `new` state, and returns `None` if
+//! it has nothing to say. The model includes faulty protocols, so some predicates describe what a
+//! correct broker never does.
 
 use klog_trace::action::Node;
 use klog_trace::checks::Grounds;

@@ -1,10 +1,6 @@
 //! What the controller decides in a step, as clauses such as `b2 is elected`.
 //!
-//! The narrator builds one sentence per step of the model. It begins with an [`Event`], such as "b1
-//! is fenced", whose *subject* is the broker that it names first. These clauses follow. A
-//! [`Change`] is the step with the states before and after it, and the controller's `image` is its
-//! metadata of the partition. A broker's *standing* is its place in the ISR, in the ELR (KIP-966)
-//! or in neither.
+//! A broker's *standing* is its place in the ISR, in the ELR or in neither.
 
 use klog_trace::action::Node;
 use klog_trace::view::Session;

@@ -1,10 +1,4 @@
 //! The beginning of a sentence: what happens in a step, before anybody reacts.
-//!
-//! The narrator builds one sentence per step of the model, such as "b3's fetch confirms v1, so b1
-//! commits it". `b3` is a broker, and `v1` a record, named by its value. A [`Change`] is the step
-//! with the states before and after it. A *proposal* is a leader's
-//! AlterPartition request. A message whose name ends in `Answer` is a response, and `EpochEnd` is
-//! Kafka's OffsetsForLeaderEpoch request. An `error` of 0 means success.
 
 use klog_trace::Action;
 use klog_trace::action::{CONTROLLER, Node};

@@ -1,8 +1,4 @@
 //! Checks the sentences of every stored trace against its states.
-//!
-//! The narrator describes each step of a trace (a recorded run of the model) in one sentence, in
-//! which `b1` is a broker and `v1` a record. A scene is the state after a step, with the history of
-//! each record. `stressed` is the sentence with its most important word in capitals.
 
 use klog_trace::World as _;
 

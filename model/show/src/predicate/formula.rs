@@ -3,12 +3,6 @@
 //! `if P then A else B`.
 //!
 //! Names and types are checked at parse time. Arithmetic with `none` gives `none`.
-//!
-//! A *rule* is one decision of the protocol that a user can write as a formula, such as how the
-//! high watermark is computed. A *fact* is a named input of the rule. The tokens come from the
-//! `Parser` of the predicate language, whose `peek` returns the next token with its byte offset,
-//! and whose `take` consumes the next token if it is the given one. A *word* is the name of an enum
-//! variant.
 
 use klog_trace::usage::spelled;
 

@@ -3,9 +3,8 @@
 //! [`Lookup`] is a serde serializer that skips everything off the path. That costs little more than
 //! comparing field names, and needs no list of fields that could go stale.
 //!
-//! A *view* is the state of a broker, the controller or the model's bookkeeping. A path such as
-//! `log[0].value` is a list of [`Step`]s. Each nested call of the serializer gets the steps that
-//! remain. Once none remains, the whole value at that place is built.
+//! Each nested call of the serializer gets the [`Step`]s of the path that remain. Once none
+//! remains, the whole value at that place is built.
 
 use std::fmt::Error;
 

@@ -1,10 +1,6 @@
 //! The tokenizer, parser and type checker of predicates, and their errors.
 //!
-//! A predicate looks like `some broker: hw < leo and life = up`. An operand is a literal or a
-//! *path* to a field of the state, such as `b1.log[0].value`, which [`Path`] resolves and gives a
-//! [`Type`]. A type's `words` are its enum variants. `spelled` finds a name in a list regardless of
-//! case, dashes and underscores. Throughout, `at` is a byte offset in the text, for the caret of an
-//! error.
+//! Throughout, `at` is a byte offset in the text, for the caret of an error.
 
 use std::fmt;
 

@@ -1,11 +1,9 @@
 //! Paths to the fields of a state, resolved against the JSON schema of its types at parse time.
 //!
-//! A path such as `b1.log[0].value` is an operand of the predicate language. It begins with a
-//! *root*: a broker, the controller, or the *ghost* state, which is the model's bookkeeping and has
-//! no prefix. Resolving turns the written *segments* into [`Step`]s, which [`lookup`] later follows
-//! through the serialized form of a state. Serde leaves out a field that has its default value, so
-//! a path also remembers that default, as `unset`. `spelled` finds a name in a list regardless of
-//! case, dashes and underscores.
+//! A path such as `b1.log[0].value` begins with a *root*: a broker, the controller, or the ghost
+//! state, which has no prefix. Resolving turns the written segments into [`Step`]s, which
+//! [`lookup`] later follows through the serialized form of a state. Serde leaves out a field that
+//! has its default value, so a path also remembers that default, as `unset`.
 
 use std::sync::LazyLock;
 

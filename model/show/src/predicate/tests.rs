@@ -1,7 +1,4 @@
 //! Tests the evaluation of predicates on a checked-in trace, and their error messages.
-//!
-//! A trace is a recorded run of the model, and `committed()` returns all that are checked in. A
-//! *watch* is a path to a field, such as `b1.hw`, whose value is shown for a state.
 
 use std::collections::BTreeMap;
 

@@ -3,11 +3,6 @@
 //! A *table* holds the values of a function or relation for all arguments. Tables are interned and
 //! identified by number, so a formula's result can be cached by the numbers of the tables that it
 //! reads.
-//!
-//! The specification declares *symbols*: constants, state variables, the fields of messages, and
-//! the parameters of steps. A *sort* is a type, such as the brokers or the logs, and a `Version` is
-//! a partition epoch. A *claim* is a clause of the invariant or a theorem. It may use the free
-//! variables `E`, an epoch, and `X`, a log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

@@ -1,8 +1,8 @@
 //! Translates a rule's expression, as `check list rules` prints it, into first-order logic. The
 //! protocol step that uses the rule supplies its inputs (*facts*).
 //!
-//! An expression may be `none`, which logic lacks. So a translated `Value` pairs its terms with
-//! the condition under which it is present.
+//! An expression may be `none`, which logic lacks. So a translated `Value` pairs its terms with the
+//! condition under which it is present.
 
 use klog_show::predicate::formula::{Arithmetic, Formula, Term as Syntax};
 use klog_show::predicate::{Operator, Value as Literal};

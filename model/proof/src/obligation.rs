@@ -1,12 +1,9 @@
 //! The proof obligations: the invariant holds in the initial state, every step preserves it, and it
 //! implies the theorems.
 //!
-//! A *clause* is one conjunct of the invariant.
-//!
-//! A *claim* is anything to prove: a clause, a theorem, or a *check*, which is an assertion within
-//! a step. Its `uses` names the claims that its proof is expected to need. A theorem or check that
-//! another claim uses is a *lemma*. Claims may mention the free variables `E`, an epoch, and `X`, a
-//! log.
+//! A claim's `uses` names the claims that its proof is expected to need. A theorem or an assertion
+//! that another claim uses is a *lemma*. Claims may mention the free variables `E`, an epoch, and
+//! `X`, a log.
 
 use crate::smt::{NamedTerm, Query};
 use crate::solver::{Answer, Solver};

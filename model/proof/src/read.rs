@@ -3,10 +3,9 @@
 //! A definition is stored as its position in the text, and is parsed again wherever it is used.
 //!
 //! A declaration begins in the first column with a keyword. `fixed`, `field`, `state` and `ghost`
-//! declare *symbols*: constants, fields of messages, state variables and history variables.
-//! `define` and `action` are macros, for an expression and for statements. A `step` is a guarded
-//! transition, and a `clause` is one conjunct of the invariant. A *sort* is a type, and a *line* is
-//! the expression of one of the model's rules.
+//! declare constants, fields of messages, state variables and history variables. `define` and
+//! `action` are macros, for an expression and for statements. A `step` is a guarded transition, a
+//! `check` is an assertion within a step, and a `clause` is one conjunct of the invariant.
 
 mod expression;
 mod tokens;

@@ -1,9 +1,7 @@
 //! Writes a solver query in SMT-LIB, and checks that it is decidable.
 //!
-//! A *sort* is a type, such as the brokers or the logs. A *symbol* is a constant or a function of
-//! the specification's state. A step changes symbols by *updates*, and the script defines each
-//! changed symbol's new value as `next.SYMBOL`. The parameters of the step, its *choices*, are
-//! named `the.NAME`.
+//! The script defines the new value of each symbol that a step changes as `next.SYMBOL`. The
+//! parameters of the step, its *choices*, are named `the.NAME`.
 
 use std::collections::BTreeSet;
 use std::fmt;

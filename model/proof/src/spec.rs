@@ -1,9 +1,4 @@
 //! The specification under a given set of rules: its symbols, steps, invariant and theorems.
-//!
-//! A *symbol* is a constant or a function of the state, and a *sort* is a type, such as the brokers
-//! or the logs. A `Line` is the expression of one of the model's rules, which the specification
-//! calls by name. An *epoch start* is the offset at which a leader epoch began, which only the full
-//! protocol records.
 
 use std::collections::BTreeSet;
 
@@ -34,6 +29,7 @@ pub struct Spec {
     pub rules: BTreeSet<&'static str>,
 }
 
+/// A constant or a function of the specification's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Symbol {
     pub name: &'static str,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Not;
 
+/// A type, such as the brokers or the logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Sort {
     Bool,

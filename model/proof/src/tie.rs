@@ -1,15 +1,12 @@
-//! Checks that the model refines the specification: every transition (*edge*) of the model in a
-//! scenario must correspond to a few steps of the specification.
+//! Checks that the model refines the specification: every transition of the model in a scenario
+//! must correspond to a few steps of the specification.
 //!
 //! The modules `controller`, `broker`, `starts` and `network` choose those steps. A bug in them
 //! cannot make the check pass, because each step's guards must hold, and `compare` must find the
 //! same state on both sides afterwards. Ghost variables depend on the path, so a model state is
 //! visited once for each history that reaches it.
 //!
-//! The model is the explicit one that searches run. The specification is the first-order one that
-//! the proof is about. A `Twin` runs the specification beside the model, and `twin.here` is its
-//! current state. A *row* is an encoded state of the model. The proof makes some *assumptions*, and
-//! the transitions that violate one are counted as left out.
+//! The proof makes some assumptions, and the transitions that violate one are counted as left out.
 
 #[macro_use]
 mod twin;

@@ -1,7 +1,4 @@
 //! Parses expressions by operator precedence, and checks their sorts.
-//!
-//! An expression yields a [`Value`], which may be optional or a pair. Its `parts` are one term, or
-//! two for a pair, and `is_some` is the condition under which it is present.
 
 use super::{Meaning, Parsed, Reader};
 use crate::line::{Value, word};

@@ -1,16 +1,4 @@
-//! Maps a step of a broker in the model to steps of the specification.
-//!
-//! `choose!` sets parameters of the next step, and `take!` takes a step of broker.spec. Parameters
-//! have the specification's names: `m` and `n` are brokers, `x` is a log, `e` is a leader epoch,
-//! and `v` and `w` are partition epochs. A *life* is a broker epoch.
-//!
-//! An `Edge` is one transition of the model, and a `Twin` runs the specification beside the model.
-//! `get!` reads a symbol of the specification's state. There, a log is an id: `log_below` returns
-//! that of a broker's log up to an offset. Each function fails if a guard of one of its steps is
-//! false.
-//!
-//! For example, `take!(self, save_hw, n = broker)` takes the step `save_hw` with its parameter `n`
-//! set to `broker`. A parameter that is not set is 0 or false, and every step clears them all.
+//! Maps a step of a broker in the model to steps of broker.spec.
 
 use klog_model::broker::follower::{divergence_offset, restarts_at};
 use klog_model::node::Event;

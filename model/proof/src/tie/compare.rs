@@ -1,10 +1,5 @@
 //! Compares a model state with a state of the specification. A bug in this module could make the
 //! refinement check pass wrongly.
-//!
-//! A `Twin` runs the specification beside the model, and `get!` reads a symbol of its state. The
-//! specification indexes the controller's records by partition epoch, `v`, and `m` and `n` are
-//! brokers. A *life* is a broker epoch, a log is an id, and -1 stands for none. An *epoch start* is
-//! the offset at which a leader epoch began, as the controller has recorded it.
 
 use klog_search::system::state::{State, StateExt as _};
 use klog_trace::action::Node;

@@ -1,16 +1,6 @@
-//! Maps a step of the controller in the model to steps of the specification.
+//! Maps a step of the controller in the model to steps of controller.spec.
 //!
-//! `choose!` sets parameters of the next step, and `take!` takes a step of controller.spec.
-//!
-//! An `Edge` is one transition of the model, and a `Twin` runs the specification beside the model.
-//! `get!` reads a symbol of the specification's state. Parameters have the specification's names:
-//! `m` and `n` are brokers, `e` is a leader epoch, and `v` and `w` are partition epochs. A *record*
-//! is one version of the partition's metadata, so each new partition epoch has one.
-//!
-//! For example, `take!(self, change_session, n = broker)` takes the step `change_session` with its
-//! parameter `n` set to `broker`. It fails if one of the step's guards is false. An *epoch start*
-//! is the offset at which a leader epoch began. In an *election by logs*, the controller compares
-//! the logs that the replicas report.
+//! A *record* here is one version of the partition's metadata, so each new partition epoch has one.
 
 use klog_model::controller::reassignment::relied_on;
 use klog_model::rules::recovery::last_known_elr;

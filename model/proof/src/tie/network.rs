@@ -1,12 +1,8 @@
 //! Maps the model's messages to the specification's. Fields are in the order of state.spec.
 //!
-//! A message of the specification is the number of the table that holds its fields. A *network* is
-//! the symbol that holds the messages of one sort that are in flight.
-//!
-//! An `Edge` is one transition of the model, and a `Twin` runs the specification beside the model.
-//! `choose!` sets parameters of the specification's next step, `take!` takes a step, and `get!`
-//! reads a symbol. In the specification a fetch or a response carries a whole log, as an id, in
-//! place of offsets and records. A *life* is a broker epoch, and -1 stands for none.
+//! A *network* is the symbol that holds the messages of one sort that are in flight. In the
+//! specification a fetch or a response carries a whole log, as an id, in place of offsets and
+//! records.
 
 use klog_model::rules::BrokerFacts;
 use klog_model::rules::OFFSET_OUT_OF_RANGE;

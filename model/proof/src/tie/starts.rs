@@ -1,13 +1,7 @@
 //! Maps the model's reports to the controller, and its use of epoch starts, to steps of the
 //! specification.
 //!
-//! An *epoch start* is the offset at which a leader epoch began. The *valid* part of a log is the
-//! prefix that the recorded starts do not contradict. The *horizon* says how far back the starts
-//! reach.
-//!
-//! A `Twin` runs the specification beside the model. `choose!` sets parameters of its next step,
-//! `take!` takes a step, and `get!` reads a symbol. There, a log is an id, and parameters that
-//! begin with `x` are logs.
+//! The *valid* part of a log is the prefix that the recorded starts do not contradict.
 
 use klog_model::broker::log_report;
 use klog_model::controller::starts::count;

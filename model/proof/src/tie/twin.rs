@@ -1,9 +1,11 @@
 //! Runs the specification in lockstep with the model, and converts the model's values for it.
 //!
-//! A *world* is a state of the specification, with one number for each symbol. For a function or a
-//! set, that is the number of its interned *table* of values. The specification has no offsets or
-//! records, but only whole logs. A log is an id, and the symbols `prefix`, `length` and `last`
-//! describe it. A *life* is a broker epoch, and a *version* is a partition epoch.
+//! The specification has no offsets or records, but only whole logs. A log is an id, and the
+//! symbols `prefix`, `length` and `last` describe it. A *life* is a broker epoch, a *version* is a
+//! partition epoch, and -1 stands for none.
+//!
+//! Parameters have the specification's names: `m` and `n` are brokers, `x` is a log, `e` is a
+//! leader epoch, and `v` and `w` are partition epochs. Every step clears them all.
 
 use std::iter::successors;
 use std::ops::RangeInclusive;

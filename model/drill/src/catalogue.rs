@@ -1,10 +1,6 @@
 //! The drills of every fault and protocol together.
 //!
-//! A *drill* is a short list of an operator's steps that loses a record in the model. Its *causes*
-//! are the sets of faults with which it does so. A *kit* is the set of operations from which a
-//! search has chosen. An *outage* is a drill in which every broker goes down, and its `returns`
-//! gives the order in which they come back. A drill breaks a *promise*, which is that a record was
-//! acknowledged or, more weakly, that it was read. The stronger promise compares as less.
+//! An *outage* is a drill in which every broker goes down.
 
 use klog_model::Protocol;
 use klog_model::fault::Fault;

@@ -1,10 +1,7 @@
 //! A cluster of the model under an operator's hands.
 //!
-//! An operator pauses, kills and starts brokers, cuts links, and writes and reads records. Between
-//! these *operations* the brokers run by themselves, until they are *at rest*: only fetches that
-//! change nothing remain. `walk` holds the model's state, and takes one action at a time. A
-//! *promise* is that a record was acknowledged or, more weakly, that it was read. The stronger
-//! promise compares as less.
+//! Between an operator's operations the brokers run by themselves, until they are *at rest*: only
+//! fetches that change nothing remain.
 
 use std::collections::BTreeSet;
 

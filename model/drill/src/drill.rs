@@ -2,10 +2,8 @@
 //!
 //! A drill starts with [`BROKERS`] replicas in sync. b1 leads, and has acknowledged record 1.
 //!
-//! A *drill* is a short list of an operator's steps that loses a record in the model, and that can
-//! be tried on a real cluster. A *remedy* is the operation that undoes a failure, and the
-//! *recovery* is the list of those that brings every broker back after the last step. A *cause*
-//! names faults, or a user's rules as `own:(RULE)`.
+//! The *recovery* is the list of operations that brings every broker back after the last step. A
+//! cause names faults, or a user's rules as `own:(RULE)`.
 
 use std::fmt;
 

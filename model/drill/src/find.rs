@@ -1,15 +1,8 @@
 //! Finds the drills of one protocol: for each cause of a loss, the shortest list of operations that
 //! loses a record in every order of messages, and keeps it under klog's rules.
 //!
-//! A *kit* is the set of operations from which a search chooses. A *cause* is a minimal set of
-//! faults and rules. A *promise* is that a record was acknowledged or, more weakly, that it was
-//! read, and the stronger one compares as less. A record is in *danger* if a replica that could be
-//! elected lacks it. The search tries one order of messages, so each loss is checked by a
-//! *forecast*, which tries all. A loss that some order avoids is *racy*.
-//!
-//! A *fault* is a known change that breaks one of the model's rules, and a *rule* here is a user's
-//! replacement for one. The *recovery* is the list of operations that brings every broker back
-//! after a drill's last step.
+//! The search tries one order of messages, so each loss is checked by a forecast, which tries all.
+//! A loss that some order avoids is *racy*. A *cause* is a minimal set of faults and rules.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};

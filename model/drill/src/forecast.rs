@@ -1,11 +1,9 @@
 //! Tries one list of operations under a protocol, with every order of messages, every order of
 //! expiries, and every timing of checkpoints.
 //!
-//! An *operation* is something that an operator does, such as a write or a kill. A *moment* is a
-//! state of the cluster, and the forecast tracks the set of all that are possible. Usually the
-//! brokers come to rest before the next operation. If an operation is *hurried*, the next one
-//! follows at once on its *cue*: a new acknowledgement, or the pause or kill itself. A *situation*
-//! is what an operator can see: the leader, the ISR and the acknowledged records.
+//! The forecast tracks the set of all moments that are possible. Usually the brokers come to rest
+//! before the next operation. If an operation is *hurried*, the next one follows at once on its
+//! *cue*: a new acknowledgement, or the pause or kill itself.
 
 use std::collections::BTreeSet;
 

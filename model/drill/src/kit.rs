@@ -1,12 +1,8 @@
 //! The sets of operations among which the search for a drill chooses.
 //!
-//! A *drill* is a short list of an operator's steps that loses a record. Its *cause* is the fault
-//! or gap in the model that it shows. Drills also run on real systems other than Kafka, and not
-//! each of those can take every step, such as a move of the leadership. So a drill uses only the
-//! operations of one [`Kit`], and the smaller that kit is, the more systems can run the drill.
-//!
-//! A broker is *silent* if it is paused or cut off. `remedies` returns the operations that would
-//! undo the failures that still last.
+//! Drills also run on real systems other than Kafka, and not each of those can take every step,
+//! such as a move of the leadership. So a drill uses only the operations of one [`Kit`], and the
+//! smaller that kit is, the more systems can run the drill.
 
 use klog_trace::action::Node;
 

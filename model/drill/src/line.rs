@@ -1,9 +1,8 @@
 //! A drill as one line of steps, such as `cut follower, write!, kill leader, wait`.
 //!
-//! A *drill* is a short list of an operator's steps that may lose a record. A line names each
-//! broker by its *role*, such as `leader` or `other`, because real systems number and elect their
-//! brokers differently. A `!` makes a step *hurried*, so that the next one follows at once.
-//! `session 10s` at the start sets the session timeout.
+//! A line names each broker by its *role*, such as `leader` or `other`, because real systems number
+//! and elect their brokers differently. A `!` makes a step hurried. `session 10s` at the start sets
+//! the session timeout.
 
 use std::fmt;
 use std::time::Duration;

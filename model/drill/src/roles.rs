@@ -1,9 +1,8 @@
 //! Which broker a role stands for. A broker that is away keeps the role with which it left.
 //!
-//! A typed step, or [`Act`], names a broker by its role, as in `kill leader`. An [`Operation`]
-//! names it by number. [`Roles`] translates both ways, given the operations so far. A broker is
-//! *away* while it is paused, cut off or down, and its *remedies* are the operations that would
-//! bring it back. The *driver* is the program that operates a real cluster.
+//! An [`Act`] names a broker by its role, as in `kill leader`. An [`Operation`] names it by number.
+//! [`Roles`] translates both ways, given the operations so far. A broker is *away* while it is
+//! paused, cut off or down.
 
 use klog_trace::action::Node;
 

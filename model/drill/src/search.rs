@@ -1,11 +1,10 @@
 //! A breadth-first search over an operator's steps. After each step the brokers run in one order,
 //! so a loss is only a candidate until a forecast has tried every order.
 //!
-//! A *kit* is the set of operations to choose from. A *promise* is that a record was acknowledged
-//! or, more weakly, that it was read. A path has two stages. It first *prepares*, within the
-//! bounds, until a record is in *danger*: a replica that could be elected lacks it. It may then
-//! take a few more steps to *finish* the loss by electing that replica. A position is *hurried* if
-//! a pause or kill can still come before the brokers write their checkpoints.
+//! A path has two stages. It first *prepares*, within the bounds, until a record is in *danger*: a
+//! replica that could be elected lacks it. It may then take a few more steps to *finish* the loss
+//! by electing that replica. A position is *hurried* if a pause or kill can still come before the
+//! brokers write their checkpoints.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::ControlFlow;
@@ -169,7 +168,7 @@ pub trait Examiner {
 /// Reports each list of operations after which the leader lacks a record, the shortest first.
 ///
 /// A path may prepare for up to `steps` steps. The examiner receives each loss, and says which
-/// dangers it has seen enough of. A *moment* is a state to which the cluster can return.
+/// dangers it has seen enough of.
 pub fn search(
     mut cluster: Cluster<'_>,
     steps: u8,

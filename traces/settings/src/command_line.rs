@@ -1,4 +1,5 @@
-//! Parses the command line of `check`, `conform` or `klog`. An error is one line, without passwords.
+//! Parses the command line of `check`, `conform` or `klog`. An error is one line, without
+//! passwords.
 
 mod help;
 

@@ -1,12 +1,6 @@
 //! The detection of lost records, whatever `acks` setting they were produced with.
 //!
-//! A record is identified by its value, which is unique in a run. The *ghost* state holds the
-//! history variables, such as what was committed. A *current* leader is one that leads in the
-//! controller's newest leader epoch.
-//!
-//! The ghost state's `choice` is the log that an operator has forced into leadership, if any. The
-//! guarantee *covers* a committed record until too many brokers lose their copy of it, or an
-//! unclean election gives it up.
+//! A *current* leader is one that leads in the controller's newest leader epoch.
 
 use std::fmt;
 

@@ -2,9 +2,8 @@
 //! Kafka's releases do not keep it.
 //!
 //! A leader's disk may be wrong without the leader knowing it. A replica that sees signs of this
-//! *objects*, and the controller then deposes the leader, which opens a [`Dispute`]. The
-//! [`History`] in the metadata says which missing records are legitimate. An *epoch start* is the
-//! offset at which a leader epoch began, which the controller records before the leader may lead.
+//! objects, and the controller then deposes the leader, which opens a [`Dispute`]. The [`History`]
+//! in the metadata says which missing records are legitimate.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

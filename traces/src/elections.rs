@@ -1,4 +1,4 @@
-//! The bounds on elections that [`Bounds`](crate::bounds::Bounds), a released type, cannot have.
+//! The bounds on elections, which a scenario has beside its [`Bounds`](crate::bounds::Bounds).
 
 use std::num::NonZero;
 

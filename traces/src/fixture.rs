@@ -1,8 +1,6 @@
 //! A small cluster state for the tests of properties and ghost state.
 //!
-//! A record is written `(epoch, value)`, and an entry of the epoch cache `(epoch, offset)`. The
-//! ghost state has the committed value at each offset, and as its *floor* the min ISR at that
-//! commit.
+//! A record is written `(epoch, value)`, and an entry of the epoch cache `(epoch, offset)`.
 
 use crate::action::{Action, Node};
 use crate::bounds::{Elr, Unclean};

@@ -1,14 +1,8 @@
-//! Ghost state: history variables that record what clients were promised.
+//! The *ghost* state: history variables that record what clients were promised.
 //!
 //! Properties, witnesses and searches read the ghost state, but brokers and the controller never
 //! do. The model and a replay use the same code to update it from the observable effects of each
 //! step.
-//!
-//! A [`World`] is the state of the whole cluster. A record is identified by its *value*, which
-//! counts from 1. *The guarantee* says that a committed record survives unless min ISR brokers lose
-//! their copy of it, or an unclean election gives it up. It *covers* a record until one of these
-//! happens, and the record is then *excused*. An [`Exemption`] names the reason why a property
-//! leaves a record out.
 
 mod choice;
 mod disks;

@@ -1,4 +1,4 @@
-//! Errors in JSON, and parsers that are compiled here and not in the optimised crate that uses them.
+//! Errors in JSON, and parsers that are compiled here, not in the optimised crate that uses them.
 
 use std::sync::Arc;
 

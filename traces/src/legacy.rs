@@ -1,10 +1,10 @@
 //! Gives traces of formats 1 to 6 their meaning.
 //!
 //! Their headers do not state the rules. A budget of wrong disks, even of 0, stands for the
-//! safeguards. Format 1 has the rules of metadata version 1, formats 2 and 3 those of version 2, and
-//! formats 4, 5 and 6 those of versions 3, 4 and 5. But a trace was written in the oldest format
-//! whose rules explain its steps. So an old format means an old version only if the trace *meets*
-//! the later rules: if they could have made a difference in it.
+//! safeguards. Format 1 has the rules of metadata version 1, formats 2 and 3 those of version 2,
+//! and formats 4, 5 and 6 those of versions 3, 4 and 5. But a trace was written in the oldest
+//! format whose rules explain its steps. So an old format means an old version only if the trace
+//! *meets* the later rules: if they could have made a difference in it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

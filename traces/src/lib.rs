@@ -3,6 +3,10 @@
 //! These are what happened ([`Action`]), what was observed ([`ClusterView`], [`Message`]), and what
 //! must hold ([`property::Property`]). A [`Trace`] file carries all three. Each property is written
 //! once, and is checked on model states, replayed steps and recorded traces.
+//!
+//! Read `trace.rs` first, which has the file format. To add an action, add a variant to [`Action`]
+//! in `action.rs`, and the compiler asks for its name in `action/kind.rs`. To add a property,
+//! append an entry to `properties!` in `property.rs`.
 
 #![cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 

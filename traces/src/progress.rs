@@ -5,9 +5,7 @@
 //! actions can reach a goal from every state. A liveness property requires that every run that is
 //! fair to those actions visits a goal.
 //!
-//! The partition is *settled* if every replica is up, in the ISR and equal to the leader. The
-//! *ghost* state holds the history variables, such as which failures have happened. A run is
-//! outside the *claim*, or guarantee, once it has had more failures than Kafka's min ISR tolerates.
+//! The partition is *settled* if every replica is up, in the ISR and equal to the leader.
 
 use std::sync::LazyLock;
 

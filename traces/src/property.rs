@@ -3,12 +3,8 @@
 //! To add one, append an entry to the `properties!` table, and a test at the end of this file.
 //! Searches, replays, the Explorer and `check list properties` all read that table.
 //!
-//! A [`World`] is the state of the whole cluster. Its *ghost* state holds the history variables,
-//! such as what was committed, and its *image* is the controller's metadata. A committed record is
-//! a pair of its offset and its value. *The guarantee*, or claim, covers a committed record until
-//! min ISR brokers lose their copy of it, or an unclean election gives it up. The record is then
-//! *excused*. A disk is *wrong* if it has lost records without its broker knowing it. A replica
-//! that notices this in its leader *objects*, and the controller then deposes that leader.
+//! A committed record is a pair of its offset and its value. `ghost/guarantee.rs` says which of
+//! them must survive.
 
 use std::fmt;
 
@@ -679,7 +675,7 @@ properties! {
             ChoiceUndone { leader: Node, offset: u8, value: u8 } =>
                 "the operator gave up value {value} at offset {offset}, and the current leader \
                  b{leader} has it again",
-            // This is a reason of `no-false-alarm`. The released ones must keep their numbers.
+            // This is a reason of `no-false-alarm`.
             FalselyDeposed => "the controller has deposed a leader, although no disk is wrong",
         },
     }

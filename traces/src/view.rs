@@ -1,9 +1,8 @@
 //! The observable state of the brokers, the controller and the cluster. The model and the
 //! implementation must agree on this state.
 //!
-//! A *view* is the complete state of one node, in small numbers. An *image* is the controller's
-//! metadata at one point of the metadata log. The *ghost* state holds the history variables that
-//! properties read. Codes such as S3 name the rules in docs/protocol.md.
+//! A *view* is the complete state of one node, in small numbers. Codes such as S3 name the rules in
+//! docs/protocol.md.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -498,7 +497,7 @@ pub trait World {
     fn drops_after_flush(&self) -> bool {
         false
     }
-    /// Whether the truncation of a last copy violates `no-stale-truncation` alone, and no longer
+    /// Whether the truncation of a last copy violates `no-stale-truncation` alone, and not
     /// `one-copy-suffices` as well.
     #[inline]
     fn names_stale_truncation(&self) -> bool {

@@ -2,10 +2,6 @@
 //!
 //! To add one, append an entry to the `witnesses!` table. Each scenario lists the witnesses that it
 //! expects.
-//!
-//! A [`World`] is the state of the whole cluster, and its *image* is the controller's metadata.
-//! What a leader has `heard` of a follower says whether that was caught up within
-//! `replica.lag.time.max.ms`.
 
 use crate::action::{Action, Node};
 use crate::message::{ClientResponse, Envelope, Image, Message};

@@ -1,9 +1,9 @@
 //! The history of an operator's forced election.
 //!
 //! An operator can force the election of a log that may lack committed records. The ghost state
-//! (the history variables) then keeps that log as the [`Choice`]. The older records that it lacks
-//! are *given up*, and no automatic step may bring them back. Only a later forced election can. The
-//! chosen log's own records must survive again once a leader's high watermark has passed them.
+//! then keeps that log as the [`Choice`]. The older records that it lacks are *given up*, and no
+//! automatic step may bring them back. Only a later forced election can. The chosen log's own
+//! records must survive again once a leader's high watermark has passed them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

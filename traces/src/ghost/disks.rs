@@ -2,10 +2,6 @@
 //!
 //! A wrong disk can make a leader commit a second record at an offset, so this history keeps every
 //! committed record, and not one for each offset.
-//!
-//! A disk is *altered* if its log loses records and nothing shows that. It *goes back* if it
-//! returns to an earlier snapshot. A *dispute* lasts from a replica's objection to its leader until
-//! the election that compares the logs.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

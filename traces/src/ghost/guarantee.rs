@@ -1,6 +1,6 @@
 //! Which committed records the guarantee covers.
 //!
-//! *The guarantee* says that a committed record is never lost, provided that
+//! *The guarantee*, or *claim*, says that a committed record is never lost, provided that
 //!
 //! 1. fewer than `min.insync.replicas` brokers lose their copy of it in power losses (counted since
 //!    the commit, against the setting at the time of the commit), and
@@ -9,12 +9,6 @@
 //!
 //! A record for which either fails is *excused*. That excuses no other record, and none that is
 //! committed later.
-//!
-//! The fields of [`Ghost`] that matter here are indexed by offset. `committed` has the first value
-//! that was committed there, and `latest` the record that counts now. `floors` has the min ISR at
-//! that commit, and `lost` a bit for each broker that has lost its copy since. `surviving` has the
-//! value while a copy of it exists. `unclean_epoch` is the leader epoch of the latest unclean
-//! election.
 
 use super::{Ghost, first_value};
 use crate::action::Node;

@@ -6,7 +6,7 @@
 //!
 //! Actor 0 is the controller, the brokers follow, and the last actor is the link. A [`Host`] wraps
 //! the protocol's own actor, and adds what its environment does. Clients and failures are timers,
-//! which may fire at any time. A *budget* limits how often a kind of failure happens in one run.
+//! which may fire at any time while their budget lasts.
 
 use std::borrow::Cow;
 use std::sync::Arc;

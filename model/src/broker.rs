@@ -1,10 +1,9 @@
 //! A broker's log and epoch cache, and the dispatch of events to its leader or follower role.
 //!
-//! A [`BrokerView`] is a broker's whole state. Its log is indexed by offset, with a placeholder for
-//! each deleted record. An [`Image`] is the controller's metadata at one point of the metadata log.
-//! `actor` holds the cluster's settings and the protocol's rules. Each decision is a call of
-//! `actor.rules`, so that a *fault* (a known bug) can replace it, and `facts` is the state that
-//! such a replacement may read. Codes such as M6 name the rules in docs/protocol.md.
+//! The log is indexed by offset, with a placeholder for each deleted record. `actor` holds the
+//! cluster's settings and the protocol's rules. Each decision is a call of `actor.rules`, so that a
+//! fault can replace it, and `facts` is the state that such a replacement may read. Codes such as
+//! M6 name the rules in docs/protocol.md.
 
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::checks::Grounds;

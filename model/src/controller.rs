@@ -1,13 +1,7 @@
 //! The controller of one partition: broker registrations, elections and ISR changes.
 //!
-//! The controller's metadata is an [`Image`], which it publishes whole after each change. `actor`
-//! holds the cluster's settings and the protocol's rules. Each decision is a call of `actor.rules`,
-//! so that a *fault* (a known bug) can replace it, and `facts` is the state that such a replacement
-//! may read. Codes such as K1 name the rules in docs/protocol.md.
-//!
-//! A *proposal* is an AlterPartition request. An *election by logs* compares the replicas' logs,
-//! once ISR and ELR are empty. A *dispute* lasts from a replica's objection, which deposes the
-//! leader, until the next election. An *epoch start* is the offset at which a leader epoch begins.
+//! The controller's metadata is an [`Image`], which it publishes whole after each change. As in a
+//! broker, each decision is a call of `actor.rules`, so that a fault can replace it.
 
 pub mod checks;
 pub mod reassignment;

@@ -1,7 +1,6 @@
 //! The known bugs of the protocol, each as the replacement of a rule.
 //!
-//! A *rule* is a function that makes one decision of the protocol, and a *fault* replaces it with a
-//! broken one. Each fault is one entry of `faults!` below:
+//! Each fault is one entry of `faults!` below:
 //!
 //! ```text
 //! Variant named "command-line-name" from "public report, or derived (code)" breaks "rule code"

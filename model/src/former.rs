@@ -1,7 +1,7 @@
 //! klog's former metadata versions, as faults, and the protocol that a trace was recorded under.
 //!
-//! The model has only the newest rules. So an older version of klog is the newest plus one fault for
-//! each later improvement.
+//! The model has only the newest rules. So an older version of klog is the newest plus one fault
+//! for each later improvement. Those faults are its *former rules*.
 
 use klog_trace::MetadataVersion::{self, V1, V2, V3, V4, V5};
 use klog_trace::{RuleSet, Trace};

@@ -1,7 +1,7 @@
-//! Keeps the meaning of a custom `reached_log_start`.
+//! Makes a custom `reached_log_start` stand for both halves of gap X7.
 //!
-//! Released programs and traces replace that rule alone, and mean both halves of gap X7 by it. The
-//! actors, the faults and the proof's specification know nothing of this.
+//! Stored traces replace that rule alone, and mean both halves by it. The actors, the faults and
+//! the proof's specification know nothing of this.
 //!
 //! Gap X7 is Kafka's bug that lets a follower join the ISR with divergent records below the
 //! leader's log start. Its fix has two halves. The leader admits a follower only once that has

@@ -1,9 +1,9 @@
 //! The *ladder*: the models of Kafka that release 0.4 had, and that its traces were recorded under.
 //! The same names now stand for the corrected models of [`crate::releases`].
 //!
-//! Each step of the ladder is a version of Kafka, with the *faults* (known bugs) that the next step
-//! fixes. A trace lists its faults in its header, so the models here must keep their faults and the
-//! order of those.
+//! Each step of the ladder is a version of Kafka, with the faults that the next step fixes. A trace
+//! lists its faults in its header, so the models here must keep their faults and the order of
+//! those.
 
 use klog_trace::Trace;
 

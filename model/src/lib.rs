@@ -3,6 +3,10 @@
 //! A [`Protocol`] is a [`RuleSet`] plus any faults and custom rules. `klog` has the rules that
 //! `klog serve` runs, and [`releases`] has those of Kafka.
 //! [`actor_model`] runs the actors in stateright's own `ActorModel`.
+//!
+//! Read `rules.rs` first, which lists every decision of the protocol. To add a rule, append a row
+//! to `rules!` there. To add a fault, append an entry to `faults!` in `fault.rs`. CONTRIBUTING.md
+//! lists what else each of them needs.
 
 #![cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 

@@ -1,8 +1,6 @@
 //! Each rule with one argument, or its result, mutated by one of the [`operators`].
 //!
-//! A *rule* is a function that makes one decision of the protocol. A *mutant* is that function with
-//! one small change, such as an argument that is one too large. Searching with it shows whether the
-//! scenarios and properties would notice that mistake.
+//! A search with such a mutant shows whether the scenarios and properties would notice the mistake.
 
 pub mod operators;
 

@@ -4,9 +4,8 @@
 //! and when it was fixed. Releases before 3.3 are modelled with ZooKeeper, and later ones with
 //! KRaft. docs/limits.md says what the models leave out.
 //!
-//! A *fault* is a known bug: it replaces one rule of the protocol. `plain-isr` is the correct
-//! protocol without klog's own safeguards. *Kafka's recovery* is the two faults by which a crash
-//! counts as a power loss, and the last known leader is elected without a look at its log.
+//! *Kafka's recovery* is the two faults by which a crash counts as a power loss, and the last known
+//! leader is elected without a look at its log.
 
 mod history;
 

@@ -3,12 +3,11 @@
 //!
 //! Together the correct functions *are* the specification. Each cites its rule code in
 //! docs/protocol.md, or the KIP that it comes from. A [fault](super::fault) replaces a whole
-//! function. A rule without arguments is a switch between two branches of its caller.
+//! function. A rule without arguments is a switch between two branches of its caller. A correct
+//! function may ignore an argument or return a constant, and then exists for a fault to replace.
 //!
 //! In the table below, a row has the rule's name, an optional second name, its signature and its
-//! correct function. The argument `at` is the state of the node that decides. A *gap* (X1 to X8) is
-//! a bug that this project has found in Kafka, and a *bug* (such as B70) is a publicly reported
-//! one.
+//! correct function. The argument `at` is the state of the node that decides.
 
 mod asked;
 pub mod controller;

@@ -1,9 +1,8 @@
 //! How a replica checks its leader (rules W1 to W3).
 //!
 //! A leader's disk may be wrong without the leader knowing it. A follower that sees signs of this
-//! *objects*: it ignores the response, and reports its *grounds* to the controller. `broker.checks`
-//! is what the metadata says about the legitimate reasons for missing records, which are deletions
-//! and unclean elections.
+//! ignores the response, and objects. `broker.checks` is what the metadata says about the
+//! legitimate reasons for missing records, which are deletions and unclean elections.
 
 use klog_trace::checks::Grounds;
 use klog_trace::{BrokerView, EpochStart};

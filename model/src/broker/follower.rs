@@ -1,10 +1,5 @@
 //! How a broker becomes a follower, sends fetches, and handles their responses.
 //!
-//! `actor` holds the cluster's settings and the protocol's rules. Each decision is a call of
-//! `actor.rules`, so that a *fault* (a known bug) can replace it, and `facts` is the state that
-//! such a replacement may read. An `EpochStart` is a pair of a leader epoch and an offset. In a
-//! response, that offset is where the epoch ends in the leader's log.
-//!
 //! A follower usually repairs a divergence by truncating. If its log cannot be compared with the
 //! leader's, because one of them has deleted the records in question, it *restarts* the log: it
 //! discards all of it, and continues with an empty log at some offset.

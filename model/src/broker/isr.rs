@@ -1,9 +1,4 @@
-//! How the leader changes its ISR and advances its high watermark. A *proposal* is an ISR change
-//! that the leader requests with AlterPartition.
-//!
-//! `actor` holds the cluster's settings and the protocol's rules. Each decision is a call of
-//! `actor.rules`, so that a *fault* (a known bug) can replace it, and `facts` is the state that
-//! such a replacement may read.
+//! How the leader changes its ISR and advances its high watermark.
 //!
 //! The leader's `pending` is its undecided proposal, and `proposed_at` marks the request in flight.
 //! In `known` it has each broker's registration, broker 1 first. A follower's `heard` stands in for

@@ -1,10 +1,5 @@
 //! How a broker becomes the leader, handles produce requests, and serves fetches.
 //!
-//! `actor` holds the cluster's settings and the protocol's rules. Each decision is a call of
-//! `actor.rules`, so that a *fault* (a known bug) can replace it, and `facts` is the state that
-//! such a replacement may read. A *delayed produce* is an acks=all request that waits for the high
-//! watermark, as in Kafka's purgatory.
-//!
 //! A batch has one record, which is identified by its `value`. The idempotent producer numbers its
 //! values from 1, so the batch with value `v` has sequence `v - 1`. The client is the node after
 //! the last broker.

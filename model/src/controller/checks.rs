@@ -1,12 +1,10 @@
 //! What the controller keeps so that replicas can check each other, and how it handles an objection
 //! (rules W1 to W7).
 //!
-//! A replica *objects* if its leader seems to have lost records. The controller then opens a
-//! *dispute*: it deposes the leader, and the next election compares the replicas' logs. The image's
-//! `history` says what legitimately explains missing records: the offset below which a deletion was
-//! allowed, and the latest unclean election. A protocol without these rules has no history. The
-//! *starts* are the offsets at which the leader epochs began, and the *horizon* says how far back
-//! they are known.
+//! An objection opens a dispute: the controller deposes the leader, and the next election compares
+//! the replicas' logs. The image's `history` says what legitimately explains missing records: the
+//! offset below which a deletion was allowed, and the latest unclean election. A protocol without
+//! these rules has no history.
 
 use klog_trace::action::Node;
 use klog_trace::bounds::Elr;

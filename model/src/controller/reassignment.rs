@@ -1,9 +1,8 @@
 //! How the controller starts, cancels and completes a reassignment (rules J1 to J4, J11, J12).
 //!
-//! An assignment lists every replica, and marks some as `adding` or `removing`. Its *target* is the
-//! replicas that are not being removed. Under klog's rules, a replica is dropped only once the
-//! remaining ISR members have flushed their logs (`drops_after_flush`). A cancellation is then a
-//! reassignment that removes what was being added. `minus` is the difference of two sets.
+//! Under klog's rules, a replica is dropped only once the remaining ISR members have flushed their
+//! logs (`drops_after_flush`). A cancellation is then a reassignment that removes what was being
+//! added.
 
 use klog_trace::action::Node;
 use klog_trace::assignment::{Assignment, BrokerSet};

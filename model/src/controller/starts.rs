@@ -1,10 +1,8 @@
 //! How the controller records the start of each leader epoch, and uses it (rules EP1 to EP6).
 //!
 //! An elected broker reports where its log ends, and leads only once the controller has recorded
-//! the *start* of its epoch: the offset of the epoch's first record. An election by logs then
-//! ignores the records that a later leader has lacked. Old starts are forgotten, and the *horizon*
-//! says how far back they reach. A log is *outdated* if its last record is older than that. This
-//! file keeps the starts in the image, and `rules::starts` computes with them.
+//! the start of its epoch. This file keeps the starts in the image, and `rules::starts` computes
+//! with them.
 
 use klog_trace::bounds::Elr;
 use klog_trace::{ControllerView, EpochStart, Image};

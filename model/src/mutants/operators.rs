@@ -1,9 +1,8 @@
 //! The mutation operators, for each type that a rule takes or returns.
 //!
-//! A *rule* is a function that makes one decision of the protocol, and a *mutation* is a small
-//! change to one of its arguments or to its result. Each type numbers its mutations from 0, and a
-//! compound type has those of its parts, one after the other. A type also lists some *small*
-//! values, on which a mutated rule is compared with the correct one.
+//! Each type numbers its mutations from 0, and a compound type has those of its parts, one after
+//! the other. A type also lists some *small* values, on which a mutated rule is compared with the
+//! correct one.
 
 use std::any::Any;
 use std::sync::LazyLock;

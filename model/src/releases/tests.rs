@@ -1,8 +1,4 @@
-//! Tests the table that says which releases of Kafka had which *fault*, or known bug.
-//!
-//! A row of `HISTORY` is a *span*: a fault, the release `since` which Kafka had it, and the release
-//! that `fixed` it. A fault without rows may have a *note* that says why. `covering` finds the
-//! modelled release that stands for a version number.
+//! Tests the table that says which releases of Kafka had which fault.
 
 use super::*;
 use crate::{FORMER_RULES, KAFKA_ALONE, LADDER};

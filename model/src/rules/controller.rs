@@ -1,7 +1,4 @@
 //! The controller's decisions: broker registrations, ISR proposals, elections.
-//!
-//! Each function is the correct version of one rule, whose code is in docs/protocol.md. A known bug
-//! replaces the function, which is why some ignore an argument or return a constant.
 
 use klog_trace::action::Node;
 use klog_trace::view::Session;

@@ -1,10 +1,4 @@
 //! The election by logs, after an outage or an objection. Any one log may be wrong.
-//!
-//! With ISR and ELR empty, every replica reports its log, as the leader epoch at each offset (a
-//! `Holding`). An *objection* is a replica's report that its leader lacks a committed record, and
-//! deposes that leader. A log *continues* another if the other can be a prefix of it. The *starts*
-//! are the offsets at which the leader epochs began, as far as the controller remembers them. A log
-//! is *outdated* if its last record is older than a start that is forgotten.
 
 use std::cmp::Reverse;
 

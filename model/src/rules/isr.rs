@@ -1,8 +1,4 @@
 //! A leader's decisions on its ISR and its high watermark.
-//!
-//! Each function is the correct version of one rule, whose code is in docs/protocol.md. A known bug
-//! replaces the function, which is why some ignore an argument or return a constant. A *proposal*
-//! is an AlterPartition request, and a *gap* is a bug that this project has found in Kafka.
 
 use klog_trace::action::Node;
 use klog_trace::message::Member;

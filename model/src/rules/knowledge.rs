@@ -1,7 +1,6 @@
 //! The facts that a rule gets only if it declares them, because they break a reduction.
 //!
-//! *Facts* are the state of the deciding node that a custom rule may read. A *reduction* shrinks
-//! the search by treating states as equal, for example if they differ only in broker ids, or in the
+//! A reduction treats states as equal, for example if they differ only in broker ids, or in the
 //! progress of a follower outside the ISR. That is unsound once a rule reads those values, so the
 //! search must know which rules do.
 

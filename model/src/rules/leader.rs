@@ -1,9 +1,4 @@
 //! A leader's decisions on produces, on fetches, and at the start of a leader epoch.
-//!
-//! Each function is the correct version of one rule, whose code is in docs/protocol.md. A known bug
-//! replaces the function, which is why some ignore an argument or return a constant. An
-//! [`EpochStart`] is a leader epoch with its first offset in the epoch cache, and with its end
-//! offset in the result of a look-up.
 
 use klog_trace::EpochStart;
 use klog_trace::action::Acks;

@@ -1,8 +1,5 @@
 //! Recovery after replicas may have lost records: which of them stay eligible, and how the
 //! controller elects a leader by comparing their logs.
-//!
-//! A [`Holding`] is a log as its replica reports it: the leader epoch at each offset. The *last
-//! known ELR* has the replicas that received every committed record, but may have lost some since.
 
 use std::cmp::Reverse;
 

@@ -1,14 +1,11 @@
 //! The controller's record of where each leader epoch starts. The functions take any numbers, so
 //! that they also judge the logs of real brokers.
 //!
-//! A *start* is a leader epoch with the offset of its first record. The leader of that epoch had no
-//! older record at or above that offset, so such a record in another log counts for nothing. A
-//! log's *reach* is the offset at which the starts cut it in this way.
+//! The leader of an epoch had no older record at or above the epoch's start, so such a record in
+//! another log counts for nothing. A log's *reach* is the offset at which the starts cut it in this
+//! way.
 //!
-//! Old starts are forgotten, and the *horizon* says how far back they are known. A log whose last
-//! epoch is below `horizon.oldest` is *outdated*. The exception is `horizon.chosen`, the last epoch
-//! of the log with which the starts were reset. The starts up to the epoch `horizon.forgettable`
-//! are dropped once every replica is in the ISR.
+//! Old starts are forgotten, and the *horizon* says how far back they are known.
 
 use klog_trace::Elections;
 use klog_trace::checks::Horizon;

@@ -1,7 +1,4 @@
 //! Compares the rules with naive reference versions, on every small input.
-//!
-//! A *rule* is a function that makes one decision of the protocol. An `EpochStart` is a leader
-//! epoch with its first offset in the epoch cache, and with its end offset in a look-up's result.
 
 use klog_trace::view::{BrokerState, Outcome};
 

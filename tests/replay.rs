@@ -1,9 +1,5 @@
 //! Replays the committed traces on the real code. The code must match each trace or diverge as
 //! predicted. It must also ignore stale messages.
-//!
-//! A *trace* is one run of the model. If the run has a planted bug, its header predicts the step,
-//! the node and the field in which correct code must *diverge* from it. A *stale* message is one
-//! that the model discards, because no node would act on it.
 
 #[cfg(feature = "mutants")]
 extern crate klog_mutated as klog;

@@ -15,14 +15,8 @@
 //!
 //! `storage` has the disks. `sharing` makes a cluster cheap to clone and to fingerprint.
 //!
-//! A *trace* is one run of the model, and its *bounds* give a *budget* for each kind of failure. A
-//! *frame* is an encoded Kafka request or response. An *image* is the controller's metadata, and a
-//! *notice* is what a broker is told beside it. A *view* is a node's state in the trace format.
-//!
-//! A *wrong* disk has lost records without its broker knowing it. klog's *safeguards* against that
-//! are a replica's objection to its leader, and the *epoch starts*: the offsets at which the leader
-//! epochs began, which the controller records. The *metadata version* says which of klog's rules
-//! are in force.
+//! A *frame* is an encoded Kafka request or response. A *notice* is what a broker is told beside
+//! the image.
 
 mod broker;
 mod clients;

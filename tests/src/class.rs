@@ -3,8 +3,7 @@
 //! Two steps of one class differ only in numbers. [`Class::of_step`] reduces each fact that a rule
 //! reads to what matters: which of two epochs is newer, not how large they are.
 //!
-//! An *image* is the controller's metadata of the partition: its leader, epochs, ISR and eligible
-//! leader replicas (ELR). The core set of traces is chosen to have a step of every class.
+//! The core set of traces is chosen to have a step of every class.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -20,7 +19,8 @@ use klog_trace::{
     Acks, Action, BrokerView, ClientResponse, Envelope, Image, Message, ProcessState, Role,
 };
 
-/// Defines enums with a label for each value. Labels are part of the JSON keys of `cargo xtask core`.
+/// Defines enums with a label for each value. Labels are part of the JSON keys of
+/// `cargo xtask core`.
 ///
 /// The entry `LogChange { Same = "same", Longer = "longer", }` expands to:
 ///

@@ -3,9 +3,8 @@
 //! The macro that builds the table also destructures each struct without `..`, so a new field
 //! breaks the build until it is listed here.
 //!
-//! A *view* is a node's state in the format of the model's traces. An entry of the table reads
-//! `TYPE as PATTERN { field: Treatment("text") }`, where the pattern names the struct, or one
-//! variant of the enum.
+//! An entry of the table reads `TYPE as PATTERN { field: Treatment("text") }`, where the pattern
+//! names the struct, or one variant of the enum.
 
 use klog::controller::{EpochStarts, WholeController};
 use klog::replica::io::{AlterPartitionRequest, BrokerImage};

@@ -12,8 +12,9 @@
 //! | [`lockstep`] | compares model and code on every transition of a scenario |
 //! | [`own`] | does the same for a replica of your own |
 //!
-//! Start with `examples/replay_a_loss.rs`, which finds the loss without leader epochs, and gives it
-//! to `replica.rs`.
+//! Start with `examples/replay_a_loss.rs`, which finds the loss without leader epochs, and replays
+//! it on the real replica. A new action gets its effect on the real code in
+//! [`adapter::Cluster::apply`].
 
 // Replaces the implementation with a copy whose mutants can be switched on at run time.
 #[cfg(feature = "mutants")]

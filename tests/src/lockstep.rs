@@ -9,9 +9,7 @@
 //! [`walk`] tests `klog`; [`crate::own`] tests user-supplied brokers. A graph with billions
 //! of edges is beyond it, so `walk_paths` runs only the paths to the graph's distinct steps.
 //!
-//! A `row` is a state of the model in packed form, and a *view* is a node's state as traces show
-//! it. A *product state* pairs a model state with a state of the system under test (`sut`). Both
-//! are recognised by their *fingerprints*, which are hashes.
+//! A *product state* pairs a model state with a state of the system under test (`sut`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};

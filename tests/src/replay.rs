@@ -1,13 +1,12 @@
 //! Replays a trace on the implementation and compares everything observable.
 //!
 //! After each step the complete state of every node is compared, including those that should not
-//! have changed, then the messages sent and the client responses. The ghost state (TLA+'s history
-//! variables) is updated from the observed state, and then every property is evaluated.
+//! have changed, then the messages sent and the client responses. The ghost state is updated from
+//! the observed state, and then every property is evaluated.
 //!
 //! A trace of a faulty protocol predicts in its header the step at which correct code must
-//! *diverge* from it, and the replay ends there. A *view* is a node's state in the trace format. A
-//! *stale* message is one that the model drops because no node would act on it, and the replay
-//! checks that the real node ignores it too.
+//! *diverge* from it, and the replay ends there. The replay also checks that the real node ignores
+//! each stale message.
 
 mod report;
 

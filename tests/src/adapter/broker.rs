@@ -1,10 +1,4 @@
-//! One broker of the cluster: passes inputs to the real node, and caches the node's view (its state
-//! in the trace format).
-//!
-//! An *image* is the controller's metadata, and a *notice* is what a broker is told beside it. A
-//! *frame* is an encoded Kafka request or response. The *transition cache* (`memo`) remembers the
-//! result of each input in each state of a broker, so that a search runs the real code only once
-//! for it.
+//! One broker of the cluster: passes inputs to the real node, and caches the node's view.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;

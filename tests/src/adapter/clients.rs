@@ -1,8 +1,4 @@
 //! The producers and consumers, which send real requests to the brokers.
-//!
-//! A record's *value* is one byte that identifies it, and a *frame* is an encoded request or
-//! response. An `AdapterError::Hidden` reports a wrong behaviour of the real code that the fields
-//! of a trace would not show.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,7 @@
 //! Disks that go wrong while their brokers are down.
 //!
-//! A disk can *go back* to a snapshot of its files, which a real broker notices when it restarts.
-//! It can also be *altered*, so that its log loses records and nothing shows that. A *view* is a
-//! broker's state in the trace format.
+//! A real broker notices at its restart that its disk has gone back to a snapshot. Nothing shows it
+//! that its disk was altered.
 
 use std::sync::Arc;
 

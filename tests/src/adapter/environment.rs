@@ -1,10 +1,7 @@
 //! The actions of the environment, and their budgets: crashes, restarts, connection resets,
 //! fencing, admin operations, controller failover and the clock.
 //!
-//! The trace's *bounds* give a *budget* for each kind of failure, which says how often it may
-//! happen. A *view* is a broker's state in the trace format. A broker that is down is only its disk
-//! and the view that a recovery would find. An `AdapterError::Hidden` reports a wrong behaviour of
-//! the real code that the fields of a trace would not show.
+//! A broker that is down is only its disk and the view that a recovery would find.
 
 use std::sync::Arc;
 

@@ -1,10 +1,7 @@
 //! The simulated network: delivers a message, routes what the receiver sends, publishes metadata.
 //!
-//! A *frame* is an encoded Kafka request or response, and an *envelope* is the same message in the
-//! trace format. An *image* is the controller's metadata. The *notice* beside it tells one broker
-//! whether a reassignment relies on its flushes, and the *checks* by which it notices that a leader
-//! has lost records. An `AdapterError::Hidden` reports a wrong behaviour of the real code that the
-//! fields of a trace would not show.
+//! The notice beside an image tells one broker whether a reassignment relies on its flushes. It
+//! also has the checks by which the broker notices that a leader has lost records.
 
 use std::sync::Arc;
 

@@ -5,10 +5,8 @@
 //! value possible here; anything else is an [`AdapterError::Hidden`] difference.
 //! [`crate::exempt`] lists how each field of the replica is treated.
 //!
-//! A *view* is a node's state in the trace format, and a *frame* is an encoded request or response.
-//! `Parts` exposes the fields of the real replica, whose *registration* is the partition's state as
-//! it knows it. Most functions are named after what they return. The smallest, such as `offset` and
-//! `epoch`, narrow a real number to the `u8` of a trace, and fail if it does not fit.
+//! Most functions are named after what they return. The smallest, such as `offset` and `epoch`,
+//! narrow a real number to the `u8` of a trace, and fail if it does not fit.
 
 use std::borrow::Cow;
 use std::fmt;

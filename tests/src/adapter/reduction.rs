@@ -1,11 +1,8 @@
 //! Checks the model's two step reductions on the implementation (docs/contributing/decisions.md).
 //!
-//! The model delivers an *idle* fetch response, which only makes the follower fetch again, in the
-//! step that sends it. And it discards *stale* messages, which no node will act on.
-//!
-//! Both save states, and are sound only if the real code behaves the same. A *dry run* tests that:
-//! it delivers the message to a copy of its receiver. An `AdapterError::Hidden` reports a wrong
-//! behaviour of the real code that the fields of a trace would not show.
+//! The model delivers an idle fetch response in the step that sends it, and it discards stale
+//! messages. Both save states, and are sound only if the real code behaves the same. A *dry run*
+//! tests that: it delivers the message to a copy of its receiver.
 
 use klog::node::{ControllerOutput, Outgoing};
 use klog::types::BrokerId;

@@ -1,10 +1,9 @@
 //! What the real replicas tell the controller, even after they have died.
 //!
-//! A replica *reports* its log when there is no leader, so that the controller can elect one by
-//! comparing logs. It also reports an *objection* to a leader that lacks committed records, its log
-//! end once it is elected, and its first committed records. The real controller takes these three
-//! as a `CheckInput`. A report is not queued in the network, but is read from the replica when a
-//! step delivers it.
+//! A replica reports its log when there is no leader. It also reports an objection, its log end
+//! once it is elected, and its first committed records. The real controller takes these three as a
+//! `CheckInput`. A report is not queued in the network, but is read from the replica when a step
+//! delivers it.
 
 use klog::controller::{CheckInput, LogReport, RecoveryInput};
 use klog::node::ControllerOutput;

@@ -3,8 +3,6 @@
 //! The search clones a cluster for every transition, but a step changes only one or two nodes. So
 //! nodes are copy-on-write, equal nodes are stored once, and transitions can be memoized.
 //!
-//! A *fingerprint* is a 64-bit hash by which the search recognises a state that it has seen. A
-//! *view* is a node's state in the trace format, and a *frame* is an encoded request or response.
 //! The real replica exposes its fields as `Whole` and `Parts`. They are destructured here without
 //! `..`, so that a new field cannot escape the fingerprint.
 

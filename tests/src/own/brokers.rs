@@ -1,10 +1,8 @@
 //! User-supplied brokers as a system under test: turns each action into inputs, and compares the
 //! result with the model.
 //!
-//! The model supplies the controller and the network. A step of the model has an `Outcome`, whose
-//! `row` is the state after it. A broker's *view* is its state in the trace format, and the fields
-//! that it has *not kept* are left out of the comparison. The model discards *stale* messages,
-//! which must have no effect on a broker.
+//! The model supplies the controller and the network. The fields of a view that a broker does not
+//! keep are left out of the comparison. A stale message must have no effect on a broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,10 +1,8 @@
 //! Explains a difference: finds the known bug that the brokers have, and a property that they
 //! violate.
 //!
-//! The brokers are a user's own, and have differed from the correct model. A *fault* is a known
-//! bug, as a broken rule of the model. Each is tried in turn, until the faulty model behaves as the
-//! brokers do on every edge. If none does, the brokers are judged in *free runs*, in which they
-//! exchange their own messages. `fresh` brokers have taken no input yet.
+//! Each fault is tried in turn, until the faulty model behaves as the brokers do on every edge. If
+//! none does, the brokers are judged in free runs.
 
 use std::fmt;
 use std::sync::Arc;

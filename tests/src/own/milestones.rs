@@ -1,8 +1,8 @@
 //! The steps that make up replication. A replica that declines them has not been checked.
 //!
 //! A replica in another program may *decline* an input that it does not implement, which ends the
-//! replay of that trace. These milestones show whether the replays still got far enough to mean
-//! something.
+//! replay of that trace. A *milestone* is a step that any check of replication must reach, such as
+//! a commit. The milestones show whether the replays still got far enough to mean something.
 
 use std::collections::BTreeMap;
 

@@ -4,8 +4,8 @@
 //! The program holds one state for each broker, and cannot copy it. So a [`Remote`] is a list of
 //! inputs, and the program is reset and given that list whenever it has last taken another.
 //!
-//! A *view* is a broker's state in the trace format. The program says in its greeting which fields
-//! of the view it *keeps*, and only those are compared with the model.
+//! The program says in its greeting which fields of the view it keeps, and only those are compared
+//! with the model.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};

@@ -3,10 +3,8 @@
 //! A trace supplies only its bounds and its actions. What must happen comes from a protocol, so
 //! the trace of a fault leads a correct replica through the situation in which that fault shows.
 //!
-//! The replica may *decline* an input that it does not implement, which ends that replay. A
-//! *milestone* is a step that any check of replication must reach, such as a commit. The replica
-//! *has* a known bug if it differs in no trace from the model with that bug. Otherwise it is judged
-//! in *free runs*, in which it exchanges its own messages.
+//! The replica has a known bug if it differs in no trace from the model with that bug. Otherwise it
+//! is judged in free runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,4 @@
 //! Why a replay failed, and how that is reported.
-//!
-//! A *replay* drives the real code through a *trace*, which is one run of the model, and compares
-//! the two after each step. If the run has a planted bug, the trace's header *predicts* where
-//! correct code must diverge from it.
 
 use std::fmt::{self, Write as _};
 

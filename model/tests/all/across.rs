@@ -1,9 +1,4 @@
 //! A search on several machines finds what a local one finds.
-//!
-//! Two threads stand in for two machines, and connect over loopback. A `System` is a protocol
-//! within the `Bounds` of a scenario. With a `Goal`, a search looks for the violation of that one
-//! property. Without one, it checks all. `figures` are a search's counts, and `unled` lists the
-//! goals whose path was lost with a worker.
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;

@@ -1,11 +1,4 @@
 //! One search for any N failures covers exactly what the searches of its combinations cover.
-//!
-//! `Bounds` describe a cluster, with a *budget* for each kind of failure, such as crashes. A
-//! `Scope` is what one search explores: bounds, and optionally a total that all kinds share.
-//! `Scope::any` returns the scopes that together cover any N failures, one for each model of the
-//! clock and each kind of producer. A *fault* is a deliberate bug in the protocol, and a *reduced*
-//! search identifies states that differ only in the names of brokers. `split_enabled` runs a
-//! script, and returns the actions that were taken and those that were skipped as not enabled.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;

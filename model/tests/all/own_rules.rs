@@ -1,13 +1,4 @@
 //! A user's own rules are searched and recorded like the built-in ones.
-//!
-//! A *rule* is one decision of the protocol, which `with_own` replaces under a name. A *fault* is a
-//! built-in, deliberately wrong rule. A `Job` is a search of one protocol in one scenario, with the
-//! result that the test suite expects, if it has one. In its report, `told` is a counterexample as
-//! one sentence per step. `record` turns a path into a trace, whose header says whether the real
-//! code is expected to conform or to diverge.
-//!
-//! `Protocol::plain()`, named `plain-isr`, is the correct ISR protocol alone. `Protocol::klog()`
-//! adds the project's extra checks, which it calls safeguards.
 
 use std::sync::Arc;
 

@@ -1,11 +1,4 @@
 //! A reduced search reports what the unreduced search reports.
-//!
-//! The reduction is by symmetry: states that differ only in the names of brokers count as one. A
-//! `Job` is a search of one protocol within `Bounds`, which give the cluster and a budget for each
-//! kind of failure. Its report has a row for each property, with a shortest path and its number of
-//! `steps`. `split_enabled` returns first those actions of a path that the unreduced model can
-//! take. `run_twice` repeats a search with another seed, and its `audit` says whether the results
-//! agree.
 
 use klog_check::suite::suite;
 use klog_model::Protocol;

@@ -1,11 +1,5 @@
 //! Compares the search engines with each other and with a naive search. Also compares merged steps
 //! with full interleaving, in which each message is delivered in a separate step.
-//!
-//! A `System` is a protocol within `Bounds`, which give the cluster and a budget for each kind of
-//! failure. A *fault* is a deliberate bug in the protocol. A state is stored as a *row* of interned
-//! numbers, and its `ghost` is bookkeeping that no node can read. A `Goal` is something to find a
-//! shortest path to: the violation of an invariant (`Violate`), a step that shows some behaviour
-//! (`Witness`), or the loss of progress (`Lose`). `goal.row().0` is its name.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

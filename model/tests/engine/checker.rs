@@ -1,9 +1,7 @@
 //! `check` behaves like stateright's own `Checker`.
 //!
 //! Most tests run a small stateright model through both checkers: `theirs` is stateright's result,
-//! and `ours` is that of levelwise. levelwise searches a *space*, which wraps the model and either
-//! interns its states (`InternedSpace`), packs them into words (`PackedSpace`), or splits them by
-//! actor (`Actors`). The number that follows the model in their constructors is the hash seed.
+//! and `ours` is that of levelwise.
 
 use std::borrow::Cow;
 

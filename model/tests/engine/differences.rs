@@ -4,9 +4,6 @@
 //! `[{1}, {}]` and `[{}, {1}]` collide, and the second is never explored. Its paths need not be
 //! shortest, and states at the depth bound are counted but not checked. The tests of these three
 //! defects fail if a later release fixes them, because the README is then wrong.
-//!
-//! `search` is the naive reference search, which compares whole states. Its `firsts` has the number
-//! of states on a shortest path to each property's violation or witness.
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};

@@ -1,10 +1,4 @@
 //! Spaces and helpers for comparing spilled and resumed searches with searches in memory.
-//!
-//! A *space* is a model as the search sees it. Its `visit` gets a state as a *row* of words, and
-//! reports to a `Sink` which *goals* (properties) the state *hits*, by their index. It then reports
-//! each action: a `step` to a successor, one that `stays` (a no-op), or one that `leaves` the
-//! bounds. The first argument of those is the index of the action's kind. To *spill* is to move
-//! data to disk.
 
 mod failures;
 mod resume;

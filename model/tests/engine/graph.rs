@@ -1,15 +1,9 @@
 //! The search and the checks of the graph agree with brute force on hundreds of random spaces.
 //!
-//! An `ExplicitSpace` lists its states and actions. Each state has a bit mask of the *goals* that
-//! it *hits*: `BAD` violates an invariant, `WITNESS` is a state to reach, and `RED` and `BLUE` are
-//! *tallies*, the predicates of the liveness formulas. An action leads to a state, is a no-op
-//! (`Same`), or leaves the bounds (`Outside`). The engine's graph numbers the states in
-//! breadth-first order, so `states` maps its numbers to those of the space.
-//!
-//! A *lasso* is a counterexample to liveness: a *stem* and then a cycle, or a terminal state. A
-//! `Query` describes the violating runs for the brute-force oracle, and its `Scope` says whether
-//! no-ops and actions that leave the bounds are ignored. The `seen` counters ensure that each kind
-//! of answer occurs often enough to be tested.
+//! `BAD` violates an invariant, `WITNESS` is a state to reach, and `RED` and `BLUE` are the
+//! predicates of the liveness formulas. The engine's graph numbers the states in breadth-first
+//! order, so `states` maps its numbers to those of the space. The `seen` counters ensure that each
+//! kind of answer occurs often enough to be tested.
 
 mod large;
 pub mod oracle;

@@ -1,7 +1,4 @@
 //! The interner gives each value one number and one fingerprint, in any order of arrival.
-//!
-//! An entry's *number* identifies the value within one interner. Its `mark` is its fingerprint,
-//! which depends only on the value and the seed unless two values have the same hash.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};

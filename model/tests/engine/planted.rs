@@ -1,10 +1,6 @@
 //! Violations and panics that are deliberately put into a model are reported at the right state.
 //!
-//! An `ExplicitSpace` is a random graph whose states are listed by index, and can be told to panic
-//! in one state after some of its actions. `BAD` is its invariant, and `RED` the predicate of its
-//! liveness checks. The graph of a search that a panic has ended is partial, and is compared with
-//! the `whole` one. A path for `replay` is the index of an initial state, followed by the index of
-//! each action.
+//! The graph of a search that a panic has ended is partial, and is compared with the `whole` one.
 
 use std::sync::Once;
 

@@ -1,13 +1,7 @@
 //! A full disk or an unusable folder stops the search early, with a one-line error.
 //!
-//! A search writes to disk when it *spills* for lack of memory, and when it keeps a checkpoint. The
-//! `tight` thresholds make a small search spill many times, and a `quota` simulates a disk that is
-//! full after so many bytes. `in_memory` gives the results of a search without any files, as a
-//! `summary`. A *hit* is the position of a violation or witness, and a *level* is the states at one
-//! depth.
-//!
-//! A checkpoint is a folder with three files. `fingerprints` and `links` grow with every state, by
-//! 14 bytes together. `manifest` is written last, and says which levels are complete.
+//! A `quota` simulates a disk that is full after so many bytes. Of a checkpoint's files,
+//! `fingerprints` and `links` grow with every state, by 14 bytes together.
 
 use std::path::{Path, PathBuf};
 

@@ -1,13 +1,8 @@
 //! A resumed search has the same outcome as an uninterrupted one, and a corrupt or foreign
 //! checkpoint is rejected with a helpful error.
 //!
-//! A checkpoint is *foreign* if another search wrote it. It holds the complete *levels* (depths) of
-//! a search, so a limit on depth stops a search at a chosen checkpoint. `in_memory` gives the
-//! results of an uninterrupted search, as a `summary`. `spilling` with `tight` thresholds makes a
-//! small search move its data to disk many times. `checkpoint` writes only at the end, and
-//! `every_level` after each level.
-//!
-//! `RandomGraph::new` takes a seed, a number of states, and the number of actions per state.
+//! A checkpoint is *foreign* if another search wrote it. It holds the complete levels of a search,
+//! so a limit on depth stops a search at a chosen checkpoint.
 
 use std::fs;
 use std::path::Path;

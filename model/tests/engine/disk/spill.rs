@@ -1,12 +1,4 @@
 //! Spilling does not change the outcome of a search.
-//!
-//! To *spill* is to move data to disk when memory runs short. `tight(n)` is one of several sets of
-//! thresholds that make a small search spill many times. `in_memory` gives the expected results as
-//! a `summary`: verdict, counts, levels and paths. `Options::goals` is a bit mask of the properties
-//! to check.
-//!
-//! `RandomGraph::new` takes a seed, a number of states, and the number of actions per state. A
-//! `Grid` has `axes` counters that each go from 0 to `top`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -1,9 +1,4 @@
 //! Graphs that span many blocks and rounds, very deep graphs, and graphs with many action kinds.
-//!
-//! An `ExplicitSpace` lists its states by index, each with its actions and a bit mask of the
-//! predicates that it satisfies (`hits`). The engine's graph numbers the same states in
-//! breadth-first order, and a state's *row* begins with its index in the space. An action's *kind*
-//! is the unit of fairness.
 
 use std::collections::VecDeque;
 

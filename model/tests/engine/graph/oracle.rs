@@ -1,9 +1,7 @@
 //! Explicitly listed spaces, and brute-force oracles for them that share no code with the engine.
 //!
-//! A *space* is a model as the engine sees it. This one lists its states, each with its actions and
-//! the *goals* (properties) that it *hits*. An action leads to a state, is a no-op (`Same`), or
-//! leaves the model's bounds (`Outside`). The liveness formulas are about the state predicates
-//! `RED` and `BLUE`, and each action has a *kind*, to which weak fairness may apply.
+//! An action leads to a state, is a no-op (`Same`), or leaves the model's bounds (`Outside`). The
+//! liveness formulas are about the state predicates `RED` and `BLUE`.
 
 use levelwise::fingerprint::mix;
 use levelwise::{Goal, Sink, Space};

@@ -1,10 +1,4 @@
 //! The commands that examine one path: `show`, `export`, `explain`, `explore`.
-//!
-//! A `Navigator` replays a path under one protocol, and a `StepCode` is the hash by which a path
-//! names a step. A `Narration` has a sentence for each step, and an *account* explains a loss in
-//! words. A `Scope` is the bounds of a search, with an optional limit on all failures together.
-//! `--failures` can need several scopes. A *wrong disk* is one that changes unnoticed while its
-//! broker is down.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,12 +1,6 @@
 //! The model in the Explorer: as a [`Side`] to step through, and as the [`Library`] of scenarios.
 //!
-//! The model stores a state as a *row*, which has the ids of its interned components. A `Scope` is
-//! the bounds of a search, with an optional limit on all failures together. A *story* is a stored
-//! path with captions. The *spec* of a protocol is its name with what was added, as in
-//! `klog+truncate-to-hw`.
-//!
-//! The *safeguards* are what `klog` has beyond `plain-isr`: the controller records where each
-//! leader epoch starts, and a replica objects to a leader that lacks a committed record.
+//! The *spec* of a protocol is its name with what was added, as in `klog+truncate-to-hw`.
 //! `klog+FAULT` means `plain-isr` with that fault, and only `full-klog+FAULT` keeps the safeguards.
 
 use std::collections::BTreeMap;

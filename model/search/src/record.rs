@@ -1,10 +1,6 @@
 //! Records a path as a trace: every step with its observable output.
 //!
 //! For a faulty protocol it also predicts the step and field at which correct code must diverge.
-//!
-//! The `row` of a step's outcome is the state after that step, and its `answers` are the responses
-//! to clients. The *ghost* holds the history variables. A *stale* message is one that can no longer
-//! have an effect, so a step drops it.
 
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::diff::{Difference, diff};

@@ -1,7 +1,4 @@
 //! The operations that every client runs, and their expected results.
-//!
-//! A *driver* is a small program around one Kafka client library. It takes requests as JSON arrays,
-//! such as `["produce", topic, codec, records]`. Each topic has three partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -2,11 +2,6 @@
 //!
 //! `cargo test -p klog --test clients -- --ignored` needs kcat, openssl, Python, npm, a JDK and
 //! Maven, and installs the other clients in `target/clients`. `suites` runs clients' own tests.
-//!
-//! A `Client` wraps one client library. It has a topic of three partitions and a consumer group,
-//! both named after it. `send` starts a produce, `is_acknowledged` waits for it, and `reads_back`
-//! consumes the records and checks them. `Tools` runs Kafka's command line tools, with one method
-//! for each phase of the test.
 
 mod client;
 mod driver;

@@ -1,7 +1,4 @@
 //! A rolling restart of a cluster with TLS and SCRAM, configured as in docs/operating.md.
-//!
-//! A `Client` wraps one client library. `send` starts a produce, `is_acknowledged` waits for it,
-//! and `reads_on` consumes the records and checks them.
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};

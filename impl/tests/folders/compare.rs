@@ -1,13 +1,4 @@
 //! `klog compare` on replicas that have diverged, lag, or are compacted differently.
-//!
-//! `batch_at(base, epoch, records)` builds a batch, and `klog` runs the program and returns its
-//! exit code, standard output and standard error. In the report, a *range* is a run of offsets that
-//! only some replicas have, with their indexes and what becomes of those records. A *cut* is the
-//! offset to which one replica would truncate if it followed another.
-//!
-//! The *fate* of a range is `lost` if it was committed and the leader lacks it, and `uncommitted`
-//! if it is above the high watermark. It is `unreplicated` if the leader has it and a follower does
-//! not. The replica with the latest epoch counts as the leader.
 
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};

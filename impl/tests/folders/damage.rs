@@ -1,8 +1,4 @@
 //! A thousand seeded corruptions. Each is repaired or rejected, and none loses a record silently.
-//!
-//! `damage` truncates, flips, zeroes or removes one file of a data folder, and describes that.
-//! `Started` is what a start finds: the logs, its `notes` for the operator, and whether the
-//! shutdown was clean. `records` returns the offset and value of each record in a log.
 
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use tempfile::tempdir;

@@ -1,8 +1,4 @@
 //! `klog dump-log` on transactions, append times, Kafka's indexes and damaged files.
-//!
-//! `batch_at(base, epoch, records)` builds a batch, and `changed` edits its bytes and renews its
-//! checksum. `klog` runs the program, and returns its exit code, standard output and standard
-//! error.
 
 use serde_json::{Value, json};
 use tempfile::tempdir;

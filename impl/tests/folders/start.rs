@@ -1,12 +1,6 @@
 //! Startup on a data folder: Kafka's layout, migration, unclean shutdowns and refusals to start.
 //!
-//! `create` makes a data folder with the log `orders-0`, `append(log, epoch, batches)` adds batches
-//! of two records, and `start` opens a folder as a broker does. `klog` runs the program, and
-//! returns its exit code, standard output and standard error. The *marker* is the file
-//! `.kafka_cleanshutdown`.
-//!
-//! `shut_down` and `checkpoint` take each log with its high watermark. Dropping `dirs` without
-//! `shut_down` is a crash. A start returns `notes`, which are its warnings for the operator.
+//! Dropping `dirs` without `shut_down` is a crash.
 
 use klog::storage::data::layout::Identity;
 use tempfile::tempdir;

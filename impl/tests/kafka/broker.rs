@@ -1,9 +1,5 @@
 //! A klog broker serves folders that Kafka wrote, and Kafka's DumpLogSegments reads a live broker's
 //! files.
-//!
-//! `kafka.ask` sends a request to the Java program that runs Kafka. `difference` describes the
-//! first place where klog's JSON lacks or contradicts Kafka's. `klog` runs the program, and returns
-//! its exit code, standard output and standard error.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,6 @@
 //! Corrupts a partition that Kafka wrote in a thousand seeded ways, and compares klog's recovery
 //! with Kafka's. Checkpoint files are not corrupted, because one bad line would stop the whole
 //! broker. `tests/folders` covers corrupt checkpoints.
-//!
-//! `kafka.ask` sends a request to the Java program that runs Kafka. `blank` creates a data folder
-//! with a sample partition and this many others, and `serve` returns what a broker serves from a
-//! folder.
 
 use std::collections::BTreeMap;
 use std::fs;

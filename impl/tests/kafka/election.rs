@@ -3,12 +3,7 @@
 //!
 //! The Java program that runs Kafka stages the election, and returns a *story*: the data folders of
 //! the `old` and the `elected` leader, and what a consumer read `before` and `after`. The *sides*
-//! of a partition are its two folders in that order. A *cut* is the offset to which a follower
-//! truncates.
-//!
-//! In the report of `klog compare`, a *range* is a run of offsets that only some replicas have.
-//! `on` lists the indexes of those replicas, and the `fate` is `lost` if the records were committed
-//! and the leader lacks them. The command exits with 1 if any are lost.
+//! of a partition are its two folders in that order.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,5 @@
 //! Data folders that Kafka wrote. klog reads the same data from them as Kafka, and klog's recovery
 //! keeps everything that Kafka serves.
-//!
-//! `kafka.ask` sends a request to the Java program that runs Kafka. `write` fills data folders,
-//! `dump` returns what DumpLogSegments prints for each file, and `serve` returns what a broker
-//! serves from a folder, by isolation level and partition. A *kind* is a log feature that the
-//! folders must cover.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

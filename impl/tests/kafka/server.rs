@@ -1,7 +1,4 @@
 //! Connects a klog [`Node`] to loopback sockets.
-//!
-//! A `Node` is one replica without any I/O of its own. It takes frames, and returns the frames to
-//! send.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;

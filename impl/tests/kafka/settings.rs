@@ -1,7 +1,4 @@
 //! Compares klog's table of settings with the settings that Kafka defines.
-//!
-//! `kafka.ask` gets two maps from the Java program that runs Kafka: the default of each broker
-//! setting, and that of each topic setting. A setting without a default has null.
 
 use klog::server::settings::{Settings, TopicConfig};
 use serde_json::json;

@@ -3,10 +3,6 @@
 //!
 //! Reassignments move each topic from Kafka to klog and back. First klog follows, joins the ISR and
 //! is elected. Then Kafka drops its replica, and fetches the log again from klog.
-//!
-//! A `Node` is klog's replica of one partition, and `Server` connects it to sockets. `kafka.ask`
-//! sends a request to the Java program that runs Kafka. Its `lead` starts a broker with the test's
-//! topics, and `image` returns the controller's metadata for one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;

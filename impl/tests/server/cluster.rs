@@ -1,9 +1,4 @@
 //! `klog cluster`, as a user runs it: kill -9, SIGSTOP, Ctrl-C and a second start.
-//!
-//! `klog cluster` runs each broker as a child process, with the data folder `klog-data/broker-ID`.
-//! A broker's *index* is its id minus 1. `line` waits for words in a process's output, and
-//! `interrupt` sends Ctrl-C and returns the exit code. `klog` runs the program, and returns its
-//! exit code, standard output and standard error.
 
 use std::path::Path;
 

@@ -1,9 +1,5 @@
 //! Tests compacted topics in a cluster. Each replica compacts its own log, and a follower can
 //! replicate a log that has offset gaps.
-//!
-//! `start` runs `klog cluster` with three brokers and the topic `orders`, and `brokers[2]` is
-//! broker 3. `restart` waits for a broker to exit, and starts it again. `broker` starts a single
-//! broker in this process.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,8 +1,7 @@
 //! Tests which logs a broker reports to the controller as intact after a crash, a reboot, or a
 //! change to its data folder.
 //!
-//! A log is *intact* if it has lost no record that the broker acknowledged. To know that after a
-//! crash, the broker keeps two files of notes. One is in shared memory, and says how far each log
+//! The broker decides from two files of notes. One is in shared memory, and says how far each log
 //! was acknowledged. The other, `.klog_acknowledged` in the data folder, has the boot id.
 #![cfg(target_os = "linux")]
 

@@ -1,12 +1,6 @@
 //! A damaged log is repaired from the other replicas. If it is the only copy, it is left unchanged.
 //!
-//! The cluster has three brokers and the topic `orders`. A broker's *index* is its id minus 1.
-//! `serve` starts a broker again from its settings file, and `await_line` waits for words in what
-//! it logs.
-//!
-//! `await_partition` waits until `klog describe` shows these fields for the partition. `klog` runs
-//! the program, and returns its exit code, standard output and standard error. Dropping a process
-//! kills it, so a name such as `_back` keeps a broker running.
+//! Dropping a process kills it, so a name such as `_back` keeps a broker running.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;

@@ -1,7 +1,4 @@
 //! Tests what a topic gets from brokers that have only the required settings.
-//!
-//! A `Fleet` is a set of `klog serve` processes. A `Load` produces and commits all the time:
-//! `goes_on` waits for more acknowledgements, and `verify` checks that none is lost.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};

@@ -1,7 +1,4 @@
 //! Committed offsets survive a kill of the coordinator and compaction of the offsets topic.
-//!
-//! `start` runs `klog cluster` with three brokers, and `broker` starts a single one in this
-//! process. The first argument of `Connection::call` is the API version.
 
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
 use std::thread;

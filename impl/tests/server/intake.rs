@@ -1,7 +1,4 @@
 //! Tests how a topic's settings affect a produced batch, and the `produce` and `consume` commands.
-//!
-//! `broker` starts a broker in this process, with the topic `orders`. `run` and `pipe` run a `klog`
-//! command against it, the latter with this input, and return the output.
 
 use std::fs;
 use std::path::Path;

@@ -1,8 +1,4 @@
 //! A broker keeps serving when it runs out of files, connections or memory for requests.
-//!
-//! A `Fleet` is a set of `klog serve` processes, and `broker` starts a single broker in this
-//! process. `is_closed` waits for the broker to close a client's connection, and `another` opens
-//! one more.
 
 use std::io::Write as _;
 use std::process::Stdio;

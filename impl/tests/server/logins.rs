@@ -1,8 +1,4 @@
 //! SASL/SCRAM without TLS, so that no certificates are needed. `tests/clients` covers it with TLS.
-//!
-//! The file `users` has one line for each user, which `user_line` or `klog scram-user` derives from
-//! a name and a password. `klog` runs the program, and returns its exit code, standard output and
-//! standard error.
 
 use std::fs;
 use std::io::Write as _;

@@ -1,10 +1,5 @@
 //! `klog quorum`: a cluster grows, shrinks and replaces a voter under load, and recovers from
 //! the loss of most voters.
-//!
-//! A `Fleet` is a set of `klog serve` processes. `Fleet::started` begins with the voters 1 to 3.
-//! `succeed` and `refuse` run a `klog` command, and assert its outcome. `members` returns the
-//! voters and the observers. A `Load` produces and commits all the time, and `verify` checks that
-//! nothing acknowledged is lost.
 
 use std::fs;
 use std::io::{Read, Write};

@@ -1,8 +1,4 @@
 //! What an operator sees and does: `describe`, `may-stop`, metrics, logs, and moving partitions.
-//!
-//! `start` runs `klog cluster` with three brokers and the topic `orders`, which has one partition.
-//! `brokers[0]` is broker 1. `produce` returns the index of the broker that acknowledged the
-//! record, and `restart` starts a broker again once it has exited.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

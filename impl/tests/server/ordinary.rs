@@ -1,9 +1,4 @@
 //! Edited folder lists, and the files that a crash or a repair leaves.
-//!
-//! `serve(dir, "one")` starts a broker process from the settings file `one`, with its log in
-//! `one.log`. `serve_with_a_record` also creates the topic `orders`, and produces "precious".
-//! `start` runs `klog cluster` with three brokers, and `produce` returns the index of the leader
-//! among them.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

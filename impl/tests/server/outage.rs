@@ -1,13 +1,7 @@
 //! All brokers die at once, and some restart with part of their data missing.
 //!
-//! A broker's *index* is its id minus 1. A `Fleet` is a set of `klog serve` processes. A broker
-//! without its file `.klog_acknowledged` cannot tell what it has lost, as after a power loss. A
-//! *stray* directory holds records that a broker has set aside.
-//!
-//! `await_partition` waits until `klog describe` shows these fields, of which `awaited` lists the
-//! brokers whose logs the controller needs for an election. `run` runs a `klog` command, and
-//! returns its exit code and output. `klog elect --accept-loss` *forces* an election among the logs
-//! that are there.
+//! A broker without its file `.klog_acknowledged` cannot tell what it has lost, as after a power
+//! loss.
 
 use std::fs;
 use std::path::Path;

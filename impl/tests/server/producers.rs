@@ -1,9 +1,7 @@
 //! Retries of an idempotent producer: to the same leader, after a failover, and after a full
 //! restart.
 //!
-//! `start` runs `klog cluster` with three brokers and the topic `orders`, and `brokers[0]` is
-//! broker 1. `broker` starts a single broker in this process. A batch is named by the pair of its
-//! producer id and its sequence number.
+//! A batch is named by the pair of its producer id and its sequence number.
 
 use klog::client::Connection;
 use klog::server::metadata::{Command, Placement};

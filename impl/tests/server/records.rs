@@ -1,13 +1,4 @@
 //! Produces and fetches at one broker: pipelining, parked fetches, group commit, deleted topics.
-//!
-//! `broker` starts a broker in this process, with four partitions of `orders` and the given
-//! function for flushes. A *shard* is one of its `num.io.threads` threads, each of which has some
-//! of the partitions. A fetch is *parked* while it waits for more bytes.
-//!
-//! `send_produce(acks, timeout_ms, partitions, value)` and `send_fetch(offsets, min_bytes,
-//! max_bytes, max_wait_ms)` do not wait. A fetch has one offset for each of the partitions 0, 1 and
-//! so on. `produced` and `fetched` read the next response, and return each partition's offset or
-//! values.
 
 use std::io;
 use std::path::Path;

@@ -1,9 +1,4 @@
 //! Stops and starts that happen while something else is away, or is still there.
-//!
-//! `start` runs `klog cluster` with three brokers, whose *indexes* are 0 to 2. `serve` and
-//! `start_brokers` start single ones again from their settings files, and `interrupt` shuts one
-//! down and returns its exit code. `broker` starts a broker in this process, which flushes with the
-//! given function.
 
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;

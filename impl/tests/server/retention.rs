@@ -1,8 +1,6 @@
 //! Deletion of records by age, by size and on request, and offset lookup by timestamp.
 //!
-//! `broker` starts a single broker in this process, with the topic `orders`. `start` runs `klog
-//! cluster` with three brokers, and `produce` returns the index of the leader among them. Its
-//! records have timestamp 0, so the default retention deletes them.
+//! The records of `produce` have timestamp 0, so the default retention deletes them.
 
 use std::fs;
 use std::path::Path;

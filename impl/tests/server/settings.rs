@@ -1,8 +1,7 @@
 //! Settings files: encodings, synonyms, defaults, and one line of error for each wrong setting.
 //!
-//! `Settings::parse` takes a file's name and its text. An error begins with that name and the line,
-//! as in `s:8:`, which is the first line after `CLEAN`. A `Fleet` is a set of `klog serve`
-//! processes, and its field `more` has further settings for those that start next.
+//! An error begins with the file's name and the line, as in `s:8:`, which is the first line after
+//! `CLEAN`.
 
 use std::fs::File;
 

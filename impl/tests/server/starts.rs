@@ -3,9 +3,6 @@
 //! A start normally skips the closed segments, because the file `klog-summary` caches what the
 //! broker has derived from them, such as each producer's last batches. Without a valid summary, it
 //! validates every batch.
-//!
-//! `serve(dir, "one")` starts a broker process from the settings file `one`, and `await_line` waits
-//! for words in its log. `interrupt` shuts it down cleanly, and returns the exit code.
 
 #![cfg(target_os = "linux")]
 

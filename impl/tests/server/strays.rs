@@ -1,9 +1,4 @@
 //! When a broker drops records, it keeps them in a stray directory or at least logs the deletion.
-//!
-//! A *stray* directory, such as `orders-0.1-stray`, is next to the partition's own, and is not
-//! served. `start` runs `klog cluster` with three brokers, whose *indexes* are their ids minus 1.
-//! `produce` returns the index of the leader. `klog` runs the program, and returns its exit code,
-//! standard output and standard error.
 
 use std::fs::{self, File};
 use std::path::Path;

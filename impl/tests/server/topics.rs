@@ -1,7 +1,4 @@
 //! Admin requests and `klog topic`, against real brokers.
-//!
-//! The `cluster` of a test is a `Fleet` of `klog serve` processes. The first argument of
-//! `Connection::call` is the API version.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

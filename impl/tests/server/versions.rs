@@ -1,8 +1,4 @@
 //! Tests compatibility with earlier and later releases of klog.
-//!
-//! A `Fleet` is a set of `klog serve` processes, which start from its `program`. A `Load` produces
-//! and commits all the time: `goes_on` waits for more acknowledgements, and `verify` checks that
-//! none is lost. A cluster moves to a new *metadata version* once every broker supports it.
 
 use std::process::Command;
 use std::time::Duration;

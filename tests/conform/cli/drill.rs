@@ -1,10 +1,7 @@
 //! `conform drill`: runs the model's drills on a real cluster.
 //!
-//! A *drill* is a short list of steps, such as writes, pauses and kills, with which some faulty
-//! protocol loses a record in the model. A *script* is a drill, or steps that the user has typed. A
-//! *driver* is a child process that carries the steps out on a real system, and its *greeting* says
-//! which steps it offers. The *trial* of a script consists of one or more attempts, each on a new
-//! cluster.
+//! A *script* is a drill, or steps that the user has typed. The *trial* of a script consists of one
+//! or more attempts, each on a new cluster.
 
 mod report;
 

@@ -1,9 +1,7 @@
 //! `conform edges`: compares model and implementation on every transition (edge) of a scenario.
 //!
-//! A *scope* is the bounds of one search: the cluster, and how many failures of each kind may
-//! happen. To *walk* it is to take each of its edges in the model and in the real code, and to
-//! compare the two. `--failures` gives too many edges for that. So the edges in which nodes in the
-//! same states get the same input count as one *distinct step*, which runs once.
+//! `--failures` gives too many edges for that. So the edges in which nodes in the same states get
+//! the same input count as one distinct step, which runs once.
 
 use std::fmt::Write as _;
 use std::fs;

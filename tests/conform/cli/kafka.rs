@@ -1,10 +1,7 @@
 //! `conform kafka`: reproduces the findings on Apache Kafka and compares it with the model.
 //!
-//! `kafka-4.x` is the model with the *faults*, or broken rules, that Kafka has. A *gap* is one of
-//! the flaws X1 to X8 that docs/findings.md reports. A replay drives Kafka's own Java classes
-//! through the steps of a trace. Where they differ from it, the cause must be a fault or a *limit*,
-//! which is a known difference between the model and Kafka. The *core set* is a few traces that
-//! cover every *class* of step, where steps of one class differ only in numbers.
+//! A replay drives Kafka's own Java classes through the steps of a trace. Where they differ from
+//! it, the cause must be a fault of `kafka-4.x` or a known limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};

@@ -1,8 +1,6 @@
 //! `conform replay`: replays traces on the implementation and reports each result.
 //!
-//! A trace lists the model's steps, with the state after each. The real code takes the same steps,
-//! in memory and on files, and must have the same states. A trace of a deliberately broken rule
-//! instead predicts the step in which the code *parts* from it.
+//! Each trace runs in memory and on files.
 
 mod account;
 mod exec;

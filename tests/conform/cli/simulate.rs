@@ -1,7 +1,6 @@
 //! `conform simulate`: runs seeds in the simulator, and explains the first failed run.
 //!
-//! A loss is *excused*, and does not fail the run, if no broker is to blame for it: failures have
-//! destroyed every copy, or an operator had to force an election among diverging logs.
+//! An excused loss, for which no broker is to blame, does not fail the run.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -139,7 +138,7 @@ impl<'a> Simulation<'a> {
 
         let folder = if is_kept(&outcome.report) { Some(self.keep(seed, &outcome)?) } else { None };
         // An episode is a kind of failure, except for `everything`, which lets the seed choose. A
-        // `--schedule` requests nothing, so that it gives the verdict of the seed that it came from.
+        // `--schedule` requests nothing, so that it gives the verdict of its original seed.
         let mut requested = self.args.episode.clone();
         requested.retain(|name| name != EVERYTHING);
 

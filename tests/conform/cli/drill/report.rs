@@ -1,10 +1,7 @@
 //! The results of `conform drill`, as text, JSON and JUnit XML.
 //!
-//! A *drill* is a list of steps with which a faulty model loses a record, and a *script* is a drill
-//! or the user's own steps. Each script has a *trial* of one or more attempts on a real cluster. A
-//! `Record` is the account of one attempt, and the *decisive* one gives the trial its result. An
-//! attempt is *off course* once the cluster has reacted otherwise than the model, and the records
-//! that it then keeps are no evidence.
+//! The *decisive* attempt gives a trial its result. The records that an attempt keeps once it is
+//! off course are no evidence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -1,9 +1,7 @@
 //! Describes one replay in plain words: the trace's rules, and how far the implementation follows
 //! the trace.
 //!
-//! A trace may have been recorded under *faults*, which are deliberately broken rules of the model.
-//! Its header then predicts the step in which the real code diverges. In a `Difference`, `left` is
-//! the trace's value and `right` is the code's, both as JSON.
+//! In a `Difference`, `left` is the trace's value and `right` is the code's, both as JSON.
 
 use klog::storage::disk::MemDisk;
 use klog_conform::replay::{NodeDifference, StaleCheck, replay_with_differences};

@@ -1,8 +1,7 @@
 //! `conform replay --exec`: replays traces on a replica in any language.
 //!
 //! The replica is a child process that exchanges lines of JSON. It is compared with the model of
-//! the chosen protocol, and may *decline* an input that it does not implement, which ends that
-//! trace. A *milestone* is a step that any check of replication must reach, such as a commit.
+//! the chosen protocol.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

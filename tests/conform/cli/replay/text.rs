@@ -1,8 +1,5 @@
 //! The text output of `conform replay`. It explains a few traces one by one, summarizes many, or
 //! prints a table.
-//!
-//! A trace has one `Outcome` for each kind of disk. A trace of a deliberately broken rule predicts
-//! the step in which the code diverges, and `parted` is that step if the code did so.
 
 use std::fmt::Write as _;
 

@@ -1,10 +1,5 @@
 //! Mutation tests of the implementation. They are a separate binary because they need the feature
 //! `mutants`.
-//!
-//! A *mutant* is a deliberate bug in the real code, behind a switch that is off by default. Most
-//! have the name of a *fault*, which is the same bug in the model. A check *kills* a mutant by
-//! noticing it. A *former fault* is a bug that klog really had, and its switch removes the fix. A
-//! *drill* is a short list of failures that is run on real brokers.
 
 extern crate klog_mutated as klog;
 

@@ -1,7 +1,4 @@
 //! A counterexample is a table and a verdict that says one thing, in Kafka's words.
-//!
-//! The tests run `check` and read what it prints. A loss is *outside the guarantee* if the settings
-//! allow it, as `acks=1` does.
 
 use klog_check::account::GUARANTEE;
 use klog_check::screen::WIDTH;

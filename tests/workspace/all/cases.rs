@@ -1,9 +1,4 @@
 //! The table of public bug reports: every name in it must exist.
-//!
-//! A *case* is one row of that table. Its code is `B` and a number for a public report, or `X` and
-//! a number for a bug that this project found. Its *coverage* says what reproduces or excludes the
-//! bug: a *fault* (a broken rule of the model), a *script* (a fixed list of the model's steps), a
-//! test of the real code, or nothing, with a reason.
 
 use std::collections::BTreeSet;
 

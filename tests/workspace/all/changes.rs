@@ -1,9 +1,4 @@
 //! What a change adds to the violations of `kafka-4.x`, and what it removes.
-//!
-//! A *gap* is a known weakness of that protocol, with an id such as `X2`. A change is a replaced
-//! rule, written `name: expression`. A search is *bounded* if a limit ends it before it has seen
-//! every state. A comparison sorts the violations into those that the change `adds`, `removes` and
-//! `keeps`.
 
 use std::collections::BTreeSet;
 use std::fs;

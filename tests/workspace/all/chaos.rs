@@ -1,7 +1,4 @@
 //! Tests that `conform chaos` passes on correct brokers, detects data loss, and cleans up.
-//!
-//! The command runs real broker processes through a *schedule*, which is a list of failures and
-//! waits. A schedule consists of *episodes*, each of which starts with `Step::Begin`.
 
 use std::fs;
 use std::path::Path;

@@ -1,8 +1,4 @@
 //! Output and exit codes of `check`.
-//!
-//! A *scenario* is a named set of bounds, such as the number of brokers and of crashes. A *fault*
-//! is a deliberately broken rule, and a *witness* is a situation that a search should reach. A
-//! *trace* is a file with one path through the model.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,9 +1,5 @@
 //! A pass of `check` means a pass: a planted loss, a check without a subject and a search that was
 //! cut short all fail, in every format. Beside each stands a near miss that passes.
-//!
-//! A check is *vacuous* if what it is about never happens, such as a check for losses in which
-//! nothing is written. A loss is *outside the guarantee* if the settings allow it, as `acks=1`
-//! does.
 
 use std::fs;
 

@@ -1,9 +1,5 @@
 //! A search that spills to disk or resumes from a checkpoint must print the same result as a search
 //! in memory, or else fail with a one-line error.
-//!
-//! The search goes through the states one *level* (distance from the start) at a time. To *spill*
-//! is to move states to files when memory runs short. A *checkpoint* is a folder from which a
-//! search can continue.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,4 @@
 //! `check compare` shows the differences that affect a record, and what happens to that record.
-//!
-//! The command takes the steps of one trace under two protocols. A name such as `klog+KIP-101` is a
-//! protocol with one rule deliberately broken. In the output, `b1` is broker 1 and `v1` is the
-//! record with the value 1.
 
 use crate::support::{exit, run, unwrapped};
 

@@ -1,9 +1,4 @@
 //! Output and exit codes of `conform replay`.
-//!
-//! A *trace* is a path through the model. Its file has the header on line 1, the first state on
-//! line 2, and then one step on each line. A replay takes those steps on the real code, and
-//! compares every state. The code must agree with a *conforming* trace. A *diverging* trace was
-//! recorded under a broken rule, and passes if the code parts from it.
 
 use std::fs;
 use std::path::Path;

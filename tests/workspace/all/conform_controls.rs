@@ -1,9 +1,6 @@
 //! A pass means a pass. Each command of `conform` that can pass gets a planted loss and an input
 //! with nothing to check, beside a near miss that does pass.
 //!
-//! A check is *vacuous* if there was nothing to check. A loss and a difference from the model both
-//! count as *nonconforming*.
-//!
 //! Only a mutant makes the simulator lose a record, so that control is in `mutants.rs`.
 
 use std::fs;

@@ -1,9 +1,7 @@
 //! Negative controls: a trace with one wrong value, in a step or in its header, is rejected.
 //!
-//! A trace records what the model did in each step. A replay takes the same steps on the real code
-//! and compares the two. So a change that a replay accepts would show a field that is never
-//! compared. A *conforming* trace is one that the code must agree with to its end. Line 1 of a
-//! trace is its header, and line 2 its first state, so step n is on line n + 2.
+//! A change that a replay accepts would show a field that is never compared. Line 1 of a trace is
+//! its header, and line 2 its first state, so step n is on line n + 2.
 
 use klog_conform::replay::{Failure, FailureKind};
 use klog_harness::corrupt;

@@ -1,9 +1,4 @@
 //! The real code recovers from a crash at any point of any stored trace.
-//!
-//! A *trace* is a path through the model. `check` replays it on the real code, tries a crash at
-//! each point at which the disk changes, and compares what is recovered with the model. In a path,
-//! `Send` is a write of the idempotent producer, and `Verdict` lets the leader respond to waiting
-//! writes.
 
 use klog_conform::crash_points::{CrashPointCounts, check};
 use klog_model::Protocol;

@@ -1,8 +1,4 @@
 //! Rules that read log ends or a broker's id: their verdicts, and the reductions that they break.
-//!
-//! A *reduction* is a shortcut of the search, such as treating followers as interchangeable, or
-//! remembering (*memoizing*) the result of a broker's step. Each assumes that no rule reads certain
-//! facts. A rule is written `name: expression`, and `leo` is a log end offset.
 
 use klog_check::{names, prove};
 use klog_model::actor_model;

@@ -1,7 +1,4 @@
 //! `check` on several processes gives the same result as on one, and reports a lost process.
-//!
-//! The processes find each other through a *hosts file*, and share the search with the engine
-//! `timely`.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};

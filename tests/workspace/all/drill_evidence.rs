@@ -1,9 +1,6 @@
 //! What `conform drill` takes for evidence: only steps that had their effect, on the right broker.
 //!
-//! A *drill* is a short list of failures that is run on a real cluster, through a program called a
-//! *driver*. The user types one as a line for `--steps`, where `!` after a step means that no wait
-//! follows it. A drill that loses a record is *nonconforming*, and one that is no evidence is
-//! *incomplete*. `drills.rs` describes the toy driver.
+//! `drills.rs` describes the toy driver.
 
 use std::fs;
 use std::process::Command;

@@ -1,9 +1,4 @@
 //! The drills: what `check drill` finds, and how `conform drill` judges what a driver tells it.
-//!
-//! A *drill* is a short list of failures that loses a record under some broken rule of the model.
-//! `conform drill` runs it on a real cluster through a *driver*, which is a program that answers
-//! JSON requests. An attempt is *off course* if the cluster does not do what the model predicts. A
-//! drill that loses a record is *nonconforming*, and one that is no evidence is *incomplete*.
 
 use std::fs;
 use std::path::Path;

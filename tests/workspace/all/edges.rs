@@ -1,8 +1,4 @@
 //! Whole state graphs on the real code: `conform edges` and the core set.
-//!
-//! The *core set* is the few traces in `traces/core` that together cover every class of step. An
-//! *edge* is one step of the model from one state. A *class* groups steps that do the same kind of
-//! thing.
 
 use std::fs;
 use std::sync::LazyLock;

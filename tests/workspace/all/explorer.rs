@@ -1,9 +1,6 @@
 //! The Explorer over HTTP: its responses, their sizes, and its origin checks.
 //!
-//! The Explorer is the web page of `check explore`. A link holds all of its state: `of` names a
-//! scenario or a story (a prepared trace with captions), `rules` the protocol, `way` the encoded
-//! steps, `at` the step that is shown, and `end` a fingerprint of the state. `/view` returns only
-//! the part of the page that a step changes. The tests write `at=99` for the last step of a path.
+//! The tests write `at=99` in a link for the last step of a path.
 
 use std::fs;
 use std::io::{Read, Write};

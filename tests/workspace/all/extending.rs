@@ -1,8 +1,4 @@
 //! Tests the checking of user-defined rules and brokers, and runs the two example programs.
-//!
-//! `own::check` gives a user's broker the input of every *edge* (one step from one state) of the
-//! model's state graph, and compares its view and its output with the model's. If they differ, it
-//! looks for a *fault*, which is a known broken rule, that explains the difference.
 
 use std::fs;
 use std::hash::{Hash, Hasher};

@@ -1,7 +1,4 @@
 //! `--failures N` on the command line.
-//!
-//! The flag allows any N failures of any kind, where other flags each give a budget for one kind.
-//! Some kinds cannot be searched together, so one command runs several searches.
 
 use crate::support::{CommandResult, exit, run, unwrapped};
 

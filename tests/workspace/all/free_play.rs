@@ -1,9 +1,6 @@
 //! The cluster of the Explorer's free play, with moves at many paces.
 //!
-//! In free play the cluster runs by itself, and the user makes *moves*: crashing, pausing or
-//! restarting a broker, or cutting a link. Paused brokers and cut links are the *obstacles*. A
-//! *recipe* is a list of moves that the page suggests. It must work however long the user waits
-//! between the moves.
+//! A list of moves that the page suggests must work however long the user waits between them.
 
 use klog_check::explorer::free::{
     Link, Obstacles, RECORDS, SCENARIO, automatic, bounds, exposed_follower,

@@ -1,9 +1,4 @@
 //! The process logs of real brokers, and `conform accept` on them.
-//!
-//! Each broker process can write a *process log* of its replicas' and its controller's steps. The
-//! writer is called `Witness`. A log is named `broker-ID.N.jsonl`, where N counts that broker's
-//! processes. The *judge* (`conform accept`) reads all logs of a run, and checks that the model
-//! allows every step.
 
 mod abuse;
 mod changes;

@@ -1,10 +1,5 @@
 //! `conform kafka` without Java. A model stands in for Kafka, to test how differences are reported.
 //! `.ci/run kafka` runs the command against real Kafka.
-//!
-//! The command replays a trace on Kafka through a `Driver`, and compares the observed `Run` with
-//! the trace. A *fault* is a rule that differs from klog's, and `kafka-4.x` is the model with
-//! Kafka's faults. A difference is *unexplained* unless such a fault or a known *limit* of the
-//! driver accounts for it. A *gap*, such as X1, is a fault of Kafka that can do harm.
 
 use std::collections::BTreeSet;
 use std::process::Command;

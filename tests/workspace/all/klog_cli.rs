@@ -1,7 +1,4 @@
 //! Output and exit codes of `klog dump-log` and `klog replica-demo`.
-//!
-//! The demo replicates a few records, one in each batch, and leaves the brokers' logs in a folder.
-//! The tests damage one of those logs. A tail is *torn* if the file ends within a batch.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,5 @@
 //! A possible loss of records must be reported even if it violates no invariant. These tests check
 //! that for runs, suites, traces and settings.
-//!
-//! Such a loss is *outside the guarantee*, for example because the producer uses `acks=1`. `check`
-//! has an exit code for it, which differs from that of a violation.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -1,7 +1,4 @@
 //! Inserting mutants into the source of `klog`, and the error for a mutant that matches no line.
-//!
-//! A *mutant* is a deliberate bug: one piece of source text and its replacement. The build script
-//! *weaves* it in, which means that it wraps the text in an `if` that selects the bug at run time.
 
 /// A copy of the build script's type for a row of the table.
 mod table {

@@ -1,8 +1,4 @@
 //! The Explorer never contradicts itself, and every front end gives the same account of a loss.
-//!
-//! The Explorer is the web page of `check explore`. A *story* is one of its prepared traces. An
-//! *account* is the few sentences that say what was lost and why. The *main question* is whether
-//! records survive with and without truncation by leader epochs.
 
 use klog_check::account::{self, Account};
 use klog_check::explorer::library::Library as _;

@@ -1,8 +1,4 @@
 //! Tests the rules for a partition that has had more leaders than it remembers (EP4 to EP6).
-//!
-//! The controller remembers the offset at which each recent leader epoch started, and
-//! `--kept-starts` says how many. EP4 to EP6 are ids of rules in the specification. Random walks
-//! that find no violation count as incomplete.
 
 use klog_model::Protocol;
 use klog_search::record::split_enabled;

@@ -1,7 +1,4 @@
 //! One-line rules: on the command line, in suite files, traces, checkpoints and the Explorer.
-//!
-//! A user replaces a rule of the model with a line `name: expression`. A *fault* is a built-in
-//! replacement of the same kind.
 
 use std::fs;
 use std::sync::Arc;

@@ -1,8 +1,4 @@
 //! `check prove` as a user runs it. The ignored tests need cvc5 and z3.
-//!
-//! The proof consists of *obligations*, which are formulas that an SMT solver must find
-//! unsatisfiable (`unsat`). The *tie* checks that the proof's specification allows every step of
-//! the model.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

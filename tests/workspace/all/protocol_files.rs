@@ -1,7 +1,4 @@
 //! Protocols as files, `fluss-0.9`, and questions from public threads.
-//!
-//! A protocol file names a base protocol, and changes it with *faults* (built-in broken rules) and
-//! with rules written as `name: expression`. `fluss-0.9` is such a file for Apache Fluss.
 
 use std::fs;
 

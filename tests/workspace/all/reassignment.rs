@@ -1,8 +1,7 @@
 //! Reassignments (KIP-455), in the model and on the real code.
 //!
-//! A reassignment moves a partition to another set of brokers. The `System` is the model within
-//! some bounds, and a *path* is a list of its actions. This file also has the helpers with which
-//! other tests replay a path or a random walk on the real code.
+//! This file also has the helpers with which other tests replay a path or a random walk on the real
+//! code.
 
 use klog_conform::crash_points;
 use klog_harness::kafka::driver::check_size;

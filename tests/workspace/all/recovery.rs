@@ -2,10 +2,7 @@
 //! keep a record. The tests cover the election's faults, its edge cases, and traces recorded under
 //! earlier rules.
 //!
-//! A *fault* is a deliberately broken rule. The *last known ELR* holds the replicas that were
-//! eligible to lead until they restarted uncleanly. In these tests a log is a list with the leader
-//! epoch at each offset. The *former rules* are those of an earlier version of klog. At metadata
-//! version 1 it recovered as Kafka does, without comparing logs.
+//! In these tests a log is a list with the leader epoch at each offset.
 
 use std::collections::BTreeSet;
 

@@ -3,13 +3,6 @@
 //! A script either builds the state that a race leaves and drives one component, or simulates a
 //! condition that lasts until the run is judged. `simulator.rs` runs the scripts on the real code,
 //! and the test target `mutants` also runs each without its fix.
-//!
-//! A *former fault* is a bug that klog really had, and its *mutant* is a switch that removes the
-//! fix. A simulation runs whole brokers by a *plan*, which is a list of JSON values. The first is
-//! the *header*, with the cluster, its clients (`work`) and the time in which failures occur
-//! (`ms`). Each further value is a failure: `what` happens to `who` at `at_ms`, and is undone after
-//! `for_ms`. A *cut* is a network fault on some *lanes*, which are kinds of connection. On an
-//! *ordinary day* nothing fails, and an operator does a list of *jobs*.
 
 use std::fs;
 use std::time::Duration;

@@ -1,8 +1,4 @@
 //! The models of Kafka's releases: their faults, their stored traces, and their drills.
-//!
-//! The model of a release is klog's protocol with *faults*, which are the rules that differ in that
-//! release. A *drill* is a short list of failures that can be run on a real cluster, and whose
-//! outcome a model predicts.
 
 use std::fs;
 

@@ -1,10 +1,6 @@
 //! An idempotent producer that retries, in the model and on the real code.
 //!
-//! The bound `sends` is how often the producer may send, including its retries. The ELR (eligible
-//! leader replicas) is what makes a power loss survivable, so the walks have one only with the ELR.
-//!
-//! A *walk* is a random path through the model. `replayed` and `walked_in_each` take paths on the
-//! real code too, and panic unless it agrees with the model.
+//! The ELR is what makes a power loss survivable, so the walks have one only with the ELR.
 
 use klog_model::Protocol;
 use klog_search::system::System;

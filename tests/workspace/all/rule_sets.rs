@@ -1,8 +1,4 @@
 //! A protocol holds its rule set. A name is only a label, and each spelling gives the same rules.
-//!
-//! The *safeguards* are the epoch starts and the objections that klog adds to the plain ISR
-//! protocol (`plain-isr`). `klog` with a changed rule runs without them, and `full-klog` keeps
-//! them. A budget of wrong disks turns them on too, even if it is 0.
 
 use klog_check::explorer::models::trace_protocol_spec;
 use klog_check::names;

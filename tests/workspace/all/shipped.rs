@@ -1,11 +1,4 @@
 //! Tests that `klog` has the rules of `klog serve`, and that anything less has another name.
-//!
-//! The model's protocol `klog` has two *safeguards* against a disk that goes wrong unnoticed (a
-//! *wrong disk*). The controller records the offset at which each leader epoch starts (*epoch
-//! starts*), and a replica can report a leader that lacks committed records (an *objection*).
-//! `plain-isr` is `klog` without them. A *fault* breaks one rule, and by default it applies to
-//! `plain-isr`. It applies to `klog` itself if `--wrong-disks` is given, even as 0, and `full-klog`
-//! always keeps the safeguards.
 
 use std::collections::BTreeSet;
 

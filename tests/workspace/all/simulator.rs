@@ -1,9 +1,4 @@
-//! `conform simulate`: seeds pass and repeat exactly, and a failure is reported and
-//! shrunk.
-//!
-//! The command runs whole brokers with a simulated clock, network and disks. A *plan* has a header
-//! line with the cluster and its workload, and then one line for each failure. A seed generates a
-//! plan. To *shrink* a plan is to remove the failures that the run does not need in order to fail.
+//! `conform simulate`: seeds pass and repeat exactly, and a failure is reported and shrunk.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,8 +1,4 @@
 //! `.ci/run` runs every stage, and `--changed` those that a change can affect.
-//!
-//! A *stage* is a shell function `stage_NAME` of that script, and is named in one of its arrays.
-//! `GATE` is the *gate*, which runs by default. `--all` adds `THOROUGH`, `BESIDE` and `LAST`. The
-//! stages of `LONG` run only by name.
 
 use std::fs;
 use std::process::Command;

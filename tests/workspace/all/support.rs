@@ -1,8 +1,4 @@
 //! Shared by the tests: the workspace's binaries, traces, files and golden files.
-//!
-//! A *trace* is a path through the model, with what each step must show. The real code must agree
-//! with a *conforming* trace to its end. A *diverging* trace was recorded under a broken rule, so
-//! the code must part from it. A *golden file* is a committed copy of what the code writes.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

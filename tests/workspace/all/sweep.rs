@@ -1,7 +1,4 @@
 //! `check run` with a changed rule and no scenario tries one scenario after another.
-//!
-//! That is called a *sweep*. A *scenario* is a named set of bounds, such as a number of brokers and
-//! failures. A loss is *outside the guarantee* if the settings allow it, as `acks=1` does.
 
 use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, hits, size};
 use klog_model::Protocol;

@@ -1,8 +1,6 @@
 //! `check run` with the symbolic engine: its verdicts, traces, limits and refusals.
 //!
-//! That engine works on whole sets of states at once. The `levelwise` engine visits each state, and
-//! the two must give the same results. A loss is *outside the guarantee* if the settings allow it,
-//! as `acks=1` does.
+//! It must give the same results as the `levelwise` engine.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

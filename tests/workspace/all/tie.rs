@@ -1,10 +1,5 @@
 //! Checks the proof's steps against the model's transitions. These are not unit tests, because the
 //! slow ones need the build in which the proof is optimised.
-//!
-//! That check is the *tie*. It goes through every edge of the model's state graph, and requires
-//! that the proof's specification has a matching step and that its invariant holds. The invariant
-//! is a list of *clauses*. `KLOG` specifies klog as it ships, and `PLAIN` klog without epoch starts
-//! and objections.
 
 use klog_check::names;
 use klog_check::prove::{KLOG, PLAIN, UNTIED_STEP, changes, models_of_every_step, spec, spec_of};

@@ -1,8 +1,4 @@
 //! `check run --engine walks`, and the walks that `check run` takes without being asked.
-//!
-//! A walk is a random path through the model. Walks reach clusters that are too large to search,
-//! but they prove nothing. So they count as incomplete unless they find a violation, or a loss that
-//! the settings allow (*outside the guarantee*).
 
 use serde_json::Value;
 use tempfile::tempdir;

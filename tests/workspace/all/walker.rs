@@ -1,8 +1,4 @@
 //! Checks the model, the proof and the real code against each other, on the same long walks.
-//!
-//! A walk is a random path through the model. The *tie* checks that each of its steps is a step of
-//! the proof's specification. The *replay* takes the same steps on the real code, and compares the
-//! states.
 
 use std::collections::BTreeMap;
 

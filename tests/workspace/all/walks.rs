@@ -1,9 +1,5 @@
 //! Random walks through the model, tied to the proof and replayed on the real code.
 //!
-//! To *tie* a walk is to check that the proof's specification allows each of its steps. A *fault*
-//! is a deliberately broken rule of the model. The real code has no faults, so it must diverge from
-//! a faulty model, at the step that the trace predicts.
-//!
 //! The committed traces cover chosen cases, and the walks cover others. The same seed gives the
 //! same walks.
 

@@ -1,13 +1,4 @@
 //! Tests the rules by which replicas check each other, in the model and on the real code.
-//!
-//! A disk is *wrong* if it changes behind its broker's back. It is either *rolled back* to an
-//! earlier state, such as an empty one, or *altered*. A replica *objects* to a leader that lacks
-//! committed records. That starts a *dispute*, which the controller settles by comparing the logs.
-//! The *ghost* is the model's record of what really happened, including each *exemption*, which
-//! excuses a loss.
-//!
-//! `one-copy-suffices` is the property that a record survives as long as one copy of it does. An
-//! *epoch start* is the controller's record of the offset at which a leader epoch began.
 
 use klog_conform::lockstep;
 use klog_model::Protocol;

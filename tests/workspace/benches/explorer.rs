@@ -1,9 +1,6 @@
-//! The latency of the Explorer, in the profile of `cargo run`: `cargo bench --bench
-//! explorer --profile dev`.
+//! The latency of the Explorer, in the profile of `cargo run`. Each is printed with its target.
 //!
-//! The Explorer is the browser view of the model. A *story* is a stored path that it shows step by
-//! step, and in *free play* the page takes steps by itself. A *line* is one rule that a user types
-//! to change the protocol. Each latency is printed with its target.
+//! Run it with `cargo bench --bench explorer --profile dev`.
 
 #[path = "../browser/long_path.rs"]
 mod long_path;

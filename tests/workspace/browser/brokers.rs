@@ -1,6 +1,4 @@
 //! The menu of a broker in the picture, by mouse and by keyboard.
-//!
-//! `go` presses a key, and waits until the page shows the step with the given number.
 
 use crate::chromium::Chromium;
 use crate::{Explorer, go, screenshot_path};

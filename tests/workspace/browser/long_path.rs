@@ -1,7 +1,6 @@
 //! Renders Explorer pages for paths of any length, without a server.
 //!
-//! The Explorer is the web page of `check explore`. Its link holds a path through the model, and
-//! `at` says which step of it is shown. These pages use the first scenario and the first protocol.
+//! These pages use the first scenario and the first protocol.
 
 use klog_check::explorer::library::Library as _;
 use klog_check::explorer::link::StepCode;

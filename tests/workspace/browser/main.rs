@@ -1,9 +1,7 @@
 //! The Explorer in a real browser: keyboard, links, accessibility and layout. Needs Debian's
 //! `chromium`.
 //!
-//! The Explorer is the web page of `check explore`. A link holds all of its state: `of` names a
-//! scenario or a story (a prepared trace with captions), `rules` the protocol, and `at` the step
-//! that is shown. The tests drive the page by running JavaScript in it.
+//! The tests drive the page by running JavaScript in it.
 
 mod brokers;
 mod chromium;

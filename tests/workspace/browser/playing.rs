@@ -1,8 +1,5 @@
 //! Tests a new user's path: click a question on the first page, watch the trace, and read why the
 //! record was lost.
-//!
-//! In *free play* the cluster runs by itself, and the user makes *moves*, such as killing a broker.
-//! `go` presses a key, and waits for the step with the given number.
 
 use serde_json::json;
 

@@ -1,8 +1,4 @@
 //! Five tasks of a newcomer, with the clicks that each takes. Also saves their screenshots.
-//!
-//! `click` and `follow` click on the element with a CSS selector, and `follow` then waits for the
-//! next page. `watch` waits until a path has played, and returns the account of its ending. `go`
-//! presses a key, and waits for the step with the given number.
 
 use std::fs;
 

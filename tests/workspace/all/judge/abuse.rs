@@ -3,13 +3,8 @@
 //! The judge allows some kinds of step that the model lacks. In these tests the harness misuses
 //! such steps while driving correct replica and controller code. The judge must reject the runs.
 //!
-//! The harness is `Shell`, which plays the part of three broker processes and writes the logs that
-//! the judge reads. A test misuses a step only if `is_honest` is false, so each one also shows that
-//! the honest run is accepted.
-//!
-//! Its `announce` takes a step of the controller and tells the brokers, and `decide` only takes the
-//! step. `restart(id, n)` starts a broker without its last `n` batches. `watch()` returns the
-//! writer of a broker's process log. A *proposal* is a leader's request to change the ISR.
+//! A test misuses a step only if `is_honest` is false, so each one also shows that the honest run
+//! is accepted.
 
 use klog::controller::{ControllerInput, LogReport, UncleanElection};
 use klog::replica::io::Notice;

@@ -1,8 +1,4 @@
 //! The changes that `conform accept` allows a log cleaner to make in a compacted partition.
-//!
-//! The cleaner removes or rewrites committed batches, so a compacted log has gaps. It notes in the
-//! process log how far it has cleaned (`compacted`). `only_honestly` runs each test twice: the
-//! judge must accept the honest run, and reject the other with the given words.
 
 use klog::controller::ControllerInput;
 use klog::replica::io::ReplicaInput;

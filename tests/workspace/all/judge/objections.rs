@@ -1,9 +1,4 @@
 //! Altered disks, and replicas that object to their leader.
-//!
-//! A disk is *altered* if someone changes it behind the broker's back, as when a backup is
-//! restored. A replica *objects* when it has committed records that its leader lacks, and the
-//! controller then elects a leader by comparing the logs. `only_honestly` runs each test twice: the
-//! judge must accept the honest run, and reject the other with the given words.
 
 use klog::controller::{CheckInput, ControllerInput, LogReport};
 use klog::replica::io::ReplicaInput;

@@ -1,7 +1,4 @@
-//! Runs of real processes, judged after they exit.
-//!
-//! Each broker writes a log of its steps. The judge (`conform accept`) checks that the model allows
-//! them all.
+//! Runs of real processes, judged by `conform accept` after they exit.
 
 use std::fs;
 use std::path::Path;

@@ -1,12 +1,4 @@
 //! Reassigned partitions and replaced disks: when a broker may lose a log, and what it may restore.
-//!
-//! `only_honestly` runs each test twice: the judge must accept the honest run, and reject the other
-//! with the given words.
-//!
-//! Each such test starts with three brokers that have records. `shell.reassign` changes the
-//! assignment at the controller alone, and `&BROKERS[..2]` is the assignment without `THIRD`.
-//! `remove` deletes a broker's log, and `host` opens it. `restart(id, n)` starts a broker without
-//! its last `n` batches.
 
 use klog::controller::{ControllerInput, UncleanElection};
 use klog::replica::io::ReplicaInput;

@@ -2,9 +2,8 @@
 //! their process logs. A test controls every step, and can make the harness misbehave.
 //!
 //! The state machines do no I/O: they take an input and return effects. The harness plays the
-//! broker around them, with a list of batches as the disk. A `Witness` writes the log of one
-//! process, and a `Watch` writes the lines of one partition into it. In the end the *judge* checks
-//! that the model allows every logged step.
+//! broker around them, with a list of batches as the disk. In the end the judge (`conform accept`)
+//! checks that the model allows every logged step.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver};

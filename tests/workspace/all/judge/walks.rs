@@ -1,8 +1,5 @@
 //! `conform accept` allows random runs of the real replica and controller code, far beyond the
 //! model's bounds.
-//!
-//! The runs are driven by `Shell`, which plays the part of three broker processes and writes the
-//! logs that `conform accept` reads.
 
 use klog::controller::{ControllerInput, UncleanElection};
 use klog::replica::Role;

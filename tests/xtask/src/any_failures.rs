@@ -1,5 +1,5 @@
-//! Counts the known faults, and the mutants that survive `cargo xtask rule-mutants`, which a search for every
-//! combination of failures catches. No scenario is chosen for any of them.
+//! Counts the known faults, and the mutants that survive `cargo xtask rule-mutants`, which a search
+//! for every combination of failures catches. No scenario is chosen for any of them.
 //!
 //! ```text
 //! cargo xtask any-failures [faults | mutants | NAME]...    # over two CPU hours for all

@@ -1,4 +1,4 @@
-//! `cargo xtask cover`: covers every transition (edge) in the fewest steps, and replays those traces.
+//! `cargo xtask cover`: covers every transition (edge) in the fewest steps, and replays the traces.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -65,7 +65,8 @@ fn the_core_set_shows_every_class_of_the_small_scenarios() {
     assert_eq!(missing, Vec::<String>::new());
 }
 
-/// `cargo xtask core` must also work on a small scenario, where short paths reach every class of step.
+/// `cargo xtask core` must also work on a small scenario, where short paths reach every class of
+/// step.
 #[test]
 #[ignore = "slow"]
 fn few_scenarios_have_a_core_set_of_their_own() {
@@ -79,8 +80,8 @@ fn few_scenarios_have_a_core_set_of_their_own() {
     assert!(folder.path().join("delete-past-hw.jsonl").is_file());
 }
 
-/// `cargo xtask core` replaces the traces in a folder with a new *core set*, which covers every class
-/// of step. Even the smallest scenario takes ten seconds, so only a slow test generates one.
+/// `cargo xtask core` replaces the traces in a folder with a new core set. Even the smallest
+/// scenario takes ten seconds, so only a slow test generates one.
 #[test]
 fn core_deletes_no_trace_if_it_refuses_a_scenario() {
     let folder = tempdir().expect("a folder");

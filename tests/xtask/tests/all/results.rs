@@ -1,9 +1,6 @@
 //! `cargo xtask results` checks, updates and prints figures.
 //!
-//! A *figure* is a measured result in docs/results.md, with the commands that measure it. On the
-//! page it stands between two *marks*, `<!-- figure NAME -->` and `<!-- end -->`. With `NAME:
-//! total`, only its one-line form stands there. Most tests use the figure `corrupt`, which is quick
-//! to measure.
+//! Most tests use the figure `corrupt`, which is quick to measure.
 
 use std::fs;
 use std::process::Command;
@@ -111,7 +108,8 @@ fn a_check_that_compares_nothing_does_not_pass() {
 #[test]
 fn an_edit_during_a_measurement_is_kept() {
     let project = project("<!-- figure corrupt -->\n<!-- end -->\n");
-    // `cargo xtask results` asks git for the commit before each figure, and this git edits the page.
+    // `cargo xtask results` asks git for the commit before each figure, and this git edits the
+    // page.
     let git = project.path().join("git");
     fs::write(&git, "#!/bin/sh\necho Edited. >>docs/results.md\nexit 1\n").unwrap();
     assert!(Command::new("chmod").arg("+x").arg(&git).status().unwrap().success());

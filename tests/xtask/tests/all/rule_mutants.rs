@@ -1,11 +1,6 @@
 //! The list of mutants is complete, and the search kills them.
 //!
-//! A *rule* is one decision of the protocol, such as when a follower joins the ISR. A *mutant*
-//! changes one input or the result of one rule, and is named `rule/part/change`. It is *equivalent*
-//! if it returns the same as the rule on every small input. It is *killed* (`Noticed`) if a
-//! scenario then violates a property (`Broken`), no longer reaches a state that it must (`Unseen`),
-//! or panics. `Goal::Violate` is about safety, and `Goal::Lose` about progress. A mutant that
-//! nothing kills is a *survivor*, and must be listed in `SURVIVORS` with a reason.
+//! A mutant that nothing kills must be listed in `SURVIVORS` with a reason.
 
 use std::collections::BTreeSet;
 

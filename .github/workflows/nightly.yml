@@ -20,9 +20,9 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-          - workflow rustdoc released packages
+          - workflow rustdoc packages upgrade-older
           - brokers clients upgrade browser drivers tutorial
-          - engine slow-config slow-model slow-code guides audit walks simulator results kafka
+          - engine slow-config slow-model slow-code tasks guides audit walks simulator results kafka
           - mutants planted former-faults
           - counts million
           - census
@@ -30,7 +30,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The stages `released` and `upgrade` read earlier releases.
+          # The upgrades build earlier releases.
           fetch-depth: 0
           persist-credentials: false
       - run: rustup default 1.95.0

@@ -438,13 +438,13 @@ fn exit_code(error: &DemoError) -> u8 {
 mod tests {
     use std::path::PathBuf;
 
-    
+    use clap::CommandFactory as _;
 
     use super::{Cli, DemoError, exit_code};
 
     #[test]
     fn the_clap_definition_is_valid() {
-        <Cli as clap::CommandFactory>::command().debug_assert();
+        Cli::command().debug_assert();
     }
 
     /// A *claim* is a check that `klog replica-demo` makes of its own run. The codes are those in

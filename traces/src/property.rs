@@ -639,6 +639,7 @@ properties! {
         },
         reasons: {
             FalseAlarm { broker: Node } => "b{broker} objects, although no disk is wrong",
+            FalselyDeposed => "the controller has deposed a leader, although no disk is wrong",
         },
     }
 
@@ -675,8 +676,6 @@ properties! {
             ChoiceUndone { leader: Node, offset: u8, value: u8 } =>
                 "the operator gave up value {value} at offset {offset}, and the current leader \
                  b{leader} has it again",
-            // This is a reason of `no-false-alarm`.
-            FalselyDeposed => "the controller has deposed a leader, although no disk is wrong",
         },
     }
 }

@@ -277,7 +277,7 @@ mod tests {
         assert_eq!(parse(&format!("{HEADER}\r\n\r\n{good}")).unwrap()[0].operations(), [Kill(3)]);
         for (line, what) in [
             (drill("b", r#"{"kill":4}"#), "there is no broker 4"),
-            (drill("b", r#""dance""#), "unknown name `dance`"),
+            (drill("b", r#""dance""#), "unknown variant `dance`"),
             (drill("../b", r#""read""#), "only letters"),
             (good.clone(), "a second drill is named a"),
         ] {

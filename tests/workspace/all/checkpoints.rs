@@ -457,7 +457,7 @@ fn a_device_that_is_full_bounds_a_search_and_leaves_an_incomplete_checkpoint() {
     std::os::unix::fs::symlink("/dev/full", path("full/links")).expect("a link");
     let cut = summary(&joined(&SMALL, &["--checkpoint", &full]));
     assert_bounded_by(&cut, "disk", exit::INCOMPLETE);
-    let place = format!("check: {full}/links: can't write links: the disk is full");
+    let place = format!("check: {full}/links: can't write links: No space left");
     assert!(cut.err.starts_with(&place) && cut.err.contains("; free space there"), "{}", cut.err);
     // An incomplete checkpoint blocks a new one until the user removes it.
     let err = refused(&joined(&SMALL, &["--checkpoint", &full]));

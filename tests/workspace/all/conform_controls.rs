@@ -271,7 +271,7 @@ fn accept_needs_an_acknowledged_record() {
 #[test]
 fn accept_takes_what_simulate_has_kept() {
     let folder = tempdir().unwrap();
-    expect(&conform(&folder, "simulate --seed 7 --out run"), exit::OK, "kept in run");
+    expect(&conform(&folder, "simulate --seed 7 --out run"), exit::OK, "seed 7: passed; kept in");
     expect(&conform(&folder, "accept run"), exit::OK, "1 accepted");
 }
 

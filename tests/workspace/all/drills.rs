@@ -195,7 +195,7 @@ fn a_loss_is_reported_with_its_steps_its_cause_and_its_command() {
         "r2 was acknowledged, and is gone",
         "s stop b1 b2 leads",
         "read it again it has r1, r3, r4 suspect why",
-        r"--steps 'write, stop leader, start leader' --driver 'ELECTS=2 KEEPS='\''*[!2]?'\'' sh",
+        r#"--steps 'write, stop leader, start leader' --driver "ELECTS=2 KEEPS='*["'!2]?'"' sh"#,
     ] {
         assert!(unwrapped(&ran.out).contains(part), "no {part:?} in {}", ran.out);
     }

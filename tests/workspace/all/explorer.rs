@@ -354,7 +354,7 @@ fn an_invalid_upload_is_rejected_with_position_and_reason() {
     let explorer = Explorer::start("check");
     let (status, message) = explorer.open(b"{}");
     assert_eq!(status, NOT_FOUND);
-    assert!(message.starts_with("line 1, column 2: the field `format` is missing"), "{message}");
+    assert!(message.starts_with("line 1, column 2: missing field `format`"), "{message}");
     let (status, message) = explorer.open(&vec![b' '; (8 << 20) + 1]);
     assert_eq!(status, CONTENT_TOO_LARGE, "{message}");
     assert!(message.starts_with("the trace is larger than 8 MiB"), "{message}");

@@ -135,11 +135,3 @@ fn an_earlier_attempt_that_survives_is_no_lost_copy() {
         assert_eq!(ran.code, Some(exit::OK), "{}", ran.out);
     }
 }
-
-#[test]
-fn the_count_of_caught_faults_says_how_many_failures_each_takes() {
-    let ran = run("any_failures", &["acknowledge-on-append"]);
-    let total = "1 of 1 known faults are caught: 1 by any one failure, and 0 more by any two.";
-    assert!(ran.code == Some(exit::OK) && ran.out.contains(total), "{}{}", ran.out, ran.err);
-    assert_eq!(run("any_failures", &["no-such-fault"]).code, Some(exit::BAD_INPUT));
-}

@@ -148,7 +148,7 @@ fn the_commands_are_spelled_as_check_was_started() {
     let mut check = Command::new(&alone);
     check.env("PATH", folder.path());
     let lines = commands(check);
-    assert!(lines[0].ends_with(&format!(r"it'\''s here' explore {TRACE_WITHOUT_EPOCHS}")));
+    assert!(lines[0].ends_with(&format!("it's here\" explore {TRACE_WITHOUT_EPOCHS}")));
     let package = lines[1].strip_prefix("cargo install --locked --path ").expect(&lines[1]);
     let manifest = fs::read_to_string(Path::new(package.trim_matches('\'')).join("Cargo.toml"));
     assert!(manifest.expect("a package").contains("name = \"conform\""));

@@ -136,26 +136,15 @@ fn a_session_that_ends_without_a_trace_is_refused() {
 /// A periodic task need not run. If it runs and has an effect, it must be logged.
 #[test]
 fn a_task_that_did_something_and_is_missing_is_refused() {
-    const HEADER_AND_FOOTER: usize = 2;
     let mut logs = logs(USUAL);
-    let mut missing = None;
-    let mut events = 0;
-    // Remove the first lag check that leaves a proposal pending, and correct that log's footer.
-    for log in &mut logs {
-        let index = log.lines().position(|line| {
-            line.contains(r#""kind":"check-lag""#) && line.contains(r#""pending":{"#)
-        });
-        if let (Some(index), None) = (index, missing) {
-            missing = Some(index);
-            let mut lines: Vec<&str> = log.lines().collect();
-            lines.remove(index);
-            events = lines.len() - HEADER_AND_FOOTER;
-            let last = format!("{{\"events\":{events}}}");
-            *lines.last_mut().expect("a last line") = &last;
-            *log = lines.join("\n") + "\n";
-        }
-    }
-    assert!(missing.is_some() && events > 0);
+    let proposes =
+        |line: &str| line.contains(r#""kind":"check-lag""#) && line.contains(r#""pending":{"#);
+
+    // Keep the first proposal that a lag check has made, but name another task as its cause.
+    let log = logs.iter_mut().find(|log| log.lines().any(proposes)).expect("a proposal");
+    let line = log.lines().find(|line| proposes(line)).expect("a proposal").to_owned();
+    *log = log.replacen(&line, &line.replacen("check-lag", "checkpoint", 1), 1);
+
     assert!(rejection(&logs).is_some());
 }
 

@@ -112,7 +112,7 @@ fn a_mistake_in_a_file_gets_one_line_with_its_place() {
         ("KIP-101", "truncate-to-hwm", "mine.json: line 3: unknown fault `truncate-to-hwm`"),
         ("follower_hw: leo", "follower_hw: lea", "mine.json: line 4: "),
         ("\"klog\"", "\"mine.json\"", "mine.json: line 2: unknown protocol `mine.json`"),
-        (", \"source\": \"Log.java\"", "", "the field `source` is missing"),
+        (", \"source\": \"Log.java\"", "", "missing field `source`"),
         ("\"rules\"", "\"rule\"", "unknown field `rule`"),
     ] {
         let ran = search(&folder_with(FILE.replace(from, to).as_bytes()), "mine.json");

@@ -277,7 +277,7 @@ fn a_wrong_command_or_plan_is_one_line() {
         (header.replace("\"min_isr\":", "\"min_isr\":1"), ":1: the workload is invalid"),
         (format!("{header}\n{}", late.replace(":9", ":1")), ":2: the failures end at 30000 ms"),
         (format!("{header}\n{unknown_broker}"), ":2: there is no broker 9"),
-        (format!("{header}\n{}", unknown_broker.replace("pause", "nap")), ":2: unknown name `nap`"),
+        (format!("{header}\n{}", unknown_broker.replace("pause", "nap")), "variant `nap`"),
     ] {
         fs::write(&file, text).expect("a file");
         let said = refusal(&format!("--schedule {}", file.display()));

@@ -29,7 +29,7 @@ fn every_stage_runs_in_the_gate_or_every_night() {
     let defined = script.lines().filter_map(|line| line.strip_prefix("stage_")?.split('(').next());
     // `slow` stands for several stages.
     let defined = defined.filter(|stage| *stage != "slow");
-    let lists = ["GATE", "THOROUGH", "BESIDE", "LAST", "LONG"];
+    let lists = ["GATE", "THOROUGH", "LAST", "LONG"];
     assert_eq!(sorted(defined), listed(&script, &lists));
 
     // One workflow runs the gate, and the jobs of the nightly one run all other stages.
@@ -80,11 +80,11 @@ fn a_failure_ends_the_gate_but_not_the_thorough_stages() {
     let ran = with_empty_stages("FAILS=clippy .ci/run --all");
     assert_eq!((ran.code, timed(&ran)), (Some(FAILED), vec!["clippy", "format"]));
 
-    // After a failure in `THOROUGH` or in `BESIDE`, all other stages still run.
+    // After a failure in `THOROUGH`, all other stages still run.
     let script = read(".ci/run");
-    for stage in ["engine", "packages"] {
+    for stage in ["engine", "workflow"] {
         let ran = with_empty_stages(&format!("FAILS={stage} .ci/run --all"));
-        assert_eq!(timed(&ran), listed(&script, &["GATE", "THOROUGH", "BESIDE", "LAST"]));
+        assert_eq!(timed(&ran), listed(&script, &["GATE", "THOROUGH", "LAST"]));
         assert_eq!(ran.code, Some(FAILED));
         assert!(ran.err.ends_with(&format!("FAILED: .ci/run {stage}\n")), "{}", ran.err);
     }
@@ -97,9 +97,9 @@ fn a_change_runs_the_stages_that_it_can_affect() {
         ("model/check/src/config/advice.rs", "slow-config", "slow-model"),
         ("impl/core/src/replica.rs", "mutants", "kafka"),
         ("model/src/rules.rs", "kafka", "brokers"),
-        ("traces/src/compat.rs", "released", "engine"),
+        ("traces/src/legacy.rs", "conform", "engine"),
         ("model/engine/README.md", "rustdoc", "clippy"),
-        ("impl/src/main.rs", "packages", "engine"),
+        ("tests/xtask/src/record.rs", "tasks", "engine"),
         ("docs/checking.md", "guides", "clippy"),
     ] {
         let ran = after_an_edit_of(path);

@@ -293,14 +293,20 @@ fn supplies(later: &Event, waiting: &Event) -> bool {
 fn supplies_replica(later: &Event, input: &ReplicaInput) -> bool {
     match (input, later) {
         (ReplicaInput::Metadata { image, .. }, _) => publishes(later, image),
-        (ReplicaInput::Fetch { fetch: wanted, .. }, Event::Line(Line::Step(step))) => step
-            .did
-            .iter()
-            .any(|effect| matches!(effect, ReplicaEffect::SendFetch { fetch, .. } if fetch == wanted)),
-        (ReplicaInput::FetchAnswer { request, .. }, Event::Line(Line::Step(step))) => match &step.took {
-            ReplicaInput::Fetch { fetch, .. } | ReplicaInput::Reread { fetch, .. } => fetch == request,
-            _ => false,
-        },
+        (ReplicaInput::Fetch { fetch: wanted, .. }, Event::Line(Line::Step(step))) => {
+            step.did.iter().any(|effect| match effect {
+                ReplicaEffect::SendFetch { fetch, .. } => fetch == wanted,
+                _ => false,
+            })
+        }
+        (ReplicaInput::FetchAnswer { request, .. }, Event::Line(Line::Step(step))) => {
+            match &step.took {
+                ReplicaInput::Fetch { fetch, .. } | ReplicaInput::Reread { fetch, .. } => {
+                    fetch == request
+                }
+                _ => false,
+            }
+        }
         (
             ReplicaInput::AlterPartitionAnswer { answer: wanted, .. },
             Event::Line(Line::Decided(decision)),
@@ -330,10 +336,12 @@ fn publishes(event: &Event, wanted: &MetadataImage) -> bool {
 /// Whether the `later` line may be the cause of this input of the controller.
 fn supplies_controller(later: &Line, input: &ControllerInput) -> bool {
     match (input, later) {
-        (ControllerInput::AlterPartition { request, .. }, Line::Step(step)) => step
-            .did
-            .iter()
-            .any(|effect| matches!(effect, ReplicaEffect::SendAlterPartition { proposal: sent } if sent == request)),
+        (ControllerInput::AlterPartition { request, .. }, Line::Step(step)) => {
+            step.did.iter().any(|effect| match effect {
+                ReplicaEffect::SendAlterPartition { proposal } => proposal == request,
+                _ => false,
+            })
+        }
         // A registration waits for the end of the broker's previous process.
         (ControllerInput::Register { .. }, Line::End { .. }) => true,
         _ => false,

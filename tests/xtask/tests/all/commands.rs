@@ -50,6 +50,13 @@ fn rule_mutants_kills_those_of_one_rule() {
 }
 
 #[test]
+fn any_failures_says_how_many_failures_each_fault_takes() {
+    let total = "1 of 1 known faults are caught: 1 by any one failure, and 0 more by any two.";
+    expect("any-failures acknowledge-on-append", exit::OK, total);
+    expect("any-failures no-such-fault", exit::BAD_INPUT, "no-such-fault");
+}
+
+#[test]
 fn bench_measures_a_search() {
     let ran = run("xtask", &["bench", "--case", "partition/1"]);
     let measured: Value = serde_json::from_str(&ran.out).expect(&ran.err);

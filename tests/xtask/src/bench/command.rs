@@ -210,7 +210,7 @@ pub fn run(command: &Args) -> CommandResult {
 
     if !IS_RELEASE {
         print_error(
-            "check: this build is only partly optimised; measure with `cargo run --release`",
+            "xtask: this build is only partly optimised; use `cargo run --release -p xtask`",
         );
     }
     let mut document = Document { benches: Vec::new(), load: Vec::new() };

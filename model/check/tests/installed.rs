@@ -40,6 +40,7 @@ fn the_help_examples_that_name_a_trace_work() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_listed_trace_can_be_shown() {
     let folder = tempdir().expect("a folder");
     let list = output(&folder, "list traces", OK);

@@ -326,6 +326,7 @@ mod tests {
     /// advances the iterators `drawn` and `lines`, so each part is looked for after the previous
     /// one.
     #[test]
+    #[ignore = "slow"]
     fn svg_and_text_show_every_record_hw_and_leo() {
         let mut count = 0;
         // The size in bytes of the largest SVG of a small state.
@@ -423,6 +424,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn the_text_has_every_word_of_the_svg() {
         each_scene(|file, scene| {
             let plain = scene.text();

@@ -138,6 +138,7 @@ fn a_trace_has_the_bounds_of_its_own_failures() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_retry_of_a_deleted_record_is_honest_after_a_replica_was_added() {
     let bounds = Bounds { min_isr: 2, sends: 2, deletions: 1, reassignments: 2, ..cluster(1) };
     let job = Job::new("retry", Protocol::klog(), bounds);

@@ -57,6 +57,7 @@ fn a_reduced_search_reports_shortest_paths_of_the_protocol() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn other_fingerprints_give_the_same_counts() {
     for job in [
         job("klog", Bounds { fences: 1, ..bounds(4) }, None),

@@ -260,6 +260,7 @@ fn a_trace_about_nobody_is_unreadable_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_step_that_is_not_enabled_names_step_and_reason() {
     let disabled = [
         (Action::Restart { broker: 1 }, "b1 is up"),

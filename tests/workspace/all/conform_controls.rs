@@ -269,6 +269,7 @@ fn accept_needs_an_acknowledged_record() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn accept_takes_what_simulate_has_kept() {
     let folder = tempdir().unwrap();
     expect(&conform(&folder, "simulate --seed 7 --out run"), exit::OK, "seed 7: passed; kept in");

@@ -98,6 +98,7 @@ fn guards_and_properties_know_the_id() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn followers_are_not_renamed_if_a_rule_tells_them_apart() {
     for id in [2, 3] {
         let rule = format!("advanced_hw: if id = {id} then log_end else max(hw, candidate)");

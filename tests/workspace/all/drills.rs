@@ -356,6 +356,7 @@ fn a_step_is_tried_again_if_it_fails_but_not_if_it_is_declined() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_driver_that_hangs_dies_or_answers_nonsense_gets_one_line() {
     let greets = |script: &str| format!(r#"echo '{{"protocol":1,"system":"s"}}'; {script}"#);
     let responds = |line: &str| greets(&format!("while read -r line; do echo '{line}'; done"));

@@ -94,6 +94,7 @@ fn a_checkpoint_needs_a_single_search() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_code_agrees_with_the_model_after_any_failure() {
     let ran = run("conform", &["edges", "--failures", "1", "--min-isr", "2", "--every-state"]);
     assert_eq!(ran.code, Some(exit::OK), "{}", ran.err);

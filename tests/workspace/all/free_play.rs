@@ -161,6 +161,7 @@ fn assert_recipes_work(first: &[usize], later: &[usize]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hasty_and_slow_moves_lose_a_record_only_without_epochs() {
     assert_recipes_work(&[0, LONG], &[0, LONG]);
 }

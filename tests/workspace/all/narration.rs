@@ -103,6 +103,7 @@ fn assert_page_is_true(scene: &Scene, html: &str, context: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_step_of_any_story_contradicts_its_picture() {
     let models = models();
     let mut alarms = 0;

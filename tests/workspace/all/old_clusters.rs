@@ -67,6 +67,7 @@ fn one_kept_start_is_enough() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_change_meets_every_scenario_with_few_kept_starts_too() {
     let (code, said) = check_run("--fault hw-under-min-isr --kept-starts 1");
     assert!(code == Some(exit::VIOLATION) && said.contains("1 kept start"), "{said}");

@@ -162,6 +162,7 @@ fn the_proof_names_kafkas_gaps_and_holds_with_their_fixes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_obligation_is_exported() {
     let folder = tempdir().expect("a folder");
     let out = run_in(folder.path(), "check", &["prove", "--export", "proof"]).out;

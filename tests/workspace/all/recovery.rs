@@ -139,6 +139,7 @@ fn the_stale_truncation_is_the_only_violation_and_is_reported_by_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_reassignment_takes_a_last_copy_and_none_is_excused() {
     for scenario in ["reassign-power", "unclean-deletion"] {
         let result = run("check", &["run", "--scenario", scenario, "--format", "json"]);

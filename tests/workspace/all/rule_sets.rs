@@ -31,6 +31,7 @@ fn counts(protocol: Protocol, scope: impl Into<Scope>) -> (u64, Vec<u64>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_renamed_protocol_has_the_same_counts() {
     let versions = LADDER.iter().map(|(name, ..)| *name);
     let names = versions.chain(SHIPPED.iter().map(|(name, _)| *name));

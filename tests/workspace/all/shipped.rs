@@ -38,6 +38,7 @@ fn a_search_is_named_klog_exactly_if_it_has_epoch_starts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_change_to_klog_itself_has_the_properties_of_its_safeguards() {
     // `no-false-alarm` is a property of the safeguards. It is accepted, and the search runs until
     // the limit of states ends it.

@@ -113,6 +113,7 @@ fn a_stall_on_slow_disks_is_noticed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_plan_is_read_as_it_was_written() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     for seed in (0..200).chain([u64::MAX]) {

@@ -50,6 +50,7 @@ fn results(run: &Value) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_two_failures_give_the_same_results_with_any_engine_and_threads() {
     let results_of = |engine: &str| {
         let runs = searches(

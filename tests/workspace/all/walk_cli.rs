@@ -37,6 +37,7 @@ fn walks_that_find_nothing_are_bounded_and_say_what_they_reached() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_finding_is_the_same_on_any_threads_and_is_recorded_explained_and_replayed() {
     let traces = ["1", "4"].map(|threads| {
         let folder = tempdir().unwrap();

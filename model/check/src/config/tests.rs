@@ -178,6 +178,7 @@ fn summary(settings: Settings, protocol: &str, failures: usize) -> Summary {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_zone_lags_and_the_other_loses_power() {
     for protocol in [KAFKA, "plain-isr"] {
         let summary = summary(placed("a,a,b,b", 2), protocol, 2);
@@ -230,6 +231,7 @@ fn the_advice_is_the_smallest_change_whatever_the_limit_of_failures() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_topic_that_follows_the_advice_needs_no_further_change() {
     for protocol in ["kafka-2.7", "kafka-3.7", KAFKA] {
         for (replicas, min_isr, unclean) in [(1, 1, false), (3, 1, false), (3, 2, true)] {

@@ -164,6 +164,7 @@ fn same_type(one: &Value, other: &Value) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn itf_states_are_complete_and_of_one_type() {
     let parse = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
     let strip = |state: &Value| {

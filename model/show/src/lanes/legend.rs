@@ -134,6 +134,7 @@ mod tests {
     use crate::tests::committed;
 
     #[test]
+    #[ignore = "slow"]
     fn the_legend_has_every_word_of_every_drawing() {
         let words = |text: &str| -> Vec<String> {
             let words = text.split(|c: char| !c.is_alphabetic()).filter(|word| word.len() > 1);

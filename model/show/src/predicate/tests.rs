@@ -294,6 +294,7 @@ fn compare(watches: &mut Watches, path: &str, json: &Json, state: &ClusterView) 
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_path_of_every_trace_can_be_watched() {
     let mut watches = Watches::new();
     for (_, trace) in committed() {

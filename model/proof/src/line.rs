@@ -4,8 +4,8 @@
 //! An expression may be `none`, which logic lacks. So a translated `Value` pairs its terms with the
 //! condition under which it is present.
 
-use klog_show::predicate::formula::{Arithmetic, Formula, Term as Syntax};
-use klog_show::predicate::{Operator, Value as Literal};
+use klog_show::predicate::formula::Formula;
+use klog_show::predicate::{Arithmetic, Operator, Term as Syntax, Value as Literal};
 
 use crate::term::{Op, Sort, Term};
 
@@ -169,7 +169,7 @@ fn translate(syntax: &Syntax, facts: &[Value]) -> Translated<Value> {
         Syntax::Compare(operator, operands) => compare(*operator, operands, facts)?.into(),
         Syntax::Compute(arithmetic, operands) => {
             let [left, right] = &**operands;
-            compute(*arithmetic, translate(left, facts)?, translate(right, facts)?)
+            compute(*arithmetic, translate(left, facts)?, translate(right, facts)?)?
         }
         Syntax::Pair(operands) => {
             // A pair that contains `none` is invalid, just like a pair with a negative number.
@@ -179,6 +179,7 @@ fn translate(syntax: &Syntax, facts: &[Value]) -> Translated<Value> {
             Value { is_some: Term::truth(true), parts: vec![first, second] }
         }
         Syntax::Set(_) => return Err("use a set only as in `x in {1, 2}`"),
+        Syntax::OfCluster(_) => return Err("a rule reads only its facts"),
     };
 
     let total_size = size(&value.is_some) + value.parts.iter().map(size).sum::<usize>();
@@ -193,14 +194,15 @@ fn size(term: &Term) -> usize {
 }
 
 /// Applies an arithmetic operator. The result is `none` if either operand is.
-fn compute(arithmetic: Arithmetic, left: Value, right: Value) -> Value {
+fn compute(arithmetic: Arithmetic, left: Value, right: Value) -> Translated<Value> {
     let result = match arithmetic {
         Arithmetic::Add => Term::new(Op::Add, Sort::Int, [left.part(0), right.part(0)]),
         Arithmetic::Subtract => Term::new(Op::Subtract, Sort::Int, [left.part(0), right.part(0)]),
+        Arithmetic::Multiply => return Err("write a product as a sum"),
         Arithmetic::Min => left.part(0).min(right.part(0)),
         Arithmetic::Max => left.part(0).max(right.part(0)),
     };
-    Value { is_some: left.is_some.and(right.is_some), parts: vec![result] }
+    Ok(Value { is_some: left.is_some.and(right.is_some), parts: vec![result] })
 }
 
 fn if_else(test: &Term, yes: Value, no: Value) -> Value {

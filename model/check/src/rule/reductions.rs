@@ -71,7 +71,8 @@ pub fn hidden_from(protocol: &Protocol) -> Option<&'static str> {
 }
 
 pub fn reads_hidden_field(predicate: &Predicate) -> bool {
-    HIDDEN_FIELDS.iter().any(|field| predicate.reads_of_broker(field))
+    let read = predicate.fields();
+    HIDDEN_FIELDS.iter().any(|field| read.contains(&format!("broker.{field}")))
 }
 
 /// Whether merged steps may hide states that differ in more than the [`HIDDEN_FIELDS`].

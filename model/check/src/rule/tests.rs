@@ -406,7 +406,7 @@ fn a_bad_line_gets_its_place_and_a_remedy() {
     for (line, expected) in [
         ("leo >= hw", "write NAME: EXPRESSION"),
         ("join: true", "did you mean `joins` (whether a follower"),
-        ("joins:", "at the end: expected a fact or a value"),
+        ("joins:", "at the end: expected a name or a value"),
         ("joins: leo >= hwm", "at `hwm`: unknown name `hwm`; did you mean `hw`?"),
         ("joins: b1.hw = 0", "`check list rules joins` has its facts"),
         ("joins: leo", "expected true or false, found a number"),

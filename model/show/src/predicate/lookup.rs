@@ -19,18 +19,21 @@ use super::Value;
 pub enum Step {
     Field(String),
     Index(usize),
+    /// The index with this number among those that the caller has computed.
+    Computed(usize),
     Len,
 }
 
 /// Returns the value at `steps` in `from`. `unset` is returned if serde skips the last field
 /// because it has its default value.
-pub fn lookup<T: Serialize>(from: &T, steps: &[Step], unset: &Value) -> Value {
-    from.serialize(Lookup { steps, unset }).expect("observations are plain data")
+pub fn lookup<T: Serialize>(from: &T, steps: &[Step], indices: &[usize], unset: &Value) -> Value {
+    from.serialize(Lookup { steps, indices, unset }).expect("observations are plain data")
 }
 
 #[derive(Clone, Copy)]
 struct Lookup<'p> {
     steps: &'p [Step],
+    indices: &'p [usize],
     /// The result if the path leads to a field that serde skips.
     unset: &'p Value,
 }
@@ -39,6 +42,14 @@ impl<'p> Lookup<'p> {
     /// Returns the scalar `value` if the path ends here, and `none` otherwise.
     fn scalar(self, value: Value) -> Value {
         if self.steps.is_empty() { value } else { Value::None }
+    }
+
+    fn index(self, step: &Step) -> Option<usize> {
+        match *step {
+            Step::Index(index) => Some(index),
+            Step::Computed(number) => Some(self.indices[number]),
+            Step::Field(_) | Step::Len => None,
+        }
     }
 
     /// Begins a list. Room for its elements is needed only if the path ends at the list itself.
@@ -231,7 +242,7 @@ impl SerializeSeq for Elements<'_> {
         // element that it names, and skip the others.
         match self.lookup.steps.split_first() {
             None => self.all.push(value.serialize(self.lookup)?),
-            Some((Step::Index(index), steps)) if *index == self.count => {
+            Some((step, steps)) if self.lookup.index(step) == Some(self.count) => {
                 self.found = value.serialize(Lookup { steps, ..self.lookup })?;
             }
             _ => {}

@@ -5,17 +5,19 @@
 //! [`lookup`] later follows through the serialized form of a state. Serde leaves out a field that
 //! has its default value, so a path also remembers that default, as `unset`.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use klog_trace::action::Node;
 use klog_trace::usage::spelled;
-use klog_trace::{BrokerView, ControllerView, Ghost, Role, World};
+use klog_trace::{BrokerView, ControllerView, Ghost, Role};
 use schemars::schema_for;
+use serde::Serialize;
 use serde_json::Value as Json;
 
 use super::Value;
+use super::error::{Mistake, any_of, suggestions};
 use super::lookup::{Step, lookup};
-use super::parse::{any_of, suggestions};
 
 /// One segment of a path as written, with its byte offset.
 #[derive(Clone, Copy, Debug)]
@@ -29,28 +31,13 @@ pub enum Name<'t> {
     /// The name of a field, a broker or the controller.
     Word(&'t str),
     Index(usize),
-}
-
-/// Why a path cannot be resolved.
-#[derive(Debug)]
-pub struct PathError {
-    /// The byte offset of the segment that is wrong.
-    pub at: usize,
-    pub message: String,
-    /// Similar known names.
-    pub suggestions: Vec<String>,
-}
-
-impl Segment<'_> {
-    fn error(&self, message: String, suggestions: Vec<String>) -> PathError {
-        PathError { at: self.at, message, suggestions }
-    }
+    /// An index that is an expression, with its number among those of the written path.
+    Computed(usize),
 }
 
 #[derive(Clone, Copy, Debug)]
 pub enum Root {
-    /// The broker with this id. `None` stands for the variable of `some broker` or `all broker`.
-    Broker(Option<Node>),
+    Broker,
     Controller,
     Ghost,
 }
@@ -60,7 +47,7 @@ enum Accessor {
     /// A serialized field.
     Field { steps: Vec<Step>, unset: Value },
     /// One of [`COMPUTED`].
-    Computed(Getter),
+    Computed(&'static str, Getter),
 }
 
 type Getter = fn(Node, &BrokerView) -> Value;
@@ -68,7 +55,7 @@ type Getter = fn(Node, &BrokerView) -> Value;
 /// A resolved path.
 #[derive(Clone, Debug)]
 pub struct Path {
-    root: Root,
+    pub root: Root,
     accessor: Accessor,
     /// The type of the value that the path refers to.
     pub ty: Type,
@@ -96,111 +83,144 @@ fn epoch(view: &BrokerView) -> Value {
 }
 
 impl Path {
-    /// Resolves a non-empty path. Within a quantifier, a bare field name refers to the bound
-    /// broker.
-    pub fn of(segments: &[Segment<'_>], quantified: bool) -> Result<Self, PathError> {
-        let (first, rest) = segments.split_first().expect("a path has a part");
-        let Name::Word(word) = first.name else {
-            return Err(first.error("a path begins with a name".into(), Vec::new()));
-        };
-        if let Some(id) = broker(word) {
-            return Self::below(Root::Broker(Some(id)), rest);
-        }
-
-        let word = &respelled(word, &root_names(quantified))[..];
-        if word == "controller" {
-            return Self::below(Root::Controller, rest);
-        }
-        // A bare field has no segment for its root, so all segments are passed on. A field of the
-        // bound broker takes precedence over one of the ghost state.
-        if quantified && field_names(Root::Broker(None)).iter().any(|name| name == word) {
-            return Self::below(Root::Broker(None), segments);
-        }
-        if Schema::ghost().field(word).is_some() {
-            return Self::below(Root::Ghost, segments);
-        }
-
-        // The path is invalid. If `hw` was written for `b1.hw`, say, suggest that.
-        let qualified = qualified(word);
-        if !qualified.is_empty() {
-            return Err(first.error(format!("`{word}` must be qualified"), qualified));
-        }
-        let names = root_names(quantified);
-        Err(first.error(format!("unknown name `{word}`"), suggestions(word, &names)))
-    }
-
     /// Resolves the segments that follow a root, such as `log[0].value` after `b1`.
-    fn below(root: Root, segments: &[Segment<'_>]) -> Result<Self, PathError> {
+    pub fn below(root: Root, segments: &[Segment<'_>]) -> Result<Self, Mistake> {
         // A broker's shorthand fields are not in the schema.
         if let Some((first, rest)) = segments.split_first()
-            && let (Root::Broker(_), Name::Word(word)) = (root, first.name)
-            && let Some((_, ty, getter)) =
+            && let (Root::Broker, Name::Word(word)) = (root, first.name)
+            && let Some((name, ty, getter)) =
                 COMPUTED.iter().find(|(name, ..)| spelled(abbreviated(word), [*name]).is_some())
         {
             return match rest.first() {
-                Some(segment) => Err(segment.error(format!("`{word}` has no fields"), Vec::new())),
-                None => Ok(Self { root, accessor: Accessor::Computed(*getter), ty: ty.clone() }),
+                Some(segment) => Err(Mistake::new(segment.at, format!("`{word}` has no fields"))),
+                None => {
+                    Ok(Self { root, accessor: Accessor::Computed(name, *getter), ty: ty.clone() })
+                }
             };
         }
 
         // Walk down the schema, one segment at a time. The first field may be short for a longer
         // path, as `isr` is for `image.isr`, so the root resolves that one.
-        let mut resolver =
-            Resolver { schema: Some(root.schema()), steps: Vec::new(), unset: Value::None };
+        let mut descent =
+            Descent { schema: Some(root.schema()), steps: Vec::new(), unset: Value::None };
         for segment in segments {
-            let is_first = resolver.steps.is_empty();
+            let is_first = descent.steps.is_empty();
             let outcome = match segment.name {
                 Name::Word(word) if is_first => {
-                    root.enter(&mut resolver, &respelled(word, &field_names(root)))
+                    root.enter(&mut descent, &respelled(word, &field_names(root)))
                 }
-                Name::Word(word) => resolver.field(word),
-                Name::Index(index) => resolver.index(index),
+                Name::Word(word) => descent.field(word),
+                Name::Index(index) => descent.index(index),
+                Name::Computed(_) => descent.computed_index(),
             };
-            outcome.map_err(|(message, suggestions)| segment.error(message, suggestions))?;
+            outcome.map_err(|(message, suggestions)| Mistake {
+                at: segment.at,
+                message,
+                suggestions,
+            })?;
         }
 
-        let ty = match resolver.schema {
+        let ty = match descent.schema {
             Some(schema) => schema.ty(),
             // The path ends in `.len`.
             None => Type::Number,
         };
         Ok(Self {
             root,
-            accessor: Accessor::Field { steps: resolver.steps, unset: resolver.unset },
+            accessor: Accessor::Field { steps: descent.steps, unset: descent.unset },
             ty,
         })
     }
 
-    /// Whether the path is a bare field, of the broker that a quantifier binds.
-    pub fn is_of_bound_broker(&self) -> bool {
-        matches!(self.root, Root::Broker(None))
-    }
-
-    /// Whether the path leads into this stored field of a broker, or is a broker's whole state.
-    pub fn covers_broker_field(&self, field: &str) -> bool {
-        let (Root::Broker(_), Accessor::Field { steps, .. }) = (self.root, &self.accessor) else {
-            return false;
+    /// Names the field that the path leads into, such as `broker.log`. An id is no field.
+    pub fn field(&self) -> Option<String> {
+        let name = match &self.accessor {
+            Accessor::Computed(name, _) => Some(*name),
+            Accessor::Field { steps, .. } => match &steps[..] {
+                [Step::Field(inner), Step::Field(name), ..] if self.root.inner() == Some(inner) => {
+                    Some(name.as_str())
+                }
+                [Step::Field(name), ..] => Some(name.as_str()),
+                _ => None,
+            },
         };
-        steps.first().is_none_or(|step| matches!(step, Step::Field(name) if name == field))
-    }
-
-    /// Returns the path's value in a state. `bound_broker` is the broker bound by the innermost
-    /// quantifier.
-    pub fn value<W: World>(&self, world: &W, bound_broker: Option<Node>) -> Value {
-        let Root::Broker(named) = self.root else {
-            let Accessor::Field { steps, unset } = &self.accessor else { return Value::None };
-            return match self.root {
-                Root::Controller => lookup(world.controller(), steps, unset),
-                _ => lookup(world.ghost(), steps, unset),
-            };
+        let name = match name {
+            Some("id") => return None,
+            Some("leo") => Some("log"),
+            Some("leader_epoch") => Some("epoch"),
+            other => other,
         };
 
-        let existing = named.or(bound_broker).filter(|id| *id <= world.brokers());
-        let Some(id) = existing else { return Value::None };
+        let owner = match self.root {
+            Root::Broker => Some("broker"),
+            Root::Controller => Some("controller"),
+            Root::Ghost => None,
+        };
+        Some(owner.into_iter().chain(name).collect::<Vec<_>>().join("."))
+    }
+
+    /// Returns the path's value in the view of its root, given the values of its computed indices.
+    pub fn read<T: Serialize>(&self, view: &T, indices: &[usize]) -> Value {
         match &self.accessor {
-            Accessor::Field { steps, unset } => lookup(world.broker(id), steps, unset),
-            Accessor::Computed(getter) => getter(id, world.broker(id)),
+            Accessor::Field { steps, unset } => lookup(view, steps, indices, unset),
+            Accessor::Computed(..) => Value::None,
         }
+    }
+
+    /// Like [`Self::read`], for a path whose root is a broker.
+    pub fn read_broker(&self, id: Node, view: &BrokerView, indices: &[usize]) -> Value {
+        match &self.accessor {
+            Accessor::Field { .. } => self.read(view, indices),
+            Accessor::Computed(_, getter) => getter(id, view),
+        }
+    }
+}
+
+/// The fields whose value is a broker, or a list of brokers.
+const NAMING_BROKERS: [&str; 6] =
+    ["leader", "last_leader", "broker", "isr", "elr", "last_known_elr"];
+
+/// Splits a path where it goes on through a broker, as `leader.hw` does after `leader`. If it does
+/// not, the second part is empty.
+pub fn split_after_broker<'s, 't>(
+    root: Root,
+    segments: &'s [Segment<'t>],
+) -> (&'s [Segment<'t>], &'s [Segment<'t>]) {
+    let mut last_field = "";
+    for (position, segment) in segments.iter().enumerate() {
+        let Name::Word(word) = segment.name else { continue };
+        if spelled(abbreviated(last_field), NAMING_BROKERS).is_some()
+            && Path::below(root, &segments[..position]).is_ok_and(|path| path.ty == Type::Number)
+        {
+            return segments.split_at(position);
+        }
+        last_field = word;
+    }
+    (segments, &[])
+}
+
+/// Whether the word is a field or a variant anywhere in a state.
+pub fn is_known_word(word: &str) -> bool {
+    static WORDS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
+        let mut words: BTreeSet<&str> = COMPUTED.iter().map(|(name, ..)| *name).collect();
+        for schema in [&BROKER, &CONTROLLER, &GHOST] {
+            add_words(schema, &mut words);
+        }
+        words
+    });
+    spelled(abbreviated(word), WORDS.iter().copied()).is_some()
+}
+
+/// Adds every key and string of a schema, which include its fields and variants.
+fn add_words(schema: &'static Json, words: &mut BTreeSet<&'static str>) {
+    match schema {
+        Json::String(word) => words.extend([word.as_str()]),
+        Json::Array(parts) => parts.iter().for_each(|part| add_words(part, words)),
+        Json::Object(parts) => {
+            words.extend(parts.keys().map(String::as_str));
+            parts.values().for_each(|part| add_words(part, words));
+        }
+        _ => {}
     }
 }
 
@@ -235,17 +255,16 @@ pub fn root_names(quantified: bool) -> Vec<String> {
     let mut names = Schema::ghost().fields();
     names.extend(["b1".into(), "controller".into()]);
     if quantified {
-        names.extend(field_names(Root::Broker(None)));
+        names.extend(field_names(Root::Broker));
     }
     names
 }
 
-/// The qualified paths that a bare field name could mean.
-fn qualified(word: &str) -> Vec<String> {
-    let all = [("b1", Root::Broker(None)), ("controller", Root::Controller)];
-    let have =
-        all.into_iter().filter(|(_, root)| field_names(*root).iter().any(|name| name == word));
-    have.map(|(owner, _)| format!("{owner}.{word}")).collect()
+/// The qualified paths that a bare field name could mean, with `broker` as the name of a broker.
+pub fn qualified(word: &str, broker: &str) -> Vec<String> {
+    let owners = [(broker, Root::Broker), ("controller", Root::Controller)];
+    let having = owners.into_iter().filter(|(_, root)| root.has_field(word));
+    having.map(|(owner, _)| format!("{owner}.{word}")).collect()
 }
 
 /// Every field name that can follow `root`, the start of a path, such as `b1` or `controller`.
@@ -255,7 +274,7 @@ pub fn field_names(root: Root) -> Vec<String> {
         names.extend(root.schema().field(inner).expect("it is a field").fields());
     }
     match root {
-        Root::Broker(_) => names.extend(COMPUTED.iter().map(|(name, ..)| (*name).to_owned())),
+        Root::Broker => names.extend(COMPUTED.iter().map(|(name, ..)| (*name).to_owned())),
         Root::Controller => names.push("epoch".into()),
         Root::Ghost => {}
     }
@@ -265,9 +284,14 @@ pub fn field_names(root: Root) -> Vec<String> {
 }
 
 impl Root {
+    pub fn has_field(self, word: &str) -> bool {
+        let names = field_names(self);
+        names.contains(&respelled(word, &names))
+    }
+
     fn schema(self) -> Schema {
         match self {
-            Self::Broker(_) => Schema::broker(),
+            Self::Broker => Schema::broker(),
             Self::Controller => Schema::controller(),
             Self::Ghost => Schema::ghost(),
         }
@@ -277,26 +301,26 @@ impl Root {
     /// `controller.image.isr`.
     fn inner(self) -> Option<&'static str> {
         match self {
-            Self::Broker(_) => Some("role"),
+            Self::Broker => Some("role"),
             Self::Controller => Some("image"),
             Self::Ghost => None,
         }
     }
 
     /// Resolves the first field of a path, such as `hw` in `b1.hw`.
-    fn enter(self, resolver: &mut Resolver, word: &str) -> Result<(), (String, Vec<String>)> {
+    fn enter(self, descent: &mut Descent, word: &str) -> Result<(), (String, Vec<String>)> {
         if let (Self::Controller, "epoch") = (self, word) {
-            return self.enter(resolver, "leader_epoch");
+            return self.enter(descent, "leader_epoch");
         }
         if self.schema().field(word).is_none()
             && let Some(inner) = self.inner()
             && self.schema().field(inner).is_some_and(|schema| schema.field(word).is_some())
         {
-            resolver.field(inner)?;
+            descent.field(inner)?;
         }
 
-        resolver.field(word).map_err(|_| {
-            let elsewhere = qualified(word);
+        descent.field(word).map_err(|_| {
+            let elsewhere = qualified(word, "b1");
             if elsewhere.is_empty() {
                 unknown(word, &field_names(self))
             } else {
@@ -307,13 +331,13 @@ impl Root {
 }
 
 /// A path being resolved. `schema` becomes `None` once the path has the segment `.len`.
-struct Resolver {
+struct Descent {
     schema: Option<Schema>,
     steps: Vec<Step>,
     unset: Value,
 }
 
-impl Resolver {
+impl Descent {
     fn field(&mut self, word: &str) -> Result<(), (String, Vec<String>)> {
         let Some(schema) = &self.schema else { return Err(unknown(word, &[])) };
         let word = &respelled(word, &schema.fields())[..];
@@ -357,6 +381,18 @@ impl Resolver {
         let next =
             next.ok_or_else(|| (format!("there is no element {position} here"), Vec::new()))?;
         self.steps.push(Step::Index(position));
+        self.unset = Value::None;
+        self.schema = Some(next);
+        Ok(())
+    }
+
+    fn computed_index(&mut self) -> Result<(), (String, Vec<String>)> {
+        // Only a list has an element at every index, and the same type at each.
+        let next = self.schema.as_ref().and_then(|schema| schema.element(usize::MAX));
+        let next = next.ok_or_else(|| ("only a list takes such an index".into(), Vec::new()))?;
+
+        let earlier = self.steps.iter().filter(|step| matches!(step, Step::Computed(_))).count();
+        self.steps.push(Step::Computed(earlier));
         self.unset = Value::None;
         self.schema = Some(next);
         Ok(())

@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use super::parse::KEYWORDS;
 use super::path::{Root, field_names, root_names};
-use super::{FIELDS, HELP, Predicate, Value, Watch};
+use super::{FIELDS, HELP, Invariant, Predicate, Value, Watch};
 use crate::tests::{committed, read, states};
 
 /// Every state of a trace in which a follower truncates a committed record and then leads. It has
@@ -88,6 +88,35 @@ const TRUE_AFTER: &[(&str, &str)] = &[
     ("unclean", ""),
     ("NOT Committed_Survives AND B2.LeaderEpoch = 1 and b1.life != PowerLost", "9"),
     ("controller.min-isr < 1_000", "0123456789"),
+    // Named quantifiers, and a broker that a value chooses.
+    ("some broker f: some broker l: f.hw < l.hw", "456789"),
+    ("all broker f: all broker l: f != l implies f.leo = l.leo", "03456"),
+    ("some broker leader: leader.is = leader and leader = b2", "9"),
+    ("some broker: some broker other: leo > other.leo", "12789"),
+    ("some broker f: f.leader.hw > f.hw", "478"),
+    ("some broker: leader.hw > hw", "478"),
+    ("controller.leader.leo = 0", "089"),
+    ("b2.leader.hw = none", "56"),
+    ("controller.isr[1].life = crashed", "5"),
+    ("b1.followers[0].broker.leader.leads", "01234789"),
+    // Offsets, computed indices, counts and arithmetic.
+    ("some offset o: true or o = 0", "123456789"),
+    ("all offset o: b1.log[o] = b2.log[o]", "03456"),
+    ("some offset o: committed[o] != none and b2.log[o].value != committed[o]", "789"),
+    ("b1.log[b1.hw - 1].value = 1", "456789"),
+    ("b1.log[b2.leo] = (0, 1)", "12789"),
+    ("b1.followers[b2.hw].broker.log[b1.leo-1].value = 1", "3456"),
+    ("count(broker: leo = 1) = 2", "3456"),
+    ("2 * count(broker f: f.leads) > count(broker: true)", "9"),
+    ("count(offset o: o < b1.hw) = 1", "456789"),
+    ("b1.leo-b1.hw = 1", "123"),
+    ("1 + 2 * b1.hw = 3 and max(b1.hw, b2.hw) = 1", "456789"),
+    ("(if b2.leads then b2.leo else b1.leo) = 0", "09"),
+    ("b2.epoch + 1 = none", "56"),
+    ("{b1.leo, b2.leo} = {0, 1}", "12789"),
+    ("b2.life = power-lost or b2.leader-epoch = 1", "9"),
+    ("false implies false implies false", "0123456789"),
+    ("true or true implies b2.leads", "9"),
 ];
 
 #[test]
@@ -124,6 +153,7 @@ fn a_watch_shows_the_value_at_its_path() {
         ("controller.isr", "[1, 2]"),
         ("controller.last_leader", "none"),
         ("b3", "none"),
+        ("count(broker: leads) + b1.hw", "3"),
     ];
     for (path, value) in rows {
         assert_eq!(shown(path), value, "{path}");
@@ -132,7 +162,7 @@ fn a_watch_shows_the_value_at_its_path() {
 
 /// Invalid predicates: the text, the column of the caret, and the message.
 const ERRORS: &[(&str, usize, &str)] = &[
-    ("", 0, "expected a path or a value"),
+    ("", 0, "expected a name or a value"),
     ("b1.hv < 2", 3, "there is no `hv` here; did you mean `hw`?"),
     ("some broker: HW < 2 and hww = 1", 24, "unknown name `hww`; did you mean `hw`?"),
     ("hw < 2", 0, "`hw` must be qualified; did you mean `b1.hw`?"),
@@ -151,20 +181,34 @@ const ERRORS: &[(&str, usize, &str)] = &[
     ("b1.log[0].valu = 1", 10, "there is no `valu` here; did you mean `value`?"),
     ("b1.log.size = 1", 7, "there is no `size` here; expected one of len, [0]"),
     ("b1.log[0][2] = 1", 10, "there is no element 2 here"),
-    ("b1.log[x] = 1", 7, "expected an index, counted from 0"),
+    ("b1.log[x] = 1", 7, "unknown name `x`"),
+    ("b1.log[-1] = 1", 7, "an index counts from 0"),
+    ("b1.log[b1.leads] = 1", 7, "expected a number, found true or false"),
+    ("b1.log[0][b1.hw] = 1", 10, "only a list takes such an index"),
+    ("b1.leader.hv = 1", 10, "there is no `hv` here; did you mean `hw`?"),
+    ("b1.hw.hw = 1", 6, "`hw` has no fields"),
+    ("all broker f: hw = 1", 14, "`hw` must be qualified; did you mean `f.hw`?"),
+    ("all broker f: all broker l: f.hw <= f.leo", 25, "`l` is never used"),
+    ("all broker f: all broker f: f.leads", 25, "`f` has a meaning; use another name"),
+    ("all broker b2: b2.leads", 11, "`b2` has a meaning; use another name"),
+    ("all offset: true", 10, "expected a name and `:`, as in `all offset o:`"),
+    ("all offset o: o.hw = 1", 16, "`o` has no fields"),
+    ("count(broker: leads)", 0, "expected true or false, found a number"),
+    ("b1.leads => b1.hw = 0", 9, "`=>` is not valid here; did you mean `implies`?"),
+    ("old(b1.hw) = 0", 0, "only an invariant can read the previous state"),
     ("b1.hw.x = 1", 6, "`hw` has no fields"),
     ("b1.log.len.x = 1", 11, "there is no `x` here: this has no fields"),
-    ("b1.hw", 5, "expected =, !=, <, <=, >, >= or `in`"),
-    ("b1.hw < and", 8, "expected a path or a value"),
+    ("b1.hw", 0, "expected true or false, found a number"),
+    ("b1.hw < and", 8, "expected a name or a value"),
     ("b1.", 3, "expected a field"),
-    ("b1.hw = 1 2", 10, "expected `and`, `or` or the end"),
-    ("(b1.hw = 1", 10, "expected `and`, `or` or `)`"),
+    ("b1.hw = 1 2", 10, "expected an operator or the end"),
+    ("(b1.hw = 1", 10, "expected an operator or `)`"),
     (
         "some broker: some broker: hw > hw",
         5,
-        "the inner quantifier hides this broker; name two, as in b1.hw > b2.hw",
+        "the inner quantifier hides this broker; name it, as in `all broker f:`",
     ),
-    ("some brokers: hw = 1", 5, "expected `broker:`"),
+    ("some brokers: hw = 1", 5, "expected `broker` or `offset`"),
     ("all broker hw = 1", 11, "expected `:`"),
     ("b1.hw == 1", 6, "`==` is not valid here; did you mean `=`?"),
     ("b1.hw = 1 && b2.leads", 10, "`&&` is not valid here; did you mean `and`?"),
@@ -181,7 +225,6 @@ const ERRORS: &[(&str, usize, &str)] = &[
     ("b1.leads < 1", 0, "expected a number, found true or false"),
     ("b1 in b2.hw", 6, "expected a list, found a number"),
     ("true in controller.isr", 0, "expected a number, as in the list, found true or false"),
-    ("{b1.hw} = {1}", 1, "expected a value: a set cannot contain paths"),
     ("b1.hw in {1, true}", 13, "expected a number, as before, found true or false"),
     ("controller.image.brokers[0] = active", 0, "expected one of its fields: epoch, state"),
 ];
@@ -192,30 +235,84 @@ fn an_error_points_at_its_position() {
         let error = Predicate::parse(text).expect_err(text).to_string();
         assert_eq!(error, format!("{text}\n{}^\n{message}", " ".repeat(*column)));
     }
-    let error = Watch::parse("b1.hw = 2").expect_err("a watch is a path").to_string();
-    assert_eq!(error, "b1.hw = 2\n      ^\nexpected `.`, `[` or the end");
     let error = Predicate::parse("b1.leads\nand\tü").expect_err("two lines").to_string();
     assert_eq!(error, "b1.leads and ü\n             ^\n`ü` is not valid here");
 }
 
 #[test]
 fn deep_nesting_does_not_overflow_the_stack() {
-    // A predicate has at most 500 tokens. An endless nesting hits that limit. One of 498 or 499
-    // tokens is parsed to its full depth, and fails for another reason. `some broker: ` has three
-    // tokens, and the other prefixes have one.
-    for text in ["(", "{", "not ", "some broker: "] {
-        let deep = Predicate::parse(&text.repeat(100_000)).expect_err("it does not end");
-        assert_eq!(deep.message, "there are more than 500 tokens");
-        let deepest = text.repeat(if text.ends_with(": ") { 166 } else { 499 });
-        assert_ne!(Predicate::parse(&deepest).expect_err("it does not end").message, deep.message);
+    for text in ["(", "{", "not ", "some broker: ", "b1.log["] {
+        let endless = Predicate::parse(&text.repeat(100_000)).expect_err("it does not end");
+        assert_eq!(endless.message, "there are more than 500 tokens");
+    }
+    for text in ["(", "{", "some broker: ", "b1.log[", "true implies "] {
+        let deep = Predicate::parse(&text.repeat(41)).expect_err("it does not end");
+        assert_eq!(deep.message, "it is nested more than 40 deep");
     }
 
-    // With 248 pairs of brackets, each of these has 499 tokens. The first has a type error, and the
-    // second holds after the last step.
-    let sets = format!("1 in {}1{}", "{".repeat(248), "}".repeat(248));
-    assert!(Predicate::parse(&sets).is_err());
-    let deep = format!("{}b1.leads{}", "(".repeat(248), ")".repeat(248));
-    assert!(predicate(&deep).holds(&kip101()[9]));
+    let last = &kip101()[9];
+    assert!(predicate(&format!("{}b1.leads{}", "(".repeat(39), ")".repeat(39))).holds(last));
+    assert!(predicate(&format!("{}true", "not ".repeat(498))).holds(last));
+    assert!(predicate(&format!("{}1 = 248", "1 + ".repeat(247))).holds(last));
+}
+
+fn invariant(expression: &str) -> Invariant {
+    Invariant::parse(&format!("mine: {expression}"), 2).unwrap_or_else(|error| panic!("{error}"))
+}
+
+#[test]
+fn an_invariant_reads_the_previous_state() {
+    let states = kip101();
+    for (expression, violated_by) in [
+        ("all broker: leo >= old(leo)", vec![7]),
+        ("all broker f: old(f.life) = up", vec![6]),
+        ("old(controller.leader) = controller.leader", vec![8]),
+        ("old(committed-survives) implies committed-survives", vec![9]),
+        ("all offset o: old(b2.log[o]) in {none, b2.log[o]}", vec![7]),
+        ("old(b1.leo) = 1", vec![0, 1]),
+    ] {
+        let invariant = invariant(expression);
+        assert!(invariant.reads_previous());
+
+        let violations = (0..states.len()).filter(|step| {
+            let before = step.checked_sub(1).map(|earlier| &states[earlier]);
+            !invariant.holds(before, &states[*step])
+        });
+        assert_eq!(violations.collect::<Vec<_>>(), violated_by, "{expression}");
+    }
+    assert!(!invariant("controller.old.isr = none").reads_previous());
+}
+
+#[test]
+fn an_invariant_lists_what_it_reads() {
+    for (expression, fields) in [
+        ("all broker: id > 0 and hw <= leo", "broker.hw broker.log"),
+        ("b1.role.epoch = old(b2.leader_epoch) or b1.leads", "broker.epoch broker.leads"),
+        ("controller.image.isr[b1.hw].life = up", "broker.hw broker.life controller.isr"),
+        ("all offset o: o < controller.leader_epoch", "broker.log committed controller.epoch"),
+        ("committed-survives or controller = none", "controller property:committed-survives"),
+    ] {
+        let read: Vec<String> = invariant(expression).fields().into_iter().collect();
+        assert_eq!(read.join(" "), fields);
+    }
+}
+
+#[test]
+fn an_invariant_has_a_name_of_its_own() {
+    let parsed = Invariant::parse(" in-log : all broker:\n hw <= leo", 2).expect("it is valid");
+    assert_eq!((parsed.name(), &*parsed.to_string()), ("in-log", "all broker: hw <= leo"));
+
+    for (text, at, message) in [
+        ("all broker: hw <= leo", 0, "expected a name first"),
+        ("b1.hw = 0", 0, "expected a name first"),
+        ("hw_in_log: true", 0, "`hw-in-log` is built in"),
+        ("mine:", 5, "expected a name or a value"),
+        ("mine: b3.hw = 0", 6, "there is no b3"),
+        ("mine: old(old(b1.leads))", 10, "`old` goes back only one step"),
+    ] {
+        let error = Invariant::parse(text, 2).expect_err(text);
+        assert!(error.at == at && error.message.starts_with(message), "{error}");
+    }
 }
 
 #[test]
@@ -231,11 +328,9 @@ fn the_help_lists_every_field() {
     let (of_broker, rest) = rest.split_once("  controller.").expect("the controller's fields");
     let (of_controller, of_history) = rest.split_once("(no prefix)").expect("the other fields");
 
-    for (listed, root) in [
-        (of_broker, Root::Broker(None)),
-        (of_controller, Root::Controller),
-        (of_history, Root::Ghost),
-    ] {
+    for (listed, root) in
+        [(of_broker, Root::Broker), (of_controller, Root::Controller), (of_history, Root::Ghost)]
+    {
         let listed: Vec<&str> = listed.split(',').map(str::trim).collect();
         assert_eq!(listed, field_names(root));
     }

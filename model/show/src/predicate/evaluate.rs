@@ -1,0 +1,173 @@
+//! Evaluates a term, on the facts of a rule or in a cluster.
+
+use std::ops::Range;
+
+use klog_trace::action::Node;
+use klog_trace::property::Property;
+use klog_trace::{BrokerView, ControllerView, Ghost, World};
+
+use super::Value;
+use super::path::{Path, Root};
+use super::term::{ClusterTerm, Domain, Quantifier, Term};
+
+/// The part of a [`World`] that expressions read, as a trait object.
+pub trait State {
+    fn size(&self) -> Node;
+    fn broker_view(&self, id: Node) -> &BrokerView;
+    fn controller_view(&self) -> &ControllerView;
+    fn history(&self) -> &Ghost;
+    fn satisfies(&self, property: Property) -> bool;
+}
+
+impl<W: World> State for W {
+    fn size(&self) -> Node {
+        self.brokers()
+    }
+
+    fn broker_view(&self, id: Node) -> &BrokerView {
+        self.broker(id)
+    }
+
+    fn controller_view(&self) -> &ControllerView {
+        self.controller()
+    }
+
+    fn history(&self) -> &Ghost {
+        self.ghost()
+    }
+
+    fn satisfies(&self, property: Property) -> bool {
+        property.check(self).is_none()
+    }
+}
+
+/// What gives the names of a term their values.
+#[derive(Clone, Copy)]
+pub enum Source<'a> {
+    /// Maps the index of a rule's fact to its value.
+    Facts(&'a dyn Fn(usize) -> Value),
+    Cluster(Cluster<'a>),
+}
+
+#[derive(Clone, Copy)]
+pub struct Cluster<'a> {
+    now: &'a dyn State,
+    before: &'a dyn State,
+    /// The value of each quantifier's variable, the outermost first.
+    variables: &'a [i64],
+}
+
+impl<'a> Source<'a> {
+    pub fn step(before: &'a dyn State, now: &'a dyn State) -> Self {
+        Self::Cluster(Cluster { now, before, variables: &[] })
+    }
+
+    pub fn is_true(&self, term: &Term) -> bool {
+        matches!(self.value(term), Value::Bool(true))
+    }
+
+    pub fn value(&self, term: &Term) -> Value {
+        match (term, self) {
+            (Term::Value(value), _) => value.clone(),
+            (Term::If(terms), _) => {
+                let [condition, then, otherwise] = &**terms;
+                self.value(if self.is_true(condition) { then } else { otherwise })
+            }
+            (Term::Compare(operator, terms), _) => {
+                Value::Bool(operator.holds(&self.value(&terms[0]), &self.value(&terms[1])))
+            }
+            (Term::Compute(function, terms), _) => {
+                match (self.value(&terms[0]), self.value(&terms[1])) {
+                    (Value::Number(left), Value::Number(right)) => {
+                        Value::Number(function.of(left, right))
+                    }
+                    _ => Value::None,
+                }
+            }
+            (Term::Pair(terms), _) => Value::List(self.values(&**terms)),
+            (Term::Set(terms), _) => Value::Set(self.values(terms)),
+            (Term::Fact(index), Self::Facts(fact)) => fact(*index),
+            (Term::OfCluster(term), Self::Cluster(cluster)) => cluster.value(term),
+            _ => unreachable!("a term is resolved either for a rule or for a cluster"),
+        }
+    }
+
+    fn values(&self, terms: &[Term]) -> Vec<Value> {
+        terms.iter().map(|term| self.value(term)).collect()
+    }
+
+    /// Returns the value if it is a number of this type.
+    fn number<T: TryFrom<i64>>(&self, term: &Term) -> Option<T> {
+        let Value::Number(number) = self.value(term) else { return None };
+        number.try_into().ok()
+    }
+}
+
+impl Cluster<'_> {
+    fn value(&self, term: &ClusterTerm) -> Value {
+        match term {
+            ClusterTerm::Variable(number) => Value::Number(self.variables[*number]),
+            ClusterTerm::Field(path, operands) => self.field(path, operands).unwrap_or(Value::None),
+            ClusterTerm::Holds(property) => Value::Bool(self.now.satisfies(*property)),
+            ClusterTerm::Quantified(quantifier, domain, body) => {
+                self.quantified(*quantifier, *domain, body)
+            }
+            ClusterTerm::Old(term) => {
+                Source::Cluster(Self { now: self.before, ..*self }).value(term)
+            }
+        }
+    }
+
+    /// Returns `None` if the broker or an index is missing.
+    fn field(&self, path: &Path, operands: &[Term]) -> Option<Value> {
+        Some(match path.root {
+            Root::Controller => path.read(self.now.controller_view(), &self.indices(operands)?),
+            Root::Ghost => path.read(self.now.history(), &self.indices(operands)?),
+            Root::Broker => {
+                let (broker, indices) = operands.split_last()?;
+                let id: Node = Source::Cluster(*self).number(broker)?;
+                if id == 0 || id > self.now.size() {
+                    return None;
+                }
+                path.read_broker(id, self.now.broker_view(id), &self.indices(indices)?)
+            }
+        })
+    }
+
+    fn indices(&self, terms: &[Term]) -> Option<Vec<usize>> {
+        let mut indices = Vec::new();
+        for term in terms {
+            indices.push(Source::Cluster(*self).number(term)?);
+        }
+        Some(indices)
+    }
+
+    fn quantified(&self, quantifier: Quantifier, domain: Domain, body: &Term) -> Value {
+        let innermost = self.variables.len();
+        let mut variables = [self.variables, &[0]].concat();
+        let mut truths = self.members(domain).map(|member| {
+            variables[innermost] = member;
+            Source::Cluster(Cluster { variables: &variables, ..*self }).is_true(body)
+        });
+
+        match quantifier {
+            Quantifier::All => Value::Bool(truths.all(|is_true| is_true)),
+            Quantifier::Some => Value::Bool(truths.any(|is_true| is_true)),
+            Quantifier::Count => Value::Number(truths.map(i64::from).sum()),
+        }
+    }
+
+    fn members(&self, domain: Domain) -> Range<i64> {
+        match domain {
+            Domain::Brokers => 1..i64::from(self.now.size()) + 1,
+            // A step can remove the last record, which `old` must still see.
+            Domain::Offsets => 0..end_offset(self.now).max(end_offset(self.before)),
+        }
+    }
+}
+
+/// The end of the longest log, or of the committed records.
+fn end_offset(state: &dyn State) -> i64 {
+    let log_ends = (1..=state.size()).map(|id| state.broker_view(id).log.len());
+    log_ends.fold(state.history().committed.len(), usize::max) as i64
+}

@@ -1,0 +1,84 @@
+//! An invariant that a user states: a name, and an expression that must be true in every state.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use klog_trace::World;
+use klog_trace::action::Node;
+use klog_trace::property::Property;
+use klog_trace::usage::spelled;
+
+use super::error::Mistake;
+use super::evaluate::Source;
+use super::resolve::Vocabulary;
+use super::{ParseError, Term, condition};
+
+/// A parsed invariant. It displays as its expression.
+#[derive(Clone, Debug)]
+pub struct Invariant {
+    name: String,
+    expression: String,
+    term: Term,
+}
+
+impl Invariant {
+    /// Parses `NAME: EXPRESSION`, for a cluster of at most `brokers` brokers.
+    pub fn parse(text: &str, brokers: Node) -> Result<Self, ParseError> {
+        let (name, expression) = split(text).map_err(|mistake| mistake.within(text))?;
+
+        let start = text.len() - expression.len();
+        let term = condition(expression, Vocabulary::Step(brokers))
+            .map_err(|mistake| Mistake { at: start + mistake.at, ..mistake }.within(text))?;
+
+        let expression = expression.split_whitespace().collect::<Vec<_>>().join(" ");
+        Ok(Self { name: name.to_owned(), expression, term })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Whether the expression has `old`, so that it must be checked on every transition.
+    pub fn reads_previous(&self) -> bool {
+        self.term.reads_previous()
+    }
+
+    /// `before` is `None` in the initial state, where `old` reads that state itself.
+    pub fn holds<W: World>(&self, before: Option<&W>, now: &W) -> bool {
+        Source::step(before.unwrap_or(now), now).is_true(&self.term)
+    }
+
+    /// What the expression reads, such as `broker.hw`, `controller.isr`, `committed` or
+    /// `property:committed-survives`.
+    ///
+    /// Each field has one name, however it was written: `leo` reads `broker.log`, and both
+    /// `role.epoch` and `leader_epoch` read `broker.epoch`. A broker's `id` is not listed.
+    pub fn fields(&self) -> BTreeSet<String> {
+        self.term.fields()
+    }
+}
+
+impl fmt::Display for Invariant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.expression)
+    }
+}
+
+/// Returns the name, and all that follows its colon.
+fn split(text: &str) -> Result<(&str, &str), Mistake> {
+    let (name, expression) = text.split_once(':').unwrap_or_default();
+    let name = name.trim();
+
+    let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+    if !is_word {
+        return Err(Mistake::new(
+            0,
+            "expected a name first, as in `in-log: all broker: hw <= leo`",
+        ));
+    }
+    if let Some(id) = spelled(name, Property::ALL.iter().map(|property| property.id())) {
+        return Err(Mistake::new(0, format!("`{id}` is built in; use another name")));
+    }
+    Ok((name, expression))
+}

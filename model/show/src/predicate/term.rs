@@ -1,0 +1,113 @@
+//! An expression whose names are resolved and whose types are checked.
+
+use std::collections::BTreeSet;
+use std::slice;
+
+use klog_trace::property::Property;
+
+use super::path::Path;
+use super::{Arithmetic, Operator, Value};
+
+#[derive(Clone, Debug)]
+pub enum Term {
+    Value(Value),
+    /// An index into the [facts](super::formula::Scope::facts) of a rule.
+    Fact(usize),
+    /// A conditional. `and`, `or`, `not` and `implies` are represented as conditionals too.
+    If(Box<[Term; 3]>),
+    Compare(Operator, Box<[Term; 2]>),
+    Compute(Arithmetic, Box<[Term; 2]>),
+    Pair(Box<[Term; 2]>),
+    Set(Vec<Term>),
+    /// A term that reads a cluster, which a rule cannot do.
+    OfCluster(Box<ClusterTerm>),
+}
+
+#[derive(Clone, Debug)]
+pub enum ClusterTerm {
+    /// The variable of a quantifier. The outermost has the number 0.
+    Variable(usize),
+    /// A field. The operands are the path's computed indices, and then its broker, if it has one.
+    Field(Path, Vec<Term>),
+    Holds(Property),
+    Quantified(Quantifier, Domain, Term),
+    /// The value in the previous state.
+    Old(Term),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quantifier {
+    All,
+    Some,
+    Count,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Domain {
+    Brokers,
+    /// The offsets at which some broker has a record, or a record was committed.
+    Offsets,
+}
+
+impl From<ClusterTerm> for Term {
+    fn from(term: ClusterTerm) -> Self {
+        Self::OfCluster(term.into())
+    }
+}
+
+impl Term {
+    /// Whether the term reads the fact with this index.
+    pub fn reads(&self, fact: usize) -> bool {
+        self.subterms().iter().any(|term| matches!(term, Self::Fact(index) if *index == fact))
+    }
+
+    pub(super) fn reads_previous(&self) -> bool {
+        self.cluster_terms().any(|term| matches!(term, ClusterTerm::Old(_)))
+    }
+
+    /// The fields and the properties that the term reads.
+    pub(super) fn fields(&self) -> BTreeSet<String> {
+        let mut fields = BTreeSet::new();
+        for term in self.cluster_terms() {
+            match term {
+                ClusterTerm::Field(path, _) => fields.extend(path.field()),
+                ClusterTerm::Holds(property) => {
+                    fields.insert(format!("property:{}", property.id()));
+                }
+                ClusterTerm::Quantified(_, Domain::Offsets, _) => {
+                    fields.extend(["broker.log".to_owned(), "committed".to_owned()]);
+                }
+                _ => {}
+            }
+        }
+        fields
+    }
+
+    fn cluster_terms(&self) -> impl Iterator<Item = &ClusterTerm> {
+        self.subterms().into_iter().filter_map(|term| match term {
+            Self::OfCluster(term) => Some(&**term),
+            _ => None,
+        })
+    }
+
+    /// This term, and all those within it.
+    fn subterms(&self) -> Vec<&Self> {
+        let mut all = vec![self];
+        all.extend(self.parts().iter().flat_map(Self::subterms));
+        all
+    }
+
+    fn parts(&self) -> &[Self] {
+        match self {
+            Self::Value(_) | Self::Fact(_) => &[],
+            Self::If(parts) => &**parts,
+            Self::Compare(_, parts) | Self::Compute(_, parts) | Self::Pair(parts) => &**parts,
+            Self::Set(parts) => parts,
+            Self::OfCluster(term) => match &**term {
+                ClusterTerm::Variable(_) | ClusterTerm::Holds(_) => &[],
+                ClusterTerm::Field(_, operands) => operands,
+                ClusterTerm::Quantified(.., body) | ClusterTerm::Old(body) => slice::from_ref(body),
+            },
+        }
+    }
+}

@@ -22,6 +22,7 @@ mod spill;
 pub mod stateright_actors;
 pub mod system;
 mod visited;
+pub mod walks;
 
 pub use checker::{CheckResult, check};
 pub use checkpoint::{Checkpoint, ResumeError};

@@ -21,7 +21,6 @@ mod batch;
 mod chooser;
 mod clusters;
 mod landmarks;
-mod random;
 mod schedule;
 mod shorten;
 mod situations;
@@ -35,15 +34,15 @@ use klog_trace::Action;
 use klog_trace::ActionKind;
 use klog_trace::property::{Kind, Property};
 use levelwise::Bound;
+use levelwise::walks::Random;
 
 use crate::system::System;
 use crate::system::cursor::Cursor;
 use crate::system::scope::Scope;
 use crate::{Goal, Limits, ModelPanic, Observer, number};
 use batch::{Batch, Find, LONGEST};
-use chooser::Chooser;
+use chooser::{chooser, step};
 use clusters::intricacy;
-pub use random::Random;
 use schedule::limit_reached;
 use shorten::{replayed, shorten};
 
@@ -331,14 +330,14 @@ pub fn wander_on(system: &System, script: &[Action], seed: u64, longest: usize) 
 pub fn meets_the_change(protocol: &Protocol, scope: &Scope) -> bool {
     let system = System::new(protocol.clone(), scope.clone()).noting_deviations();
     let mut cursor = Cursor::new(&system);
-    let mut chooser = Chooser::new(scope, Random::new(0, 0));
+    let mut chooser = chooser(scope, Random::new(0, 0));
 
     let mut deviates = || {
         cursor.go_to(&system.initial());
         chooser.held.clear();
         chooser.change_mood();
         (0..STEPS_TO_MEET).any(|_| {
-            let deviates = chooser.step(&mut cursor, 0).is_some_and(|taken| taken.deviates);
+            let deviates = step(&mut chooser, &mut cursor, 0).is_some_and(|taken| taken.deviates);
             deviates || cursor.has_deviating_guard()
         })
     };

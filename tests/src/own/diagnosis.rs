@@ -11,10 +11,10 @@ use klog_model::fault::Fault;
 use klog_model::{LADDER, Protocol};
 use klog_search::system::{Outcome, System};
 use klog_search::text::path;
-use klog_search::walks::Random;
 use klog_search::{Goal, Limits, search};
 use klog_trace::Action;
 use klog_trace::property::{Kind, Property, Reason};
+use levelwise::walks::Random;
 
 use super::brokers::Brokers;
 use super::observed::ObservedWorld;

@@ -8,11 +8,11 @@ use klog_trace::Action;
 use klog_trace::ActionKind;
 use klog_trace::ghost::Exemption;
 use levelwise::panic_message;
+use levelwise::walks::Random;
 
 use super::Reach;
-use super::chooser::{Chooser, Held};
-use super::landmarks::{Landmarks, Trail};
-use super::random::Random;
+use super::chooser::{Chooser, Held, chooser, step};
+use super::landmarks::{Landmarks, Trail, visit};
 use super::situations::is_history_at_stake;
 use crate::ModelPanic;
 use crate::system::System;
@@ -65,7 +65,7 @@ impl<'a> Batch<'a> {
         let mut batch = Self {
             cursor: Cursor::new(system),
             start: system.initial(),
-            chooser: Chooser::new(&system.scope(), Random::new(random.number(), 0)),
+            chooser: chooser(&system.scope(), Random::new(random.number(), 0)),
             random,
             sought,
             longest,
@@ -75,7 +75,7 @@ impl<'a> Batch<'a> {
             at_stake: Landmarks::default(),
             reach: Reach::default(),
         };
-        batch.landmarks[BEFORE_DEVIATION].visit(&batch.start, &batch.trail, &Held::new());
+        visit(&mut batch.landmarks[BEFORE_DEVIATION], &batch.start, &batch.trail, &Held::new());
         batch
     }
 
@@ -83,7 +83,12 @@ impl<'a> Batch<'a> {
     pub fn near(&mut self, script: &[Action], walks: u64) -> Option<Vec<Action>> {
         let along_script = self.attempt(|batch| {
             batch.follow(script)?;
-            batch.landmarks[AT_DEVIATION].visit(batch.cursor.here(), &batch.trail, &Held::new());
+            visit(
+                &mut batch.landmarks[AT_DEVIATION],
+                batch.cursor.here(),
+                &batch.trail,
+                &Held::new(),
+            );
             Continue(())
         });
         match along_script.or_else(|| self.run(walks, &|| true))? {
@@ -238,7 +243,7 @@ impl<'a> Batch<'a> {
     fn take(&mut self, steps: usize) -> Walking {
         for _ in 0..steps {
             self.has_room()?;
-            let Some(taken) = self.chooser.step(&mut self.cursor, self.sought) else { break };
+            let Some(taken) = step(&mut self.chooser, &mut self.cursor, self.sought) else { break };
             self.note(taken)?;
         }
         Continue(())
@@ -269,9 +274,9 @@ impl<'a> Batch<'a> {
         } else {
             BEFORE_DEVIATION
         };
-        self.landmarks[group].visit(self.cursor.here(), &self.trail, &self.chooser.held);
+        visit(&mut self.landmarks[group], self.cursor.here(), &self.trail, &self.chooser.held);
         if is_history_at_stake(self.cursor.here()) {
-            self.at_stake.visit(self.cursor.here(), &self.trail, &self.chooser.held);
+            visit(&mut self.at_stake, self.cursor.here(), &self.trail, &self.chooser.held);
         }
         Continue(())
     }

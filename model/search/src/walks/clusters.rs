@@ -3,8 +3,8 @@
 use klog_trace::Acks;
 use klog_trace::action::Node;
 use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
+use levelwise::walks::Random;
 
-use super::random::Random;
 use crate::system::scope::Scope;
 
 /// After this many clusters, the list repeats.

@@ -7,10 +7,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
+use levelwise::walks::Random;
 use levelwise::{Bound, Progress};
 
 use super::batch::{Batch, Find, LONGEST};
-use super::random::Random;
 use super::{Reach, Walked, Walks};
 use crate::system::scope::Scope;
 use crate::{Goal, Limits, number};

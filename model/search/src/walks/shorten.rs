@@ -1,16 +1,13 @@
 //! Shortens the path of a walk to a goal.
-//!
-//! A *script* is a list of actions, of which those that are not enabled are skipped. So a step can
-//! be left out of a path without repairing the later ones.
 
 use std::sync::Arc;
 
 use klog_trace::Action;
 use klog_trace::action::Node;
 use klog_trace::bounds::Bounds;
+use levelwise::walks::{self, Random};
 
 use super::batch::Batch;
-use super::random::Random;
 use crate::failure::Failure;
 use crate::system::System;
 use crate::system::cursor::Cursor;
@@ -46,14 +43,14 @@ pub fn shorten(system: &System, goal: Goal, path: Vec<Action>) -> Vec<Action> {
 
 /// Returns the steps of a script that are enabled, if they hit the goal.
 pub fn replayed(system: &System, goal: Goal, script: &[Action]) -> Option<Vec<Action>> {
-    Scissors::new(system, goal).without(script, |_| false)
+    Scissors::new(system, goal).try_script(script)
 }
 
 /// Looks for a shorter path to the goal by walks near this one.
 fn walk_near(system: &System, goal: u64, path: &[Action]) -> Option<Vec<Action>> {
     let longest = path.len().checked_sub(1)?;
-    let mut walks = Batch::new(system, goal, longest, Random::new(0, 0));
-    walks.near(&path[..longest], WALKS)
+    let mut batch = Batch::new(system, goal, longest, Random::new(0, 0));
+    batch.near(&path[..longest], WALKS)
 }
 
 /// Returns the scope with only the failures that a path has.
@@ -85,16 +82,8 @@ impl<'a> Scissors<'a> {
     }
 
     /// Leaves out ever smaller runs of steps, and then single steps and pairs, while that works.
-    fn cut(&mut self, mut path: Vec<Action>) -> Vec<Action> {
-        for width in [16, 8, 4, 2] {
-            let mut start = 0;
-            while start + width <= path.len() {
-                match self.without(&path, |step| (start..start + width).contains(&step)) {
-                    Some(shorter) => path = shorter,
-                    None => start += width / 2,
-                }
-            }
-        }
+    fn cut(&mut self, path: Vec<Action>) -> Vec<Action> {
+        let mut path = walks::without_runs(path, &mut |script| self.try_script(script));
 
         let cuts = [Self::without_one, Self::with_plainer_failure, Self::without_two];
         while let Some(shorter) = cuts.iter().find_map(|cut| cut(self, &path)) {
@@ -104,7 +93,7 @@ impl<'a> Scissors<'a> {
     }
 
     fn without_one(&mut self, path: &[Action]) -> Option<Vec<Action>> {
-        (0..path.len()).rev().find_map(|one| self.without(path, |step| step == one))
+        walks::without_one(path, &mut |script| self.try_script(script))
     }
 
     /// Replaces a failure by one that takes effect at once, and needs no recovery.
@@ -119,22 +108,17 @@ impl<'a> Scissors<'a> {
 
         swaps.find_map(|(index, replacement)| {
             let script = [&path[..index], &[replacement], &path[index + 1..]].concat();
-            self.without(&script, |_| false).filter(|shorter| shorter.len() < path.len())
+            self.try_script(&script).filter(|shorter| shorter.len() < path.len())
         })
     }
 
-    /// Leaves out a pair of steps, such as a failure and what makes up for it.
     fn without_two(&mut self, path: &[Action]) -> Option<Vec<Action>> {
-        let mut pairs = (0..path.len()).flat_map(|one| (0..one).map(move |other| [one, other]));
-        pairs.find_map(|pair| self.without(path, |step| pair.contains(&step)))
+        walks::without_two(path, &mut |script| self.try_script(script))
     }
 
-    /// Follows a path without the steps whose indices are cut. Returns the steps taken, if they hit
-    /// the goal.
-    fn without(&mut self, path: &[Action], is_cut: impl Fn(usize) -> bool) -> Option<Vec<Action>> {
-        let kept = (0..path.len()).filter(|step| !is_cut(*step));
-        let script: Vec<Action> = kept.map(|step| path[step]).collect();
-        self.follow(&script, Metadata::AsWritten).or_else(|| self.follow(&script, Metadata::All))
+    /// Follows a script as it is written, and else with all metadata applied.
+    fn try_script(&mut self, script: &[Action]) -> Option<Vec<Action>> {
+        self.follow(script, Metadata::AsWritten).or_else(|| self.follow(script, Metadata::All))
     }
 
     /// Takes the steps of a script that are enabled. Returns them, if they hit the goal.

@@ -27,7 +27,6 @@ pub mod exempt;
 pub mod lockstep;
 pub mod nearest;
 pub mod own;
-pub mod pipe;
 pub mod record;
 pub mod replay;
 pub mod script;

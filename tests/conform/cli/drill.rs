@@ -34,7 +34,7 @@ use crate::drill::trial::Plan;
 use crate::drivers::kafka::{Kafka, Release};
 use crate::drivers::klog::Klog;
 use crate::drivers::{cluster, fluss};
-use klog_conform::pipe::shell;
+use klog_launch::pipe::shell;
 use report::{Report, Row};
 
 const ATTEMPTS: &str = "Attempts";

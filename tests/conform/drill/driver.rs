@@ -11,7 +11,7 @@ use klog_drill::drill::BROKERS;
 use klog_trace::action::Node;
 
 use super::protocol::{Greeting, Request, Response, VERSION};
-use klog_conform::pipe::{Pipe, shortened};
+use klog_launch::pipe::{Pipe, shortened};
 
 /// The optional operations that a greeting may offer.
 const OFFERS: [&str; 4] = ["cut", "heal", "drop-tail", "flush"];

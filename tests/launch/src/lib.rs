@@ -3,4 +3,5 @@
 
 pub mod kafka;
 pub mod maven;
+pub mod pipe;
 pub mod process;

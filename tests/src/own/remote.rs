@@ -12,6 +12,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use klog_launch::pipe::{Pipe, shell, shortened};
 use klog_trace::action::Node;
 use klog_trace::bounds::Bounds;
 use klog_trace::{BrokerView, ClientResponse, Message};
@@ -19,7 +20,6 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Broker, ConsumerOffsets, Input, NotSupported, Output, new_view};
-use crate::pipe::{Pipe, shell, shortened};
 
 const VERSION: u32 = 1;
 const GREETING_PATIENCE: Duration = Duration::from_secs(120);

@@ -371,7 +371,7 @@ impl SystemUnderTest for Cluster<MemDisk> {
 }
 
 /// Takes the step on the cluster. Returns whether everything observable matches the model.
-pub(crate) fn agrees(
+pub fn agrees(
     system: &System,
     before: &State<'_>,
     action: Action,

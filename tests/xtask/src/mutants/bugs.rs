@@ -5,15 +5,11 @@
 //!
 //! The switch `UNWATCHED` turns the code's own assertions off.
 
-use std::collections::BTreeMap;
-
 use klog::mutant::{self, NAMES, UNWATCHED};
 use klog::storage::disk::MemDisk;
-use klog_conform::replay::{FollowSummary, StaleCheck, follow, replay_on};
-use klog_model::Protocol;
+use klog_conform::replay::{FollowSummary, follow};
 use klog_model::fault::Fault;
-use klog_sim::rng::SplitMix64;
-use klog_trace::{Action, Expect, Trace};
+use klog_trace::Expect;
 
 use super::kill::NamedTrace;
 use super::{catch_panic, silence_panics};

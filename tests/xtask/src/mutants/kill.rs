@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use klog::mutant;
 use klog::storage::disk::MemDisk;
 use klog_conform::adapter::{self, Cluster};
-use klog_conform::replay::{StaleCheck, replay_on};
 use klog_model::Protocol;
 use klog_model::fault::{Detection, Fault};
 use klog_search::bfs::Bfs;

@@ -11,7 +11,9 @@ mod hunt;
 pub mod kafka;
 pub mod progress;
 mod replay;
+mod results;
 mod runs;
+mod search;
 pub mod shared;
 mod simulate;
 pub mod verdict;
@@ -26,7 +28,7 @@ use klog_trace::usage::print_error;
 use shared::{INTERNAL, USAGE};
 
 /// The commands that `--help` describes.
-const COMMON: [&str; 3] = ["replay", "drill", "kafka"];
+const COMMON: [&str; 4] = ["search", "replay", "drill", "kafka"];
 /// conform checks that real code does what the model of log replication does. It runs the model's
 /// traces on klog (replica.rs) or on Apache Kafka, and compares their state after every step.
 #[derive(Debug, Parser)]
@@ -38,6 +40,9 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Search your own replica, in any language, for a way to lose an acknowledged record.
+    #[command(after_help = help::SEARCH)]
+    Search(search::Args),
     /// Replay traces on the implementation, comparing its state after every step.
     #[command(after_help = help::REPLAY)]
     Replay(replay::Args),
@@ -106,6 +111,7 @@ fn run(args: &Args) -> u8 {
 
 fn dispatch(args: &Args) -> u8 {
     match &args.command {
+        Command::Search(args) => search::run(args),
         Command::Replay(args) => replay::run(args),
         Command::Drill(args) => drill::run(args),
         Command::Driver(args) => drill::serve(args),

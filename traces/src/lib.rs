@@ -25,6 +25,7 @@ mod legacy;
 pub mod message;
 pub mod progress;
 pub mod property;
+pub mod searched;
 mod shape;
 pub mod trace;
 pub mod usage;

@@ -34,6 +34,27 @@ pub fn plain_text(bytes: &[u8]) -> Result<String, usize> {
     Ok(plain)
 }
 
+/// Formats a number with thousands separators.
+pub fn thousands(n: u64) -> String {
+    let digits = n.to_string();
+    let mut text = String::new();
+    for (i, digit) in digits.chars().enumerate() {
+        if i > 0 && (digits.len() - i).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// Formats a count with its noun, which is given as a regular plural: "1 crash", "2 crashes".
+pub fn counted(n: u64, plural: &str) -> String {
+    let ending = if plural.ends_with("hes") || plural.ends_with("sses") { "es" } else { "s" };
+    let singular = plural.strip_suffix(ending).unwrap_or(plural);
+    let noun = if n == 1 { singular } else { plural };
+    format!("{} {noun}", thousands(n))
+}
+
 /// Like `eprintln!`, but does not panic if stderr is closed: the exit code still reports the error.
 pub fn print_error(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");

@@ -1,7 +1,7 @@
 //! The `check` command: parses the arguments, runs a subcommand, and sets the exit code.
 
 // Input.
-mod args;
+pub mod args;
 mod command;
 pub mod foreign;
 pub mod model_args;

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use klog_trace::Acks;
 use klog_trace::Elections;
 use klog_trace::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
+pub use klog_trace::usage::{counted, thousands};
 
 use crate::report::walks::ALL_TAKEN;
 use crate::report::{Audit, Outcome, Report, Row, WalkFigures};
@@ -15,27 +16,6 @@ use crate::{DISAGREEMENT, ModelPanic};
 pub fn protocol(report: &Report) -> String {
     let added = report.added.iter().map(|name| format!("+{name}"));
     std::iter::once(report.protocol.clone()).chain(added).collect()
-}
-
-/// Formats a number with thousands separators.
-pub fn thousands(n: u64) -> String {
-    let digits = n.to_string();
-    let mut text = String::new();
-    for (i, digit) in digits.chars().enumerate() {
-        if i > 0 && (digits.len() - i).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
-/// Formats a count with its noun, which is given as a regular plural: "1 crash", "2 crashes".
-pub fn counted(n: u64, plural: &str) -> String {
-    let ending = if plural.ends_with("hes") || plural.ends_with("sses") { "es" } else { "s" };
-    let singular = plural.strip_suffix(ending).unwrap_or(plural);
-    let noun = if n == 1 { singular } else { plural };
-    format!("{} {noun}", thousands(n))
 }
 
 /// Whether the state space was exhausted, or what ended the search.

@@ -19,6 +19,7 @@ pub mod palette;
 pub mod predicate;
 pub mod producer;
 pub mod scene;
+pub mod searched;
 pub mod sequence;
 pub mod table;
 #[cfg(test)]

@@ -24,26 +24,57 @@ enum Layout {
     Changes,
 }
 
-/// Formats the steps in at most `width` columns, in the first layout that leaves most sentences on
-/// one line. The ISR is the controller's.
-pub fn table(narration: &Narration, width: usize) -> String {
-    // A table is short enough if about a third of its sentences take a second line. The 3 is for
-    // the header and the footer.
-    let max_lines = 3 + narration.steps.len() * 4 / 3;
-    let layouts = [Layout::Words, Layout::Letters, Layout::Changes];
-    let tables = layouts.into_iter().filter_map(|layout| layout.table(narration, width));
+/// The steps of a path, in the words of the table.
+pub struct Table {
+    /// The replicas before the first step, broker 1 first.
+    pub start: Vec<Replica>,
+    pub rows: Vec<Row>,
+}
 
-    // All tables of up to `max_lines` count as equally short, and `min_by_key` takes the first of
-    // those. If none is that short, it takes the shortest.
-    let best = tables.min_by_key(|table| table.lines().count().max(max_lines));
-    best.expect("the last layout serves at any width")
+pub struct Row {
+    pub number: usize,
+    pub sentence: String,
+    /// The replicas after the step.
+    pub replicas: Vec<Replica>,
+    /// The controller's ISR, if there is a controller.
+    pub isr: Option<Vec<Node>>,
+}
+
+/// Formats a path of the model in at most `width` columns.
+pub fn table(narration: &Narration, width: usize) -> String {
+    let replicas = |view: &ClusterView| view.nodes().map(|id| Replica::of(view, id)).collect();
+    let row = |NarratedStep { step, sentence, scene }: &NarratedStep| Row {
+        number: step.step,
+        sentence: sentence.stressed(),
+        replicas: replicas(&scene.view),
+        isr: Some(scene.view.controller.image.isr.clone()),
+    };
+    let rows = narration.steps.iter().map(row).collect();
+    Table { start: replicas(&narration.start.view), rows }.text(width)
+}
+
+impl Table {
+    /// Formats the steps in at most `width` columns, in the first layout that leaves most sentences
+    /// on one line.
+    pub fn text(&self, width: usize) -> String {
+        // A table is short enough if about a third of its sentences take a second line. The 3 is
+        // for the header and the footer.
+        let max_lines = 3 + self.rows.len() * 4 / 3;
+        let layouts = [Layout::Words, Layout::Letters, Layout::Changes];
+        let tables = layouts.into_iter().filter_map(|layout| layout.table(self, width));
+
+        // All tables of up to `max_lines` count as equally short, and `min_by_key` takes the first
+        // of those. If none is that short, it takes the shortest.
+        let best = tables.min_by_key(|table| table.lines().count().max(max_lines));
+        best.expect("the last layout serves at any width")
+    }
 }
 
 impl Layout {
     /// Formats the table in this layout. Returns `None` if that leaves too little room for the
     /// sentences, unless there is no narrower layout.
-    fn table(self, narration: &Narration, width: usize) -> Option<String> {
-        let states = self.states(narration);
+    fn table(self, table: &Table, width: usize) -> Option<String> {
+        let states = self.states(table);
         let (header, states) = states.split_first().expect("there is a header");
         let state_width = states.iter().chain([header]).map(String::len).max().unwrap_or(0);
 
@@ -54,11 +85,10 @@ impl Layout {
         }
         let options = Options::new(sentence_room.max(MIN_SENTENCE_WIDTH));
         let options = options.word_splitter(WordSplitter::NoHyphenation);
-        let wrap = |narrated: &NarratedStep| -> Vec<String> {
-            let sentence = narrated.sentence.stressed();
-            textwrap::wrap(&sentence, &options).into_iter().map(String::from).collect()
+        let wrap = |row: &Row| -> Vec<String> {
+            textwrap::wrap(&row.sentence, &options).into_iter().map(String::from).collect()
         };
-        let sentences: Vec<Vec<String>> = narration.steps.iter().map(wrap).collect();
+        let sentences: Vec<Vec<String>> = table.rows.iter().map(wrap).collect();
 
         // A step's number and state stand on the first line of its sentence.
         let sentence_width = sentences.iter().flatten().map(String::len).max().unwrap_or(0);
@@ -66,61 +96,64 @@ impl Layout {
             format!("{number:>4}  {words:sentence_width$}  {state}").trim_end().to_owned() + "\n"
         };
         let mut text = line("step", "", header);
-        for ((narrated, lines), state) in narration.steps.iter().zip(&sentences).zip(states) {
-            text += &line(&narrated.step.step.to_string(), &lines[0], state);
+        for ((row, lines), state) in table.rows.iter().zip(&sentences).zip(states) {
+            text += &line(&row.number.to_string(), &lines[0], state);
             text.extend(lines[1..].iter().map(|words| line("", words, "")));
         }
 
-        Some(text + &self.footer(narration, width))
+        Some(text + &self.footer(table, width))
     }
 
     /// The header, and the state after each step, in aligned columns.
-    fn states(self, narration: &Narration) -> Vec<String> {
-        let brokers = narration.start.view.nodes();
+    fn states(self, table: &Table) -> Vec<String> {
+        let brokers = 1..=table.start.len() as Node;
         let mut header: Vec<Vec<String>> = match self {
             Self::Words => brokers.map(|id| vec![node(id), "log".into(), "HW".into()]).collect(),
             Self::Letters => brokers.map(|id| vec![node(id)]).collect(),
             Self::Changes => vec![["", "role", "log", "HW"].map(String::from).into()],
         };
-        header.push(vec!["ISR".into()]);
+        let has_isr = table.rows.iter().all(|row| row.isr.is_some());
+        header.push(vec![if has_isr { "ISR" } else { "" }.into()]);
 
-        let mut rows = vec![header];
-        for (before, narrated) in narration.scenes().zip(&narration.steps) {
-            let view = &narrated.scene.view;
-            let mut row = self.replicas(&before.view, view);
-            row.push(vec![self.isr(view)]);
-            rows.push(row);
+        let mut lines = vec![header];
+        let mut before = &table.start;
+        for row in &table.rows {
+            let mut line = self.replicas(before, &row.replicas);
+            line.push(vec![self.isr(row.isr.as_deref().unwrap_or_default())]);
+            lines.push(line);
+            before = &row.replicas;
         }
-        aligned(&rows)
+        aligned(&lines)
     }
 
     /// Returns a group of cells for each broker that is shown.
-    fn replicas(self, before: &ClusterView, view: &ClusterView) -> Vec<Vec<String>> {
-        let replicas = view.nodes().map(|id| Replica::of(view, id));
+    fn replicas(self, before: &[Replica], after: &[Replica]) -> Vec<Vec<String>> {
         match self {
-            Self::Words => replicas.map(Replica::cells).collect(),
-            Self::Letters => replicas.map(|replica| vec![replica.in_short()]).collect(),
+            Self::Words => after.iter().map(Replica::cells).collect(),
+            Self::Letters => after.iter().map(|replica| vec![replica.in_short()]).collect(),
             Self::Changes => {
-                let has_changed = |id: &Node| Replica::of(before, *id) != Replica::of(view, *id);
-                let cells = |id| [vec![node(id)], Replica::of(view, id).cells()].concat();
-                vec![view.nodes().find(has_changed).map_or(vec![String::new(); 4], cells)]
+                let changed = (1..).zip(after).zip(before).find(|((_, new), old)| new != old);
+                vec![match changed {
+                    Some(((id, replica), _)) => [vec![node(id)], replica.cells()].concat(),
+                    None => vec![String::new(); 4],
+                }]
             }
         }
     }
 
-    fn isr(self, view: &ClusterView) -> String {
+    fn isr(self, isr: &[Node]) -> String {
         let name = |id: &Node| if self == Self::Letters { id.to_string() } else { node(*id) };
-        view.controller.image.isr.iter().map(name).collect::<Vec<_>>().join(" ")
+        isr.iter().map(name).collect::<Vec<_>>().join(" ")
     }
 
-    fn footer(self, narration: &Narration, width: usize) -> String {
-        let end = &narration.end().view;
+    fn footer(self, table: &Table, width: usize) -> String {
+        let end = table.rows.last().map_or(&table.start, |row| &row.replicas);
         let text = match self {
             Self::Words => return String::new(),
             Self::Letters => {
                 let has_role = |role: &&str| {
-                    let mut views = narration.steps.iter().map(|narrated| &narrated.scene.view);
-                    views.any(|view| view.nodes().any(|id| Replica::of(view, id).role == *role))
+                    let mut replicas = table.rows.iter().flat_map(|row| &row.replicas);
+                    replicas.any(|replica| replica.role == *role)
                 };
                 // The capital of each word explains the letter that stands for it.
                 let roles = ["leader", "zombie", "follower", "elected", "starting", "down"];
@@ -129,8 +162,8 @@ impl Layout {
                 format!("Each broker has its role ({}), [log] and HW.", roles.join(", "))
             }
             Self::Changes => {
-                let log = |id| format!("b{id} {}", Replica::of(end, id).log);
-                let logs: Vec<String> = end.nodes().map(log).collect();
+                let log = |(id, replica): (Node, &Replica)| format!("b{id} {}", replica.log);
+                let logs: Vec<String> = (1..).zip(end).map(log).collect();
                 format!("The logs at the end: {}.", logs.join(", "))
             }
         };
@@ -141,10 +174,10 @@ impl Layout {
 }
 
 #[derive(PartialEq, Eq)]
-struct Replica {
-    role: &'static str,
-    log: String,
-    hw: String,
+pub struct Replica {
+    pub role: &'static str,
+    pub log: String,
+    pub hw: String,
 }
 
 impl Replica {
@@ -170,8 +203,8 @@ impl Replica {
         Self { role, log, hw }
     }
 
-    fn cells(self) -> Vec<String> {
-        vec![self.role.to_owned(), self.log, self.hw]
+    fn cells(&self) -> Vec<String> {
+        vec![self.role.to_owned(), self.log.clone(), self.hw.clone()]
     }
 
     fn in_short(&self) -> String {

@@ -2,19 +2,31 @@
 
 pub const CONFORM: &str = "\
 Examples:
-  conform replay         replay the model's traces on the real code
-  conform drill --list   the losses that it can try on any real system
-  conform replay --help  show a command's flags and examples
+  conform search --exec ./replica  can your own replica lose an acknowledged record?
+  conform replay                   replay the model's traces on the real code
+  conform drill --list             the losses that it can try on any real system
+  conform replay --help            show a command's flags and examples
 
 Exit codes:
   0   every check passed
   2   usage error or unreadable input
   3   INCOMPLETE: a drill did not run its course, or a limit ended a search
   15  VACUOUS: the check never reached its subject, such as an acknowledged record
-  17  the model and the implementation differ, or clients see an anomaly
+  17  the model and the implementation differ, a search has a finding, or clients see an anomaly
   18  a trace does not replay (a step is not enabled, or a predicted divergence is missing),
       or a mutant has an unexpected result
   70  internal error
+";
+
+pub const SEARCH: &str = "\
+Without a size, it takes random walks, and then exhausts growing sizes for about a minute. It exits
+with 17 on a loss, diverged logs, a violated invariant, a stall or a death, with 15 if nothing is
+ever acknowledged, and with 2 if the program does not keep to the protocol.
+
+Examples:
+  conform search --exec 'python3 tests/examples/backup.py'
+  conform search --exec ./replica --brokers 3 --records 1 --failures 2
+  conform search --exec ./replica --record out --format junit
 ";
 
 pub const REPLAY: &str = "\

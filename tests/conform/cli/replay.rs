@@ -4,11 +4,13 @@
 
 mod account;
 mod exec;
+mod searched;
 mod text;
 
 use std::path::{Path, PathBuf};
 
 use klog::storage::disk::{FsDisk, MemDisk};
+use klog_check::cli::formats::ci::{Case, CaseResult};
 use klog_conform::adapter::Storage;
 use klog_conform::replay::{
     Failure, FailureKind, NodeDifference, ReplaySummary, StaleCheck, replay_on,
@@ -16,8 +18,10 @@ use klog_conform::replay::{
 use klog_trace::usage::print_error;
 use klog_trace::{Trace, check_header};
 use serde::Serialize;
+use serde_json::json;
 
-use super::shared::{DIFFERS, DiskKind, Format, INTERNAL, NO_REPLAY, USAGE, complain, find_traces};
+use super::results::{Format, Results};
+use super::shared::{DIFFERS, DiskKind, INTERNAL, NO_REPLAY, USAGE, complain, find_traces};
 use super::verdict::Verdict;
 use crate::files;
 use klog_conform::nearest::nearest;
@@ -29,8 +33,8 @@ const PRIORITY: [u8; 4] = [INTERNAL, DIFFERS, NO_REPLAY, USAGE];
 pub struct Args {
     /// Trace files or folders [default: every committed trace, or the embedded ones].
     traces: Vec<PathBuf>,
-    /// Replay on the replica that this shell command starts, not on klog; see docs/replicas.md.
-    /// It has no --disk or --verbose.
+    /// Replay on the replica that this shell command starts, not on klog; see docs/replicas.md,
+    /// or docs/searching.md for a trace of `conform search`. It has no --disk or --verbose.
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["disk", "verbose"])]
     exec: Option<String>,
     /// The rules that the replica of --exec follows: a protocol file, or a name with any changes,
@@ -85,6 +89,14 @@ impl Outcome {
     fn has_failed(&self) -> bool {
         self.exit != 0
     }
+
+    fn case(&self) -> Case {
+        let result = match &self.failure {
+            Some(failure) => CaseResult::Failed(failure.what.clone(), self.report.clone()),
+            None => CaseResult::Passed,
+        };
+        Case { name: format!("{} ({})", self.trace, self.disk), result }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -116,6 +128,16 @@ pub fn run(args: &Args) -> u8 {
         Ok(found) => found,
         Err(what) => return complain(&what),
     };
+    if let Some(path) = found.iter().find(|path| searched::is_searched(path)) {
+        let replayed = match (&args.exec, &args.protocol) {
+            (Some(command), None) => searched::run(command, &found, args.format),
+            _ => Err(format!(
+                "{} is from `conform search`; name its replica with --exec, and no --protocol",
+                path.display()
+            )),
+        };
+        return replayed.unwrap_or_else(|error| complain(&format!("conform: {error}")));
+    }
     if let Some(command) = &args.exec {
         // The user's own replica takes the place of klog's code.
         return exec::run(command, args.protocol.as_deref(), &found, args.format);
@@ -135,11 +157,22 @@ pub fn run(args: &Args) -> u8 {
         failed: failures.clone().count(),
     };
 
+    let print = |text: &str| {
+        let results = Results {
+            title: "conform replay",
+            text: verdict.warning() + text,
+            document: json!(document),
+            cases: outcomes.iter().map(|outcome| outcome.case()).collect(),
+            seconds: 0.0,
+        };
+        results.print(args.format, &verdict)
+    };
+
     if args.format == Format::Human && !args.verbose {
         // The brief text explains a few traces, or sums up many. Of many, only the earliest failure
         // gets its report.
         let (text, reports) = text::brief(&replays, &verdict);
-        let exit = verdict.report(args.format, &text, &document);
+        let exit = print(&text);
         for report in reports {
             print_error(report.trim_end());
         }
@@ -149,7 +182,7 @@ pub fn run(args: &Args) -> u8 {
     for failure in failures {
         print_error(failure.report.trim_end());
     }
-    verdict.report(args.format, &text::table(&outcomes), &document)
+    print(&text::table(&outcomes))
 }
 
 /// Returns the first failure whose exit code has the highest priority.

@@ -401,7 +401,7 @@ fn seed(text: &str) -> Result<u64, String> {
 }
 
 /// Parses a number of bytes. G, GB and GiB all mean a power of 1024.
-fn size(text: &str) -> Result<u64, String> {
+pub fn size(text: &str) -> Result<u64, String> {
     // As in the options of the JVM, a unit is a power of 1024.
     let bytes = parse_size::Config::new().with_binary().parse_size(text).ok();
     let bytes = bytes.filter(|bytes| *bytes >= 1 << 20);

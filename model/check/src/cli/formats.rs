@@ -3,6 +3,7 @@
 //! docs/check.schema.json is generated from [`Document`] and [`Line`], doc comments included.
 
 mod change;
+pub mod ci;
 mod failures;
 mod junit;
 mod run;
@@ -21,6 +22,7 @@ use super::answer::{answer, shortfall};
 use super::counterexample::counterexample;
 use super::verdict::{Criterion, RowStatus, Verdict};
 use crate::change::Change;
+use ci::workflow_command;
 
 /// The results of `check run` or a suite.
 #[derive(Clone, Copy, Debug)]
@@ -127,6 +129,7 @@ const HIGHLIGHTED: &[&str] = &[
     "VACUOUS",
     "NOT AS EXPECTED",
     "PANICKED",
+    "DIES",
     "✗",
 ];
 
@@ -323,13 +326,6 @@ fn github(results: &Results<'_>) -> String {
     };
     let title = format!("check (exit {})", results.verdict.exit());
     commands + &workflow_command("notice", &title, &summary)
-}
-
-/// Escapes the characters that are special in a workflow command.
-fn workflow_command(kind: &str, title: &str, message: &str) -> String {
-    let data = |text: &str| text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
-    let property = |text: &str| data(text).replace(':', "%3A").replace(',', "%2C");
-    format!("::{kind} title={}::{}\n", property(title), data(message.trim_end()))
 }
 
 /// Names a run, as in `one-crash under kafka-0.10`.

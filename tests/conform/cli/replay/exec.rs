@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
+use klog_check::cli::formats::ci::{Case, CaseResult};
 use klog_check::names;
 use klog_check::screen::wrap;
 use klog_model::fault::Fault;
@@ -16,7 +17,8 @@ use klog_trace::property::Property;
 use klog_trace::{Safeguards, Trace};
 use serde_json::{Value, json};
 
-use crate::cli::shared::{DIFFERS, Format, NO_REPLAY, complain};
+use crate::cli::results::{Format, Results};
+use crate::cli::shared::{DIFFERS, NO_REPLAY, complain};
 use crate::cli::verdict::Verdict;
 use crate::files;
 use klog_conform::own::free_run::JUDGED;
@@ -40,7 +42,30 @@ pub fn run(command: &str, protocol: Option<&str>, paths: &[PathBuf], format: For
 
     let verdict = verdict(&summary);
     let text = answer(&summary, &protocol, paths, &verdict) + &extent(&summary, &protocol);
-    verdict.report(format, &text, &document(&summary, &protocol, paths))
+    let results = Results {
+        title: "conform replay",
+        text: verdict.warning() + &text,
+        document: document(&summary, &protocol, paths),
+        cases: cases(&summary, paths),
+        seconds: 0.0,
+    };
+    results.print(format, &verdict)
+}
+
+fn cases(summary: &Summary, paths: &[PathBuf]) -> Vec<Case> {
+    let mut cases = Vec::new();
+    for (path, replay) in paths.iter().zip(&summary.replays) {
+        let result = match &replay.ending {
+            Ending::Agrees => CaseResult::Passed,
+            Ending::Declined(why) => CaseResult::Skipped(why.clone()),
+            Ending::Differs => {
+                let what = format!("it differs from the model after {} steps", replay.steps);
+                CaseResult::Failed(what.clone(), what)
+            }
+        };
+        cases.push(Case { name: path.display().to_string(), result });
+    }
+    cases
 }
 
 /// The protocol of `--protocol`. Its safeguards are off, because the pipe to the replica has no

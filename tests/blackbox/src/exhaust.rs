@@ -1,0 +1,313 @@
+//! Visits every state of one size, breadth first.
+//!
+//! Steps of different brokers commute, so most states can be reached in many orders. Each state
+//! therefore carries a *sleep set*: the links whose deliveries were taken before an earlier,
+//! commuting step. Those are not taken again. The search still visits every state, and by the same
+//! shortest path, because the first path to a state never has such a step. This assumes nothing
+//! about the replica's code.
+
+mod by_stateright;
+
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::sync::atomic::Ordering::Relaxed;
+
+use klog_trace::action::Node;
+use klog_trace::searched::{Action, MOST_BROKERS};
+use levelwise::fingerprint::of_words;
+use levelwise::{Bound, Goal, Limits, Options, Progress, Sink, Space, search_with_progress};
+
+use crate::judge::Judge;
+use crate::oracle::{Halt, Halted};
+use crate::recovery::{is_at_rest, recovery};
+use crate::script::{Setting, Way};
+use crate::world::{Image, Refusal, State, World};
+
+/// The indices of the goals.
+const VIOLATION: usize = 0;
+const STALL: usize = 1;
+const ACKNOWLEDGED: usize = 2;
+
+/// A loss says more than a stall, so a search with a stall goes on to this many states.
+const STATES_AFTER_A_STALL: u64 = 2_000_000;
+
+/// The most words of a row: the brokers, the links, four more, and the sleep set.
+const ROW: usize = MOST_BROKERS * (MOST_BROKERS + 2) + 5;
+
+pub struct Exhausted {
+    pub states: u64,
+    /// What has ended the search early.
+    pub bound: Option<Bound>,
+    /// How many steps were left out, because a link was full.
+    pub left_out: u64,
+    pub has_acknowledged: bool,
+    pub way: Option<Way>,
+}
+
+pub struct Cluster {
+    pub setting: Setting,
+    pub start: State,
+    pub seeks_stalls: bool,
+}
+
+impl Cluster {
+    pub fn search(&self, options: &Options, watch: &mut dyn FnMut(&Progress)) -> Exhausted {
+        let search = Search { cluster: self, limits: &options.limits };
+        let outcome = search_with_progress(&search, options, watch);
+        if let Some(panic) = &outcome.panic {
+            std::panic::resume_unwind(Box::new(panic.message.clone()));
+        }
+
+        let path_to = |goal: usize| {
+            let path = outcome.path(&search, outcome.goals[goal].1?);
+            Some(path.expect("every answer on the path is known").into_actions())
+        };
+        let way = path_to(VIOLATION).map(Way::Violation).or_else(|| path_to(STALL).map(Way::Stall));
+        Exhausted {
+            states: outcome.unique,
+            bound: self.halted().or(outcome.bound()),
+            left_out: outcome.counts.left_bounds,
+            has_acknowledged: outcome.counts.tallies[ACKNOWLEDGED] > 0,
+            way,
+        }
+    }
+
+    /// An oracle that has halted has withheld steps, whatever the engine says.
+    fn halted(&self) -> Option<Bound> {
+        self.setting.oracle.halt().map(|halt| match halt {
+            Halt::Time => Bound::Time,
+            Halt::Questions | Halt::Error(_) => Bound::Interruption,
+        })
+    }
+
+    /// Writes a state as a row, and returns the number of words.
+    fn pack(&self, state: &State, row: &mut [u32; ROW]) -> usize {
+        let brokers = usize::from(self.setting.size.brokers);
+        let Image { leader, epoch, isr, version } = state.image;
+        row[0] = u32::from_le_bytes([leader, epoch, isr, version]);
+        row[1] = u32::from_le_bytes([state.records, state.failures, state.timers, 0]);
+        row[2] = state.proposals;
+        row[3] = state.acks;
+
+        // Each broker's words overwrite the unused links of the one before it.
+        let mut end = 4;
+        for index in 0..brokers {
+            row[end] = state.brokers[index];
+            row[end + 1..][..=MOST_BROKERS].copy_from_slice(&state.links[index]);
+            end += brokers + 2;
+        }
+        end
+    }
+
+    /// Returns the state and its sleep set.
+    fn unpack(&self, row: &[u32]) -> (State, u32) {
+        let brokers = usize::from(self.setting.size.brokers);
+        let [leader, epoch, isr, version] = row[0].to_le_bytes();
+        let [records, failures, timers, _] = row[1].to_le_bytes();
+        let mut state = State {
+            image: Image { leader, epoch, isr, version },
+            proposals: row[2],
+            acks: row[3],
+            records,
+            failures,
+            timers,
+            ..State::default()
+        };
+
+        for (index, words) in row[4..].chunks_exact(brokers + 2).enumerate() {
+            state.brokers[index] = words[0];
+            state.links[index][..=brokers].copy_from_slice(&words[1..]);
+        }
+        (state, row[row.len() - 1])
+    }
+}
+
+/// A link's bit in a sleep set.
+fn bit(from: Node, to: Node) -> u32 {
+    1 << ((to - 1) * (MOST_BROKERS as Node + 1) + from)
+}
+
+fn is_stalled(world: &mut World<'_>, state: &State) -> Result<bool, Halted> {
+    Ok(is_at_rest(world, state)? && recovery(world, state)?.is_stalled)
+}
+
+struct Search<'a> {
+    cluster: &'a Cluster,
+    limits: &'a Limits,
+}
+
+struct Worker<'a> {
+    world: World<'a>,
+    judge: Judge<'a>,
+    reads_steps: bool,
+    actions: Vec<Action>,
+}
+
+impl<'a> Space for Search<'a> {
+    type Action = Action;
+    type Worker = Worker<'a>;
+
+    fn worker(&self) -> Worker<'a> {
+        let setting = &self.cluster.setting;
+        Worker {
+            world: setting.world(),
+            judge: setting.judge(),
+            reads_steps: Judge::reads_steps(&setting.invariants),
+            actions: Vec::new(),
+        }
+    }
+
+    fn seed(&self) -> u64 {
+        0
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        vec!["step".to_owned()]
+    }
+
+    fn goals(&self) -> Vec<Goal> {
+        vec![Goal::always("violation"), Goal::always("stall"), Goal::tally("acknowledged")]
+    }
+
+    fn limit_after(&self, goal: usize) -> Option<u64> {
+        Some(if goal == VIOLATION { 0 } else { STATES_AFTER_A_STALL })
+    }
+
+    fn bytes(&self) -> u64 {
+        self.cluster.setting.oracle.bytes()
+    }
+
+    fn initial(&self, _: &mut Worker<'a>, sink: &mut impl Sink<Action>) {
+        let mut row = [0; ROW];
+        let end = self.cluster.pack(&self.cluster.start, &mut row);
+        row[end] = 0;
+        sink.start(of_words(&row[..end], 0), &row[..=end]);
+    }
+
+    fn visit(&self, worker: &mut Worker<'a>, row: &[u32], sink: &mut impl Sink<Action>) {
+        let (state, asleep) = self.cluster.unpack(row);
+        if self.judge(worker, &state, sink).is_break() || !sink.expands() {
+            return;
+        }
+        if self.expand(worker, &state, asleep, sink).is_err() {
+            self.limits.interrupted.store(true, Relaxed);
+        }
+    }
+}
+
+impl Search<'_> {
+    /// Breaks if the state is wrong, since nothing that follows it matters.
+    fn judge(
+        &self,
+        worker: &mut Worker<'_>,
+        state: &State,
+        sink: &mut impl Sink<Action>,
+    ) -> ControlFlow<()> {
+        let open = sink.open();
+        let is_open = |goal: usize| open >> goal & 1 == 1;
+
+        if worker.judge.finding(&worker.world, None, state).is_some() {
+            if is_open(VIOLATION) {
+                sink.hit(VIOLATION);
+            }
+            return Break(());
+        }
+        if is_open(ACKNOWLEDGED) && state.acks != 0 {
+            sink.hit(ACKNOWLEDGED);
+        }
+        if is_open(STALL)
+            && self.cluster.seeks_stalls
+            && matches!(is_stalled(&mut worker.world, state), Ok(true))
+        {
+            sink.hit(STALL);
+        }
+        Continue(())
+    }
+
+    fn expand(
+        &self,
+        worker: &mut Worker<'_>,
+        state: &State,
+        mut asleep: u32,
+        sink: &mut impl Sink<Action>,
+    ) -> Result<(), Halted> {
+        // An invariant about steps needs every step.
+        let reduces = !worker.reads_steps;
+
+        for to in worker.world.ids() {
+            for from in 0..=worker.world.size.brokers {
+                if state.link(from, to) == 0 || asleep & bit(from, to) != 0 {
+                    continue;
+                }
+                worker.world.arrivals(state, from, to, &mut |action| worker.actions.push(action));
+                let are_all_taken = self.emit(worker, state, asleep, sink)?;
+                if are_all_taken && reduces {
+                    asleep |= bit(from, to);
+                }
+            }
+            worker.world.initiatives(state, to, &mut |action| worker.actions.push(action));
+            self.emit(worker, state, asleep, sink)?;
+        }
+
+        // These can affect every broker, so they wake all links.
+        worker.world.acceptances(state, &mut |action| worker.actions.push(action));
+        worker.world.failures(state, &mut |action| worker.actions.push(action));
+        self.emit(worker, state, 0, sink).map(drop)
+    }
+
+    /// Takes the worker's actions. Returns whether none was left out.
+    fn emit(
+        &self,
+        worker: &mut Worker<'_>,
+        state: &State,
+        asleep: u32,
+        sink: &mut impl Sink<Action>,
+    ) -> Result<bool, Halted> {
+        let Worker { world, judge, reads_steps, actions } = worker;
+        let mut are_all_taken = true;
+
+        for action in actions.drain(..) {
+            let mut after = *state;
+            match world.take(&mut after, action) {
+                Ok(()) => {}
+                Err(Refusal::Halted) => return Err(Halted),
+                Err(Refusal::Overflow) => {
+                    are_all_taken = false;
+                    sink.leaves(0, || action);
+                    continue;
+                }
+            }
+
+            let mut row = [0; ROW];
+            let end = self.cluster.pack(&after, &mut row);
+            row[end] = still_asleep(asleep, action, state, &after, world.size.brokers);
+            sink.step(0, of_words(&row[..end], 0), &row[..=end], || action);
+
+            if *reads_steps
+                && sink.open() >> VIOLATION & 1 == 1
+                && after != *state
+                && judge.finding(world, Some(state), &after).is_some()
+            {
+                sink.hit_step(VIOLATION);
+            }
+        }
+        Ok(are_all_taken)
+    }
+}
+
+/// A broker's step wakes the links into it, and those on which it has sent.
+fn still_asleep(
+    mut asleep: u32,
+    action: Action,
+    before: &State,
+    after: &State,
+    count: Node,
+) -> u32 {
+    let Some(broker) = action.broker().filter(|_| asleep != 0) else { return 0 };
+    asleep &= !(bit(0, broker) * ((1 << (MOST_BROKERS + 1)) - 1));
+    for to in 1..count + 1 {
+        if before.link(broker, to) != after.link(broker, to) {
+            asleep &= !bit(broker, to);
+        }
+    }
+    asleep
+}

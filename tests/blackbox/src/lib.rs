@@ -1,0 +1,52 @@
+//! Searches a replica of any design for a way to lose a record that it has acknowledged.
+//!
+//! Implement [`Replica`], and call [`assert_safe`] in a test. docs/searching.md has an example.
+//!
+//! The search is the network, the controller, the producer and the failures. It never looks inside
+//! a broker's state or its messages. A *question* is one input to a broker in one state. A broker
+//! has far fewer states than the cluster, so each question is asked once, and its answer is kept.
+//!
+//! | file | job |
+//! |---|---|
+//! | `plan.rs` | decides what to search, and gives the verdict |
+//! | `exhaust.rs`, `walks.rs` | search one size, breadth first or at random |
+//! | `script.rs` | follows, shortens and records a path |
+//! | `judge.rs`, `recovery.rs` | say whether a state is wrong, or stalled |
+//! | `world.rs` | takes the steps of a cluster |
+//! | `oracle.rs` | keeps the answers |
+//! | `exec.rs`, `replica.rs` | put a question to a program, or to a Rust type |
+
+pub mod exec;
+mod exhaust;
+mod judge;
+mod oracle;
+mod plan;
+mod program;
+mod recovery;
+mod replica;
+mod report;
+mod script;
+mod walks;
+mod world;
+
+pub use klog_show::predicate::Invariant;
+pub use klog_trace::searched::{Ack, Finding, Metadata, Size, Trace, View, Wants};
+pub use plan::{Engine, Plan};
+pub use program::{Input, Letter, Output, Proposal, Subject};
+pub use replica::Replica;
+pub use report::{Replayed, Report, Run, Verdict, told};
+pub use script::replay;
+
+/// Explores every state of this size. `new` creates the broker with a given id.
+///
+/// # Panics
+///
+/// With the explanation, unless the search passes.
+#[track_caller]
+pub fn assert_safe<R: Replica>(new: impl Fn(u8) -> R + Send + Sync + 'static, size: Size) {
+    let plan = Plan { size: Some(size), ..Plan::default() };
+    match plan.search(&Subject::of(new), &|_| {}) {
+        Ok(report) => assert!(report.verdict == Verdict::Passed, "\n{}", report.text(100)),
+        Err(error) => panic!("{error}"),
+    }
+}

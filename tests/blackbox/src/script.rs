@@ -1,0 +1,277 @@
+//! Follows, shortens and records a path. A *script* is a list of actions, of which those that are
+//! not enabled are skipped.
+
+use std::mem::discriminant;
+use std::sync::Arc;
+
+use klog_show::predicate::Invariant;
+use klog_trace::searched::{Action, FORMAT, Finding, Header, Sent, Size, Step, Trace};
+use levelwise::walks::{without_one, without_runs, without_two};
+
+use crate::judge::{Judge, require_shown};
+use crate::oracle::{Effect, Halted, Oracle};
+use crate::program::{Input, Subject};
+use crate::recovery::recovery;
+use crate::report::Replayed;
+use crate::world::{Refusal, State, World};
+
+/// A stall's trace shows at most this many steps of a failed attempt.
+const STEPS_OF_AN_ATTEMPT: usize = 16;
+
+/// All that decides which states there are, and which of them are wrong.
+#[derive(Clone)]
+pub struct Setting {
+    pub oracle: Arc<Oracle>,
+    pub size: Size,
+    pub is_kind: bool,
+    pub invariants: Vec<Invariant>,
+}
+
+/// A path to a wrong state, or to a stalled one.
+#[derive(Clone)]
+pub enum Way {
+    Violation(Vec<Action>),
+    Stall(Vec<Action>),
+}
+
+/// The steps of a script that were taken, up to the first finding.
+struct Followed {
+    path: Vec<Action>,
+    state: State,
+    finding: Option<Finding>,
+}
+
+impl Setting {
+    pub fn world(&self) -> World<'_> {
+        World::new(&self.oracle, self.size, self.is_kind)
+    }
+
+    pub fn judge(&self) -> Judge<'_> {
+        Judge::new(&self.invariants)
+    }
+
+    pub fn start(&self) -> Result<State, Halted> {
+        // A start is left out only if the oracle halts, because one step cannot overfill a link.
+        self.world().start().map_err(|_| Halted)
+    }
+
+    /// The same setting, with just the budgets that a path needs.
+    pub fn needed_by(&self, path: &[Action]) -> Self {
+        let count = |is_counted: fn(&&Action) -> bool| path.iter().filter(is_counted).count() as u8;
+        let size = Size {
+            brokers: self.size.brokers,
+            records: count(|action| matches!(action, Action::Produce { .. })),
+            failures: count(|action| action.is_failure()),
+            timers: count(|action| matches!(action, Action::Timer { .. })),
+        };
+        Self { size, ..self.clone() }
+    }
+
+    fn follow(&self, script: &[Action]) -> Result<Followed, Halted> {
+        let mut world = self.world();
+        let mut judge = self.judge();
+        let mut state = self.start()?;
+        let mut finding = judge.finding(&world, None, &state);
+        let mut path = Vec::new();
+
+        for &action in script {
+            if finding.is_some() {
+                break;
+            }
+            if let Some(after) = try_step(&mut world, &state, action)? {
+                finding = judge.finding(&world, Some(&state), &after);
+                state = after;
+                path.push(action);
+            }
+        }
+        Ok(Followed { path, state, finding })
+    }
+
+    /// Leaves out whatever the finding does not need, for as long as the oracle answers.
+    pub fn shorten(&self, way: &Way) -> Way {
+        match way {
+            Way::Violation(path) => {
+                let kind = |followed: &Followed| followed.finding.as_ref().map(discriminant);
+                let wanted = self.follow(path).ok().and_then(|followed| kind(&followed));
+                Way::Violation(self.cut(path, |followed| kind(followed) == wanted))
+            }
+            Way::Stall(path) => Way::Stall(self.cut(path, |followed| {
+                followed.finding.is_none()
+                    && recovery(&mut self.world(), &followed.state)
+                        .is_ok_and(|tried| tried.is_stalled)
+            })),
+        }
+    }
+
+    fn cut(&self, path: &[Action], is_hit: impl Fn(&Followed) -> bool) -> Vec<Action> {
+        let follow = &mut |script: &[Action]| Some(self.follow(script).ok().filter(&is_hit)?.path);
+        let mut path = without_runs(path.to_vec(), follow);
+        while let Some(shorter) = without_one(&path, follow).or_else(|| without_two(&path, follow))
+        {
+            path = shorter;
+        }
+        path
+    }
+
+    /// Takes the way again, asks each of its questions a second time, and writes down the answers.
+    pub fn record(&self, way: &Way, shortest: bool) -> Result<Trace, Halted> {
+        let (path, finding) = match way {
+            Way::Violation(path) => (path.clone(), self.follow(path)?.finding),
+            Way::Stall(path) => self.with_attempt(path)?,
+        };
+        let setting = if shortest { self.clone() } else { self.needed_by(&path) };
+
+        let mut world = self.world();
+        let mut state = self.start()?;
+        let header = Header {
+            search: FORMAT,
+            size: setting.size,
+            wants: self.oracle.wants.clone(),
+            kind_world: self.is_kind,
+            finding: finding.expect("the way leads to a finding"),
+            shortest,
+            steps: path.len(),
+            start: world.cluster(&state),
+        };
+
+        let mut steps = Vec::new();
+        for action in path {
+            world.transcript = Some(Vec::new());
+            world.take(&mut state, action).map_err(|_| Halted)?;
+            let transcript = world.transcript.take().unwrap_or_default();
+            steps.push(step(&world, action, &transcript, &state)?);
+        }
+        Ok(Trace { header, steps })
+    }
+
+    /// Extends the path to a stall by a failed attempt. That may show something worse.
+    fn with_attempt(&self, path: &[Action]) -> Result<(Vec<Action>, Option<Finding>), Halted> {
+        let stalled = self.follow(path)?.state;
+        let attempt = recovery(&mut self.world(), &stalled)?.path;
+        let mut whole = [path, &attempt].concat();
+
+        let followed = self.needed_by(&whole).follow(&whole)?;
+        if followed.finding.is_some() {
+            return Ok((followed.path, followed.finding));
+        }
+        whole.truncate(path.len() + STEPS_OF_AN_ATTEMPT);
+        Ok((whole, Some(Finding::Stall { after: path.len() })))
+    }
+}
+
+/// Returns the state after an action, if that is enabled and changes something.
+pub fn try_step(
+    world: &mut World<'_>,
+    state: &State,
+    action: Action,
+) -> Result<Option<State>, Halted> {
+    let mut is_enabled = false;
+    world.actions(state, &mut |enabled| is_enabled |= enabled == action);
+    if is_enabled { take(world, state, action) } else { Ok(None) }
+}
+
+/// Returns the state after an enabled action, unless that changes nothing or overfills a link.
+pub fn take(world: &mut World<'_>, state: &State, action: Action) -> Result<Option<State>, Halted> {
+    let mut after = *state;
+    match world.take(&mut after, action) {
+        Ok(()) => Ok((after != *state).then_some(after)),
+        Err(Refusal::Overflow) => Ok(None),
+        Err(Refusal::Halted) => Err(Halted),
+    }
+}
+
+fn step(
+    world: &World<'_>,
+    action: Action,
+    transcript: &[(u32, u32, Effect)],
+    after: &State,
+) -> Result<Step, Halted> {
+    let oracle = world.oracle;
+    let input = |number: u32| &oracle.inputs.get(number).value.input;
+    let mut step = Step {
+        action,
+        message: None,
+        metadata: None,
+        sent: Vec::new(),
+        ack: Vec::new(),
+        proposes: None,
+        after: world.cluster(after),
+    };
+
+    for &(broker, given, effect) in transcript {
+        oracle.confirm(broker, given)?;
+        match input(given) {
+            Input::Message { body, .. } => step.message = Some(oracle.body(*body)),
+            Input::Metadata(metadata) => step.metadata = Some(metadata.clone()),
+            _ => {}
+        }
+
+        let deeds = &oracle.deeds.get(effect.deeds).value;
+        for &(to, message) in &deeds.send {
+            if let Input::Message { from, body } = *input(message) {
+                step.sent.push(Sent { from, to, body: oracle.body(body) });
+            }
+        }
+        step.ack.extend(&deeds.ack);
+        if let Some(proposal) = &deeds.propose {
+            step.proposes = Some(proposal.isr.clone());
+        }
+    }
+    Ok(step)
+}
+
+/// Takes the steps of a trace on a replica, as far as it allows them. It must then still be able to
+/// acknowledge a record. An error is one line for the user.
+pub fn replay(subject: &Subject, trace: &Trace) -> Result<Replayed, String> {
+    let Header { size, kind_world, .. } = trace.header;
+    let oracle = Arc::new(Oracle::start(subject, size.brokers)?);
+
+    let mut invariants = Vec::new();
+    if let Finding::Invariant { name, expression } = &trace.header.finding {
+        let invariant = Invariant::parse(&format!("{name}: {expression}"), size.brokers);
+        let invariant = invariant.map_err(|error| format!("its invariant: {}", error.message))?;
+        require_shown(&invariant, &oracle.wants)?;
+        invariants.push(invariant);
+    }
+    if oracle.wants != trace.header.wants {
+        return Err("the replica's greeting asks for another world than the trace has; search it \
+                    again with --record"
+            .into());
+    }
+
+    let steps = match trace.header.finding {
+        Finding::Stall { after } => after,
+        _ => trace.steps.len(),
+    };
+    let script: Vec<Action> = trace.steps[..steps].iter().map(|step| step.action).collect();
+    let setting = Setting { oracle, size, is_kind: kind_world, invariants };
+
+    let replayed = setting.replay(&script);
+    setting.oracle.is_sound()?;
+    Ok(replayed.unwrap_or_else(|Halted| unreachable!("a replay has no limits")))
+}
+
+impl Setting {
+    fn replay(&self, script: &[Action]) -> Result<Replayed, Halted> {
+        let Followed { path, state, finding } = self.follow(script)?;
+        let finding = match finding {
+            Some(_) => Some(self.record(&Way::Violation(path.clone()), false)?),
+            None => self.aftermath(&path, &state)?,
+        };
+        Ok(Replayed { steps: script.len(), taken: path.len(), finding })
+    }
+
+    /// A replica that needs more steps for the same loss has it once everything has arrived.
+    fn aftermath(&self, path: &[Action], state: &State) -> Result<Option<Trace>, Halted> {
+        let attempt = recovery(&mut self.world(), state)?;
+        let whole = [path, &attempt.path].concat();
+        let setting = self.needed_by(&whole);
+
+        let way = match setting.follow(&whole)? {
+            Followed { path, finding: Some(_), .. } => Way::Violation(path),
+            _ if attempt.is_stalled => Way::Stall(path.to_vec()),
+            _ => return Ok(None),
+        };
+        setting.record(&way, false).map(Some)
+    }
+}

@@ -1,0 +1,79 @@
+//! The result of `conform search` in each of the formats that `check run` has.
+
+use std::path::Path;
+
+use klog_blackbox::{Finding, Report, told};
+use klog_check::cli::formats::ci::{Case, CaseResult};
+use klog_check::cli::formats::colourize;
+use klog_check::screen::{WIDTH, next_command, table_width};
+use serde_json::json;
+
+use crate::cli::results::{Format, Results};
+use crate::cli::verdict::Verdict;
+
+/// The properties that every search checks.
+const BUILT_IN: [&str; 4] =
+    ["acknowledged-survives", "logs-agree", "keeps-running", "acknowledges-again"];
+
+/// Prints the report, and returns the exit code. `saved` is the recorded trace.
+pub fn print_report(
+    format: Format,
+    report: &Report,
+    verdict: &Verdict,
+    command: &str,
+    saved: Option<&Path>,
+) -> u8 {
+    let mut document = json!(report);
+    document["schema"] = json!("klog-conform-search/1");
+    document["answer"] = json!(report.headline());
+    document["trace"] = json!(saved.map(Path::to_string_lossy));
+
+    let results = Results {
+        title: "conform search",
+        text: colourize(report.text(table_width())) + &next(report, command, saved),
+        cases: cases(report, verdict),
+        seconds: report.runs.iter().map(|run| run.seconds).sum(),
+        document,
+    };
+    results.print(format, verdict)
+}
+
+fn next(report: &Report, command: &str, saved: Option<&Path>) -> String {
+    let quoted = |text: &str| shlex::try_quote(text).unwrap_or_default().into_owned();
+    match saved {
+        Some(path) => {
+            let path = quoted(&path.to_string_lossy());
+            format!(
+                "\n{}",
+                next_command(&format!("conform replay {path} --exec {}", quoted(command)))
+            )
+        }
+        None if report.finding.is_some() => {
+            "\nAdd --record FOLDER to keep the trace, for a regression test or the Explorer.\n"
+                .into()
+        }
+        None => String::new(),
+    }
+}
+
+/// One case for each property, and one that does not pass if the search fell short.
+fn cases(report: &Report, verdict: &Verdict) -> Vec<Case> {
+    let properties = BUILT_IN.into_iter().chain(report.invariants.iter().map(String::as_str));
+    let failed = report.finding.as_ref().map(|trace| &trace.header.finding).map(Finding::property);
+
+    let case = |name: &str| {
+        let result = match &report.finding {
+            Some(trace) if failed == Some(name) => {
+                CaseResult::Failed(report.headline(), told(trace, WIDTH))
+            }
+            _ if *verdict == Verdict::Passed => CaseResult::Passed,
+            _ => CaseResult::Skipped("no size was exhausted for this property".into()),
+        };
+        Case { name: name.to_owned(), result }
+    };
+    let search = match verdict.reason() {
+        Some(_) => CaseResult::Inconclusive(report.headline()),
+        None => CaseResult::Passed,
+    };
+    properties.map(case).chain([Case { name: "search".into(), result: search }]).collect()
+}

@@ -1,5 +1,7 @@
 //! Tells the trace of a user's own replica: a sentence for each step, and what went wrong.
 
+use std::fmt::Write as _;
+
 use klog_trace::action::Node;
 use klog_trace::searched::{Ack, Action, Cluster, Finding, Metadata, Size, Step, Trace, View};
 use klog_trace::usage::counted;
@@ -9,7 +11,7 @@ use crate::table::{Replica, Row, Table};
 use crate::text::{brokers, listed, values};
 
 /// A sentence shows at most this many characters of a message.
-const MESSAGE_WIDTH: usize = 90;
+const MESSAGE_WIDTH: usize = 160;
 
 /// The steps as a table of at most `width` columns.
 pub fn table(trace: &Trace, width: usize) -> String {
@@ -165,7 +167,13 @@ pub fn message(body: &Value) -> String {
 fn unquoted(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
-        Value::Array(all) => format!("[{}]", Vec::from_iter(all.iter().map(unquoted)).join(",")),
+        Value::Array(all) => {
+            format!("[{}]", all.iter().map(unquoted).collect::<Vec<_>>().join(","))
+        }
+        // Many serializers write a variant as an object with one field.
+        Value::Object(variant) if variant.len() == 1 && variant.values().all(Value::is_object) => {
+            variant.iter().map(|(name, fields)| name.clone() + &unquoted(fields)).collect()
+        }
         Value::Object(fields) => {
             let mut fields = fields.clone();
             let kind = ["kind", "type"].into_iter().find_map(|name| fields.remove(name));
@@ -254,6 +262,12 @@ fn loss(trace: &Trace, leader: Node, ack: Ack) -> String {
     let acknowledged = acknowledged.expect("a trace shows its finding") + 1;
     let mut text = format!("v{record} was acknowledged at offset {offset} in step {acknowledged}.");
 
+    let epoch = view(trace.end(), leader).leads;
+    let is_rival = |broker: &Node| *broker != leader && view(trace.end(), *broker).leads == epoch;
+    if let Some((rival, epoch)) = (1..=trace.header.size.brokers).find(is_rival).zip(epoch) {
+        let _ = write!(text, " Both b{rival} and b{leader} lead epoch {epoch}.");
+    }
+
     let (keepers, others): (Vec<Node>, Vec<Node>) =
         (1..=trace.header.size.brokers).partition(|broker| has_it(last, *broker));
     let mut removals: Vec<(usize, Node)> = others
@@ -263,7 +277,7 @@ fn loss(trace: &Trace, leader: Node, ack: Ack) -> String {
     removals.sort_unstable();
 
     if removals.iter().all(|(_, broker)| *broker != leader) {
-        text += &format!(" The leader b{leader} never had it there.");
+        let _ = write!(text, " The leader b{leader} never had it there.");
     }
     for (index, &(step, broker)) in removals.iter().enumerate() {
         let is_last_copy = keepers.is_empty() && index + 1 == removals.len();
@@ -274,7 +288,7 @@ fn loss(trace: &Trace, leader: Node, ack: Ack) -> String {
             Action::PowerLoss { .. } => format!("lost {what} with its power"),
             _ => format!("truncated {what}"),
         };
-        text += &format!(" {who}b{broker} {how} in step {step}.");
+        let _ = write!(text, " {who}b{broker} {how} in step {step}.");
     }
 
     text + &match keepers[..] {

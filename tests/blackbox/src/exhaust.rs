@@ -9,6 +9,7 @@
 mod by_stateright;
 
 use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use klog_trace::action::Node;
@@ -115,7 +116,7 @@ impl Cluster {
 
         for (index, words) in row[4..].chunks_exact(brokers + 2).enumerate() {
             state.brokers[index] = words[0];
-            state.links[index][..=brokers].copy_from_slice(&words[1..]);
+            state.links[index] = std::array::from_fn(|from| *words.get(1 + from).unwrap_or(&0));
         }
         (state, row[row.len() - 1])
     }
@@ -181,6 +182,12 @@ impl<'a> Space for Search<'a> {
         let end = self.cluster.pack(&self.cluster.start, &mut row);
         row[end] = 0;
         sink.start(of_words(&row[..end], 0), &row[..=end]);
+    }
+
+    fn announce(&self, worker: &mut Worker<'a>, row: &[u32]) {
+        for words in row[4..].chunks_exact(usize::from(worker.world.size.brokers) + 2) {
+            worker.world.expect(words[0]);
+        }
     }
 
     fn visit(&self, worker: &mut Worker<'a>, row: &[u32], sink: &mut impl Sink<Action>) {
@@ -279,7 +286,7 @@ impl Search<'_> {
 
             let mut row = [0; ROW];
             let end = self.cluster.pack(&after, &mut row);
-            row[end] = still_asleep(asleep, action, state, &after, world.size.brokers);
+            row[end] = still_asleep(asleep, action, state, &after, world.ids());
             sink.step(0, of_words(&row[..end], 0), &row[..=end], || action);
 
             if *reads_steps
@@ -300,11 +307,11 @@ fn still_asleep(
     action: Action,
     before: &State,
     after: &State,
-    count: Node,
+    brokers: Range<Node>,
 ) -> u32 {
     let Some(broker) = action.broker().filter(|_| asleep != 0) else { return 0 };
     asleep &= !(bit(0, broker) * ((1 << (MOST_BROKERS + 1)) - 1));
-    for to in 1..count + 1 {
+    for to in brokers {
         if before.link(broker, to) != after.link(broker, to) {
             asleep &= !bit(broker, to);
         }

@@ -67,7 +67,7 @@ impl<'a> Judge<'a> {
         for id in world.ids() {
             let broker = world.broker(state, id);
             if let Some(how) = &broker.death {
-                return Some(Finding::Death { broker: id, how: how.clone() });
+                return Some(Finding::Death { broker: id, how: how.to_string() });
             }
             views.push(&broker.view);
         }

@@ -1,7 +1,7 @@
 //! Puts each question to the program once, and keeps the answer. Brokers' states, inputs, outputs
 //! and queues are known by their numbers from here on.
 
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use klog_launch::pipe::shortened;
@@ -9,7 +9,7 @@ use klog_trace::action::Node;
 use klog_trace::searched::{Ack, View, Wants};
 use levelwise::fingerprint::of_value;
 use levelwise::intern::Interner;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 use smallvec::SmallVec;
 
@@ -30,9 +30,10 @@ const AUDIT_INTERVAL: usize = 32;
 pub struct Broker {
     pub id: Node,
     state: Print,
-    pub view: View,
+    /// Brokers share equal views, of which there are few.
+    pub view: Arc<View>,
     /// How its program has died, if it has.
-    pub death: Option<String>,
+    pub death: Option<Arc<String>>,
 }
 
 /// An input, with its shape.
@@ -88,6 +89,7 @@ struct Interview {
     known: FxHashMap<(u32, u32), Effect>,
     /// The number of each message that has been sent, by its sender and body.
     messages: FxHashMap<(Node, Print), u32>,
+    views: FxHashSet<Arc<View>>,
     /// The question before the last, for an audit.
     previous: Option<(u32, u32)>,
     deadline: Option<Instant>,
@@ -110,6 +112,7 @@ impl Oracle {
                 program,
                 known: FxHashMap::default(),
                 messages: FxHashMap::default(),
+                views: FxHashSet::default(),
                 previous: None,
                 deadline: None,
                 most_questions: usize::MAX,
@@ -123,7 +126,7 @@ impl Oracle {
 
     /// The number of a broker that has had no input.
     pub fn unborn(&self, id: Node) -> u32 {
-        self.brokers.intern(Broker { id, state: UNBORN, view: View::default(), death: None })
+        self.brokers.intern(Broker { id, state: UNBORN, view: Arc::default(), death: None })
     }
 
     /// The number of an input that is no message.
@@ -204,7 +207,7 @@ impl Oracle {
         let question = self.spelled(interview, broker, input);
         Err(interview.fail(broken(&format!(
             "answers one question in two ways: its {part} differs after {question}; remove its \
-             clocks, its randomness, and any state that it does not write out"
+             clocks and randomness, and put all that it remembers into its state or digest"
         ))))
     }
 
@@ -218,11 +221,12 @@ impl Oracle {
                     let question = self.spelled(interview, broker, input);
                     return Err(interview.fail(broken(&format!("{problem}, after {question}"))));
                 }
-                let after = Broker { id: before.id, state, view, death: None };
+                let after =
+                    Broker { id: before.id, state, view: interview.share(view), death: None };
                 (after, self.deeds_of(interview, before.id, output))
             }
             Err(Trouble::Died(how)) => {
-                (Broker { death: Some(how), ..before.clone() }, Deeds::default())
+                (Broker { death: Some(how.into()), ..before.clone() }, Deeds::default())
             }
             Err(Trouble::Broken(error)) => return Err(interview.fail(error)),
         };
@@ -286,6 +290,12 @@ impl Oracle {
 }
 
 impl Interview {
+    fn share(&mut self, view: View) -> Arc<View> {
+        let shared = self.views.get(&view).cloned().unwrap_or_else(|| view.into());
+        self.views.insert(Arc::clone(&shared));
+        shared
+    }
+
     fn may_ask(&mut self) -> Result<(), Halted> {
         if self.halt.is_none() && self.known.len() >= self.most_questions {
             self.halt = Some(Halt::Questions);

@@ -24,8 +24,9 @@ use crate::walks::{LONGEST, Walker};
 use crate::world::State;
 
 /// The brokers, records and failures of the walks, each with its share of the work.
-const WALKED: [((Node, u8, u8), u64); 4] =
+const WALKED: [((Node, u8, u8), u32); 4] =
     [((3, 3, 4), 8), ((2, 4, 6), 4), ((4, 3, 5), 1), ((5, 3, 6), 1)];
+const SHARES: u32 = 14;
 const TIMERS_OF_A_WALK: u8 = 40;
 
 /// The sizes that are exhausted in turn.
@@ -41,6 +42,9 @@ const GROWING: [(Node, u8, u8); 10] = [
     (3, 1, 3),
     (3, 3, 3),
 ];
+
+/// Timers multiply the states, so a replica with timers begins with these: brokers, and timers.
+const FEW_TIMERS: [(Node, u8); 5] = [(2, 1), (2, 2), (3, 1), (2, 3), (3, 2)];
 
 /// How long a search without a size takes. The walks get the last quarter too.
 const MINUTE: Duration = Duration::from_secs(60);
@@ -173,7 +177,7 @@ impl Search<'_> {
         let started = Instant::now();
         let first = self.plan.size.unwrap_or(Size::of(3, 1, 1));
         let (setting, start) = self.open(first, None)?;
-        if setting.judge().finding(&setting.world(), None, &start).is_some() {
+        if setting.judge().finding(&setting.world(), Some(&start), &start).is_some() {
             return self.report(&setting, &Way::Violation(Vec::new()), true);
         }
 
@@ -212,7 +216,7 @@ impl Search<'_> {
         for round in 0..rounds {
             let share = SHARE << round.min(5);
             match self.plan.size {
-                Some(size) => self.walk(size, 14 * share, None)?,
+                Some(size) => self.walk(size, u64::from(SHARES) * share, None)?,
                 None => self.walk_everywhere(share, None)?,
             }
         }
@@ -233,7 +237,7 @@ impl Search<'_> {
     fn grow(&mut self, started: Instant) -> ControlFlow<Stop, Verdict> {
         let walks = self.plan.engine == Engine::Auto;
         if walks {
-            self.walk_everywhere(SHARE, Some(started + MINUTE / 3))?;
+            self.walk_everywhere(SHARE, Some(started + MINUTE / 2))?;
         }
 
         let end = started + if walks { MINUTE * 3 / 4 } else { MINUTE };
@@ -242,11 +246,8 @@ impl Search<'_> {
              --records and --failures"
                 .into(),
         );
-        for (brokers, records, failures) in GROWING {
-            if !self.admits(brokers) {
-                continue;
-            }
-            let found = self.exhaust(Size::of(brokers, records, failures), Some(end))?;
+        for size in self.growing_sizes() {
+            let found = self.exhaust(size, Some(end))?;
             let is_own_limit = match found.bound {
                 Some(Bound::Time) => true,
                 Some(Bound::Memory) => self.plan.limits.memory.is_none(),
@@ -269,6 +270,20 @@ impl Search<'_> {
         Continue(verdict)
     }
 
+    fn growing_sizes(&self) -> Vec<Size> {
+        let mut sizes = Vec::new();
+        if self.oracles.values().any(|oracle| !oracle.wants.timers.is_empty()) {
+            sizes.extend(
+                FEW_TIMERS.map(|(brokers, timers)| Size { timers, ..Size::of(brokers, 1, 1) }),
+            );
+        }
+        sizes.extend(
+            GROWING.map(|(brokers, records, failures)| Size::of(brokers, records, failures)),
+        );
+        sizes.retain(|size| self.admits(size.brokers));
+        sizes
+    }
+
     /// An invariant that names a broker says nothing about a cluster without it.
     fn admits(&self, brokers: Node) -> bool {
         let parse = |invariant: &Invariant| {
@@ -277,11 +292,17 @@ impl Search<'_> {
         self.plan.invariants.iter().all(|invariant| parse(invariant).is_ok())
     }
 
+    /// Each size gets its share of the work, and of the time until the end.
     fn walk_everywhere(&mut self, share: u64, end: Option<Instant>) -> ControlFlow<Stop> {
+        let mut shares_left = SHARES;
         for ((brokers, records, failures), shares) in WALKED {
+            let now = Instant::now();
+            let own_end = end.map(|end| now + (end - now) * shares / shares_left);
+            shares_left -= shares;
+
             if self.admits(brokers) {
                 let size = Size { brokers, records, failures, timers: TIMERS_OF_A_WALK };
-                self.walk(size, shares * share, end)?;
+                self.walk(size, u64::from(shares) * share, own_end)?;
             }
         }
         Continue(())
@@ -304,10 +325,8 @@ impl Search<'_> {
             if walker.walks + walker.steps + STEPS_PER_QUESTION * questions >= work {
                 break;
             }
-            if walker.walks.is_multiple_of(64) {
-                let walks = counted(walker.walks, "walks");
-                (self.status)(format!("walking {}: {walks}", short(setting.size)));
-            }
+            let walks = counted(walker.walks, "walks");
+            (self.status)(format!("walking {}: {walks}", short(setting.size)));
             found = walker.walk();
         }
 
@@ -350,7 +369,7 @@ impl Search<'_> {
 
                 if owes_walks && progress.unique >= STATES_BEFORE_WALKS {
                     owes_walks = false;
-                    walked = self.walk(setting.size, 14 * SHARE, None);
+                    walked = self.walk(setting.size, u64::from(SHARES) * SHARE, None);
                     options.limits.interrupted.store(walked.is_break(), Relaxed);
                 }
             })
@@ -397,9 +416,10 @@ impl Search<'_> {
     /// Stops with the shortest trace that a little more work can find.
     fn report<T>(&self, setting: &Setting, way: &Way, shortest: bool) -> ControlFlow<Stop, T> {
         (self.status)("shortening a finding".to_owned());
-        let (setting, way, shortest) = match shortest {
-            true => (setting.clone(), way.clone(), true),
-            false => self.shorten(setting, way),
+        let (setting, way, shortest) = if shortest {
+            (setting.clone(), way.clone(), true)
+        } else {
+            self.shorten(setting, way)
         };
 
         setting.oracle.allow(usize::MAX, None);

@@ -27,7 +27,7 @@ pub trait Replica: Clone + Hash + Send + 'static {
     fn view(&self) -> View;
 
     /// What it asks of the world, beyond a controller, restarts and cut links.
-    fn wants() -> Wants {
+    fn wants(&self) -> Wants {
         Wants::default()
     }
 }
@@ -52,7 +52,7 @@ struct Clones<R: Replica> {
 
 impl<R: Replica> Program for Clones<R> {
     fn wants(&self) -> Wants {
-        R::wants()
+        (self.new)(1).wants()
     }
 
     fn take(

@@ -1,12 +1,12 @@
-//! Follows, shortens and records a path. A *script* is a list of actions, of which those that are
+//! Follows and records a path. A *script* is a list of actions, of which those that are
 //! not enabled are skipped.
 
-use std::mem::discriminant;
+mod shorten;
+
 use std::sync::Arc;
 
 use klog_show::predicate::Invariant;
 use klog_trace::searched::{Action, FORMAT, Finding, Header, Sent, Size, Step, Trace};
-use levelwise::walks::{without_one, without_runs, without_two};
 
 use crate::judge::{Judge, require_shown};
 use crate::oracle::{Effect, Halted, Oracle};
@@ -68,49 +68,26 @@ impl Setting {
     }
 
     fn follow(&self, script: &[Action]) -> Result<Followed, Halted> {
-        let mut world = self.world();
+        self.follow_in(&mut self.world(), script)
+    }
+
+    fn follow_in(&self, world: &mut World<'_>, script: &[Action]) -> Result<Followed, Halted> {
         let mut judge = self.judge();
-        let mut state = self.start()?;
-        let mut finding = judge.finding(&world, None, &state);
+        let mut state = world.start().map_err(|_| Halted)?;
+        let mut finding = judge.finding(world, Some(&state), &state);
         let mut path = Vec::new();
 
         for &action in script {
             if finding.is_some() {
                 break;
             }
-            if let Some(after) = try_step(&mut world, &state, action)? {
-                finding = judge.finding(&world, Some(&state), &after);
+            if let Some(after) = try_step(world, &state, action)? {
+                finding = judge.finding(world, Some(&state), &after);
                 state = after;
                 path.push(action);
             }
         }
         Ok(Followed { path, state, finding })
-    }
-
-    /// Leaves out whatever the finding does not need, for as long as the oracle answers.
-    pub fn shorten(&self, way: &Way) -> Way {
-        match way {
-            Way::Violation(path) => {
-                let kind = |followed: &Followed| followed.finding.as_ref().map(discriminant);
-                let wanted = self.follow(path).ok().and_then(|followed| kind(&followed));
-                Way::Violation(self.cut(path, |followed| kind(followed) == wanted))
-            }
-            Way::Stall(path) => Way::Stall(self.cut(path, |followed| {
-                followed.finding.is_none()
-                    && recovery(&mut self.world(), &followed.state)
-                        .is_ok_and(|tried| tried.is_stalled)
-            })),
-        }
-    }
-
-    fn cut(&self, path: &[Action], is_hit: impl Fn(&Followed) -> bool) -> Vec<Action> {
-        let follow = &mut |script: &[Action]| Some(self.follow(script).ok().filter(&is_hit)?.path);
-        let mut path = without_runs(path.to_vec(), follow);
-        while let Some(shorter) = without_one(&path, follow).or_else(|| without_two(&path, follow))
-        {
-            path = shorter;
-        }
-        path
     }
 
     /// Takes the way again, asks each of its questions a second time, and writes down the answers.
@@ -119,13 +96,12 @@ impl Setting {
             Way::Violation(path) => (path.clone(), self.follow(path)?.finding),
             Way::Stall(path) => self.with_attempt(path)?,
         };
-        let setting = if shortest { self.clone() } else { self.needed_by(&path) };
 
         let mut world = self.world();
         let mut state = self.start()?;
         let header = Header {
             search: FORMAT,
-            size: setting.size,
+            size: self.needed_by(&path).size,
             wants: self.oracle.wants.clone(),
             kind_world: self.is_kind,
             finding: finding.expect("the way leads to a finding"),

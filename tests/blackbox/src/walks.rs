@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::searched::{Action, MOST_BROKERS};
+use klog_trace::searched::{Ack, Action, MOST_BROKERS};
 use levelwise::fingerprint::mix;
 use levelwise::walks::{Chooser, FAILURE_COST, Held, Landmarks, Pace, Position, Random};
 use smallvec::SmallVec;
@@ -36,6 +36,23 @@ enum Failure {
 struct Trail {
     state: State,
     path: Vec<Action>,
+    /// Whether some broker has dropped its copy of an acknowledged record.
+    has_dropped_a_copy: bool,
+}
+
+/// Whose timers fire. If all did at all times, rival elections would use up every walk.
+#[derive(Clone, Copy)]
+enum Clocks {
+    All,
+    Of(Node),
+    /// Those of the leader, or any while there is none.
+    OfLeader,
+}
+
+impl Trail {
+    fn at(state: State) -> Self {
+        Self { state, path: Vec::new(), has_dropped_a_copy: false }
+    }
 }
 
 /// What ends a walk early.
@@ -55,6 +72,8 @@ pub struct Walker<'a> {
     random: Random,
     chooser: Chooser<Action, Failure>,
     landmarks: Landmarks<(Trail, Held<Action>)>,
+    /// The landmarks after a copy was dropped. A loss is near, so they get a third of the walks.
+    at_stake: Landmarks<(Trail, Held<Action>)>,
     /// The number of random steps for which one mood lasts.
     stretch: usize,
     pub longest: usize,
@@ -87,10 +106,11 @@ impl<'a> Walker<'a> {
             world: setting.world(),
             judge: setting.judge(),
             start,
-            trail: Trail { state: start, path: Vec::new() },
+            trail: Trail::at(start),
             chooser: Chooser::new(kinds, Random::new(random.number(), 0)),
             random,
             landmarks: Landmarks::default(),
+            at_stake: Landmarks::default(),
             stretch: steps_per_broker * usize::from(setting.size.brokers.max(2)),
             longest: LONGEST,
             seeks_stalls: true,
@@ -136,7 +156,9 @@ impl<'a> Walker<'a> {
 
         // Either go to a landmark, or follow a variation of the path to it.
         let levels = self.random.pick(&[4, 6, 8, usize::MAX]);
-        let (trail, held) = self.landmarks.pick_among(levels, &mut self.random).clone();
+        let is_at_stake = !self.at_stake.is_empty() && self.random.one_in(3);
+        let landmarks = if is_at_stake { &mut self.at_stake } else { &mut self.landmarks };
+        let (trail, held) = landmarks.pick_among(levels, &mut self.random).clone();
         if trail.path.len() > 3 && self.random.one_in(3) {
             self.vary(&trail.path)?;
         } else {
@@ -152,7 +174,7 @@ impl<'a> Walker<'a> {
     }
 
     fn restart(&mut self) {
-        self.trail = Trail { state: self.start, path: Vec::new() };
+        self.trail = Trail::at(self.start);
         self.chooser.held.clear();
     }
 
@@ -184,8 +206,11 @@ impl<'a> Walker<'a> {
     }
 
     fn take_steps(&mut self, mut steps: usize) -> Walking {
+        let one = Clocks::Of(1 + self.random.below(self.world.size.brokers.into()) as Node);
+        let clocks = self.random.pick(&[Clocks::All, one, Clocks::OfLeader, Clocks::OfLeader]);
+
         while steps > 0 {
-            let here = Here { world: &self.world, state: &self.trail.state };
+            let here = Here { world: &self.world, state: &self.trail.state, clocks };
             let Some(action) = self.chooser.choose(&here) else { break };
 
             match take(&mut self.world, &self.trail.state, action) {
@@ -214,16 +239,23 @@ impl<'a> Walker<'a> {
         if self.judge.finding(&self.world, Some(&before), &after).is_some() {
             return Break(End::Violation);
         }
+        if let Some(broker) = action.broker() {
+            let acks = self.world.acks(&after);
+            let [had, has] =
+                [&before, &after].map(|state| copies(&self.world, state, broker, acks));
+            self.trail.has_dropped_a_copy |= has < had;
+        }
         self.offer_landmark();
         Continue(())
     }
 
     fn offer_landmark(&mut self) {
-        let Trail { state, path } = &self.trail;
+        let Trail { state, path, has_dropped_a_copy } = &self.trail;
         let step_cost = if self.stretch > 21 { 2 } else { 4 };
         let cost = step_cost * path.len() + FAILURE_COST * usize::from(state.failures);
         let landmark = || (self.trail.clone(), self.chooser.held.clone());
-        self.landmarks.visit(&situations(&self.world, state), cost, landmark);
+        let landmarks = if *has_dropped_a_copy { &mut self.at_stake } else { &mut self.landmarks };
+        landmarks.visit(&situations(&self.world, state), cost, landmark);
     }
 }
 
@@ -246,8 +278,7 @@ fn copy_of(world: &World<'_>, state: &State, id: Node) -> u64 {
     let view = &world.broker(state, id).view;
     let acks = world.acks(state);
     let acknowledged_end = acks.iter().map(|ack| ack.offset.saturating_add(1)).max().unwrap_or(0);
-    let lacks_one =
-        acks.iter().any(|ack| view.log.get(usize::from(ack.offset)) != Some(&ack.record));
+    let lacks_one = copies(world, state, id, acks) < acks.len();
 
     let logs = || world.ids().map(|other| &world.broker(state, other).view.log);
     let conflicts = logs().filter(|log| log.iter().zip(&view.log).any(|(one, other)| one != other));
@@ -265,6 +296,12 @@ fn copy_of(world: &World<'_>, state: &State, id: Node) -> u64 {
         rank(view.hw.cmp(&acknowledged_end)),
     ];
     mix(traits.iter().fold(1, |hash, value| hash << 3 | u64::from(*value)))
+}
+
+/// How many of these records a broker has at their offsets.
+fn copies(world: &World<'_>, state: &State, id: Node, acks: &[Ack]) -> usize {
+    let log = &world.broker(state, id).view.log;
+    acks.iter().filter(|ack| log.get(usize::from(ack.offset)) == Some(&ack.record)).count()
 }
 
 fn rank(order: Ordering) -> u8 {
@@ -288,6 +325,18 @@ fn mail_of(world: &World<'_>, state: &State, to: Node) -> u64 {
 struct Here<'w, 'a> {
     world: &'w World<'a>,
     state: &'w State,
+    clocks: Clocks,
+}
+
+impl Here<'_, '_> {
+    fn has_running_clock(&self, broker: Node) -> bool {
+        let is_leader = |id| self.world.is_leader(self.state, id);
+        match self.clocks {
+            Clocks::All => true,
+            Clocks::Of(one) => broker == one,
+            Clocks::OfLeader => is_leader(broker) || !self.world.ids().any(is_leader),
+        }
+    }
 }
 
 impl Position for Here<'_, '_> {
@@ -296,7 +345,11 @@ impl Position for Here<'_, '_> {
 
     fn enabled(&self, kind: Option<Failure>, each: &mut dyn FnMut(Action)) {
         self.world.actions(self.state, &mut |action| {
-            if Self::failure(action).is_none_or(|failure| Some(failure) == kind) {
+            let is_offered = match action {
+                Action::Timer { broker, .. } => self.has_running_clock(broker),
+                _ => Self::failure(action).is_none_or(|failure| Some(failure) == kind),
+            };
+            if is_offered {
                 each(action);
             }
         });

@@ -6,8 +6,10 @@
 //! it has noticed is lost.
 
 use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::searched::{Ack, Action, Cluster, MOST_BROKERS, Metadata, Size};
+use klog_trace::searched::{Ack, Action, Cluster, MOST_BROKERS, Metadata, Size, View};
+use levelwise::prefetch;
 use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
 
 use crate::oracle::{Broker, Deeds, Effect, Halted, LINK_CAPACITY, Oracle};
 use crate::program::{Input, Print};
@@ -76,9 +78,12 @@ pub struct World<'a> {
     /// In the *kind world*, a broker gets only the newest metadata, and both ends of a link notice
     /// a break at once.
     pub is_kind: bool,
+    /// A world that takes only a few steps builds no table of effects.
+    pub is_brief: bool,
     /// If this is set, it collects each question that a step asks, with its answer.
     pub transcript: Option<Vec<(u32, u32, Effect)>>,
-    effects: FxHashMap<(u32, u32), Effect>,
+    /// Each known input with its effect, ascending, by the number of the broker's state.
+    effects: Vec<SmallVec<[(u32, Effect); 4]>>,
     /// A queue with an input added.
     added: FxHashMap<(u32, u32), u32>,
     /// A queue without the inputs from one place to another.
@@ -131,8 +136,9 @@ impl<'a> World<'a> {
             oracle,
             size,
             is_kind,
+            is_brief: false,
             transcript: None,
-            effects: FxHashMap::default(),
+            effects: Vec::new(),
             added: FxHashMap::default(),
             removed: FxHashMap::default(),
             inputs: FxHashMap::default(),
@@ -164,7 +170,7 @@ impl<'a> World<'a> {
 
     pub fn cluster(&self, state: &State) -> Cluster {
         Cluster {
-            brokers: self.ids().map(|id| self.broker(state, id).view.clone()).collect(),
+            brokers: self.ids().map(|id| View::clone(&self.broker(state, id).view)).collect(),
             controller: self.oracle.wants.controller.then(|| state.image.metadata()),
         }
     }
@@ -471,18 +477,33 @@ impl World<'_> {
 /// The pieces of a step, each of which is worked out once.
 impl World<'_> {
     fn effect(&mut self, broker: u32, input: u32) -> Result<Effect, Halted> {
-        let effect = match self.effects.get(&(broker, input)) {
-            Some(effect) => *effect,
-            None => {
-                let effect = self.oracle.effect(broker, input)?;
-                self.effects.insert((broker, input), effect);
-                effect
-            }
+        let known = self.effects.get(broker as usize).map_or(&[][..], |known| known);
+        let effect = match known.binary_search_by_key(&input, |(given, _)| *given) {
+            Ok(place) => known[place].1,
+            Err(_) if self.is_brief => self.oracle.effect(broker, input)?,
+            Err(place) => self.learn(broker, input, place)?,
         };
         if let Some(transcript) = &mut self.transcript {
             transcript.push((broker, input, effect));
         }
         Ok(effect)
+    }
+
+    #[cold]
+    fn learn(&mut self, broker: u32, input: u32, place: usize) -> Result<Effect, Halted> {
+        let effect = self.oracle.effect(broker, input)?;
+        let index = broker as usize;
+        self.effects.resize_with(self.effects.len().max(index + 1), SmallVec::new);
+        self.effects[index].insert(place, (input, effect));
+        Ok(effect)
+    }
+
+    /// Begins to load what is known of a broker's state into the processor's cache.
+    pub fn expect(&self, broker: u32) {
+        prefetch(self.oracle.brokers.get(broker));
+        if let Some(known) = self.effects.get(broker as usize) {
+            prefetch(known);
+        }
     }
 
     fn input(&mut self, event: Event) -> u32 {

@@ -56,6 +56,7 @@ mod releases;
 mod replicas;
 mod retries;
 mod rule_sets;
+mod search;
 mod secrets;
 mod shipped;
 mod simulator;

@@ -131,7 +131,7 @@ impl Reaction<'_> {
             Grounds::Committed(_) => "objects, because its leader lacks a committed record",
             Grounds::LogStart(_) => "objects, because nobody allowed its leader's deletion",
             // The broker is elected with an empty log, although the partition has had records.
-            _ => "refuses to lead with an empty log",
+            Grounds::EmptyLog => "refuses to lead with an empty log",
         };
         Some(text.to_owned())
     }

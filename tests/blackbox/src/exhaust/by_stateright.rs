@@ -6,11 +6,11 @@ use std::time::Instant;
 
 use klog_trace::searched::Action;
 use levelwise::{Bound, Limits};
-use stateright::{Checker, Model, Property};
+use stateright::{Checker, HasDiscoveries, Model, Path, Property};
 
 use super::{Cluster, Exhausted, is_stalled};
 use crate::script::Way;
-use crate::world::{Refusal, State};
+use crate::world::{Refusal, State, World};
 
 struct Plain {
     cluster: Cluster,
@@ -35,14 +35,11 @@ impl Cluster {
             bound: Mutex::new(None),
         }));
         let plain = Arc::clone(&model.0);
-        let checker = model.checker().threads(1).spawn_bfs().join();
+        let ending = HasDiscoveries::AnyOf(["safe"].into());
+        let checker = model.checker().threads(1).finish_when(ending).spawn_bfs().join();
 
-        let way = checker.discovery("sound").map(|path| {
-            let &(state, is_wrong) = path.last_state();
-            let is_violation = is_wrong || plain.is_wrong(None, &state);
-            let actions = path.into_actions();
-            if is_violation { Way::Violation(actions) } else { Way::Stall(actions) }
-        });
+        let path_to = |property| checker.discovery(property).map(Path::into_actions);
+        let way = path_to("safe").map(Way::Violation).or_else(|| path_to("live").map(Way::Stall));
         let bound = plain.cluster.halted().or(*plain.bound.lock().expect("not poisoned"));
         Exhausted {
             states: checker.unique_state_count() as u64,
@@ -55,12 +52,18 @@ impl Cluster {
 }
 
 impl Plain {
-    fn is_wrong(&self, before: Option<&State>, state: &State) -> bool {
-        let setting = &self.cluster.setting;
-        setting.judge().finding(&setting.world(), before, state).is_some()
+    /// A model has no state of its own, so each step gets a new world.
+    fn world(&self) -> World<'_> {
+        let mut world = self.cluster.setting.world();
+        world.is_brief = true;
+        world
     }
 
-    fn is_sound(&self, &(state, is_wrong): &Reached) -> bool {
+    fn is_wrong(&self, before: Option<&State>, state: &State) -> bool {
+        self.cluster.setting.judge().finding(&self.world(), before, state).is_some()
+    }
+
+    fn is_safe(&self, &(state, is_wrong): &Reached) -> bool {
         let states = self.states.fetch_add(1, Relaxed) + 1;
         self.acknowledging.fetch_add((state.acks != 0).into(), Relaxed);
 
@@ -72,10 +75,11 @@ impl Plain {
             bound.get_or_insert(Bound::Time);
         }
 
-        let world = &mut self.cluster.setting.world();
-        let has_stalled =
-            self.cluster.seeks_stalls && matches!(is_stalled(world, &state), Ok(true));
-        !is_wrong && !self.is_wrong(None, &state) && !has_stalled
+        !is_wrong && !self.is_wrong(None, &state)
+    }
+
+    fn is_live(&self, (state, _): &Reached) -> bool {
+        !matches!(is_stalled(&mut self.world(), state), Ok(true))
     }
 }
 
@@ -90,12 +94,12 @@ impl Model for Shared {
     }
 
     fn actions(&self, (state, _): &Reached, actions: &mut Vec<Action>) {
-        self.0.cluster.setting.world().actions(state, &mut |action| actions.push(action));
+        self.0.world().actions(state, &mut |action| actions.push(action));
     }
 
     fn next_state(&self, (state, _): &Reached, action: Action) -> Option<Reached> {
         let mut after = *state;
-        match self.0.cluster.setting.world().take(&mut after, action) {
+        match self.0.world().take(&mut after, action) {
             Ok(()) if after == *state => None,
             Ok(()) => Some((after, self.0.is_wrong(Some(state), &after))),
             Err(Refusal::Halted) => None,
@@ -111,6 +115,9 @@ impl Model for Shared {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![Property::always("sound", |model: &Self, reached| model.0.is_sound(reached))]
+        vec![
+            Property::always("safe", |model: &Self, reached| model.0.is_safe(reached)),
+            Property::always("live", |model: &Self, reached| model.0.is_live(reached)),
+        ]
     }
 }

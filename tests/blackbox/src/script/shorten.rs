@@ -1,0 +1,95 @@
+//! Shortens the path of a walk.
+
+use std::collections::BTreeMap;
+use std::mem::discriminant;
+
+use klog_trace::searched::Action;
+use levelwise::walks::{Follower, without_one, without_runs, without_two};
+
+use super::{Followed, Setting, Way};
+use crate::recovery::recovery;
+use crate::world::World;
+
+impl Setting {
+    /// Leaves out whatever the finding does not need, for as long as the oracle answers.
+    pub fn shorten(&self, way: &Way) -> Way {
+        match way {
+            Way::Violation(path) => {
+                let kind = |followed: &Followed| followed.finding.as_ref().map(discriminant);
+                let wanted = self.follow(path).ok().and_then(|followed| kind(&followed));
+                Way::Violation(self.cut(path, |_, followed| kind(followed) == wanted))
+            }
+            Way::Stall(path) => Way::Stall(self.cut(path, |world, followed| {
+                followed.finding.is_none()
+                    && recovery(world, &followed.state).is_ok_and(|tried| tried.is_stalled)
+            })),
+        }
+    }
+
+    fn cut(
+        &self,
+        path: &[Action],
+        is_hit: impl Fn(&mut World<'_>, &Followed) -> bool,
+    ) -> Vec<Action> {
+        let world = &mut self.world();
+        let follow = &mut |script: &[Action]| {
+            let followed = self.follow_in(world, script).ok()?;
+            is_hit(world, &followed).then_some(followed.path)
+        };
+        let mut path = without_runs(path.to_vec(), follow);
+        while let Some(shorter) = without_one(&path, follow)
+            .or_else(|| self.without_a_cause(&path, follow))
+            .or_else(|| without_two(&path, follow))
+        {
+            path = shorter;
+        }
+        path
+    }
+
+    /// Leaves out a step, with the deliveries of its messages, and of the replies to those.
+    fn without_a_cause(
+        &self,
+        path: &[Action],
+        follow: Follower<'_, Action>,
+    ) -> Option<Vec<Action>> {
+        let causes = self.causes(path)?;
+        (0..path.len()).rev().find_map(|first| {
+            let mut is_cut = vec![false; path.len()];
+            for (step, cause) in causes.iter().enumerate() {
+                is_cut[step] = step == first || cause.is_some_and(|cause| is_cut[cause]);
+            }
+            let kept = path.iter().zip(is_cut).filter(|(_, is_cut)| !is_cut);
+            follow(&kept.map(|(action, _)| *action).collect::<Vec<_>>())
+        })
+    }
+
+    /// For each delivery of a path, the step that has most likely sent its message.
+    fn causes(&self, path: &[Action]) -> Option<Vec<Option<usize>>> {
+        let mut world = self.world();
+        let mut state = world.start().ok()?;
+        let mut senders = BTreeMap::new();
+        let mut causes = Vec::new();
+
+        for (step, &action) in path.iter().enumerate() {
+            let before = state;
+            world.take(&mut state, action).ok()?;
+            causes.push(match action {
+                Action::Deliver { from, to, place } => {
+                    let message = world.queue(before.link(from, to))[usize::from(place)];
+                    senders.get(&(to, message)).copied()
+                }
+                _ => None,
+            });
+
+            let Some(from) = action.broker() else { continue };
+            for to in world.ids() {
+                let earlier = world.queue(before.link(from, to));
+                let later = world.queue(state.link(from, to));
+                for message in later.iter().filter(|message| !earlier.contains(message)) {
+                    senders.insert((to, *message), step);
+                }
+            }
+        }
+        Some(causes)
+    }
+}

@@ -1,0 +1,158 @@
+//! Runs `conform search` on programs behind a pipe.
+
+use std::fs;
+
+use schemars::generate::SchemaSettings;
+use serde_json::Value;
+
+use crate::support::{CommandResult, golden, read, run, unwrapped};
+
+const BACKUP: &str = "tests/examples/backup.py";
+const GREETING: &str = r#"echo '{"protocol":2}'"#;
+const IDLE: &str = r#"{"state":0,"log":[],"hw":0}"#;
+
+fn search(command: &str, flags: &[&str]) -> CommandResult {
+    run("conform", &[&["search", "--exec", command], flags].concat())
+}
+
+/// A program that responds to every question with this line, which the shell expands.
+fn answering(response: &str) -> String {
+    let response = response.replace('"', "\\\"");
+    format!("{GREETING}; while read -r line; do n=$((n + 1)); echo \"{response}\"; done")
+}
+
+/// The example with some changes, in a folder that must be kept.
+fn changed(changes: &[(&str, &str)]) -> (tempfile::TempDir, String) {
+    let mut text = read(BACKUP);
+    for (right, wrong) in changes {
+        assert!(text.contains(right), "{right}");
+        text = text.replace(right, wrong);
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("replica.py");
+    fs::write(&path, text).unwrap();
+    (folder, format!("python3 {}", path.display()))
+}
+
+const ANY_EPOCH: (&str, &str) =
+    (r#""log" in body and body["epoch"] >= state["epoch"]"#, r#""log" in body"#);
+
+#[test]
+fn the_schema_of_the_pipe_is_made_from_the_types() {
+    let generator = SchemaSettings::draft2020_12().into_generator();
+    let schema = generator.into_root_schema_for::<klog_blackbox::exec::Line<'_>>();
+    golden("docs/search.schema.json", &(serde_json::to_string_pretty(&schema).unwrap() + "\n"));
+}
+
+#[test]
+fn the_manual_shows_the_whole_example() {
+    assert!(read("docs/searching.md").contains(&read(BACKUP)));
+}
+
+#[test]
+fn a_program_that_breaks_the_protocol_gets_one_line() {
+    for (command, words) in [
+        ("echo oh no >&2; exit 4".into(), "did not greet, but ended (exit status: 4): oh no"),
+        (r#"echo '{"protocol":1}'"#.into(), "speaks protocol 1"),
+        (r#"echo '{"protocol":2,"power-loss":true}'"#.into(), "write `power_losses`"),
+        (answering("hello"), "printed `hello`"),
+        (answering(r#"{"state":0,"hw":0}"#), "missing field `log`"),
+        (answering(r#"{"log":[],"hw":0}"#), "without a `state`"),
+        (answering(r#"{"state":$n,"log":[],"hw":0}"#), "answers one question in two ways"),
+        (answering(r#"{"state":0,"log":[],"hw":0,"send":[{"to":7,"body":0}]}"#), "names broker 7"),
+        (format!("{GREETING}; read -r line; exec yes '{IDLE}'"), "printed several lines"),
+        (format!("{GREETING}; read -r line; exec cat /dev/zero"), "more than 1 MiB"),
+    ] {
+        let result = search(&command, &[]);
+        let error = result.err.lines().last().unwrap_or_default();
+        assert!(result.code == Some(2) && error.contains(words), "{command}: {}", result.err);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_program_that_hangs_is_an_error() {
+    let result = search(&format!("{GREETING}; exec sleep 100"), &[]);
+    assert!(result.code == Some(2) && result.err.contains("within 10 s"), "{}", result.err);
+}
+
+#[test]
+fn every_format_reports_a_death_as_text() {
+    let dying = format!("{GREETING}; read -r line; echo '<b>100% \"dead\"' >&2; exit 1");
+    let printed = |format| {
+        let result = search(&dying, &["--format", format]);
+        assert_eq!(result.code, Some(17), "{}", result.err);
+        result.out
+    };
+
+    assert!(printed("human").contains("b1 ended (exit status: 1): <b>100% \"dead\""));
+    let document: Value = serde_json::from_str(&printed("json")).unwrap();
+    assert_eq!(document["finding"]["header"]["finding"]["kind"], "death");
+    assert!(printed("jsonl").lines().all(|line| serde_json::from_str::<Value>(line).is_ok()));
+    assert!(printed("github").starts_with("::error title=keeps-running::"));
+
+    let xml = printed("junit");
+    let xml = roxmltree::Document::parse(&xml).unwrap();
+    assert_eq!(xml.root_element().attribute("failures"), Some("1"));
+}
+
+#[test]
+fn a_replay_prints_junit() {
+    let result =
+        run("conform", &["replay", "traces/diverge/without-epochs.jsonl", "--format", "junit"]);
+    let xml = roxmltree::Document::parse(&result.out).unwrap();
+    let counts = ["tests", "failures"].map(|name| xml.root_element().attribute(name));
+    assert_eq!((result.code, counts), (Some(0), [Some("2"), Some("0")]));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_silent_program_is_vacuous() {
+    let result = search(&answering(IDLE), &[]);
+    assert!(result.code == Some(15) && result.out.contains("b1 does not say"), "{}", result.out);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_bug_of_the_manual_is_found_recorded_and_replayed() {
+    let (folder, buggy) = changed(&[ANY_EPOCH]);
+    let traces = folder.path().join("out").display().to_string();
+    let found = search(&buggy, &["--record", &traces]);
+    assert_eq!(found.code, Some(17), "{}", found.err);
+
+    let manual = read("docs/searching.md");
+    let quoted: Vec<&str> = manual.lines().filter_map(|line| line.strip_prefix("> ")).collect();
+    assert!(unwrapped(&found.out).contains(&quoted[..2].join(" ")), "{}", found.out);
+
+    let replay = |command: &str| run("conform", &["replay", &traces, "--exec", command]).code;
+    assert_eq!(replay(&buggy), Some(17));
+    assert_eq!(replay(&format!("python3 {BACKUP}")), Some(0));
+    assert_eq!(run("conform", &["replay", &traces]).code, Some(2));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_program_that_keeps_its_state_has_the_same_states_by_its_digest() {
+    let keeping = |digest: &str, bug: &[(&str, &str)]| {
+        let responding = format!(
+            "answer = step(question[\"id\"], live.get(question[\"id\"]), question[\"input\"])\n    \
+             state = live[question[\"id\"]] = answer.pop(\"state\")\n    \
+             print(json.dumps({{**answer, \"digest\": {digest}}}), flush=True)"
+        );
+        let example = read(BACKUP);
+        let response = (example.lines().last().unwrap().trim(), &responding[..]);
+        let greeting = (r#"{"protocol": 2}"#, "dict(protocol=2, keeps_state=True)");
+        let brokers = ("for line in", "live = {}\nfor line in");
+        changed(&[&[greeting, brokers, response], bug].concat())
+    };
+    let size = ["--failures", "1"];
+
+    let (_folder, whole) = keeping("state", &[]);
+    assert_eq!(search(&whole, &size).out, search(&format!("python3 {BACKUP}"), &size).out);
+
+    let (_folder, partial) = keeping("state[\"log\"]", &[]);
+    assert!(search(&partial, &size).err.contains("in two ways"));
+
+    let (_folder, none) = keeping("None", &[ANY_EPOCH]);
+    assert_eq!(search(&none, &[]).code, Some(17));
+}

@@ -301,7 +301,7 @@ fn apply_metadata(
         // After an unclean election, the log start may stem from records that were given up, in
         // which case the follower may have to fetch from offset 0 (rule T11).
         follower::doubt_log_start(actor, me, broker, image);
-        follower::follow(actor, broker, image, out);
+        follower::follow(actor, me, broker, image, out);
     }
 
     // Rule J11: the replicas that remain after a reassignment flush before the others are dropped.

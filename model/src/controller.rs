@@ -409,6 +409,13 @@ fn choose_leader(actor: &NodeActor, image: &Image) -> Option<Node> {
     replicas.into_iter().find(|broker| image.is_active(*broker))
 }
 
+/// Whether an operator may move the leadership to this member of the ISR. A `may_lead` that reads
+/// the candidate's id can forbid that. One that compares logs is asked where those are at hand.
+pub fn may_move_to(actor: &NodeActor, image: &Image, broker: Node) -> bool {
+    let reads_id = actor.rules.readers(Knowledge::Id).any(|rule| rule == "may_lead");
+    !reads_id || actor.rules.reads(Knowledge::Logs) || may_lead(actor, image, &[], broker)
+}
+
 /// Whether the broker may be elected (rule O1).
 pub fn may_lead(actor: &NodeActor, image: &Image, logs: &[LogEnd], broker: Node) -> bool {
     let candidate = Candidate {
@@ -417,7 +424,7 @@ pub fn may_lead(actor: &NodeActor, image: &Image, logs: &[LogEnd], broker: Node)
         isr_is_empty: image.isr.is_empty(),
         is_active: image.is_active(broker),
     };
-    let facts = ControllerFacts::of(image);
+    let facts = ControllerFacts { replica: Some(broker), ..ControllerFacts::of(image) };
     if !actor.rules.reads(Knowledge::Logs) {
         return actor.rules.may_lead(candidate, facts);
     }

@@ -218,6 +218,18 @@ impl NodeActor {
         if self.rules.reads(Knowledge::Progress) { facts.with_progress(broker) } else { facts }
     }
 
+    /// Returns the facts of a broker that this image has just made a follower.
+    pub(crate) fn facts_on_following(
+        &self,
+        me: Node,
+        broker: &BrokerView,
+        image: &Image,
+    ) -> BrokerFacts {
+        let facts = self.facts(broker);
+        let is_declared = self.rules.reads(Knowledge::Membership);
+        if is_declared { facts.with_membership(me, image) } else { facts }
+    }
+
     /// Whether the controller compares logs once ISR and ELR are empty (rule Y3).
     pub fn elects_by_logs(&self) -> bool {
         self.policy.elr == Elr::On

@@ -65,7 +65,13 @@ pub(super) fn doubt_log_start(actor: &NodeActor, me: Node, broker: &mut BrokerVi
 }
 
 /// Makes the broker a follower in the image's epoch, and restarts its fetcher (rules M1 to M4).
-pub fn follow(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: &mut Outbox) {
+pub fn follow(
+    actor: &NodeActor,
+    me: Node,
+    broker: &mut BrokerView,
+    image: &Image,
+    out: &mut Outbox,
+) {
     let rules = &actor.rules;
     let has_same_leader = matches!(broker.role,
         Role::Follower { leader: Some(leader), .. } if image.leader == Some(leader));
@@ -76,7 +82,7 @@ pub fn follow(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: &m
         Role::Follower { epoch: image.leader_epoch, leader: image.leader, truncating: false };
     broker.diverged = None;
 
-    let facts = actor.facts(broker);
+    let facts = actor.facts_on_following(me, broker, image);
     let to = match image.leader {
         Some(_) => rules.truncation_on_following(leo(broker), broker.hw, facts),
         None => rules.truncation_without_leader(leo(broker), broker.hw, facts),

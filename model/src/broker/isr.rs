@@ -39,7 +39,7 @@ pub fn maybe_expand(
         hw: broker.hw,
         epoch_start: *epoch_start,
     };
-    if actor.rules.joins(join, actor.facts(broker)) {
+    if actor.rules.joins(join, actor.facts(broker).about(follower.broker)) {
         let mut target = isr.clone();
         target.push(follower.broker);
         propose(me, broker, &target, out);
@@ -47,7 +47,8 @@ pub fn maybe_expand(
 }
 
 fn is_caught_up(actor: &NodeActor, broker: &BrokerView, follower: FollowerState) -> bool {
-    actor.rules.caught_up(follower.leo, leo(broker), follower.heard, actor.facts(broker))
+    let facts = actor.facts(broker).about(follower.broker);
+    actor.rules.caught_up(follower.leo, leo(broker), follower.heard, facts)
 }
 
 /// Returns the ISR members that are not caught up (rule S1).
@@ -278,7 +279,8 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
         let known = index.and_then(|index| known.get(index)).copied();
         let caught_up = is_caught_up(actor, broker, follower);
         // Rule H2: wait for the maximal ISR, and for a caught-up follower that may join it.
-        if !rules.counts_for_hw(HwFacts { follower, maximal: &maximal, known, caught_up }, facts) {
+        let counting = HwFacts { follower, maximal: &maximal, known, caught_up };
+        if !rules.counts_for_hw(counting, facts.about(follower.broker)) {
             continue;
         }
         // Rule H4: the high watermark waits until this follower has fetched in this epoch.

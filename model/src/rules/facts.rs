@@ -3,6 +3,7 @@
 //! To let rules see more, add a field here, and a row to `model/check/src/rule/facts.rs`. A fact
 //! that a reduction erases or ignores, such as a follower's progress, belongs in `knowledge.rs`.
 
+use klog_trace::action::Node;
 use klog_trace::view::Role;
 use klog_trace::{BrokerView, Image};
 
@@ -27,6 +28,8 @@ pub struct BrokerFacts {
     pub min_isr: Option<usize>,
     /// The number of replicas. Only a leader knows it.
     pub replicas: Option<usize>,
+    /// The log end at which the leader epoch began. Only a leader knows it.
+    pub epoch_start: Option<u8>,
     /// The broker's id. This and the following facts must be [declared](super::Rules::declare).
     pub id: Option<u8>,
     /// The highest log end that min ISR replicas have reached, the leader included.
@@ -35,6 +38,13 @@ pub struct BrokerFacts {
     pub isr_quorum_leo: Option<u8>,
     /// The highest log end that a majority of the replicas has reached.
     pub majority_leo: Option<u8>,
+    /// The id of the follower that `joins`, `caught_up` or `counts_for_hw` is about.
+    pub replica: Option<Node>,
+    /// Whether the broker is in the ISR of the image that makes it a follower. Only the rules that
+    /// truncate at that moment get this and the next fact.
+    pub in_isr: Option<bool>,
+    /// Whether the broker is in the ELR of that image.
+    pub in_elr: Option<bool>,
 }
 
 impl BrokerFacts {
@@ -51,13 +61,14 @@ impl BrokerFacts {
         match &broker.role {
             Role::None => {}
             Role::Follower { leader, .. } => facts.has_leader = leader.is_some(),
-            Role::Leader { isr, followers, min_isr, .. } => {
+            Role::Leader { isr, followers, min_isr, epoch_start, .. } => {
                 let replicas = followers.len() + 1;
                 facts.is_leader = true;
                 facts.has_leader = true;
                 facts.isr = Some(isr.len());
                 facts.min_isr = Some(replicas.min((*min_isr).into()));
                 facts.replicas = Some(replicas);
+                facts.epoch_start = Some(*epoch_start);
             }
         }
         facts
@@ -88,6 +99,12 @@ pub struct ControllerFacts {
     pub max_leo: Option<u8>,
     /// The highest log end of a voter in the ISR, or 0.
     pub max_isr_leo: Option<u8>,
+    /// The epoch of the candidate's last record, if it is a voter. An empty log has -1.
+    pub last_epoch: Option<i16>,
+    /// The highest last epoch of a voter.
+    pub max_epoch: Option<i16>,
+    /// The candidate's id.
+    pub replica: Option<Node>,
 }
 
 impl ControllerFacts {

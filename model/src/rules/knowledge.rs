@@ -13,8 +13,12 @@ use super::{BrokerFacts, ControllerFacts, Rules};
 /// A group of facts that are `None` unless a rule [declares](Rules::declare) it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Knowledge {
-    /// [`BrokerFacts::id`].
+    /// [`BrokerFacts::id`]. A rule that reads the id of the `replica` that it is about declares
+    /// this too.
     Id,
+    /// [`BrokerFacts::in_isr`] and [`BrokerFacts::in_elr`]. A follower must then get each metadata
+    /// record that changes them.
+    Membership,
     /// The log ends that a leader has learned from fetches, such as [`BrokerFacts::quorum_leo`].
     Progress,
     /// The logs that `may_lead` compares, such as [`ControllerFacts::max_leo`]. The controller
@@ -34,8 +38,9 @@ impl Rules {
         self.readers(knowledge).next().is_some()
     }
 
+    /// The rules that have declared these facts.
     #[inline]
-    pub(crate) fn readers(&self, knowledge: Knowledge) -> impl Iterator<Item = &'static str> {
+    pub fn readers(&self, knowledge: Knowledge) -> impl Iterator<Item = &'static str> {
         self.declared.iter().filter(move |(_, read)| *read == knowledge).map(|(rule, _)| *rule)
     }
 }
@@ -61,12 +66,31 @@ impl LogEnd {
         (broker.life == ProcessState::Up).then_some(Self { broker: id, last_epoch, leo })
     }
 
+    /// Kafka writes -1 for the epoch of an empty log.
+    fn last_epoch(self) -> i16 {
+        self.last_epoch.map_or(-1, i16::from)
+    }
+
     fn votes_for(self, candidate: Self) -> bool {
         (self.last_epoch, self.leo) <= (candidate.last_epoch, candidate.leo)
     }
 }
 
 impl BrokerFacts {
+    /// Adds the id of the follower that a rule is about.
+    pub(crate) fn about(self, follower: Node) -> Self {
+        Self { replica: Some(follower), ..self }
+    }
+
+    /// Adds [`Knowledge::Membership`], as the image has it.
+    pub(crate) fn with_membership(self, me: Node, image: &Image) -> Self {
+        Self {
+            in_isr: Some(image.isr.contains(&me)),
+            in_elr: Some(image.elr.contains(&me)),
+            ..self
+        }
+    }
+
     /// Adds [`Knowledge::Progress`], if the broker leads.
     pub(crate) fn with_progress(self, broker: &BrokerView) -> Self {
         let Role::Leader { isr, followers, .. } = &broker.role else { return self };
@@ -98,6 +122,8 @@ impl ControllerFacts {
             leo: candidates_log.map(|log| log.leo),
             max_leo: voters().map(|log| log.leo).max(),
             max_isr_leo: Some(members.map(|log| log.leo).max().unwrap_or(0)),
+            last_epoch: candidates_log.map(|log| log.last_epoch()),
+            max_epoch: voters().map(|log| log.last_epoch()).max(),
             voters: Some(voters().count()),
             votes: candidates_log.map(|log| voters().filter(|voter| voter.votes_for(*log)).count()),
             ..self

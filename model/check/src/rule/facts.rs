@@ -128,7 +128,7 @@ pub const FACTS: &[Definition] = &[
     ("isr_is_empty", Truth, "the ISR has no member"),
     ("isr_quorum_leo", Number, "like quorum_leo, among the members of the committed ISR"),
     ("last", Optional, "the broker that led most recently"),
-    ("last_epoch", Number, "the last fetched epoch in the request"),
+    ("last_epoch", Number, "the last epoch in the log of the replica that the rule is about"),
     ("latest", Optional, "the newest cached epoch"),
     ("leader_leo", Number, "the leader's log end"),
     ("leader_start", Number, "the leader's log start"),
@@ -139,6 +139,7 @@ pub const FACTS: &[Definition] = &[
     ("made", Number, "the partition epoch in the proposal"),
     ("majority_leo", Number, "like quorum_leo, for a majority of the replicas"),
     ("marker", Optional, "the broker epoch in the clean shutdown marker"),
+    ("max_epoch", Optional, "the highest last_epoch of a running, active replica, or -1"),
     ("max_isr_leo", Number, "like max_leo, among the members of the ISR, or 0"),
     ("max_leo", Optional, "the highest log end of a running, active replica"),
     ("maximal", Number, "the size of the maximal ISR"),
@@ -158,6 +159,7 @@ pub const FACTS: &[Definition] = &[
     ("recent", Truth, "a fetch within the lag limit caught up; never with a slow clock"),
     ("record_epoch", Number, "the leader epoch in which the record was appended"),
     ("registered", Number, "the registered broker epoch, as the deciding node knows it"),
+    ("replica", Number, "the id of the replica that the rule is about"),
     ("replicas", Number, "the number of replicas"),
     ("sender_is_member", Truth, "the sender is in the proposed ISR"),
     ("sender_leads", Truth, "the sender is the leader"),
@@ -181,9 +183,12 @@ pub const FACTS: &[Definition] = &[
 /// What a rule must declare to the model in order to read this further fact, if anything.
 pub(super) fn knowledge(further_fact: &str) -> Option<Knowledge> {
     match further_fact {
-        "id" => Some(Knowledge::Id),
+        "id" | "replica" => Some(Knowledge::Id),
+        "in_isr" | "in_elr" => Some(Knowledge::Membership),
         "quorum_leo" | "isr_quorum_leo" | "majority_leo" => Some(Knowledge::Progress),
-        "leo" | "max_leo" | "max_isr_leo" | "voters" | "votes" => Some(Knowledge::Logs),
+        "leo" | "max_leo" | "max_isr_leo" | "last_epoch" | "max_epoch" | "voters" | "votes" => {
+            Some(Knowledge::Logs)
+        }
         _ => None,
     }
 }
@@ -234,11 +239,12 @@ macro_rules! records {
 
 records!(BrokerFacts, fields: [
     is_leader, has_leader, log_start, log_end, hw, checkpoint, isr, min_isr, replicas, id,
-    quorum_leo, isr_quorum_leo, majority_leo,
+    epoch_start, quorum_leo, isr_quorum_leo, majority_leo, replica, in_isr, in_elr,
 ]);
 
 records!(ControllerFacts, fields: [
-    has_leader, isr, elr, min_isr, replicas, leo, max_leo, max_isr_leo, voters, votes,
+    has_leader, isr, elr, min_isr, replicas, leo, max_leo, max_isr_leo, voters, votes, last_epoch,
+    max_epoch, replica,
 ]);
 
 impl Fact for bool {

@@ -28,7 +28,13 @@ use crate::names;
 pub const ONLY_IN_RUST: &str = "cannot be written as a line; use Rust (docs/extending.md)";
 
 /// The further facts that only a leader has, which a rule of a follower therefore cannot read.
-const OF_LEADERS: [&str; 3] = ["isr", "min_isr", "replicas"];
+const OF_LEADERS: [&str; 4] = ["isr", "min_isr", "replicas", "epoch_start"];
+
+/// The rules that are given the id of the `replica` that they are about.
+const ABOUT_A_REPLICA: [&str; 4] = ["joins", "caught_up", "counts_for_hw", "may_lead"];
+
+/// The rules that a broker asks when an image makes it a follower, and that know its membership.
+const ON_FOLLOWING: [&str; 2] = ["truncation_on_following", "truncation_without_leader"];
 
 /// How a rule is written as a one-line expression: its variables, result type and correct text.
 pub struct Form {
@@ -81,6 +87,8 @@ impl Form {
         let is_known = move |name: &&str| match knowledge(name) {
             Some(Knowledge::Logs) => self.name == "may_lead",
             Some(Knowledge::Progress) => !is_of_follower,
+            Some(Knowledge::Membership) => ON_FOLLOWING.contains(&self.name),
+            Some(Knowledge::Id) if *name == "replica" => ABOUT_A_REPLICA.contains(&self.name),
             _ => !is_of_follower || !OF_LEADERS.contains(name),
         };
 

@@ -336,7 +336,10 @@ impl Partition {
             }
             let movable =
                 active && image.isr.contains(&n) && image.leader.is_some_and(|leader| leader != n);
-            if budgets.has(Budget::Moves) && movable {
+            if budgets.has(Budget::Moves)
+                && movable
+                && controller::may_move_to(&self.actor, image, n)
+            {
                 each(Action::Move { to: n });
             }
         }

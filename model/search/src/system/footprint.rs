@@ -207,7 +207,8 @@ impl Partition {
 
         // Each group of fields counts only while an action that reads it can be enabled, so that
         // more states share a summary.
-        let move_targets = (self.bounds.moves > 0).then_some(&image.isr);
+        let candidates = (&image.isr, image.elr.len(), image.replica_count());
+        let move_targets = (self.bounds.moves > 0).then_some(candidates);
         let basics = (&image.brokers, image.leader, move_targets, image.min_isr, old.is_some());
         let for_reassigning =
             (self.bounds.reassignments > 0).then_some((&image.assignment, &image.isr));

@@ -10,7 +10,7 @@
 
 use klog_model::controller::checks::checks_of;
 use klog_model::controller::reassignment::relied_on;
-use klog_model::rules::Rules;
+use klog_model::rules::{Knowledge, Rules};
 use klog_trace::action::{Connection, Node};
 use klog_trace::bounds::Interleaving;
 use klog_trace::message::Kind;
@@ -89,7 +89,8 @@ impl Partition {
     /// Whether a metadata record must be queued for a broker. A record is queued if it is the
     /// broker's first, starts a leader epoch, adds or removes the broker, or names the broker as
     /// leader. So is one that changes the broker's checks, and one before or after which a
-    /// reassignment relies on the broker. A follower does not act on other records.
+    /// reassignment relies on the broker. A follower does not act on other records, unless a rule
+    /// reads its membership.
     pub(crate) fn concerns(&self, step: &PartitionStep<'_, '_>, n: Node, image: &Image) -> bool {
         step.state.last_published(n) != Some(image.leader_epoch)
             || self.concerns_within_epoch(n, &step.before.controller().image, image)
@@ -108,7 +109,10 @@ impl Partition {
         // Where unread fields are erased, a leader needs only the records that change what it
         // reads.
         let is_news = || !self.erases_unread || self.read_by(n, before) != self.read_by(n, image);
+        let membership = |image: &Image| [image.isr.contains(&n), image.elr.contains(&n)];
+        let reads_membership = self.actor.rules.reads(Knowledge::Membership);
         self.bounds.interleaving == Interleaving::Full
+            || (reads_membership && membership(before) != membership(image))
             || (image.leader == Some(n) && is_news())
             || before.is_replica(n) != image.is_replica(n)
             || checks(before) != checks(image)

@@ -653,7 +653,13 @@ impl PageState {
             (Some("off"), _) | (None, None) => "",
             (_, text) => text.unwrap_or(WATCH_EXAMPLE),
         };
-        let expressions = text.split(',').map(str::trim);
+        // A comma within brackets belongs to its expression.
+        let mut depth = 0;
+        let is_separator = |c| {
+            depth += i32::from(matches!(c, '(' | '{')) - i32::from(matches!(c, ')' | '}'));
+            c == ',' && depth == 0
+        };
+        let expressions = text.split(is_separator).map(str::trim);
         for expression in expressions.filter(|expression| !expression.is_empty()) {
             match Watch::parse_among(expression, self.navigator.bounds().brokers) {
                 Ok(watch) => self.watched.push(watch),

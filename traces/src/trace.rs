@@ -78,7 +78,8 @@ pub struct Header {
     /// The number of kept epoch starts, and the budget of forced elections.
     #[serde(default, skip_serializing_if = "Elections::are_usual")]
     pub elections: Elections,
-    /// The id of the property or witness that the trace is about.
+    /// The id of the property or witness that the trace is about, or a user's invariant as
+    /// `NAME: EXPRESSION`.
     pub property: String,
     /// The result for `property` in this trace: `violated`, `witnessed` or `holds`.
     pub verdict: String,
@@ -413,6 +414,8 @@ pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
         // violated if the header names a fault, and holds otherwise.
         (None, None) if Progress::by_id(id).is_some() && header.faults.is_empty() => "holds",
         (None, None) if Progress::by_id(id).is_some() => "violated",
+        // A user's invariant is written in a language that this crate cannot evaluate.
+        (None, None) if id.contains(": ") => "violated",
         (None, None) => return fail(format!("no property or witness is called `{id}`")),
     };
     if header.verdict == verdict {

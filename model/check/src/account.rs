@@ -14,12 +14,15 @@ pub use klog_show::account::Account;
 use klog_show::account::LOST;
 use klog_show::history::History;
 use klog_show::incident::Incident;
+use klog_show::predicate::Invariant;
 use klog_show::text::capitalized;
+use klog_trace::action::Node;
 use klog_trace::progress::Progress;
 use klog_trace::property::Property;
 use klog_trace::{Action, ClusterView, Trace};
 
-use crate::screen::paragraphs;
+use crate::invariants;
+use crate::screen::{listed, paragraphs};
 use blame::Blame;
 use cause::{ending, violation_after};
 
@@ -96,6 +99,10 @@ pub fn of_trace(system: &System, trace: &Trace) -> Option<(Account, Blame)> {
         return Some((account, blamed.unwrap_or_else(|| Blame::of_protocol(&system.protocol))));
     }
 
+    if let Some(account) = violated.and_then(|text| of_invariant(system, actions, text)) {
+        return Some((account, Blame::of_protocol(&system.protocol)));
+    }
+
     let (view, history) = ending(system, actions);
     let mut incidents = history.incidents();
 
@@ -154,6 +161,33 @@ pub fn of_violation(
             summary: format!("{stake}: {what}."),
             rows: [first_row].into_iter().chain(rows(blame)).collect(),
         })
+    })
+}
+
+/// Describes how the last step violates a user's invariant, which is given as `NAME: EXPRESSION`.
+/// Returns `None` if the text is no such invariant, or the step does not violate it.
+pub fn of_invariant(system: &System, actions: &[Action], text: &str) -> Option<Account> {
+    let invariant = Invariant::parse(text, Node::MAX).ok().filter(|_| text.contains(": "))?;
+    let (now, _) = ending(system, actions);
+    let (before, _) = ending(system, &actions[..actions.len().saturating_sub(1)]);
+    // A step that changes nothing can follow any other.
+    let before =
+        [&before, &now].into_iter().find(|before| !invariant.holds(Some(*before), &now))?;
+
+    let when = match actions.len() {
+        0 => "from the start".to_owned(),
+        step => format!("after step {step}"),
+    };
+    let exceptions = invariant.exceptions(Some(before), &now);
+    let whom =
+        if exceptions.is_empty() { String::new() } else { format!(" for {}", listed(&exceptions)) };
+
+    let what = format!("`{invariant}` is false{whom} {when}");
+    let yours = invariants::yours(invariant.name());
+    Some(Account {
+        headline: format!("{yours} is violated"),
+        summary: format!("{yours} is VIOLATED: {what}."),
+        rows: vec![("What", what + ".")],
     })
 }
 

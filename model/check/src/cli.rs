@@ -18,6 +18,7 @@ mod list;
 mod overview;
 mod prove;
 mod run;
+mod selection;
 mod site;
 pub mod suite;
 mod together;

@@ -15,6 +15,7 @@ pub mod cli;
 pub mod config;
 pub mod explorer;
 pub mod given;
+mod invariants;
 mod large;
 pub mod names;
 pub mod parallel;

@@ -15,13 +15,14 @@ use klog_model::rules::Rules;
 use klog_model::{FULL_KLOG, KAFKA, KLOG, PLAIN, Protocol, releases};
 use klog_search::scenario::{self, Scenario};
 use klog_show::predicate::{any_of, suggestions};
+use klog_trace::action::Node;
 use klog_trace::bounds::Bounds;
 use klog_trace::usage::spelled;
 use klog_trace::{Acks, Trace};
 
-use crate::given;
 use crate::protocol_file::{ProtocolFile, Rule, SHIPPED};
 use crate::rule::{Line, replaces};
+use crate::{given, invariants};
 
 /// The scenario that custom bounds start from.
 pub const CUSTOM: &str = "custom";
@@ -242,6 +243,15 @@ pub fn protocol_or_file(typed: &str, folder: &Path) -> Result<Protocol, String> 
     Ok(protocol)
 }
 
+/// Returns the invariants of the file in [`protocol_or_file`], if it names one.
+pub fn invariants_of_file(typed: &str, folder: &Path) -> Result<Vec<String>, String> {
+    let version = parts_in(typed, folder)[0];
+    if !ProtocolFile::is_path(version) {
+        return Ok(Vec::new());
+    }
+    Ok(ProtocolFile::parse(&ProtocolFile::read(&folder.join(version))?)?.invariants)
+}
+
 /// Returns the faults and rules that follow the version or the file in [`protocol_or_file`].
 pub fn typed_changes<'a>(typed: &'a str, folder: &Path) -> Vec<&'a str> {
     parts_in(typed, folder).split_off(1)
@@ -332,6 +342,9 @@ fn described_by(file: &ProtocolFile, text: &str) -> Result<Protocol, String> {
     for Rule(entry) in &file.rules {
         let added = Line::parse(&entry.rule).and_then(|line| line.add_to(described));
         described = added.map_err(|error| locate(&entry.rule, error))?;
+    }
+    for text in &file.invariants {
+        invariants::parse(text, Node::MAX).map_err(|error| locate(text, error))?;
     }
     given::require_every_fault(&described)?;
     Ok(described)

@@ -1,4 +1,4 @@
-//! A protocol as a file: a base, faults and rules, each with its source.
+//! A protocol as a file: a base, faults and rules with their sources, and invariants.
 //!
 //! docs/protocol.schema.json is generated from [`ProtocolFile`], doc comments included.
 
@@ -41,6 +41,10 @@ pub struct ProtocolFile {
     /// The system's own rules. They apply after the faults.
     #[serde(default)]
     pub rules: Vec<Rule>,
+    /// What `check run` and suites check besides the built-in properties, as `--invariant` takes
+    /// it: `in-log: all broker: hw <= leo`.
+    #[serde(default)]
+    pub invariants: Vec<String>,
 }
 
 /// A fault, and the evidence for it.

@@ -63,7 +63,7 @@ pub enum Method {
 const LARGE: u64 = 2_000_000;
 
 /// The fingerprint seed of an audit. Any other search has seed 0.
-const AUDIT_SEED: u64 = 1;
+pub(crate) const AUDIT_SEED: u64 = 1;
 
 impl Job {
     /// A search for every safety property and witness, without reductions or expectations.

@@ -17,6 +17,7 @@ mod diagram;
 pub mod distinct;
 pub mod failure;
 mod identity;
+pub mod invariant;
 pub mod job;
 pub mod memory;
 pub mod record;

@@ -61,6 +61,9 @@ pub struct Row {
     pub id: &'static str,
     /// `always`, `witness` or `progress`.
     pub kind: &'static str,
+    /// The expression, if the row is an invariant that the user has stated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expression: Option<String>,
     /// What the search found.
     pub result: Outcome,
     /// The expected result, if there is one.
@@ -433,6 +436,7 @@ fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {
     Row {
         id,
         kind: kind.name(),
+        expression: None,
         result: Outcome::of(kind, found.has_hit(goal), is_settled),
         expected: expected.map(|(outcome, _)| outcome),
         expected_steps: expected.and_then(|(_, steps)| steps),

@@ -39,6 +39,7 @@ use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
 use smallvec::SmallVec;
 
+use crate::invariant::Invariant;
 use crate::system::budgets::Budgets;
 use crate::system::network::InFlight;
 use crate::system::scope::Scope;
@@ -191,6 +192,13 @@ impl System {
         let partition = self.space.system();
         let Some(goal) = goal.filter(|goal| partition.number(*goal).is_none()) else { return self };
         Self::of(self.protocol, partition.clone().with_single_goal(goal), self.space.seed())
+    }
+
+    /// See [`Partition::checking`].
+    #[must_use]
+    pub(crate) fn checking(self, invariants: &[Arc<dyn Invariant>]) -> Self {
+        let partition = self.space.system().clone().checking(invariants);
+        Self::of(self.protocol, partition, self.space.seed())
     }
 
     /// See [`Partition::limits_after`].

@@ -33,6 +33,7 @@ mod formats;
 mod free_play;
 mod given;
 mod help_pages;
+mod invariants;
 mod judge;
 mod kafka;
 mod klog_cli;

@@ -25,7 +25,7 @@ use crate::rule::simplification;
 use crate::screen::listed;
 use crate::subject::{is_about_metadata, unchecked_invariants, vacuity, with_failures};
 use crate::sweep::new_loss;
-use crate::{given, names};
+use crate::{given, invariants, names};
 
 /// How much a verdict says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +73,8 @@ pub fn answer_among(
         (None, None) => known_losses(run).into_iter().chain(result(runs)).collect(),
     };
 
+    lines.extend(invariants_that_hold(runs));
+
     if let Some(figures) = &run.walks {
         // Walks that found nothing must always say what they did not check. With a trace, that is a
         // detail.
@@ -89,6 +91,28 @@ pub fn answer_among(
     }
     lines.extend(simplified(run));
     lines
+}
+
+/// Names the user's invariants that hold in all these searches, if they were checked among others.
+pub fn invariants_that_hold(runs: &[Report]) -> Option<String> {
+    let holds_in = |run: &Report, id| {
+        let holds = |row: &Row| row.id == id && row.result == Outcome::Holds;
+        run.unreached.is_empty() && run.properties.iter().any(holds)
+    };
+    let first = runs.first().filter(|run| !asks_for_one_property(run))?;
+    // A violation ends the searches of any N failures, so some of them may be missing.
+    if first.failures.is_some() && runs.iter().any(has_unknown_violation) {
+        return None;
+    }
+
+    let stated = first.properties.iter().filter(|row| row.expression.is_some());
+    let held = stated.map(|row| row.id).filter(|id| runs.iter().all(|run| holds_in(run, *id)));
+
+    match held.collect::<Vec<_>>()[..] {
+        [] => None,
+        [id] => Some(format!("{} holds within these bounds.", invariants::yours(id))),
+        ref ids => Some(format!("Your invariants {} hold within these bounds.", listed(ids))),
+    }
 }
 
 /// Warns that finding nothing does not clear a release of Kafka, or another faulty protocol.
@@ -191,13 +215,14 @@ pub fn findings(run: &Report) -> String {
     }
 }
 
-/// Picks the violation to show. A lost record comes first, then the shortest invariant violation,
-/// then the shortest progress violation.
+/// Picks the violation to show. A lost record comes first, then a user's invariant, then any other,
+/// and then progress. Within each of these the shortest is picked.
 pub fn worst_violation(run: &Report) -> Option<&Row> {
     let rank = |row: &&Row| {
         let is_loss = row.id == CommittedSurvives.id();
         let is_invariant = row.kind == Kind::Always.name();
-        (Reverse(is_loss), Reverse(is_invariant), row.steps.unwrap_or(usize::MAX))
+        let is_stated = row.expression.is_some();
+        (Reverse((is_loss, is_stated, is_invariant)), row.steps.unwrap_or(usize::MAX))
     };
     run.violated().min_by_key(rank)
 }
@@ -282,10 +307,12 @@ fn violation(run: &Report, row: &Row, detail: Detail) -> Vec<String> {
         lines.push(NO_TRACE.into());
     }
 
-    let others = run.violated().filter(|other| other.id != row.id);
+    // The user has asked about the stated invariants, so even a brief verdict names them.
+    let is_named = |other: &&Row| detail == Detail::Full || other.expression.is_some();
+    let others = run.violated().filter(|other| other.id != row.id).filter(is_named);
     let others: Vec<String> =
         others.map(|other| format!("{}{}", other.id, length(other))).collect();
-    if detail == Detail::Full && !others.is_empty() {
+    if !others.is_empty() {
         lines.push(format!("Also violated: {}; see --property NAME.", others.join(", ")));
     }
     lines
@@ -295,6 +322,9 @@ fn violation(run: &Report, row: &Row, detail: Detail) -> Vec<String> {
 fn account_of_violation(run: &Report, row: &Row, blame: Option<&Blame>) -> Option<Account> {
     let system = system(run)?;
     let path = row.path.as_ref()?;
+    if let Some(invariant) = invariants::text_of(row) {
+        return account::of_invariant(&system, path, &invariant);
+    }
     match Progress::by_id(row.id) {
         Some(progress) => Some(account::of_stall(progress, path.len(), row.round_from, blame)),
         None => account::of_violation(&system, path, Property::by_id(row.id)?, blame?),
@@ -313,6 +343,7 @@ pub fn blame(run: &Report, row: &Row) -> Option<Blame> {
             let &(_, incident) = history.incidents().first()?;
             Some(Blame::of(&system, path, incident))
         }
+        _ if row.expression.is_some() => None,
         _ => Blame::of_stall(&system.protocol),
     }
 }

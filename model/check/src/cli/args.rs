@@ -26,6 +26,12 @@ pub struct Run {
     /// Check only this property or reachability goal (`check list properties`).
     #[arg(long, value_name = "NAME", help_heading = WHAT, display_order = 4)]
     pub property: Option<String>,
+    /// Also check an invariant of your own, as 'NAME: EXPRESSION'; repeatable.
+    ///
+    /// An example is 'in-log: all broker: hw <= leo', and `check help find` has the language.
+    /// --property NAME checks it alone.
+    #[arg(long = "invariant", value_name = "INVARIANT", help_heading = WHAT, display_order = 4)]
+    pub invariants: Vec<String>,
     /// Also check the progress (liveness) properties.
     ///
     /// They require that all replicas can get back in sync, that delayed produces can complete, and

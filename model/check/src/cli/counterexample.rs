@@ -21,6 +21,7 @@ use crate::explorer::models::ModelSide;
 use crate::explorer::navigator::{CachingNavigator, Navigator as _, describe_recoverability};
 use crate::explorer::query::percent_encode;
 use crate::explorer::within;
+use crate::invariants;
 use crate::screen::{next_command, table_width, wrap};
 
 /// The most states to explore when looking for the step after which the partition cannot recover.
@@ -99,9 +100,11 @@ impl Repetition {
         let folder =
             if is_named { "out".into() } else { format!("out/{:08x}", of_value(&flags, 0) >> 32) };
         // A search within the path's bounds could find another path than the walks did.
-        let rerun = match run.walks {
-            Some(_) => arguments(),
-            None => format!("run{flags} --property {}", row.id),
+        let rerun = match (&run.walks, invariants::text_of(row)) {
+            (Some(_), _) => arguments(),
+            // A valid invariant contains no quote, so it needs no escaping.
+            (None, Some(invariant)) => format!("run{flags} --property '{invariant}'"),
+            (None, None) => format!("run{flags} --property {}", row.id),
         };
         let file = format!("{folder}/{}", file_name(scenario, &rules, row.id));
         Self { flags, record: Some(format!("{rerun} --record {folder}")), file }

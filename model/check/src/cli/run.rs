@@ -10,8 +10,10 @@ use klog_search::across::Peers;
 use klog_search::job::Method;
 use klog_search::report::walks::is_fruitless;
 use klog_search::report::{Job, Report, run, run_twice};
+use klog_search::scenario::Scenario;
 use klog_search::text;
 use klog_search::{CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer};
+use klog_trace::bounds::Bounds;
 use klog_trace::property::{Kind, Property};
 use klog_trace::usage::print_error;
 use levelwise::ResumeError;
@@ -21,10 +23,12 @@ use super::args::{self, HostOptions, SearchOptions};
 use super::exit::{self, CommandResult, UsageError};
 use super::formats::{Format, Results, colourize};
 use super::progress::ProgressReporter;
+use super::selection::Selection;
 use super::together::run_each;
 use super::verdict::{Criterion, Verdict, is_named_scenario};
 use super::{saving, walks};
 use crate::change::{self, Change};
+use crate::invariants::{self, Invariants};
 use crate::parallel::threads;
 use crate::suite;
 use crate::sweep::{Stage, Sweep, answering, decisive, expect_no_new_loss, size};
@@ -53,28 +57,16 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     // epoch starts need them too, and so imply a budget of 0.
     let protocol = protocol.facing(command.disks());
 
-    // `only` is the id of the one property or witness to check, or `None` for all.
-    let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
-    let asked = if command.progress { Checks::Progress } else { Checks::Safety };
+    let property = command.property.as_deref();
+    let selection = Selection::of(&command.model, property, &command.invariants, bounds.brokers)?;
+    let only = selection.id();
+    let invariants = &selection.invariants;
     walks::validate(command, only)?;
-    validate_progress(command, only, asked)?;
+    validate_progress(command, only, asked(command))?;
+    validate_invariants(invariants, &command.options, needs_single_search(command))?;
 
-    // Build one job for each scope. What the standard suite expects of this scenario applies only
-    // if the flags have not changed the search.
-    let expected = suite::expectation(scenario.name, &protocol, &bounds);
-    let mut jobs = Vec::new();
-    for scope in command.model.scopes(bounds) {
-        let scope = scope.with_wrong_disks(command.disks().or(scenario.scope().wrong_disks));
-        let scope = scope.with_elections(command.elections());
-        subject::validate(&scope)?;
-
-        let is_as_in_suite = scope.failures.is_none() && command.disks().is_none();
-        let expected = if is_as_in_suite { expected.clone() } else { None };
-        let job = Job::new(scenario.name, protocol.clone(), scope);
-        let job = job.only(only).asked(asked).expected(expected).method(method);
-        let symmetry = uses_symmetry(command, &job)?;
-        jobs.push(job.symmetry(symmetry));
-    }
+    let jobs = jobs(command, (scenario, &protocol, bounds), &selection)?;
+    let jobs: Vec<Job> = jobs.into_iter().map(|job| job.method(method)).collect();
 
     // The jobs share their protocol and their goal, so the first stands for all.
     let job = &jobs[0];
@@ -104,13 +96,14 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         return Ok(conclude(command, &protocol, Criterion::Properties, runs, &[], None));
     }
 
-    // `search_and_review` wraps `search`, which wraps the engine's plain search, `to_the_end`.
+    // `search_and_review` wraps `search`, which adds the user's invariants to `built_in`. That
+    // wraps the engine's plain search, `to_the_end`.
     let run = if command.options.audit { run_twice } else { run };
     let to_the_end = |job: &Job, limits: &Limits| run(job, limits, &files);
     let warned = Once::new();
     // This search may end early: after a violation, or if the state space is infinite. For large
     // bounds it tries random walks first.
-    let search = |job: &Job, limits: &Limits| {
+    let built_in = |job: &Job, limits: &Limits| {
         let mut job = job.clone().method(method);
         job.limits_after = limits_after_a_violation(command);
         let unless_endless = |job: &Job, limits: &Limits| {
@@ -124,9 +117,13 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
             }
         })
     };
+    let ends_early = !limits_after_a_violation(command).is_empty();
+    let options =
+        invariants::SearchOptions { files: &files, audits: command.options.audit, ends_early };
+    let search = |job: &Job, limits: &Limits| invariants.search(job, limits, options, &built_in);
     // If the user has changed a rule and named no failure, the scenarios are tried in turn.
     if let Some(sweep) = sweep_of(command, job) {
-        return run_changed(command, &sweep, job, &limits, &search, &to_the_end);
+        return run_changed(command, &sweep, (job, invariants), &limits, &search, &to_the_end);
     }
 
     // The review notes whether the search was vacuous, as it is if no write succeeded.
@@ -161,11 +158,44 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     finish(result, |report| answer(vec![report]))
 }
 
+/// Builds one job for each scope. What the standard suite expects of the scenario applies only if
+/// the flags have not changed the search.
+fn jobs(
+    command: &args::Run,
+    (scenario, protocol, bounds): (Scenario, &Protocol, Bounds),
+    selection: &Selection,
+) -> Result<Vec<Job>, UsageError> {
+    let expected = suite::expectation(scenario.name, protocol, &bounds);
+    let interleaving = bounds.interleaving;
+
+    let mut jobs = Vec::new();
+    for scope in command.model.scopes(bounds) {
+        let scope = scope.with_wrong_disks(command.disks().or(scenario.scope().wrong_disks));
+        let mut scope = scope.with_elections(command.elections());
+        subject::validate(&scope)?;
+        selection.invariants.unmerge(protocol, &mut scope);
+
+        let is_as_in_suite = scope.failures.is_none()
+            && command.disks().is_none()
+            && scope.bounds.interleaving == interleaving;
+        let expected = if is_as_in_suite { expected.clone() } else { None };
+        let job = Job::new(scenario.name, protocol.clone(), scope);
+        let job = job.only(selection.id()).asked(asked(command)).expected(expected);
+        let symmetry = uses_symmetry(command, &job)?;
+        jobs.push(job.symmetry(symmetry));
+    }
+    Ok(jobs)
+}
+
+fn asked(command: &args::Run) -> Checks {
+    if command.progress { Checks::Progress } else { Checks::Safety }
+}
+
 /// Checks changed rules in a sweep. A comparison needs the search that runs to its end.
 fn run_changed(
     command: &args::Run,
     sweep: &Sweep,
-    job: &Job,
+    (job, invariants): (&Job, &Invariants),
     limits: &Limits,
     search: &large::Search<'_>,
     to_the_end: &large::Search<'_>,
@@ -178,7 +208,14 @@ fn run_changed(
         for scope in walked.chain([&mut stage.scope]) {
             scope.elections = job.elections;
         }
+        invariants.unmerge(&job.protocol, &mut stage.scope);
     }
+    // Walks check only the built-in properties.
+    let has_built_in = invariants.is_empty() || job.only.is_none();
+    stages.retain(|stage| match stage.walks {
+        Some(_) => has_built_in,
+        None => invariants.fit(&stage.scope),
+    });
     if stages.is_empty() {
         let flag = subject::missing_flag(job.only, &job.protocol, &job.scope());
         let flag = flag.unwrap_or("a failure");
@@ -189,6 +226,10 @@ fn run_changed(
     // Today's Kafka has violations of its own. So each stage is searched with and without a change
     // to it, to find the difference.
     let (change, runs) = if Change::is_subject_of(sweep, &stages) {
+        if !invariants.is_empty() {
+            let remedy = "name a scenario or failures, as in --failures 1";
+            return Err(format!("a comparison with Kafka checks no invariant of yours; {remedy}"));
+        }
         let (change, runs) = run_comparison(sweep, &stages, mode, limits, to_the_end)?;
         let unasked = given::unasked(&command.model.changes(&job.protocol), &runs);
         if let Some(rule) = unasked.first().filter(|_| change.untried.is_empty()) {
@@ -386,11 +427,21 @@ fn deciding_run(runs: &[Report], criterion: Criterion, change: Option<&Change>) 
     index.unwrap_or(runs.len() - 1)
 }
 
-/// Looks up a property or witness: its id and kind.
-pub fn goal(typed: &str) -> Result<(&'static str, Kind), UsageError> {
-    let known: Vec<_> = Goal::all().map(Goal::row).collect();
-    let meant = names::pick("property", typed, known.iter().map(|&(id, _)| id), "properties")?;
-    Ok(known.into_iter().find(|&(id, _)| id == meant).expect("a known id"))
+/// Rejects the engines that know only the built-in properties, if the user has stated invariants.
+pub fn validate_invariants(
+    invariants: &Invariants,
+    options: &SearchOptions,
+    has_checkpoint_or_hosts: bool,
+) -> Result<(), UsageError> {
+    let Some(name) = invariants.ids().next() else { return Ok(()) };
+    if !options.engine.allows_levelwise() {
+        return Err(format!("only the levelwise engine can check `{name}`; remove --engine"));
+    }
+    if has_checkpoint_or_hosts {
+        let remedy = "remove --checkpoint, --resume and --hosts";
+        return Err(format!("`{name}` needs a search of its own; {remedy}"));
+    }
+    Ok(())
 }
 
 /// Rejects flags that the engine does not support. stateright has no fingerprint seed, depth limit

@@ -17,7 +17,7 @@ use klog_trace::usage::print_error;
 
 use super::exit::UsageError;
 use super::model_args::DEFAULT_SCENARIO;
-use crate::names;
+use crate::{invariants, names};
 
 /// Creates the output folder up front, so that an error shows before a long search.
 pub fn prepare(folder: &Path) -> Result<(), UsageError> {
@@ -43,7 +43,8 @@ pub fn record_paths(
     for row in &mut report.properties {
         let Some(path) = &row.path else { continue };
         let verdict = if row.kind == Kind::Witness.name() { "witnessed" } else { "violated" };
-        let purpose = Purpose { scenario: &scenario, property: row.id, verdict };
+        let property = invariants::text_of(row).unwrap_or_else(|| row.id.to_owned());
+        let purpose = Purpose { scenario: &scenario, property: &property, verdict };
         let trace = record(&system, path, &purpose);
         let file = folder.join(file_name(&scenario, &protocol, row.id));
 

@@ -33,9 +33,11 @@ use super::formats::colourize;
 use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, flag_named};
 use super::overview;
 use super::progress::{ProgressReporter, can_redraw};
-use super::run::{evaluate, goal, limits};
+use super::run::{evaluate, limits, validate_invariants};
+use super::selection::Selection;
 use super::verdict::{Criterion, Verdict};
 use crate::given::{self, Replaced};
+use crate::invariants::{self, Invariants};
 use crate::names::CUSTOM;
 use crate::parallel::{parallel_map, threads};
 use crate::protocol_file::{parse_json, read_json};
@@ -59,7 +61,8 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
 
     let jobs: Vec<_> = suite::standard().into_iter().map(|job| as_asked(job, &options)).collect();
     let sizes: Vec<u64> = jobs.iter().map(size).collect();
-    let mut reports = run_all(&|index| jobs[index].clone(), &sizes, &options, &limits);
+    let mut reports =
+        run_all(&|index| (jobs[index].clone(), Invariants::default()), &sizes, &options, &limits);
     // A scenario does not pass if one of the failures that it allows never happened.
     reports.iter_mut().for_each(subject::require_all);
 
@@ -125,9 +128,14 @@ pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> Com
     let rows = read(&command.file)?;
     let questions = rows.iter().map(question);
     let questions = questions.collect::<Result<Vec<_>, _>>()?;
-    let jobs: Vec<&Job> = questions.iter().flat_map(|question| &question.jobs).collect();
 
     let options = &command.options;
+    let mut jobs = Vec::new();
+    for Question { jobs: of_row, invariants, .. } in &questions {
+        validate_invariants(invariants, options, false)?;
+        jobs.extend(of_row.iter().map(|job| (job.clone(), invariants.clone())));
+    }
+
     let sizes = vec![1; jobs.len()];
     let mut reports =
         run_all(&|index| jobs[index].clone(), &sizes, options, &limits(options, interrupted));
@@ -155,7 +163,7 @@ pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> Com
 /// Runs one single-threaded search per entry of `sizes`, in parallel. The largest searches are
 /// started first, so that no long search runs alone at the end.
 fn run_all(
-    job: &(dyn Fn(usize) -> Job + Sync),
+    job: &(dyn Fn(usize) -> (Job, Invariants) + Sync),
     sizes: &[u64],
     options: &SearchOptions,
     limits: &Limits,
@@ -164,11 +172,17 @@ fn run_all(
     order.sort_by_key(|index| Reverse(sizes[*index]));
     let run = if options.audit { run_twice } else { run };
     let reporter = ProgressReporter::of_searches(options.show_progress, sizes);
-    let run_one = |job: &Job, size| {
+    let files = Files::default();
+    let built_in = |job: &Job, limits: &Limits| {
+        refusal::cut_short(job, limits, &|limits| run(job, limits, &files))
+    };
+    let asked =
+        invariants::SearchOptions { files: &files, audits: options.audit, ends_early: false };
+
+    let run_one = |(job, invariants): &(Job, Invariants), size| {
         let task = reporter.start(&job.scenario, size);
         let limits = Limits { threads: 1, watch: task.watch(), ..limits.clone() };
-        let report =
-            refusal::cut_short(job, &limits, &|limits| run(job, limits, &Files::default()));
+        let report = invariants.search(job, &limits, asked, &built_in);
         subject::review(job, report.expect("only files can fail"), &limits)
     };
     parallel_map(threads(options.threads), "suite", &order, |index| {
@@ -199,6 +213,7 @@ fn read(file: &Path) -> Result<Vec<SuiteRow>, UsageError> {
 /// The searches of a row, the failures that must happen in them, and the rules that they must ask.
 struct Question {
     jobs: Vec<Job>,
+    invariants: Invariants,
     requested: Vec<Failure>,
     changes: Vec<Replaced>,
 }
@@ -224,8 +239,9 @@ fn question(row: &SuiteRow) -> Result<Question, UsageError> {
     }
 
     let (scenario, protocol, bounds) = flags.model.resolve()?;
-    // The id and the kind of the row's property or witness, if it names one.
-    let goal = row.property.as_deref().map(goal).transpose()?;
+    let property = row.property.as_deref();
+    let Selection { only: goal, invariants } =
+        Selection::of(&flags.model, property, &row.invariants, bounds.brokers)?;
     row.validate(goal.map(|(_, kind)| kind))?;
 
     // Use symmetry reduction for custom rules, as `check run` does. Many of them have an infinite
@@ -242,7 +258,8 @@ fn question(row: &SuiteRow) -> Result<Question, UsageError> {
     }
 
     let job = |scope: Scope| {
-        let scope = scope.with_wrong_disks(scenario.scope().wrong_disks);
+        let mut scope = scope.with_wrong_disks(scenario.scope().wrong_disks);
+        invariants.unmerge(&protocol, &mut scope);
         let job = Job::new(scenario.name, protocol.clone(), scope);
         job.only(goal.map(|(id, _)| id)).symmetry(symmetry)
     };
@@ -253,7 +270,7 @@ fn question(row: &SuiteRow) -> Result<Question, UsageError> {
         );
     }
     let requested = flags.model.requested(&jobs[0].scope());
-    Ok(Question { jobs, requested, changes: flags.model.changes(&protocol) })
+    Ok(Question { jobs, invariants, requested, changes: flags.model.changes(&protocol) })
 }
 
 /// The input of `check suite FILE`: runs and their expected results. An expected violation passes;
@@ -285,13 +302,18 @@ pub struct SuiteRow {
     /// Rules to replace (`check list rules`): `["joins: leo >= hw and eligible"]`.
     #[serde(default)]
     pub rules: Vec<String>,
+    /// Invariants of your own, beside those of a protocol file:
+    /// `["in-log: all broker: hw <= leo"]`.
+    #[serde(default)]
+    pub invariants: Vec<String>,
     /// Overrides of the scenario's bounds, named like the flags of `check run` without the leading
     /// dashes: `{"crashes": 0, "min-isr": 2}`.
     #[serde(default)]
     pub bounds: BTreeMap<String, Flag>,
-    /// The one property or witness to check (`check list properties`). If omitted, the run explores
-    /// all states and `expect` must be `loses-nothing`, or `holds` for the properties that
-    /// `check run` checks by default.
+    /// The one property or witness to check (`check list properties`), or the name or the
+    /// expression of an invariant. If omitted, the run explores all states and `expect` must be
+    /// `loses-nothing`, or `holds` for the invariants and the properties that `check run` checks by
+    /// default.
     #[serde(default)]
     pub property: Option<String>,
     /// The expected result.

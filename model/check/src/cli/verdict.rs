@@ -5,6 +5,7 @@
 
 use klog_search::report::{Audit, Outcome, Report, Row};
 use klog_search::scenario;
+use klog_trace::bounds::Bounds;
 use klog_trace::property::Kind;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -163,8 +164,10 @@ fn is_loss_in_own_bounds(run: &Report, row: &Row) -> bool {
 
 /// Whether the run has the bounds of the scenario whose name it has.
 pub fn is_named_scenario(run: &Report) -> bool {
-    let bounds = &run.bounds;
-    scenario::by_name(&run.scenario).is_some_and(|named| named.bounds == *bounds)
+    // The interleaving changes how the scenario is searched, but not what may fail in it.
+    let interleaving = run.bounds.interleaving;
+    let named = scenario::by_name(&run.scenario);
+    named.is_some_and(|named| Bounds { interleaving, ..named.bounds } == run.bounds)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use klog_model::rules::{
 };
 use klog_search::system::scope::Scope;
 use klog_show::predicate::Predicate;
+use klog_trace::bounds::Unclean;
 
 use super::Line;
 use crate::names;
@@ -79,8 +80,18 @@ pub fn reads_hidden_field(predicate: &Predicate) -> bool {
 pub fn may_hide_states(protocol: &Protocol, scope: &Scope) -> bool {
     // A follower may yet obey the response of a leader with a wrong disk, which it first refuses.
     scope.wrong_disks > Some(0)
+        || may_doubt_log_start(scope)
         || hidden_from(protocol).is_some()
         || !gives_each_leader_an_epoch(&protocol.rules())
+}
+
+/// After a deletion and an unclean election, a follower acts on its membership (rule T11).
+fn may_doubt_log_start(scope: &Scope) -> bool {
+    let bounds = &scope.bounds;
+    let may_elect_uncleanly = bounds.unclean == Unclean::Allowed
+        || bounds.crashes + bounds.power_losses > 0
+        || scope.elections.forced > 0;
+    bounds.deletions > 0 && may_elect_uncleanly && scope.failures != Some(1)
 }
 
 fn ignores_fenced_fetches(rules: &Rules) -> bool {

@@ -71,6 +71,7 @@ fn row(goal: Goal, walked: &Walked) -> Row {
     Row {
         id,
         kind: kind.name(),
+        expression: None,
         result: Outcome::of(kind, path.is_some(), is_settled),
         expected: None,
         expected_steps: None,

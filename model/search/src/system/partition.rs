@@ -33,6 +33,7 @@ use stateright::actor::{Actor, Command, Out};
 use super::scope::Scope;
 use super::symmetry::{self, Renaming};
 use super::{footprint, unread};
+use crate::invariant::Invariant;
 use crate::system::budgets::Budgets;
 use crate::system::network::{self, InFlight, Networked, QueueItem, Queued as _};
 use crate::system::state::{State, StateExt as _, StateView};
@@ -85,6 +86,8 @@ pub struct Partition {
     pub(super) tells_followers_of_records: bool,
     /// The goals that a search can look for. The engine numbers them after the tallies.
     goals: Vec<Goal>,
+    /// A user's invariants, which then take the place of the goals.
+    invariants: Vec<Arc<dyn Invariant>>,
     /// For some goals, the number of states at which a search ends once that goal is hit.
     pub(crate) limits_after: Vec<(Goal, u64)>,
     /// The goals that are checked on steps rather than states, one bit each.
@@ -262,6 +265,7 @@ impl Partition {
             skips_idle_reports: false,
             tells_followers_of_records: has_old_metadata,
             goals: Vec::new(),
+            invariants: Vec::new(),
             limits_after: Vec::new(),
             step_goals: 0,
             progress_goals: 0,
@@ -351,6 +355,51 @@ impl Partition {
             Goal::Violate(_) | Goal::Witness(_) => {}
         }
         self
+    }
+
+    /// Replaces the goals with a user's invariants.
+    #[must_use]
+    pub(super) fn checking(mut self, invariants: &[Arc<dyn Invariant>]) -> Self {
+        let numbered = (Self::TALLIES..).zip(invariants);
+        let of_steps = numbered.filter(|(_, invariant)| invariant.reads_previous());
+        self.step_goals = of_steps.map(|(number, _)| 1 << number).sum();
+        // A memoized step is judged once for its footprint, but an invariant may read any node.
+        self.memoizes_steps &= self.step_goals == 0;
+
+        Self { goals: Vec::new(), progress_goals: 0, invariants: invariants.to_vec(), ..self }
+    }
+
+    /// Returns the bits of `open` whose invariants are violated.
+    #[inline(never)]
+    fn violations<'b, 'a>(
+        &self,
+        open: u64,
+        before: Option<&StateView<'b, 'a>>,
+        now: &StateView<'b, 'a>,
+    ) -> u64 {
+        let mut violations = 0;
+        for (number, invariant) in (Self::TALLIES..).zip(&self.invariants) {
+            if open >> number & 1 != 0 && !invariant.holds(before, now) {
+                violations |= 1 << number;
+            }
+        }
+        violations
+    }
+
+    /// Judges a step, and the step that may follow it and change nothing.
+    #[inline(never)]
+    fn violations_in_step(&self, open: u64, step: &Step<'_, '_, Self>) -> u64 {
+        let before = self.view(step.before);
+        let after = self.view(step.state);
+
+        let mut actors = 0..self.actors();
+        let is_unchanged = before.row.world() == after.row.world()
+            && actors.all(|actor| before.row.local_number(actor) == after.row.local_number(actor));
+        // The step that led to the earlier state has judged this case.
+        if is_unchanged {
+            return 0;
+        }
+        self.violations(open, Some(&before), &after) | self.violations(open, None, &after)
     }
 
     /// The engine's number of a goal, if a search can look for it.
@@ -643,7 +692,8 @@ impl System for Partition {
         });
         let words = Budgets::within(&self.scope()).words()[..self.words()].to_vec();
         let checks_acknowledged =
-            self.goals.contains(&Goal::Violate(Property::AcknowledgedSurvives));
+            self.goals.contains(&Goal::Violate(Property::AcknowledgedSurvives))
+                || self.invariants.iter().any(|invariant| invariant.reads_acknowledged());
         let world =
             if checks_acknowledged { Ghost::with_acknowledgements() } else { Ghost::default() };
         self.canonical_start(Start { locals, world, words, messages: messages.collect() })
@@ -710,7 +760,7 @@ impl System for Partition {
 
     #[inline]
     fn summarized_goals(&self) -> u64 {
-        !self.progress_goals
+        if self.invariants.is_empty() { !self.progress_goals } else { 0 }
     }
 
     fn goal_summary(&self, node: &NodeState) -> u64 {
@@ -785,7 +835,8 @@ impl System for Partition {
         });
         let tallies =
             ["outside-claim"].into_iter().chain(Exemption::ALL.iter().map(|reason| reason.id()));
-        tallies.map(levelwise::Goal::tally).chain(goals).collect()
+        let stated = self.invariants.iter().map(|stated| levelwise::Goal::always(stated.id()));
+        tallies.map(levelwise::Goal::tally).chain(goals).chain(stated).collect()
     }
 
     fn limit_after(&self, number: usize) -> Option<u64> {
@@ -808,6 +859,9 @@ impl System for Partition {
     #[deny(clippy::wildcard_enum_match_arm)]
     fn judge(&self, (): &mut (), state: &State<'_>, open: u64) -> u64 {
         let view = self.view(state);
+        if !self.invariants.is_empty() {
+            return self.violations(open, None, &view) | (Self::tallies(state.world()) & open);
+        }
         let hits = self.hits(open, |goal| match goal {
             Goal::Violate(property) => property.check(&view).is_some(),
             Goal::Witness(witness) => witness.holds_in(&view),
@@ -817,6 +871,9 @@ impl System for Partition {
     }
 
     fn judge_step(&self, (): &mut (), action: Action, step: &Step<'_, '_, Self>, open: u64) -> u64 {
+        if !self.invariants.is_empty() {
+            return self.violations_in_step(open, step);
+        }
         let envelope = |number: &u32| &step.message(*number).message().expect("sent").envelope;
         let sent: SmallVec<[&Envelope; 4]> = step.told.sent.iter().map(envelope).collect();
         let views = [&self.view(step.before), &self.view(step.state)];

@@ -8,7 +8,7 @@ use klog_trace::{BrokerView, ControllerView, Ghost, World};
 
 use super::Value;
 use super::path::{Path, Root};
-use super::term::{ClusterTerm, Domain, Quantifier, Term};
+use super::term::{Binding, ClusterTerm, Domain, Quantifier, Term};
 
 /// The part of a [`World`] that expressions read, as a trait object.
 pub trait State {
@@ -92,6 +92,19 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// For a term that is false, describes the first member of each `all` for which it is.
+    pub fn exceptions(&self, term: &Term) -> Vec<String> {
+        match (term, self) {
+            (Term::If(terms), _) => match &**terms {
+                [condition, then, _] if self.is_true(condition) => self.exceptions(then),
+                [condition, _, Term::Value(_)] => self.exceptions(condition),
+                [_, _, otherwise] => self.exceptions(otherwise),
+            },
+            (Term::OfCluster(term), Self::Cluster(cluster)) => cluster.exceptions(term),
+            _ => Vec::new(),
+        }
+    }
+
     fn values(&self, terms: &[Term]) -> Vec<Value> {
         terms.iter().map(|term| self.value(term)).collect()
     }
@@ -109,9 +122,7 @@ impl Cluster<'_> {
             ClusterTerm::Variable(number) => Value::Number(self.variables[*number]),
             ClusterTerm::Field(path, operands) => self.field(path, operands).unwrap_or(Value::None),
             ClusterTerm::Holds(property) => Value::Bool(self.now.satisfies(*property)),
-            ClusterTerm::Quantified(quantifier, domain, body) => {
-                self.quantified(*quantifier, *domain, body)
-            }
+            ClusterTerm::Quantified(binding, body) => self.quantified(binding, body),
             ClusterTerm::Old(term) => {
                 Source::Cluster(Self { now: self.before, ..*self }).value(term)
             }
@@ -142,19 +153,36 @@ impl Cluster<'_> {
         Some(indices)
     }
 
-    fn quantified(&self, quantifier: Quantifier, domain: Domain, body: &Term) -> Value {
+    fn quantified(&self, binding: &Binding, body: &Term) -> Value {
         let innermost = self.variables.len();
         let mut variables = [self.variables, &[0]].concat();
-        let mut truths = self.members(domain).map(|member| {
+        let mut truths = self.members(binding.domain).map(|member| {
             variables[innermost] = member;
             Source::Cluster(Cluster { variables: &variables, ..*self }).is_true(body)
         });
 
-        match quantifier {
+        match binding.quantifier {
             Quantifier::All => Value::Bool(truths.all(|is_true| is_true)),
             Quantifier::Some => Value::Bool(truths.any(|is_true| is_true)),
             Quantifier::Count => Value::Number(truths.map(i64::from).sum()),
         }
+    }
+
+    fn exceptions(&self, term: &ClusterTerm) -> Vec<String> {
+        let ClusterTerm::Quantified(binding @ Binding { quantifier: Quantifier::All, .. }, body) =
+            term
+        else {
+            return Vec::new();
+        };
+
+        for member in self.members(binding.domain) {
+            let variables = [self.variables, &[member]].concat();
+            let within = Source::Cluster(Cluster { variables: &variables, ..*self });
+            if !within.is_true(body) {
+                return [vec![binding.describe(member)], within.exceptions(body)].concat();
+            }
+        }
+        Vec::new()
     }
 
     fn members(&self, domain: Domain) -> Range<i64> {

@@ -5,8 +5,10 @@ use std::fmt;
 
 use klog_trace::World;
 use klog_trace::action::Node;
+use klog_trace::progress::PROGRESS;
 use klog_trace::property::Property;
 use klog_trace::usage::spelled;
+use klog_trace::witness::Witness;
 
 use super::error::Mistake;
 use super::evaluate::Source;
@@ -22,7 +24,10 @@ pub struct Invariant {
 }
 
 impl Invariant {
-    /// Parses `NAME: EXPRESSION`, for a cluster of at most `brokers` brokers.
+    /// The name of an invariant that is given as an expression alone.
+    pub const UNNAMED: &str = "invariant";
+
+    /// Parses `NAME: EXPRESSION`, or an expression alone, for at most `brokers` brokers.
     pub fn parse(text: &str, brokers: Node) -> Result<Self, ParseError> {
         let (name, expression) = split(text).map_err(|mistake| mistake.within(text))?;
 
@@ -48,6 +53,15 @@ impl Invariant {
         Source::step(before.unwrap_or(now), now).is_true(&self.term)
     }
 
+    /// Describes the brokers and offsets for which the invariant fails, such as `f = b2`. The list
+    /// is empty unless it fails for a member of an `all`.
+    pub fn exceptions<W: World>(&self, before: Option<&W>, now: &W) -> Vec<String> {
+        if self.holds(before, now) {
+            return Vec::new();
+        }
+        Source::step(before.unwrap_or(now), now).exceptions(&self.term)
+    }
+
     /// What the expression reads, such as `broker.hw`, `controller.isr`, `committed` or
     /// `property:committed-survives`.
     ///
@@ -64,7 +78,7 @@ impl fmt::Display for Invariant {
     }
 }
 
-/// Returns the name, and all that follows its colon.
+/// Returns the name, and the end of the text that is the expression.
 fn split(text: &str) -> Result<(&str, &str), Mistake> {
     let (name, expression) = text.split_once(':').unwrap_or_default();
     let name = name.trim();
@@ -72,12 +86,13 @@ fn split(text: &str) -> Result<(&str, &str), Mistake> {
     let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
     if !is_word {
-        return Err(Mistake::new(
-            0,
-            "expected a name first, as in `in-log: all broker: hw <= leo`",
-        ));
+        return Ok((Invariant::UNNAMED, text));
     }
-    if let Some(id) = spelled(name, Property::ALL.iter().map(|property| property.id())) {
+
+    let properties = Property::ALL.iter().map(|property| property.id());
+    let witnesses = Witness::TABLE.iter().map(|(witness, ..)| witness.id());
+    let of_progress = PROGRESS.iter().map(|(progress, ..)| progress.id());
+    if let Some(id) = spelled(name, properties.chain(witnesses).chain(of_progress)) {
         return Err(Mistake::new(0, format!("`{id}` is built in; use another name")));
     }
     Ok((name, expression))

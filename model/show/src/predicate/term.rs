@@ -30,9 +30,17 @@ pub enum ClusterTerm {
     /// A field. The operands are the path's computed indices, and then its broker, if it has one.
     Field(Path, Vec<Term>),
     Holds(Property),
-    Quantified(Quantifier, Domain, Term),
+    Quantified(Binding, Term),
     /// The value in the previous state.
     Old(Term),
+}
+
+/// The head of a quantifier.
+#[derive(Clone, Debug)]
+pub struct Binding {
+    pub quantifier: Quantifier,
+    pub domain: Domain,
+    pub name: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +55,17 @@ pub enum Domain {
     Brokers,
     /// The offsets at which some broker has a record, or a record was committed.
     Offsets,
+}
+
+impl Binding {
+    /// Says that the variable has this value, as in `f = b2`.
+    pub fn describe(&self, member: i64) -> String {
+        let prefix = if self.domain == Domain::Brokers { "b" } else { "" };
+        match &self.name {
+            Some(name) => format!("{name} = {prefix}{member}"),
+            None => format!("{prefix}{member}"),
+        }
+    }
 }
 
 impl From<ClusterTerm> for Term {
@@ -74,7 +93,7 @@ impl Term {
                 ClusterTerm::Holds(property) => {
                     fields.insert(format!("property:{}", property.id()));
                 }
-                ClusterTerm::Quantified(_, Domain::Offsets, _) => {
+                ClusterTerm::Quantified(Binding { domain: Domain::Offsets, .. }, _) => {
                     fields.extend(["broker.log".to_owned(), "committed".to_owned()]);
                 }
                 _ => {}
@@ -106,7 +125,7 @@ impl Term {
             Self::OfCluster(term) => match &**term {
                 ClusterTerm::Variable(_) | ClusterTerm::Holds(_) => &[],
                 ClusterTerm::Field(_, operands) => operands,
-                ClusterTerm::Quantified(.., body) | ClusterTerm::Old(body) => slice::from_ref(body),
+                ClusterTerm::Quantified(_, body) | ClusterTerm::Old(body) => slice::from_ref(body),
             },
         }
     }

@@ -284,6 +284,21 @@ fn an_invariant_reads_the_previous_state() {
 }
 
 #[test]
+fn a_violated_invariant_names_its_exceptions() {
+    let last = &kip101()[9];
+    for (expression, exceptions) in [
+        ("all broker: leo = 1", "b2"),
+        ("all broker f: all broker l: l.leads implies f.hw <= l.hw", "f = b1, l = b2"),
+        ("b1.leads implies all offset o: b1.log[o] = b2.log[o]", "o = 0"),
+        ("(all broker f: f.leo = 0) and b1.leads", "f = b1"),
+        ("not (all broker f: f.leads)", ""),
+        ("all broker f: f.leads", ""),
+    ] {
+        assert_eq!(invariant(expression).exceptions(None, last).join(", "), exceptions);
+    }
+}
+
+#[test]
 fn an_invariant_lists_what_it_reads() {
     for (expression, fields) in [
         ("all broker: id > 0 and hw <= leo", "broker.hw broker.log"),
@@ -301,10 +316,14 @@ fn an_invariant_lists_what_it_reads() {
 fn an_invariant_has_a_name_of_its_own() {
     let parsed = Invariant::parse(" in-log : all broker:\n hw <= leo", 2).expect("it is valid");
     assert_eq!((parsed.name(), &*parsed.to_string()), ("in-log", "all broker: hw <= leo"));
+    assert_eq!(
+        Invariant::parse("all broker: hw <= leo", 2).expect("it is valid").name(),
+        "invariant"
+    );
 
     for (text, at, message) in [
-        ("all broker: hw <= leo", 0, "expected a name first"),
-        ("b1.hw = 0", 0, "expected a name first"),
+        ("my own: b1.hw = 0", 3, "expected an operator"),
+        ("acknowledged: true", 0, "`acknowledged` is built in"),
         ("hw_in_log: true", 0, "`hw-in-log` is built in"),
         ("mine:", 5, "expected a name or a value"),
         ("mine: b3.hw = 0", 6, "there is no b3"),

@@ -15,8 +15,8 @@ use super::suite::table;
 use crate::account::GUARANTEE;
 use crate::cli::answer::{
     Detail, adds_no_loss, answer_among, asks_for_one_property, blame, causes, exempt,
-    guarantee_holds, known_losses, left_out, needs_full_interleaving, simplified, unchecked,
-    violated, worst_violation,
+    guarantee_holds, invariants_that_hold, known_losses, left_out, needs_full_interleaving,
+    simplified, unchecked, violated, worst_violation,
 };
 use crate::cli::counterexample::{self, counterexample, follow_up_commands, in_model_terms};
 use crate::cli::invocation::Invocation;
@@ -289,6 +289,7 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
 
     if bounded.is_empty() {
         sentences.push(all_hold(runs));
+        sentences.extend(invariants_that_hold(runs));
         sentences.extend(unchecked(&runs[0]));
     } else {
         sentences.push(unfinished(&bounded));
@@ -313,6 +314,9 @@ pub fn only_walked(results: &Results<'_>) -> Option<String> {
     let sentence = format!("Only walked: {} found no violation.", text::walked(figures));
     let mut sentences = vec![sentence];
     sentences.extend(left_out(figures));
+    if results.runs[0].properties.iter().any(|row| row.expression.is_some()) {
+        sentences.push("The walks did NOT check your invariants.".to_owned());
+    }
     Some(sentences.join(" "))
 }
 

@@ -8,7 +8,7 @@ use crate::predicate::Type;
 use crate::predicate::error::{Mistake, suggestions};
 use crate::predicate::parse::{Binder, KEYWORDS, Syntax};
 use crate::predicate::path::{self, Name, Path, Root, Segment, broker};
-use crate::predicate::term::{ClusterTerm, Domain, Quantifier, Term};
+use crate::predicate::term::{Binding, ClusterTerm, Domain, Quantifier, Term};
 
 /// The variable of a quantifier.
 pub struct Variable {
@@ -72,7 +72,8 @@ impl Resolver<'_> {
         }
 
         let ty = if quantifier == Quantifier::Count { Type::Number } else { Type::Bool };
-        Ok((ClusterTerm::Quantified(quantifier, domain, body).into(), ty))
+        let binding = Binding { quantifier, domain, name: variable.name };
+        Ok((ClusterTerm::Quantified(binding, body).into(), ty))
     }
 
     pub(super) fn old(&mut self, at: usize, inner: &Syntax<'_>) -> Resolved {

@@ -379,6 +379,16 @@ fn describe(form: &Form, error: &ParseError) -> String {
     format!("rule `{}`, at {place}: {message}; {remedy}", form.name)
 }
 
+/// Warns of a line that reads the deciding broker's `id`, where it may mean that of the `replica`.
+pub fn note_on_id(text: &str) -> Option<String> {
+    let line = Line::parse(text).ok()?;
+    let reads = |wanted| line.further_facts().any(|(_, fact)| fact == wanted);
+    let is_doubtful = line.facts.contains(&"replica") && reads("id") && !reads("replica");
+
+    let rule = line.rule();
+    is_doubtful.then(|| format!("in `{rule}`, `id` is the leader's; `replica` is the follower's"))
+}
+
 /// Says how the model simplifies what the rules of this protocol read, if it does.
 pub fn simplification(protocol: &Protocol) -> Option<&'static str> {
     protocol.rules().reads(Knowledge::Logs).then_some(

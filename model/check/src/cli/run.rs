@@ -32,7 +32,7 @@ use crate::invariants::{self, Invariants};
 use crate::parallel::threads;
 use crate::suite;
 use crate::sweep::{Stage, Sweep, answering, decisive, expect_no_new_loss, size};
-use crate::{given, large, names, refusal, subject};
+use crate::{given, large, names, refusal, rule, subject};
 
 /// In a distributed search, a peer that sends nothing for this long is considered dead.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,6 +56,10 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     // Any budget of wrong disks turns klog's safeguards on. The flags for forced elections and kept
     // epoch starts need them too, and so imply a budget of 0.
     let protocol = protocol.facing(command.disks());
+
+    for note in command.model.rules.iter().filter_map(|line| rule::note_on_id(line)) {
+        print_error(&format!("check: note: {note}"));
+    }
 
     let property = command.property.as_deref();
     let selection = Selection::of(&command.model, property, &command.invariants, bounds.brokers)?;

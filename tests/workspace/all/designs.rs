@@ -120,6 +120,80 @@ fn an_election_by_log_end_is_not_memoized() {
 }
 
 #[test]
+fn rules_know_the_replica_that_they_are_about() {
+    for rule in ["joins: replica = 3", "counts_for_hw: in_maximal and replica != 3"] {
+        let bounds = "--brokers 3 --records 1 --lag-checks 1";
+        assert_like_unreduced(&[rule], bounds, &["levelwise", "symbolic"]);
+    }
+
+    let rule = "may_lead: is_active and in_isr and replica != b3";
+    let bounds = "--brokers 3 --records 1 --moves 1";
+    assert!(holds(&[rule], bounds, "not b3.leads"));
+    assert!(!holds(&[rule], bounds, "not b2.leads"));
+    assert_eq!(states(rule, bounds, "symbolic"), states(rule, bounds, "levelwise"));
+
+    let ran = check(&["joins: leo >= hw and eligible and id != 3"], ONE_LAG);
+    assert!(ran.err.contains("`id` is the leader's; `replica` is the follower's"), "{}", ran.err);
+}
+
+fn states(rule: &str, bounds: &str, engine: &str) -> Value {
+    report(&[rule], &format!("{bounds} --no-symmetry --engine {engine}"))["unique"].take()
+}
+
+/// Whether an invariant holds under these rules.
+#[track_caller]
+fn holds(rules: &[&str], bounds: &str, invariant: &str) -> bool {
+    let mut arguments = vec!["run", "--property", invariant];
+    arguments.extend(rules.iter().flat_map(|rule| ["--rule", rule]));
+    arguments.extend(bounds.split_whitespace());
+
+    let ran = run("check", &arguments);
+    assert!(matches!(ran.code, Some(exit::OK | exit::VIOLATION)), "{}{}", ran.out, ran.err);
+    ran.code == Some(exit::OK)
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_observer_of_the_manual_joins_only_if_needed_and_never_leads() {
+    let page = read("docs/extending.md");
+    let section =
+        page.split("\n### ").find(|part| part.starts_with("Observers")).expect("a section");
+    let quoted = section.split('\'').skip(1).step_by(2);
+    let rules: Vec<&str> = quoted.take(3).collect();
+
+    let bounds = format!("{THREE_BROKERS} --lag-checks 2 --moves 1");
+    assert!(holds(&rules, &bounds, "not b3.leads"));
+    assert!(!holds(&rules, &bounds, "b3 in controller.isr implies old(b3 in controller.isr)"));
+
+    // Once b3 is out of an ISR of two, only the unchanged rules let it back in.
+    let bounds = format!("{THREE_BROKERS} --lag-checks 1");
+    let stays_out = "old(controller.isr) = {b1, b2} implies not (b3 in controller.isr)";
+    assert!(holds(&rules, &bounds, stays_out));
+    assert!(!holds(&[], &bounds, stays_out));
+}
+
+#[test]
+fn a_follower_sees_the_membership_of_any_image_of_its_epoch() {
+    // b1 hands over, and can be out of the ISR by the time that it learns of its new leader.
+    let rule = "truncation_on_following: if in_isr or in_elr then leo else 0";
+    let bounds = "--records 1 --moves 1 --lag-checks 1";
+    let keeps_its_log = "old(b1.leads) implies b1.leo >= old(b1.leo)";
+    assert!(!holds(&[rule], bounds, keeps_its_log));
+    assert!(holds(&[rule], "--records 1 --moves 1", keeps_its_log));
+
+    assert_eq!(states(rule, bounds, "symbolic"), states(rule, bounds, "levelwise"));
+}
+
+#[test]
+fn a_leader_knows_where_its_epoch_starts() {
+    let rule = "admits: if hw < epoch_start then refuse else append";
+    let reconciled = "all broker: leads and leo > epoch_start implies hw >= epoch_start";
+    let bounds = "--records 2 --moves 1";
+    assert!(holds(&[rule], bounds, reconciled));
+    assert!(!holds(&[], bounds, reconciled));
+}
+
+#[test]
 fn the_symbolic_engine_refuses_an_election_by_log_end() {
     let ran = check(&[LONGEST], "--crashes 1 --engine symbolic");
     assert!(
@@ -177,7 +251,13 @@ fn votes_go_by_the_last_epoch_before_the_log_end() {
     };
     // Broker 1 has the longest log, broker 2 the newest epoch, and broker 3 the longest in the ISR.
     let logs = [(1, 0, 3), (2, 1, 1), (3, 0, 2)].map(log);
-    for (rule, winner) in [("leo = max_leo", 1), ("votes = voters", 2), ("leo = max_isr_leo", 3)] {
+    for (rule, winner) in [
+        ("leo = max_leo", 1),
+        ("votes = voters", 2),
+        ("last_epoch = max_epoch", 2),
+        ("leo = max_isr_leo", 3),
+        ("replica = b3", 3),
+    ] {
         let actor = actor(&format!("may_lead: {rule}"), 3);
         let mut image = initial(&actor).image;
         image.leader = None;

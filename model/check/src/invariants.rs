@@ -153,12 +153,21 @@ impl Invariants {
         let mut own = self.search_alone(job, &briefly, options)?;
         let may_end = |run: &Report| options.ends_early && run.violated().next().is_some();
 
-        let mut report = built_in(job, if may_end(&own) { &briefly } else { limits })?;
+        let has_more = own.bounded_by == Some("states") && few != limits.states;
+        // If that search can never end, the run cannot pass, however far the other one goes.
+        let is_unlimited =
+            limits.states.is_none() && limits.depth.is_none() && limits.deadline.is_none();
+        let is_endless = has_more
+            && is_unlimited
+            && !own.symmetry
+            && refusal::is_endless(&job.protocol, &job.scope());
+
+        let is_brief = may_end(&own) || is_endless;
+        let mut report = built_in(job, if is_brief { &briefly } else { limits })?;
         // Walks have found a violation, in bounds that need not allow the paths of the invariants.
         if report.walks.is_some() && report.violated().next().is_some() {
             return Ok(report);
         }
-        let has_more = own.bounded_by == Some("states") && few != limits.states;
         if has_more && !may_end(&own) && !may_end(&report) {
             own = self.search_alone(job, limits, options)?;
         }

@@ -140,7 +140,11 @@ fn no_reduction_hides_a_violation() {
 
 #[test]
 fn the_initial_state_is_checked_too() {
-    assert_eq!(steps("b1.leo = 1", ONE_MOVE), Some(0));
+    let out = check(ONE_MOVE, &["--invariant", "b1.leo = 1"]).out;
+    assert!(
+        out.contains("Your invariant is VIOLATED: `b1.leo = 1` is false from the start"),
+        "{out}"
+    );
     assert_eq!(steps("old(b1.leo) = 1", ONE_MOVE), Some(0));
 }
 
@@ -174,6 +178,15 @@ fn a_search_that_ends_early_or_tries_nothing_does_not_pass() {
 
     let without_writes = "--records 0 --moves 1";
     assert_eq!(check(without_writes, &["--property", IN_LOG]).code, Some(exit::VACUOUS));
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_invariant_that_makes_the_search_endless_is_refused() {
+    let rule = "joins: leo >= hw and leo >= epoch_start";
+    let arguments = ["--rule", rule, "--invariant", "all broker: partition_epoch >= 0"];
+    let ran = check("--brokers 3 --records 1 --fences 1", &arguments);
+    assert!(ran.code == Some(exit::BAD_INPUT) && ran.err.contains("endless"), "{}", ran.err);
 }
 
 #[test]

@@ -78,9 +78,11 @@ impl Host {
     fn react(&self, me: Id, local: &mut Local, from: Id, msg: Msg, out: &mut Out<Self>) {
         let mut node = Cow::Borrowed(&local.node);
         let mut sent = Outbox::new();
+        // An acknowledgement with acks=1 does not promise that the record survives.
+        let is_promise = !matches!(msg.event, Event::Produce { acks: Acks::Leader, .. });
         self.protocol.on_msg(me, &mut node, from, msg.event, &mut sent);
         local.node = node.into_owned();
-        let acknowledged = sent.iter().filter_map(acknowledged_end).max();
+        let acknowledged = sent.iter().filter_map(acknowledged_end).max().filter(|_| is_promise);
         self.send(me, local, sent, msg.incarnation, out);
 
         // Remember what a leader has committed, for the property `committed-survives`. A record
@@ -132,7 +134,8 @@ impl Host {
             timers.extend(brokers.clone().map(|broker| Event::Fence { broker }));
             timers.extend(brokers.map(|to| Event::Move { to }));
         } else if me != self.link() {
-            timers.push(Event::Produce { to: node(me), acks: Acks::All, value: 0 });
+            let produce = |&acks| Event::Produce { to: node(me), acks, value: 0 };
+            timers.extend(self.bounds.acks.iter().map(produce));
             timers.push(Event::LagCheck);
         }
         for timer in timers {

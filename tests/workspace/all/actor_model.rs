@@ -61,3 +61,28 @@ fn a_path_that_loses_nothing_is_not_recorded_as_a_loss() {
     let refusal = klog_conform::record(&protocol, &bounds, checker.discovery("commits").unwrap());
     assert!(refusal.unwrap_err().contains("does not violate committed-survives"));
 }
+
+/// Checks that stateright finds a loss, that it becomes a trace, and that the real code refuses it.
+fn assert_loss_is_refused(fault: Fault, bounds: &Bounds) {
+    let case = format!("{fault:?} with {:?}", bounds.acks);
+    let protocol = Protocol::klog_with(&[fault]);
+    let checker = model(&protocol, bounds).checker().spawn_bfs().join();
+    let loss = checker.discovery("committed-survives").expect(&case);
+
+    let trace = klog_conform::record(&protocol, bounds, loss).expect(&case);
+    assert!(klog_conform::replay(&trace).expect(&case).diverged_at.is_some(), "{case}");
+}
+
+#[test]
+fn producers_use_the_acks_of_the_bounds() {
+    for acks in [Acks::Leader, Acks::None] {
+        let bounds = Bounds { acks: vec![acks], ..one_record() };
+        let lagging = Bounds { lag_checks: 1, fences: 1, ..bounds.clone() };
+        assert_loss_is_refused(Fault::ElectOutsideIsr, &lagging);
+
+        // A move can drop a record that only the leader has, but nobody was promised that record.
+        let moving = Bounds { moves: 1, ..bounds };
+        let checker = model(&Protocol::plain(), &moving).checker().spawn_bfs().join();
+        assert!(checker.discovery("committed-survives").is_none(), "{acks:?}");
+    }
+}

@@ -62,6 +62,15 @@ impl Local {
         self.failures[budget as usize]
     }
 
+    /// Whether a broker ignores this message, which was meant for its process before a crash.
+    /// stateright keeps the messages of a crashed actor, whose connections a real crash breaks.
+    pub fn is_stale(&self, msg: &Msg) -> bool {
+        match &msg.event {
+            Event::Metadata(_) => !self.is_registered,
+            event => is_response(event) && msg.incarnation != self.count(Budget::Crashes),
+        }
+    }
+
     fn image(&self) -> Option<&Image> {
         Some(&self.node.controller()?.image)
     }
@@ -146,8 +155,7 @@ impl Host {
     }
 
     fn on_broker_msg(&self, me: Id, local: &mut Local, from: Id, msg: Msg, out: &mut Out<Self>) {
-        // stateright keeps the messages of a crashed actor, whose connections a real crash breaks.
-        if is_response(&msg.event) && msg.incarnation != local.count(Budget::Crashes) {
+        if local.is_stale(&msg) {
             return;
         }
 
@@ -155,8 +163,6 @@ impl Host {
         let mut heartbeat = None;
         match &msg.event {
             Event::Registered { .. } => local.is_registered = true,
-            // Metadata that was queued before the registration was meant for the former process.
-            Event::Metadata(_) if !local.is_registered => return,
             Event::Metadata(image) if image.registered(node(me)).state == Session::Fenced => {
                 heartbeat = Some(Event::Unfence { broker: node(me) });
             }

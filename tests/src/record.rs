@@ -3,8 +3,10 @@
 use klog_model::Protocol;
 use klog_model::actor_model::{Host, Msg};
 use klog_model::node::{Event, node};
+use klog_model::rules::Rules;
 use klog_search::record::{self, Purpose, split_enabled};
 use klog_search::system::System;
+use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::bounds::{Bounds, Interleaving};
 use klog_trace::message::Kind;
 use klog_trace::property::Property;
@@ -23,7 +25,12 @@ pub fn record(
 ) -> Result<Trace, String> {
     let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
     let system = System::new(protocol.clone(), bounds);
-    let script: Vec<_> = loss.into_actions().into_iter().flat_map(candidates).collect();
+    let rules = protocol.rules();
+    let mut script = Vec::new();
+    for (before, step) in loss.into_vec() {
+        let Some(step) = step else { break };
+        script.extend(candidates(&rules, &before, step));
+    }
     let (path, _) = split_enabled(&system, &script);
 
     let property = Property::CommittedSurvives.id();
@@ -45,11 +52,16 @@ pub fn record(
 /// A step there is a crash, a timer that raises an event at one actor, or the delivery of an event
 /// from one actor to another. The caller tries each candidate, and skips those that are not
 /// enabled.
-fn candidates(step: Step) -> Vec<Action> {
+fn candidates(rules: &Rules, before: &ActorModelState<Host>, step: Step) -> Vec<Action> {
     let (from, to, event) = match step {
         ActorModelAction::Crash(broker) => return vec![Action::Crash { broker: node(broker) }],
         ActorModelAction::Timeout(me, event) => (node(me), node(me), event),
-        ActorModelAction::Deliver { dst, msg, .. } => (node(msg.broker), node(dst), msg.event),
+        ActorModelAction::Deliver { dst, msg, .. } => {
+            if before.actor_states[usize::from(dst)].is_stale(&msg) {
+                return Vec::new();
+            }
+            (node(msg.broker), node(dst), msg.event)
+        }
         _ => return Vec::new(),
     };
     let connection = Connection::Open;
@@ -66,14 +78,21 @@ fn candidates(step: Step) -> Vec<Action> {
         Event::LagCheck => Action::LagCheck { broker: to },
         Event::Truncate => Action::Truncate { broker: to },
         Event::Unfence { broker } => Action::Unfence { broker },
-        // Here a restart is one action, and the old session must have ended before it.
-        Event::Register { .. } => {
-            return vec![Action::Fence { broker: from }, Action::Restart { broker: from }];
+        // Here a restart is one action, which happens when the controller accepts the registration.
+        Event::Register { .. } if may_register(rules, before, from) => {
+            Action::Restart { broker: from }
         }
+        // A rejected registration only ends the old session, and is delivered again later.
+        Event::Register { .. } => Action::Fence { broker: from },
         // Here fencing a dead broker and fencing a running one are different actions.
         Event::Fence { broker } => {
             return vec![Action::Fence { broker }, Action::FenceRunning { broker }];
         }
         _ => return Vec::new(),
     }]
+}
+
+fn may_register(rules: &Rules, state: &ActorModelState<Host>, broker: Node) -> bool {
+    let controller = state.actor_states[usize::from(CONTROLLER)].node.controller();
+    rules.may_register(controller.expect("the controller").image.registered(broker).state)
 }

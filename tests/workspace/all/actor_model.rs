@@ -1,6 +1,7 @@
 //! The protocol in a true stateright `ActorModel`: its answer, and its losses on the real code.
 
-use klog_model::actor_model::model;
+use klog_model::actor_model::{self, Answer, model};
+use klog_model::rules::Knowledge;
 use klog_model::{Acks, Bounds, Fault, Protocol};
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
@@ -73,6 +74,12 @@ fn assert_loss_is_refused(fault: Fault, bounds: &Bounds) {
     assert!(klog_conform::replay(&trace).expect(&case).diverged_at.is_some(), "{case}");
 }
 
+/// The crashed leader must stay fenced until the follower is elected.
+#[test]
+fn a_rejected_registration_is_not_recorded_as_a_restart() {
+    assert_loss_is_refused(Fault::TruncateWithoutLeader, &actor_model::bounds());
+}
+
 #[test]
 fn producers_use_the_acks_of_the_bounds() {
     for acks in [Acks::Leader, Acks::None] {
@@ -84,5 +91,35 @@ fn producers_use_the_acks_of_the_bounds() {
         let moving = Bounds { moves: 1, ..bounds };
         let checker = model(&Protocol::plain(), &moving).checker().spawn_bfs().join();
         assert!(checker.discovery("committed-survives").is_none(), "{acks:?}");
+    }
+}
+
+/// Whether the model loses a record. `check` is compiled with optimisations, unlike a checker here.
+fn loses_a_record(fault: Fault, bounds: &Bounds) -> bool {
+    // A fault can let epochs grow without end. The correct rules need about 800,000 states.
+    const MAX_STATES: usize = 1_000_000;
+
+    let protocol = Protocol::klog_with(&[fault]);
+    !protocol.rules().reads(Knowledge::Logs)
+        && matches!(actor_model::check(&protocol, bounds, MAX_STATES), Answer::Lost(_))
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_loss_of_every_fault_in_the_bounds_of_the_readme_is_recorded_and_refused() {
+    let bounds = actor_model::bounds();
+    let mut faults = Fault::ALL.to_vec();
+    faults.retain(|fault| loses_a_record(*fault, &bounds));
+    assert!(faults.contains(&Fault::TruncateToHw), "{faults:?}");
+    assert!(faults.contains(&Fault::TruncateWithoutLeader), "{faults:?}");
+
+    for fault in faults {
+        assert_loss_is_refused(fault, &bounds);
+        for acks in [Acks::Leader, Acks::None] {
+            let bounds = Bounds { acks: vec![acks], ..bounds.clone() };
+            if loses_a_record(fault, &bounds) {
+                assert_loss_is_refused(fault, &bounds);
+            }
+        }
     }
 }

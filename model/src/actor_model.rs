@@ -12,7 +12,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use klog_trace::action::CONTROLLER;
-use klog_trace::bounds::{Bounds, Budget};
+use klog_trace::bounds::{Bounds, Budget, Clock};
 use klog_trace::message::Kind;
 use klog_trace::view::Session;
 use klog_trace::{Acks, Image, Record};
@@ -23,6 +23,7 @@ use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
 use crate::Protocol;
 use crate::node::{Event, NodeActor, NodeState, Outbox, id, node};
+use crate::order::MAX_BROKERS;
 use crate::rules::Knowledge;
 
 /// A process: the controller, a broker, or the link that carries the controller's responses.
@@ -331,8 +332,95 @@ fn is_within(bounds: &Bounds, state: &ActorModelState<Host>) -> bool {
         && locals().map(|local| local.produced).sum::<u8>() <= bounds.records
 }
 
-/// Of the failures in `bounds`, the model has crashes, fences, moves and lag checks.
+/// Refuses the bounds that the model lacks, because a pass would seem to cover them.
+fn validate(bounds: &Bounds) -> Result<(), String> {
+    // Every field is named, so that a new one cannot be overlooked.
+    let &Bounds {
+        brokers,
+        min_isr,
+        records,
+        ref acks,
+        clock,
+        power_losses,
+        checkpoints,
+        shutdowns,
+        resets,
+        min_isr_changes,
+        timeouts,
+        clock_jumps,
+        clock_setbacks,
+        deletions,
+        controller_failovers,
+        flushes,
+        reassignments,
+        sends,
+        spares,
+        leader_epochs,
+        // The model has these failures, and the controller follows these settings.
+        crashes: _,
+        fences: _,
+        moves: _,
+        lag_checks: _,
+        elr: _,
+        unclean: _,
+        // This concerns only power losses.
+        flush: _,
+        // Each message and each metadata record is a step of its own, whatever these say.
+        metadata: _,
+        interleaving: _,
+    } = bounds;
+
+    if !(1..=MAX_BROKERS).contains(&brokers) {
+        return Err(format!("`brokers` is {brokers}; use 1 to {MAX_BROKERS}"));
+    }
+    if min_isr == 0 {
+        return Err("`min_isr` is 0; use 1 or more".into());
+    }
+    if records > 0 && acks.is_empty() {
+        return Err("`acks` is empty, so nothing can be produced; use `vec![Acks::All]`".into());
+    }
+    if clock != Clock::Slow {
+        return Err("the actor model has no exact `clock`; use the slow one, or `check run`".into());
+    }
+
+    let lacking = [
+        ("power_losses", power_losses),
+        ("checkpoints", checkpoints),
+        ("shutdowns", shutdowns),
+        ("resets", resets),
+        ("min_isr_changes", min_isr_changes),
+        ("timeouts", timeouts),
+        ("clock_jumps", clock_jumps),
+        ("clock_setbacks", clock_setbacks),
+        ("deletions", deletions),
+        ("controller_failovers", controller_failovers),
+        ("flushes", flushes),
+        ("reassignments", reassignments),
+        ("sends", sends),
+        ("spares", spares),
+        ("leader_epochs", leader_epochs),
+    ];
+    match lacking.into_iter().find(|(_, count)| *count > 0) {
+        Some((field, _)) => {
+            Err(format!("the actor model has no `{field}`; set that to 0, or use `check run`"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Builds the model. Its failures are crashes, fences, moves and lag checks, and its brokers apply
+/// metadata records one by one.
+///
+/// # Panics
+///
+/// Panics with one line that names the field if `bounds` has any other budget, spares, a limit on
+/// leader epochs or the exact clock. The same goes for a number of brokers outside 1 to 5, a min
+/// ISR of 0, and records without `acks`. It also panics if a rule reads the logs of other brokers.
+#[track_caller]
 pub fn model(protocol: &Protocol, bounds: &Bounds) -> ActorModel<Host, Bounds> {
+    if let Err(refusal) = validate(bounds) {
+        panic!("{refusal}");
+    }
     let host = Host { protocol: NodeActor::new(protocol.rules(), bounds), bounds: bounds.clone() };
     assert!(!host.protocol.rules.reads(Knowledge::Logs), "an actor cannot read another's log");
     ActorModel::new(bounds.clone(), ())
@@ -363,6 +451,10 @@ pub enum Answer {
 }
 
 /// Searches breadth first, and generates at most about `max_states` states.
+///
+/// # Panics
+///
+/// Panics if [`model`] does.
 pub fn check(protocol: &Protocol, bounds: &Bounds, max_states: usize) -> Answer {
     let checker = model(protocol, bounds)
         .property(Expectation::Sometimes, "restarts", |_, state| restarts_after_a_commit(state))

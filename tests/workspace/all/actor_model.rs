@@ -1,8 +1,11 @@
 //! The protocol in a true stateright `ActorModel`: its answer, and its losses on the real code.
 
+use std::panic::catch_unwind;
+
 use klog_model::actor_model::{self, Answer, model};
 use klog_model::rules::Knowledge;
 use klog_model::{Acks, Bounds, Fault, Protocol};
+use klog_trace::bounds::{Budget, Clock};
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
 use crate::support::{exit, read, run};
@@ -61,6 +64,35 @@ fn a_path_that_loses_nothing_is_not_recorded_as_a_loss() {
 
     let refusal = klog_conform::record(&protocol, &bounds, checker.discovery("commits").unwrap());
     assert!(refusal.unwrap_err().contains("does not violate committed-survives"));
+}
+
+/// Returns the message with which `model` panics, or `None` if it accepts the bounds.
+fn refusal(bounds: &Bounds) -> Option<String> {
+    let panic = catch_unwind(|| model(&Protocol::plain(), bounds)).err()?;
+    Some(*panic.downcast().expect("a message"))
+}
+
+#[test]
+fn bounds_that_the_model_lacks_are_refused_in_one_line() {
+    let modelled = [Budget::Crashes, Budget::Fences, Budget::Moves, Budget::LagChecks];
+    for budget in Budget::ALL {
+        let bounds = one_record().with_budgets(|other| u8::from(other == budget));
+        assert_eq!(refusal(&bounds).is_none(), modelled.contains(&budget), "{budget:?}");
+    }
+
+    for (field, bounds) in [
+        ("`power_losses`", Bounds { power_losses: 2, ..one_record() }),
+        ("`brokers`", Bounds { brokers: 0, ..one_record() }),
+        ("`brokers`", Bounds { brokers: 6, ..one_record() }),
+        ("`min_isr`", Bounds { min_isr: 0, ..one_record() }),
+        ("`acks`", Bounds { acks: Vec::new(), ..one_record() }),
+        ("`spares`", Bounds { spares: 1, ..one_record() }),
+        ("`leader_epochs`", Bounds { leader_epochs: 2, ..one_record() }),
+        ("`clock`", Bounds { clock: Clock::Exact, ..one_record() }),
+    ] {
+        let message = refusal(&bounds).expect(field);
+        assert!(message.contains(field) && message.lines().count() == 1, "{message}");
+    }
 }
 
 /// Checks that stateright finds a loss, that it becomes a trace, and that the real code refuses it.

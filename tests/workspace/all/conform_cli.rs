@@ -240,6 +240,13 @@ fn an_unreadable_trace_is_one_line_with_place_and_remedy() {
 }
 
 #[test]
+fn a_missing_file_is_one_line_with_the_reason() {
+    let ran = run("conform", &["replay", "absent.jsonl"]);
+    refused(&ran, exit::BAD_INPUT, "absent.jsonl: ", &["such file"]);
+    assert_eq!(ran.out, "");
+}
+
+#[test]
 fn a_trace_about_nobody_is_unreadable_too() {
     let mut trace = sample();
     trace.steps[1].action = Action::Crash { broker: 9 };

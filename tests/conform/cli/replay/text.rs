@@ -17,6 +17,12 @@ const MAX_LISTED_FAILURES: usize = 10;
 /// What to print on standard output, and the failure reports for standard error.
 pub fn brief<'a>(replays: &'a [Replayed], verdict: &Verdict) -> (String, Vec<&'a str>) {
     let mut failures: Vec<&Outcome> = replays.iter().filter_map(Replayed::failure).collect();
+
+    // Without a trace there was no replay, and the report of each file gives the reason.
+    if replays.len() <= MAX_EXPLAINED_TRACES && replays.iter().all(is_unreadable) {
+        return (String::new(), failures.iter().map(|failure| failure.report.as_str()).collect());
+    }
+
     let headline = format!("{}: {}", verdict.word(), finding(replays, failures.len()));
 
     if replays.len() <= MAX_EXPLAINED_TRACES {
@@ -156,6 +162,10 @@ fn finding(replays: &[Replayed], failed: usize) -> String {
         "the real code does what the model predicts in {traces}, with logs {}.\n",
         disks.join(" and ")
     )
+}
+
+fn is_unreadable(replayed: &Replayed) -> bool {
+    replayed.trace.is_none()
 }
 
 /// Whether the code has violated a property in a step in which it equals the model. Any difference

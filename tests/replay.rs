@@ -7,6 +7,7 @@ extern crate klog_mutated as klog;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use klog::replica::log_state::EpochCache;
 use klog::storage::disk::{Disk, FsDisk, MemDisk};
@@ -24,6 +25,7 @@ const DIFFERS: u8 = 17;
 /// Its exit code if a step is not enabled, or the code agrees where it was predicted to diverge.
 const WRONG_TRACE: u8 = 18;
 
+#[derive(Clone)]
 struct NamedTrace {
     /// The path from the root of the checkout, so that the commands in a report work as printed.
     name: String,
@@ -45,7 +47,12 @@ fn stored_in(folder: &str) -> Vec<NamedTrace> {
 }
 
 fn committed() -> Vec<NamedTrace> {
-    ["traces/conform", "traces/core", "traces/diverge"].into_iter().flat_map(stored_in).collect()
+    // Parsing the traces costs far more than copying them.
+    static COMMITTED: LazyLock<Vec<NamedTrace>> = LazyLock::new(|| {
+        let folders = ["traces/conform", "traces/core", "traces/diverge"];
+        folders.into_iter().flat_map(stored_in).collect()
+    });
+    COMMITTED.clone()
 }
 
 fn is_conform(trace: &Trace) -> bool {

@@ -2,11 +2,18 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use klog_trace::{ClusterView, Trace};
 
 /// Every checked-in trace with its path under `traces/`, sorted by path.
 pub fn committed() -> Vec<(String, Trace)> {
+    // Parsing the traces costs far more than copying them.
+    static COMMITTED: LazyLock<Vec<(String, Trace)>> = LazyLock::new(read_committed);
+    COMMITTED.clone()
+}
+
+fn read_committed() -> Vec<(String, Trace)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../traces");
     let files = |folder: &PathBuf| {
         let entries = fs::read_dir(folder).expect("a folder of traces");

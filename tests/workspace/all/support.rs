@@ -146,13 +146,21 @@ impl From<Output> for CommandResult {
 }
 
 /// A committed trace with its file name.
+#[derive(Clone)]
 pub struct NamedTrace {
     pub name: String,
     pub trace: Trace,
 }
 
+/// The committed traces are read once, because parsing them costs far more than copying them.
+static COMMITTED: LazyLock<Vec<NamedTrace>> = LazyLock::new(read_committed);
+
 /// Returns every committed trace. Panics unless there are both conforming and diverging traces.
 pub fn committed() -> Vec<NamedTrace> {
+    COMMITTED.clone()
+}
+
+fn read_committed() -> Vec<NamedTrace> {
     let paths = files::committed(root()).expect("traces are committed");
     let read = |path: PathBuf| {
         let name = path.file_stem().expect("a file").to_string_lossy().into_owned();
@@ -179,7 +187,7 @@ pub fn is_conform(trace: &Trace) -> bool {
 pub fn conforming() -> impl Iterator<Item = NamedTrace> {
     let is_core =
         |stored: &NamedTrace| ["core", "shipped"].contains(&&*stored.trace.header.scenario);
-    committed().into_iter().filter(move |stored| is_conform(&stored.trace) && !is_core(stored))
+    COMMITTED.iter().filter(move |stored| is_conform(&stored.trace) && !is_core(stored)).cloned()
 }
 
 /// Runs a binary through a shell, after the commands in `before`. Tests use it to set a `ulimit` or

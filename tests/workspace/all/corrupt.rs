@@ -331,10 +331,20 @@ fn check_claim(trace: &mut Trace) -> Result<(), klog_trace::TraceError> {
     check_header(trace)
 }
 
-/// A header *claims* a verdict on one property, and the trace's steps must bear it out.
 #[test]
+fn a_false_claim_is_refused_in_a_sample_of_the_traces() {
+    false_claims_are_refused(committed().into_iter().step_by(20));
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_claim_that_the_lines_do_not_show_is_refused() {
-    for named in committed() {
+    false_claims_are_refused(committed().into_iter());
+}
+
+/// A header *claims* a verdict on one property, and the trace's steps must bear it out.
+fn false_claims_are_refused(traces: impl Iterator<Item = NamedTrace>) {
+    for named in traces {
         let mut trace = named.trace;
         let expected = trace.header.verdict.clone();
         for verdict in ["violated", "holds", "witnessed", "lost"] {

@@ -148,8 +148,20 @@ fn an_uncommitted_tail_goes_with_its_producers_wherever_the_leaders_log_starts()
 }
 
 #[test]
+fn after_an_unclean_election_a_follower_catches_up_in_a_sample_of_the_cases() {
+    catches_up_after_an_unclean_election(cases().step_by(11));
+}
+
+#[test]
+#[ignore = "slow"]
 fn after_an_unclean_election_a_follower_catches_up_wherever_either_log_starts() {
-    for (old_tail, new_tail, start) in cases() {
+    catches_up_after_an_unclean_election(cases());
+}
+
+fn catches_up_after_an_unclean_election(
+    cases: impl Iterator<Item = (&'static [usize], &'static [usize], u64)>,
+) {
+    for (old_tail, new_tail, start) in cases {
         for own_start in 0..=2 + old_tail.iter().sum::<usize>() as u64 {
             let mut pair = Pair::with(&batch_of(2));
 

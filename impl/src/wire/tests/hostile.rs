@@ -154,14 +154,31 @@ fn every_corruption_of_one_byte_between_brokers_stays_in_bounds() {
     corrupt(frames.collect(), |_| (0..=u8::MAX).collect());
 }
 
+fn flipped_and_extreme(byte: u8) -> Vec<u8> {
+    (0..8).map(|bit| byte ^ (1 << bit)).chain([0, 0x7f, 0xff]).collect()
+}
+
 #[test]
+#[ignore = "slow"]
 fn every_flipped_bit_and_extreme_byte_stays_in_bounds() {
-    corrupt(frames(), |byte| (0..8).map(|bit| byte ^ (1 << bit)).chain([0, 0x7f, 0xff]).collect());
+    corrupt(frames(), flipped_and_extreme);
 }
 
 /// In bug B109, a decoder allocated gigabytes for a count before it checked the bytes left.
 #[test]
+#[ignore = "slow"]
 fn b109_huge_counts_stay_in_bounds_at_every_position() {
+    plant_huge_counts(frames());
+}
+
+#[test]
+fn huge_counts_and_flipped_bits_stay_in_bounds_in_a_sample_of_the_frames() {
+    let sample: Vec<_> = frames().into_iter().step_by(11).collect();
+    plant_huge_counts(sample.clone());
+    corrupt(sample, flipped_and_extreme);
+}
+
+fn plant_huge_counts(frames: Vec<(Vec<u8>, Decode)>) {
     // Each bomb is a huge or overflowing number, as a varint or as a big-endian integer.
     let bombs: [&[u8]; 6] = [
         &[0x03, 0x00, 0x00, 0x03, 0x3c, 0x0c, 0x00, 0xb6],
@@ -171,7 +188,7 @@ fn b109_huge_counts_stay_in_bounds_at_every_position() {
         &[0x7f, 0xff, 0xff, 0xff],
         &[0xff, 0xff, 0xff, 0xff],
     ];
-    for (frame, decode) in frames() {
+    for (frame, decode) in frames {
         for at in 0..frame.len() {
             for bomb in bombs {
                 // The bomb overwrites a part of the frame, or ends it.

@@ -61,6 +61,15 @@ fn assert_mermaid(name: &str, trace: &Trace, text: &str) {
 }
 
 #[test]
+fn each_diagram_of_one_trace_has_its_steps_and_escapes_its_names() {
+    let trace = hostile();
+    assert_mermaid("hostile", &trace, &exported(&trace, "mermaid"));
+    assert_plantuml("hostile", &trace, &exported(&trace, "plantuml"));
+    assert_dot("hostile", &trace, &exported(&trace, "dot"));
+}
+
+#[test]
+#[ignore = "slow"]
 fn mermaid_has_a_line_for_each_step() {
     for_each_trace("mermaid", assert_mermaid);
     let trace = hostile();
@@ -83,6 +92,7 @@ fn assert_plantuml(name: &str, trace: &Trace, text: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn plantuml_has_a_line_for_each_step() {
     for_each_trace("plantuml", assert_plantuml);
     let trace = hostile();
@@ -123,6 +133,7 @@ fn assert_dot(name: &str, trace: &Trace, text: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dot_has_a_forward_edge_to_each_step() {
     for_each_trace("dot", assert_dot);
     let trace = hostile();

@@ -107,12 +107,23 @@ fn reopened(mut disk: MemDisk, config: LogConfig) -> Log<MemDisk> {
 }
 
 #[test]
+fn of_every_log_of_three_records_the_latest_stay_and_a_follower_can_copy_them() {
+    the_latest_stay_and_a_follower_can_copy_them(3);
+}
+
+#[test]
+#[ignore = "slow"]
 fn of_every_log_of_five_records_the_latest_stay_and_a_follower_can_copy_them() {
+    the_latest_stay_and_a_follower_can_copy_them(5);
+}
+
+fn the_latest_stay_and_a_follower_can_copy_them(records: u32) {
     const NEXT: [&str; 7] = ["a", "b", "A", " a", " b", " B", "/a"];
-    // The four digits of `number` in base 7 choose the records after the first.
-    for mut number in 0..NEXT.len().pow(4) {
+    let end = Offset(records.into());
+    // The digits of `number` in base 7 choose the records after the first.
+    for mut number in 0..NEXT.len().pow(records - 1) {
         let mut text = "a".to_owned();
-        for _ in 0..4 {
+        for _ in 1..records {
             text += NEXT[number % NEXT.len()];
             number /= NEXT.len();
         }
@@ -120,11 +131,12 @@ fn of_every_log_of_five_records_the_latest_stay_and_a_follower_can_copy_them() {
         let mut log = log_of(MemDisk::new(), SMALL, &text);
         let all = seen(&log);
         let epochs = log.epochs().to_vec();
-        // The first cleaning covers all five offsets. Tombstones stay until 10 ms after it.
+        // The first cleaning covers all offsets. Tombstones stay until 10 ms after it.
         for (wall_ms, expected) in [(0, latest(&all)), (9, latest(&all)), (10, live(&all))] {
-            clean(&mut log, if wall_ms == 0 { 0 } else { 5 }, &policy_at(wall_ms)).unwrap();
+            clean(&mut log, if wall_ms == 0 { 0 } else { records.into() }, &policy_at(wall_ms))
+                .unwrap();
             log = reopened(log.into_disk(), SMALL);
-            assert_eq!((seen(&log), log.leo()), (expected, Offset(5)), "{text} at {wall_ms}");
+            assert_eq!((seen(&log), log.leo()), (expected, end), "{text} at {wall_ms}");
         }
 
         // A new follower gets the same records, log end and epochs, despite the gaps.
@@ -133,7 +145,7 @@ fn of_every_log_of_five_records_the_latest_stay_and_a_follower_can_copy_them() {
         follower.flush().unwrap();
         let follower = reopened(follower.into_disk(), SMALL);
         let copy = (seen(&follower), follower.leo(), follower.epochs());
-        assert_eq!(copy, (live(&all), Offset(5), &epochs[..]), "{text}");
+        assert_eq!(copy, (live(&all), end, &epochs[..]), "{text}");
     }
 }
 

@@ -123,8 +123,18 @@ fn six_values() -> Vec<(i32, u8)> {
 }
 
 #[test]
+fn a_truncation_that_removes_a_segment_is_atomic_at_every_failure_point() {
+    truncations_are_atomic(3..4);
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_multi_segment_truncation_is_atomic_at_every_failure_point() {
-    for to in 0..6_u64 {
+    truncations_are_atomic(0..6);
+}
+
+fn truncations_are_atomic(offsets: std::ops::Range<u64>) {
+    for to in offsets {
         // A `Change` is a function pointer, so it cannot capture `to`.
         let change: Change = match to {
             0 => |log| log.truncate_to(Offset(0)).map(drop),

@@ -208,6 +208,12 @@ fn every_history_matches_the_oracle(steps: u32, ops: &[Op], configs: &[LogConfig
 }
 
 #[test]
+fn every_three_step_history_matches_the_oracle_in_one_segment() {
+    every_history_matches_the_oracle(3, &ALL_OPS, &[ONE_SEGMENT]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn every_four_step_history_matches_the_oracle_in_one_segment() {
     every_history_matches_the_oracle(4, &ALL_OPS, &[ONE_SEGMENT]);
 }

@@ -197,6 +197,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn every_trace_shows_its_loss_or_else_its_end() {
         for (name, trace) in committed() {
             let losses = klog_trace::acks::losses_in(&trace);

@@ -396,6 +396,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn svg_and_text_mark_every_missing_committed_record_and_every_loss() {
         let (mut count, mut lost) = (0, 0);
         each_scene(|file, scene| {

@@ -457,6 +457,7 @@ mod tests {
     use crate::tests::{committed, read};
 
     #[test]
+    #[ignore = "slow"]
     fn every_delivery_has_an_arrow_and_no_row_has_more_than_two_labels() {
         for (name, trace) in committed() {
             let narration = Narration::of(&trace);

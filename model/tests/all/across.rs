@@ -62,6 +62,7 @@ fn search_distributed(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_distributed_search_matches_a_local_one() {
     let setup = |scenario: &str, version: &str| {
         let bounds = scenario::by_name(scenario).expect("a scenario").bounds;

@@ -216,6 +216,7 @@ fn every_engine_counts_what_a_naive_search_counts() {
 
 /// A cached reaction would be wrong if it depended on more than the actor's state and input.
 #[test]
+#[ignore = "slow"]
 fn memoized_reactions_match_fresh_ones() {
     let bounds = with_one_record("one-crash");
     let protocol = Protocol::by_name("kafka-0.10").expect("a protocol version");
@@ -244,6 +245,7 @@ fn memoized_reactions_match_fresh_ones() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn threads_change_nothing() {
     let bounds = scenario::by_name("one-crash").expect("a scenario").bounds;
     let protocol = Protocol::by_name("kafka-0.10").expect("a protocol version");

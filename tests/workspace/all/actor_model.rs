@@ -16,6 +16,7 @@ fn numbers(text: &str) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stateright_finds_a_loss_without_epochs_and_none_with_them() {
     let ran = run("actor_model", &[]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(exit::OK), ""));

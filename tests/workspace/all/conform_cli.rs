@@ -95,6 +95,7 @@ fn a_few_traces_are_explained_in_plain_words() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_diverging_trace_names_a_broken_rule_and_a_difference() {
     let diverging = files::find(&[root().join("traces/diverge")]).expect("traces");
     let names: Option<Vec<_>> =

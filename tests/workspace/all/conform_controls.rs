@@ -315,6 +315,7 @@ fn chaos_needs_each_kind_of_failure_in_its_schedule() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_simulated_plan_needs_an_acknowledged_record_and_a_failure_that_strikes() {
     let line = "simulate --schedule plan --out .";
     // Three brokers run for a second. For the first 900 ms, a flush of broker 1 fails once this

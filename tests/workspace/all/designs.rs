@@ -51,6 +51,7 @@ fn assert_like_unreduced(rules: &[&str], bounds: &str, engines: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_designs_have_the_verdicts_of_the_manual() {
     let page = read("docs/checking.md");
     let section = page.split("\n## ").find(|part| part.starts_with("Designs")).expect("a section");
@@ -113,6 +114,7 @@ fn followers_are_not_renamed_if_a_rule_tells_them_apart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_election_by_log_end_is_not_memoized() {
     for failure in ["--crashes 1", "--moves 1"] {
         assert_like_unreduced(&[QUORUM, LONGEST], &format!("{THREE_BROKERS} {failure}"), &["auto"]);

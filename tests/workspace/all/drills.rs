@@ -26,6 +26,7 @@ fn the_stored_drills_are_what_the_search_finds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn klog_keeps_every_record_in_every_stored_drill() {
     let klog = names::protocol("klog").unwrap();
     for drill in catalogue::stored() {

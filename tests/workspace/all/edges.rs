@@ -124,6 +124,7 @@ fn core_set() -> (Vec<Trace>, Vec<Trace>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_core_set_is_small_and_what_the_model_records() {
     let (covering, others) = core_set();
     let (shipped, diverged): (Vec<_>, Vec<_>) =

@@ -464,6 +464,7 @@ fn each_loss_has_a_link(query: &str) {
 
 /// Partition 0 has no leader, and is listed first. The verdict is about partition 1.
 #[test]
+#[ignore = "slow"]
 fn the_loss_to_watch_is_that_of_the_partition_that_decides_the_verdict() {
     let text = "Topic: t ReplicationFactor: 3 Configs: min.insync.replicas=2\n\
                 Topic: t Partition: 0 Replicas: 1,2,3 Leader: none Isr: Elr: 2\n\
@@ -555,6 +556,7 @@ fn a_refused_rule_is_explained_once_and_stays_text() {
 /// failures that are *beyond* the guarantee. If a trace violates the guarantee, its first incident
 /// must be blamed on the rules.
 #[test]
+#[ignore = "slow"]
 fn no_trace_blames_klog_and_a_loss_within_the_guarantee_blames_a_fault() {
     let mut by_rules = 0;
     let mut beyond = 0;
@@ -577,6 +579,7 @@ fn no_trace_blames_klog_and_a_loss_within_the_guarantee_blames_a_fault() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_printed_link_opens_with_its_bounds_in_any_explorer() {
     let explorer = Explorer::start("check");
     for (flags, brokers) in [

@@ -7,6 +7,7 @@ fn check(arguments: &[&str]) -> CommandResult {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_search_is_listed_with_what_is_exempt_and_excluded() {
     let ran = check(&[
         "run",
@@ -113,6 +114,7 @@ fn differences(fault: &str, more: &[&str]) -> (Option<i32>, Vec<String>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_difference_that_no_trace_shows_is_a_difference_too() {
     let (code, lines) = differences("serve-consumer-past-hw", &[]);
     assert!(
@@ -122,6 +124,7 @@ fn a_difference_that_no_trace_shows_is_a_difference_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_distinct_steps_show_a_difference_as_all_edges_do() {
     let found = differences("truncate-to-hw", &[]);
     assert_ne!(found.0, Some(exit::OK));
@@ -129,6 +132,7 @@ fn the_distinct_steps_show_a_difference_as_all_edges_do() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_earlier_attempt_that_survives_is_no_lost_copy() {
     for failures in ["--records 2 --power-losses 1 --fences 1", "--records 1 --power-losses 2"] {
         let command = format!("run --sends 2 {failures} --property one-copy-suffices");

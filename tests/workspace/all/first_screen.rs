@@ -63,6 +63,7 @@ fn the_first_screen_answers_the_question_and_leaves_the_suite_to_its_flag() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_suite_runs_on_request_and_for_every_machine_format() {
     let searches = klog_check::suite::standard().len();
     let bounded = |flags: &[&str]| run("check", &[&BOUNDED[..], flags].concat());

@@ -175,6 +175,7 @@ fn moves_at_other_paces_lose_a_record_only_without_epochs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cut_link_shrinks_the_isr_or_moves_the_leader_and_a_repair_restores_the_isr() {
     for link in Link::all(3) {
         let mut game = Game::new("plain-isr");

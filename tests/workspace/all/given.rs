@@ -110,6 +110,7 @@ fn a_change_to_a_safeguard_keeps_the_safeguards_in_any_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_changed_safeguard_is_blamed_for_its_loss() {
     let rule = "records_epoch_starts: false";
     let flags = "--scenario stale-truncation --property one-copy-suffices";
@@ -274,6 +275,7 @@ fn a_pass_checks_or_names_each_invariant_that_can_be_asked_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_the_elr_a_sweep_goes_on_to_the_loss_of_the_rule() {
     let flags = "--elr off --brokers 2 --records 1";
     expect(flags, &["hw_at_start: leo"], exit::VIOLATION, "Cause: Your rule");

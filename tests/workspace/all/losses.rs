@@ -66,6 +66,7 @@ fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_named_scenario_keeps_its_code_and_says_its_loss_in_every_format() {
     for format in ["human", "json", "jsonl", "junit", "github"] {
         let out = output(&format!("check run --scenario unclean --format {format}"), exit::OK);

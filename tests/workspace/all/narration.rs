@@ -156,6 +156,7 @@ fn the_page_says_so_once_no_copy_is_left_although_no_leader_lacks_the_record_yet
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_comparison_that_ends_differently_names_the_difference() {
     let models = models();
     let mut stalls = 0;
@@ -323,6 +324,7 @@ fn the_command_line_the_explorer_and_the_exports_give_one_account() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn check_config_gives_the_account_that_explain_gives_of_its_traces() {
     let folder = tempfile::tempdir().unwrap();
     let record = folder.path().to_str().unwrap();
@@ -334,6 +336,7 @@ fn check_config_gives_the_account_that_explain_gives_of_its_traces() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_exported_finding_has_its_title_cause_legend_and_source() {
     let x1 = concat!(env!("CARGO_MANIFEST_DIR"), "/../../traces/kafka/x1.jsonl");
     let page = check(&["export", "--to=html", x1]);

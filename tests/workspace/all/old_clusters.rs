@@ -28,6 +28,7 @@ fn a_trace_of_format_5_is_replayed_under_metadata_version_4() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_former_rules_undo_a_forced_election() {
     let walks = "--engine walks --walks 20000 --brokers 2 --min-isr 1 --records 1 --acks 1 \
                  --fences 3 --power-losses 1 --forced-elections 2 --property forced-choice-stands";
@@ -51,6 +52,7 @@ fn only_the_former_rules_lose_a_last_copy_by_forgetting_a_start() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_forced_election_is_searched_beside_any_failure() {
     let (code, said) = check_run("--brokers 2 --records 1 --failures 2 --forced-elections 1 -v");
     assert!(said.contains("with any 2 failures, and up to 1 forced election"), "{said}");

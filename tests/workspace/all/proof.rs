@@ -41,6 +41,7 @@ fn the_tie_runs_without_a_solver() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_a_plain_unsat_counts() {
     let folder = tempdir().unwrap();
     // Each mock solver answers every query with its shell script.

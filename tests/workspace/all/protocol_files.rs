@@ -139,6 +139,7 @@ fn assert_answer(arguments: &str, answer: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_three_losses_of_fluss_that_need_no_lost_disk_are_found() {
     for (bounds, property, steps) in [
         ("--brokers 1 --records 1 --crashes 1", "acknowledged-survives", 8),

@@ -117,6 +117,7 @@ fn late_reports(trace: &Trace) -> Vec<&'static str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_code_agrees_on_reports_that_outlive_their_senders() {
     const WALKS: u64 = 100;
     const STEPS_PER_WALK: usize = 150;

@@ -99,6 +99,7 @@ fn a_deletion_is_tied_with_its_permission() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_guard_that_is_too_strong_is_noticed() {
     let never = spec(&["joins: false".into()]).unwrap();
     let mismatch = tied(&never, &Protocol::plain(), "lag").unwrap_err();

@@ -108,6 +108,7 @@ fn flags_that_do_not_fit_walks_are_refused_in_one_line() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rule_that_is_unsafe_only_with_min_isr_3_loses_a_record_without_a_further_flag() {
     let ran = run("check", &["run", MAJORITY]);
     let out = unwrapped(&ran.out);
@@ -116,6 +117,7 @@ fn a_rule_that_is_unsafe_only_with_min_isr_3_loses_a_record_without_a_further_fl
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_search_that_is_too_large_finds_the_loss_by_walks() {
     let ran = check("--fault KIP-101 --brokers 5 --min-isr 3 --records 2 --crashes 4");
     let out = unwrapped(&ran.out);

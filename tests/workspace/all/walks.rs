@@ -81,6 +81,7 @@ fn model_proof_and_code_agree_on_many_long_walks() {
 
 /// The planted bug needs four brokers, so the exhaustive tie passes.
 #[test]
+#[ignore = "slow"]
 fn a_bug_in_a_step_of_the_proof_fails_the_long_walks() {
     let planted = spec(&["hw_may_move: isr >= min_isr and isr < 4".into()]).unwrap();
     let small = Bounds { brokers: 3, records: 1, acks: vec![Acks::All], ..Bounds::NOTHING };

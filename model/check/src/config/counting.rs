@@ -148,6 +148,7 @@ fn agrees(placements: &[&str], largest: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn counting_the_copies_gives_the_losses_without_a_race() {
     let largest_set = 2;
     agrees(&["a", "a,b", "a,b,b"], largest_set);

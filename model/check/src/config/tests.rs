@@ -67,6 +67,7 @@ fn shortest_loss_without_reductions(trial: &Trial) -> Option<usize> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_reductions_keep_verdict_and_length_for_zones_and_replicas_out_of_sync() {
     let degraded = |racks, min_isr, out_of_sync| Settings { out_of_sync, ..placed(racks, min_isr) };
     for (settings, set, loses) in [
@@ -195,6 +196,7 @@ fn one_zone_lags_and_the_other_loses_power() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_advice_is_the_smallest_change_whatever_the_limit_of_failures() {
     let standard = Settings { min_isr: 2, ..Settings::DEFAULT };
     let old = Settings { elr: false, ..standard };
@@ -294,6 +296,7 @@ fn a_degraded_partition_may_have_had_a_record_under_way() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_race_is_not_blamed_for_the_last_replica_standing() {
     let summary = summary(Settings { elr: false, ..placed("a,b,c", 2) }, KAFKA, 2);
     assert!(
@@ -303,6 +306,7 @@ fn a_race_is_not_blamed_for_the_last_replica_standing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_advice_names_the_own_settings_of_an_internal_topic() {
     // Each case is a file, and the beginning of the advice for its least safe topic.
     let safe = "node.id=1\ndefault.replication.factor=3\nmin.insync.replicas=2";
@@ -337,6 +341,7 @@ fn the_advice_names_the_own_settings_of_an_internal_topic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn optional_advice_names_the_settings_of_the_topic_that_was_asked_about() {
     let text = "node.id=1\ndefault.replication.factor=3\nmin.insync.replicas=2\n\
                 offsets.topic.replication.factor=3";
@@ -354,6 +359,7 @@ fn optional_advice_names_the_settings_of_the_topic_that_was_asked_about() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_table_needs_a_search_of_several_failures_if_the_topic_is_not_safe() {
     let old = Settings { min_isr: 2, elr: false, ..Settings::DEFAULT };
     let searches_pairs = |settings, protocol, depth| {

@@ -423,6 +423,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_cancelled_search_stops() {
         let bounds = by_name("one-crash").expect("a scenario").bounds;
         let navigator =

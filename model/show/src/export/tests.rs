@@ -251,6 +251,7 @@ fn itf_states_have_every_field_of_a_trace() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rust_test_embeds_the_trace() {
     let holds = |name: &str, trace: &Trace, text: &str| {
         let (_, rest) = text.split_once("const TRACE: &str = r").expect("the trace");

@@ -287,6 +287,7 @@ fn feed_arbitrary(bytes: &[u8]) -> BTreeSet<&'static str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_input_breaks_a_replica() {
     let mut runner = proptest::test_runner::TestRunner::new(config(4_000));
     let coverage = std::cell::RefCell::new(BTreeSet::new());

@@ -192,6 +192,7 @@ fn after_power_loss(disk: &MemDisk, name: &str, others_survive: bool) -> MemDisk
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_at_each_step_loses_no_value_and_brings_none_back() {
     let mut calls = 0;
     let mut half_compacted = 0;

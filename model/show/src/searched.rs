@@ -6,12 +6,24 @@ use klog_trace::action::Node;
 use klog_trace::searched::{Ack, Action, Cluster, Finding, Metadata, Size, Step, Trace, View};
 use klog_trace::usage::counted;
 use serde_json::Value;
+use textwrap::{Options, WordSplitter};
 
 use crate::table::{Replica, Row, Table};
 use crate::text::{brokers, listed, values};
 
 /// A sentence shows at most this many characters of a message.
 const MESSAGE_WIDTH: usize = 160;
+
+/// A finding, with its table and explanation, in at most `width` columns.
+pub fn told(trace: &Trace, width: usize) -> String {
+    let options = Options::new(width).word_splitter(WordSplitter::NoHyphenation);
+    let wrap = |text: &str| textwrap::fill(text, &options) + "\n";
+
+    let claim = if trace.header.shortest { " No shorter trace has that size." } else { "" };
+    let headline = wrap(&(headline(trace) + claim));
+    let table = if trace.steps.is_empty() { String::new() } else { table(trace, width) + "\n" };
+    format!("{headline}\n{table}{}", wrap(&explanation(trace)))
+}
 
 /// The steps as a table of at most `width` columns.
 pub fn table(trace: &Trace, width: usize) -> String {

@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use klog_show::searched::{explanation, headline, table};
+use klog_show::searched::headline;
+pub use klog_show::searched::told;
 use klog_show::text::listed;
 use klog_trace::searched::{Size, Trace, Wants};
 use klog_trace::usage::counted;
@@ -93,14 +94,6 @@ impl Run {
 pub fn short(Size { brokers, records, failures, timers }: Size) -> String {
     let timers = if timers > 0 { format!("/{timers}") } else { String::new() };
     format!("{brokers}/{records}/{failures}{timers}")
-}
-
-/// A finding, with its table and explanation, in at most `width` columns.
-pub fn told(trace: &Trace, width: usize) -> String {
-    let claim = if trace.header.shortest { " No shorter trace has that size." } else { "" };
-    let headline = wrap("", &(headline(trace) + claim), width);
-    let table = if trace.steps.is_empty() { String::new() } else { table(trace, width) + "\n" };
-    format!("{headline}\n{table}{}", wrap("", &explanation(trace), width))
 }
 
 impl Report {

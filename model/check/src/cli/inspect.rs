@@ -10,6 +10,7 @@ use klog_show::export::{self, Format};
 use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
 use klog_show::narrator::Narration;
+use klog_show::searched::told;
 use klog_show::sequence;
 use klog_show::table::table;
 use klog_trace::Trace;
@@ -21,7 +22,7 @@ use super::exit::{self, CommandResult};
 use super::formats::colourize;
 use super::invocation::{Invocation, quoted};
 use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO, ModelArgs};
-use super::traces::{expand, read_trace};
+use super::traces::{AnyTrace, expand, read_any, read_trace};
 use crate::account;
 use crate::explorer::library::Library as _;
 use crate::explorer::link::StepCode;
@@ -33,10 +34,14 @@ use crate::report::{Finding, annotate};
 use crate::screen::{next_command, paragraphs, table_width, wrap};
 
 pub fn show(command: &Show) -> CommandResult {
-    let trace = read_trace(&command.trace)?;
-    let text = match command.show_as {
-        ShowAs::Text => klog_show::text::trace(&trace),
-        ShowAs::Svg => frames(&trace),
+    let text = match (read_any(&command.trace)?, command.show_as) {
+        (AnyTrace::Model(trace), ShowAs::Text) => klog_show::text::trace(&trace),
+        (AnyTrace::Model(trace), ShowAs::Svg) => frames(&trace),
+        (AnyTrace::Searched(trace), ShowAs::Text) => told(&trace, table_width()),
+        (AnyTrace::Searched(_), ShowAs::Svg) => {
+            let remedy = "this trace is from `conform search`; `check explore` draws it";
+            return Err(format!("{}: {remedy}", command.trace.display()));
+        }
     };
     Ok((exit::OK, text))
 }
@@ -92,7 +97,16 @@ fn origin(trace: &Trace, file: &Path) -> Vec<(&'static str, String)> {
 }
 
 pub fn explain(command: &Explain) -> CommandResult {
-    let trace = read_trace(&command.trace)?;
+    let Invocation { check, conform, .. } = Invocation::current();
+    let explore = format!("{check} explore {}", quoted(&command.trace));
+    let trace = match read_any(&command.trace)? {
+        AnyTrace::Model(trace) => trace,
+        AnyTrace::Searched(trace) => {
+            let parts = [told(&trace, table_width()), next_command(&explore)];
+            return Ok((exit::OK, colourize(parts.join("\n"))));
+        }
+    };
+
     let Finding { title, account, gap } = Finding::of(&trace)?;
     let header = &trace.header;
 
@@ -115,11 +129,10 @@ pub fn explain(command: &Explain) -> CommandResult {
     verdict.push(describe_recoverability(&navigator_for(&trace)?, &path, command.max_states));
     verdict.extend(gap.map(|gap| gap.evidence()));
 
-    let Invocation { check, conform, .. } = Invocation::current();
     let next = if header.has_safeguards() {
         format!("{conform} replay {}", quoted(&command.trace))
     } else {
-        format!("{check} explore {}", quoted(&command.trace))
+        explore
     };
     let parts =
         [head, steps(&narration, command.verbose), paragraphs(verdict) + &next_command(&next)];

@@ -58,7 +58,7 @@ fn log(entries: &[u8]) -> String {
     format!("[{}]", words.join(" "))
 }
 
-fn entry(record: u8) -> String {
+pub(crate) fn entry(record: u8) -> String {
     if record == 0 { "-".to_owned() } else { format!("v{record}") }
 }
 

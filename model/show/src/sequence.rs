@@ -14,6 +14,7 @@ use crate::in_flight::{delivered, node_of};
 use crate::lanes::svg::wrap;
 use crate::narrator::{NarratedStep, Narration};
 use crate::palette;
+use crate::producer::Exchange;
 use crate::scene::Scene;
 
 /// Colours come from [`crate::palette`]. `--row` is the background, which outlines each label.
@@ -47,7 +48,9 @@ pub struct Diagram {
 impl Diagram {
     pub fn of(narration: &Narration) -> Self {
         let brokers = narration.start.view.brokers();
-        let mut canvas = Canvas { brokers, rows: vec![String::new(); narration.steps.len()] };
+        let rows = vec![String::new(); narration.steps.len()];
+        let mut canvas = Canvas { brokers, has_controller: true, rows };
+
         // Each step comes with its row and the scene before it. Later elements cover earlier ones,
         // so one pass draws the lifelines, the next the arrows, and the last the marks and labels.
         let steps = || narration.scenes().zip(&narration.steps).enumerate();
@@ -66,13 +69,10 @@ impl Diagram {
 
         for (row, (before, narrated)) in steps() {
             canvas.event(row, before, narrated);
-            canvas.producer(row, &narrated.scene);
+            canvas.producer(row, &narrated.scene.history.producer.last);
         }
 
-        let mut lanes = vec!["producer".to_owned()];
-        lanes.extend((1..=brokers).map(|broker| format!("b{broker}")));
-        lanes.push("controller".to_owned());
-        Self { lanes, rows: canvas.rows }
+        canvas.finish()
     }
 }
 
@@ -92,6 +92,7 @@ struct Point {
 
 struct Canvas {
     brokers: Node,
+    has_controller: bool,
     rows: Vec<String>,
 }
 
@@ -101,9 +102,20 @@ fn middle(row: usize) -> f64 {
 }
 
 impl Canvas {
+    fn finish(self) -> Diagram {
+        let mut lanes = vec!["producer".to_owned()];
+        lanes.extend((1..=self.brokers).map(|broker| format!("b{broker}")));
+        lanes.extend(self.has_controller.then(|| "controller".to_owned()));
+        Diagram { lanes, rows: self.rows }
+    }
+
+    fn lane_count(&self) -> Node {
+        1 + self.brokers + Node::from(self.has_controller)
+    }
+
     /// The producer's lane is the first, and the controller's the last.
     fn lane(&self, index: Node) -> f64 {
-        (f64::from(index) + 0.5) * 100.0 / f64::from(self.brokers + 2)
+        (f64::from(index) + 0.5) * 100.0 / f64::from(self.lane_count())
     }
 
     fn x_of(&self, node: Node) -> f64 {
@@ -119,10 +131,14 @@ impl Canvas {
             None => "life",
         };
 
-        for lane in 0..=self.brokers + 1 {
+        self.lifelines_by(row, |broker| [before, after].map(|scene| class(scene, broker)));
+    }
+
+    /// `classes` gives the class of a broker's line before the step, and after it.
+    fn lifelines_by(&mut self, row: usize, classes: impl Fn(Node) -> [&'static str; 2]) {
+        for lane in 0..self.lane_count() {
             let is_broker = (1..=self.brokers).contains(&lane);
-            let [upper, lower] =
-                [before, after].map(|scene| if is_broker { class(scene, lane) } else { "life" });
+            let [upper, lower] = if is_broker { classes(lane) } else { ["life"; 2] };
             let x = self.lane(lane);
             if upper == lower {
                 self.segment(row, upper, [x, 0.0, x, 100.0]);
@@ -215,10 +231,20 @@ impl Canvas {
     /// Marks and labels the node at which the step happens.
     fn event(&mut self, row: usize, before: &Scene, narrated: &NarratedStep) {
         let action = narrated.step.action;
-        let node = node_of(action);
-        let x = self.x_of(node);
-
         let is_failure = matches!(action, Action::Crash { .. } | Action::PowerLoss { .. });
+
+        let message = delivered(before, action);
+        let sender = message.map_or(CONTROLLER, |envelope| envelope.from);
+        let text = match message {
+            Some(envelope) => name_of(&envelope.message),
+            None => event_name(before, narrated),
+        };
+        self.mark(row, node_of(action), sender, is_failure, &text);
+    }
+
+    /// Draws a dot on a node's lane, or a cross for a failure, and labels it.
+    fn mark(&mut self, row: usize, node: Node, sender: Node, is_failure: bool, text: &str) {
+        let x = self.x_of(node);
         if is_failure {
             self.cross(row, Point { x, y: 50.0 }, 5);
         } else {
@@ -226,20 +252,13 @@ impl Canvas {
         }
 
         // The label stands on the side from which no arrow comes, if there is room.
-        let message = delivered(before, action);
-        let sender = message.map_or(CONTROLLER, |envelope| envelope.from);
         let side =
             if node == CONTROLLER || self.x_of(sender) > x { Side::Left } else { Side::Right };
-        let text = match message {
-            Some(envelope) => name_of(&envelope.message),
-            None => event_name(before, narrated),
-        };
         let class = if is_failure { "harm" } else { "" };
-        self.label(row, Label { x, side, is_below: false }, class, &text);
+        self.label(row, Label { x, side, is_below: false }, class, text);
     }
 
-    fn producer(&mut self, row: usize, scene: &Scene) {
-        let exchanged = &scene.history.producer.last;
+    fn producer(&mut self, row: usize, exchanged: &[Exchange]) {
         let producer = Point { x: self.lane(0), y: middle(row) };
 
         for exchange in exchanged {

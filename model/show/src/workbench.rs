@@ -9,7 +9,7 @@ use maud::{Markup, PreEscaped, html};
 use crate::account::with_code;
 use crate::history::History;
 use crate::lanes::svg;
-use crate::narrator::{Narration, Sentence, Turn};
+use crate::narrator::{NarratedStep, Narration, Turn};
 use crate::sequence::{self, DEFINITIONS, Diagram};
 use crate::text::node;
 use crate::{account, palette};
@@ -19,6 +19,13 @@ pub const MOTION: &str = include_str!("../assets/motion.js");
 
 /// What the players of both pages share.
 pub const PLAYER: &str = include_str!("../assets/player.js");
+
+/// The player of a page that has a [`frame`] for every step, and shows one at a time.
+pub const SAVED: &str = include_str!("../assets/saved.js");
+
+/// Without that script, such a page shows every step below the other.
+pub const WITHOUT_SCRIPT: &str = "<style>.bench{display:block;height:auto}\
+    .frame[hidden]{display:block}.cluster{max-width:400px}.player{display:none}</style>";
 
 /// The style of everything in this crate that a page shows.
 pub fn style() -> String {
@@ -48,9 +55,45 @@ fn class_of(turn: Turn) -> &'static str {
     if turn == Turn::Acknowledged { "good" } else { "harm" }
 }
 
-/// Lists the steps, each beside its row of the sequence diagram. `current` is the current step.
+/// Renders what changes from step to step on a page that has all its `steps`.
+pub fn frame(step: usize, steps: usize, caption: &Markup, cluster: &Markup, panel: &Markup) -> Markup {
+    html! {
+        div.frame hidden[step > 0] {
+            div.told {
+                p.under { @if step == 0 { "Start" } @else { "Step " (step) " of " (steps) } }
+                (caption)
+            }
+            div.cluster { (cluster) }
+            div.panel tabindex="0" { (panel) }
+        }
+    }
+}
+
+/// The main button of such a page.
+pub fn play_from_the_start() -> Markup {
+    html! { button.primary type="button" data-key="start" { "▶ Play from the start" } }
+}
+
+/// A step in the list of steps.
+pub struct ListedStep {
+    pub number: usize,
+    pub sentence: String,
+    pub turn: Option<Turn>,
+}
+
+/// The [`list`] of a narration's steps.
 pub fn steps(narration: &Narration, current: usize) -> Markup {
-    let Diagram { lanes, rows } = Diagram::of(narration);
+    let listed = |NarratedStep { step, sentence, .. }: &NarratedStep| ListedStep {
+        number: step.step,
+        sentence: sentence.to_string(),
+        turn: sentence.turn,
+    };
+    let steps: Vec<ListedStep> = narration.steps.iter().map(listed).collect();
+    list(&steps, Diagram::of(narration), current)
+}
+
+/// Lists the steps, each beside its row of the sequence diagram. `current` is the current step.
+pub fn list(steps: &[ListedStep], Diagram { lanes, rows }: Diagram, current: usize) -> Markup {
     html! {
         section.steps aria-label="steps" style={ "--lanes:" (lanes.len()) } {
             div.lane-names aria-hidden="true" {
@@ -58,20 +101,16 @@ pub fn steps(narration: &Narration, current: usize) -> Markup {
                 @for name in &lanes { span { (name) } }
             }
             @if rows.is_empty() { p.quiet { "No step is taken yet." } }
-            ol {
-                @for (narrated, row) in narration.steps.iter().zip(&rows) {
-                    (step(narrated.step.step, &narrated.sentence, row, current))
-                }
-            }
+            ol { @for (listed, row) in steps.iter().zip(&rows) { (step(listed, row, current)) } }
         }
     }
 }
 
-fn step(number: usize, sentence: &Sentence, row: &str, current: usize) -> Markup {
+fn step(ListedStep { number, sentence, turn }: &ListedStep, row: &str, current: usize) -> Markup {
     html! {
         li {
-            button name="go" value=(number) class=[sentence.turn.map(class_of)]
-                aria-current=[(number == current).then_some("step")] {
+            button name="go" value=(number) class=[turn.map(class_of)]
+                aria-current=[(*number == current).then_some("step")] {
                 b { (number) }
                 span { (sentence) }
                 svg.sequence aria-hidden="true" { (PreEscaped(row)) }
@@ -154,8 +193,8 @@ pub fn good_ending(history: &History, moral: Option<&str>) -> Markup {
 pub struct Player<'a> {
     pub at: usize,
     pub steps: usize,
-    /// The history of the whole path, whose key steps label the timeline.
-    pub history: &'a History,
+    /// The key steps that label the timeline, each with a word such as "lost" or "committed".
+    pub milestones: &'a [(usize, &'static str)],
     /// Whether there is something to play even at the end of the path.
     pub is_endless: bool,
 }
@@ -198,10 +237,10 @@ impl Player<'_> {
     /// The key steps that fit on the timeline.
     fn labels(&self) -> Vec<TimelineLabel> {
         let mut labels: Vec<TimelineLabel> = Vec::new();
-        // `milestones` lists steps such as "lost" or "committed", the most important first. So of
-        // two labels that would overlap, the less important one is left out.
+        // The most important milestone comes first. So of two labels that would overlap, the less
+        // important one is left out.
         let max_labels = if self.is_endless { 0 } else { 3 };
-        for (step, word) in self.history.milestones().into_iter().take(max_labels) {
+        for &(step, word) in self.milestones.iter().take(max_labels) {
             let label = TimelineLabel { percent: 100 * step / self.steps.max(1), word };
             if labels.iter().all(|other| are_apart(*other, label)) {
                 labels.push(label);

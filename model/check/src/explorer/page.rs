@@ -95,7 +95,7 @@ pub fn fragment(page: &PageState) -> Markup {
     let player = Player {
         at: page.at,
         steps: page.path.len(),
-        history: &end,
+        milestones: &end.milestones(),
         is_endless: page.is_free_play(),
     };
 

@@ -14,13 +14,7 @@ use crate::narrator::Narration;
 use crate::scene::Scene;
 use crate::sequence::title;
 use crate::text::capitalized;
-use crate::workbench::{self, MOTION, PLAYER, Player, Rule};
-
-const SCRIPT: &str = include_str!("../../assets/saved.js");
-
-/// Without the script, the page shows every step below the other.
-const WITHOUT_SCRIPT: &str = "<style>.bench{display:block;height:auto}.frame[hidden]{display:block}\
-    .cluster{max-width:400px}.player{display:none}</style>";
+use crate::workbench::{self, MOTION, PLAYER, Player, Rule, SAVED, WITHOUT_SCRIPT};
 
 /// A trace with what only the model can tell about it.
 pub struct AnnotatedTrace<'a> {
@@ -74,7 +68,7 @@ pub fn report(parts: &[AnnotatedTrace<'_>]) -> String {
         _ => format!("{} traces", parts.len()),
     };
     // The modules share one scope here, so they need not import each other.
-    let lines = [MOTION, PLAYER, SCRIPT].into_iter().flat_map(str::lines);
+    let lines = [MOTION, PLAYER, SAVED].into_iter().flat_map(str::lines);
     let script: Vec<&str> = lines.filter(|line| !line.starts_with("import ")).collect();
 
     let body = html! {
@@ -118,8 +112,8 @@ fn anchor(number: usize) -> String {
 fn article(number: usize, annotated: &AnnotatedTrace<'_>) -> Markup {
     let narration = Narration::of(annotated.trace);
     let steps = narration.steps.len();
-    let player = Player { at: 0, steps, history: &narration.end().history, is_endless: false };
-    let play = html! { button.primary type="button" data-key="start" { "▶ Play from the start" } };
+    let milestones = narration.end().history.milestones();
+    let player = Player { at: 0, steps, milestones: &milestones, is_endless: false };
 
     html! {
         article data-anchor=(anchor(number)) {
@@ -131,7 +125,7 @@ fn article(number: usize, annotated: &AnnotatedTrace<'_>) -> Markup {
             div.bench {
                 @for step in 0..=steps { (frame(annotated, &narration, step)) }
                 (workbench::steps(&narration, 0))
-                (player.html(&play))
+                (player.html(&workbench::play_from_the_start()))
             }
             (appendix(annotated, &narration, number == 1))
         }
@@ -157,29 +151,23 @@ fn frame(annotated: &AnnotatedTrace<'_>, narration: &Narration, step: usize) -> 
     let drawing = Drawing::of(scene, Options::of_step(before, &annotated.trace.header.bounds));
 
     let steps = narration.steps.len();
-    html! {
-        div.frame hidden[step > 0] {
-            div.told {
-                p.under { @if step == 0 { "Start" } @else { "Step " (step) " of " (steps) } }
-                (workbench::caption(&sentence, turning_point, note))
-            }
-            div.cluster {
-                div.picture style={ "--shape:" (drawing.shape) } { (PreEscaped(drawing.svg)) }
-                a.link href="#legend" { "What do the labels mean?" }
-            }
-            // The panel shows the ending in the last frame, and announces a loss or divergence in
-            // the first. Below that is the protocol's rule that matters most in this step.
-            div.panel tabindex="0" {
-                @if step == steps { (ending(annotated, scene)) }
-                @else if let Some(account) = annotated.account.as_ref().filter(|_| step == 0) {
-                    p.violated { "In these steps: " (with_code(&account.summary)) }
-                }
-                @if let Some(rule) = annotated.rules.get(step) {
-                    div.rule { (rule.heading()) pre { (rule.line) } (rule.values()) }
-                }
-            }
+    let caption = workbench::caption(&sentence, turning_point, note);
+    let cluster = html! {
+        div.picture style={ "--shape:" (drawing.shape) } { (PreEscaped(drawing.svg)) }
+        a.link href="#legend" { "What do the labels mean?" }
+    };
+    // The panel shows the ending in the last frame, and announces a loss or divergence in the
+    // first. Below that is the protocol's rule that matters most in this step.
+    let panel = html! {
+        @if step == steps { (ending(annotated, scene)) }
+        @else if let Some(account) = annotated.account.as_ref().filter(|_| step == 0) {
+            p.violated { "In these steps: " (with_code(&account.summary)) }
         }
-    }
+        @if let Some(rule) = annotated.rules.get(step) {
+            div.rule { (rule.heading()) pre { (rule.line) } (rule.values()) }
+        }
+    };
+    workbench::frame(step, steps, &caption, &cluster, &panel)
 }
 
 /// Says how the trace ends: with a loss or divergence, with a committed record of which no copy is

@@ -24,6 +24,7 @@ use crate::history::RecordHistory;
 use crate::palette::EPOCHS;
 use crate::producer::Exchange;
 use crate::scene::{Scene, Underway};
+use crate::searched::entry;
 use crate::sequence::escape;
 use crate::text::session;
 
@@ -153,12 +154,7 @@ impl Drawing {
         };
 
         let shape = format!("{width}/{usual_height}");
-        let svg = format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lanes\" role=\"img\" \
-             aria-label=\"The cluster: {}\" viewBox=\"0 0 {width} {height}\" \
-             style=\"--shape:{shape}\">{body}</svg>",
-            escape(&verdict),
-        );
+        let svg = element(&verdict, width, height, &shape, &body);
 
         let percent = |y: usize| 100.0 * f64::from(y as u32) / f64::from(height as u32);
         let rows = rows[1..=scene.view.brokers.len()]
@@ -166,6 +162,16 @@ impl Drawing {
             .map(|row| (percent(row.top), percent(row.bottom - row.top)));
         Self { svg, shape, rows: rows.collect() }
     }
+}
+
+/// Puts the `<svg>` around a picture. `summary` is for those who cannot see it.
+fn element(summary: &str, width: usize, height: usize, shape: &str, body: &str) -> String {
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lanes\" role=\"img\" \
+         aria-label=\"The cluster: {}\" viewBox=\"0 0 {width} {height}\" \
+         style=\"--shape:{shape}\">{body}</svg>",
+        escape(summary),
+    )
 }
 
 impl Picture {
@@ -182,9 +188,10 @@ impl Picture {
 
         let mut canvas = Canvas {
             scene,
+            now: view,
             before: options.before,
             offsets: first..end,
-            width: width.max(FIRST_COLUMN_X + (end - first) * COLUMN_WIDTH + 32),
+            width: width.max(width_of_columns(end - first)),
             body: String::with_capacity(6000),
             rows: Vec::new(),
         };
@@ -197,6 +204,11 @@ impl Picture {
             rows: canvas.rows,
         }
     }
+}
+
+/// The width of a picture with this many offsets.
+fn width_of_columns(count: usize) -> usize {
+    FIRST_COLUMN_X + count * COLUMN_WIDTH + 32
 }
 
 /// Estimates the width of a text in the widest of the usual fonts.
@@ -240,9 +252,11 @@ struct Placed<'a> {
     width: usize,
 }
 
-struct Canvas<'a> {
-    scene: &'a Scene,
-    before: Option<&'a ClusterView>,
+/// A picture in the making. `now` is the state that it shows, and `scene` knows what has led to it.
+struct Canvas<'a, Context = Scene, State = ClusterView> {
+    scene: &'a Context,
+    now: &'a State,
+    before: Option<&'a State>,
     /// The offsets that have a column.
     offsets: Range<usize>,
     body: String,
@@ -313,25 +327,8 @@ impl Canvas<'_> {
     fn logs(&mut self, bottom: usize) {
         let view = &self.scene.view;
         view.nodes().for_each(|node| self.row(node));
-        self.committed(self.rows[1].top - 6, bottom + 9);
+        self.committed("committed", &view.ghost.committed, self.rows[1].top - 6, bottom + 9);
         view.nodes().for_each(|node| self.broker(node));
-    }
-
-    /// The left edge of an offset's column. An earlier offset than the first has the same edge.
-    fn column(&self, offset: usize) -> usize {
-        FIRST_COLUMN_X + offset.saturating_sub(self.offsets.start) * COLUMN_WIDTH
-    }
-
-    /// Highlights an area if the step has changed what it shows.
-    fn highlight_if_changed<T: PartialEq>(
-        &mut self,
-        shown: impl Fn(&ClusterView) -> T,
-        corner: (usize, usize),
-        size: (usize, usize),
-    ) {
-        if self.before.is_some_and(|before| shown(before) != shown(&self.scene.view)) {
-            self.rect("spot", corner, size, 7);
-        }
     }
 
     /// Draws the controller's row, and returns the y coordinate of its bottom edge.
@@ -464,57 +461,10 @@ impl Canvas<'_> {
 
     /// Draws the background of a node's row.
     fn row(&mut self, node: Node) {
-        let Row { top, bottom } = self.rows[usize::from(node)];
         let is_broker = node != CONTROLLER && node != self.producer_node();
-        let down = if is_broker && !self.scene.view.is_up(node) { " down" } else { "" };
+        let is_down = is_broker && !self.scene.view.is_up(node);
         let has_acted = self.scene.history.last.is_some_and(|(_, actor)| actor == node);
-        let acts = if has_acted { " acts" } else { "" };
-
-        let width = self.width - 4;
-        let height = bottom - top;
-        let _ = write!(
-            self.body,
-            "<rect class=\"row{down}{acts}\" data-node=\"{node}\" x=\"2\" y=\"{top}\" \
-             width=\"{width}\" height=\"{height}\" rx=\"8\"/>"
-        );
-    }
-
-    /// Draws the committed records at `y`, and a vertical line through all logs after the last
-    /// committed offset.
-    fn committed(&mut self, top: usize, y: usize) {
-        let committed = &self.scene.view.ghost.committed;
-        let end = self.column(committed.len());
-        let bottom = y + 30;
-        self.rect("band", (FIRST_COLUMN_X, top), (end - FIRST_COLUMN_X, bottom - top), 0);
-        let line = format!("M{end} {top}V{bottom}");
-        let _ = write!(self.body, "<path class=\"line\" data-key=\"line\" d=\"{line}\"/>");
-
-        self.text("fact strong good", 11, y + 18, "committed");
-        for (offset, value) in committed.iter().enumerate().skip(self.offsets.start) {
-            let Some(value) = value else { continue };
-            self.open("promise", &format!("c{offset}"));
-            self.rect("", (self.column(offset) + 4, y + 1), (CELL_WIDTH, 25), 5);
-            self.text(
-                "value mid",
-                self.column(offset) + COLUMN_WIDTH / 2,
-                y + 19,
-                &format!("v{value}"),
-            );
-            self.close();
-        }
-        if committed.is_empty() {
-            self.text("soft", FIRST_COLUMN_X + 8, y + 18, "none");
-        }
-
-        self.text("soft", 11, bottom + 11, "offset");
-        for offset in self.offsets.clone() {
-            self.text(
-                "soft mid",
-                self.column(offset) + COLUMN_WIDTH / 2,
-                bottom + 11,
-                &offset.to_string(),
-            );
-        }
+        self.background(node, is_down, has_acted);
     }
 
     /// Draws what is in a broker's row: its name, its role, its badges and its log.
@@ -537,10 +487,7 @@ impl Canvas<'_> {
         // how it went down instead.
         self.text("name", 11, y + 19, &format!("b{node}"));
         if cluster.leads_now(node) {
-            self.open("leader", &format!("leads{node}"));
-            self.rect("", (37, y + 6), (text_width(&role(view), 11) + 20, 16), 8);
-            self.text("fact", 44, y + 18, &role(view));
-            self.close();
+            self.leader(node, y, &role(view));
         } else if view.life == ProcessState::Up {
             self.text("fact", 38, y + 18, &role(view));
         } else {
@@ -548,13 +495,7 @@ impl Canvas<'_> {
         }
 
         // The second line has the badges, and the third what a leader believes or has proposed.
-        let mut x = 11;
-        for chip in chips(cluster, node) {
-            let width = text_width(chip, 9) + 8;
-            self.rect("chip", (x, y + 26), (width, 13), 4);
-            self.text("tiny mid", x + width / 2, y + 36, chip);
-            x += width + 3;
-        }
+        self.badges(y, chips(cluster, node));
         if let Some(belief) = belief(cluster, node) {
             self.text("tiny strong", 11, y + 51, &belief);
         }
@@ -594,6 +535,115 @@ impl Canvas<'_> {
         // A *mark* shows a record that is lost or missing here. Marks are drawn last, on top.
         let mut marks = marks(self.scene, node);
         marks.retain(|mark| self.offsets.contains(&mark.offset));
+        self.ends_and_marks(node, y, leo, hw, &marks);
+    }
+
+    /// Draws a record in the colour of its epoch. It is hatched from the high watermark on.
+    fn record(&mut self, node: Node, offset: usize, record: Record, y: usize) {
+        let x = self.column(offset) + 4;
+        if record == Record::DELETED {
+            self.open("empty", "");
+            self.rect("", (x, y), CELL, 5);
+            self.text("tiny soft mid", x + CELL_WIDTH / 2, y + 20, "deleted");
+            return self.close();
+        }
+
+        let hw = hw(self.scene.view.broker(node));
+        let is_below = hw.map(|hw| offset < hw);
+        self.cell(node, offset, y, is_below, Some(record.epoch), record.value);
+    }
+}
+
+/// The pieces that are drawn alike for the model and for a user's own replica.
+impl<Context, State> Canvas<'_, Context, State> {
+    /// The left edge of an offset's column. An earlier offset than the first has the same edge.
+    fn column(&self, offset: usize) -> usize {
+        FIRST_COLUMN_X + offset.saturating_sub(self.offsets.start) * COLUMN_WIDTH
+    }
+
+    /// Highlights an area if the step has changed what it shows.
+    fn highlight_if_changed<T: PartialEq>(
+        &mut self,
+        shown: impl Fn(&State) -> T,
+        corner: (usize, usize),
+        size: (usize, usize),
+    ) {
+        if self.before.is_some_and(|before| shown(before) != shown(self.now)) {
+            self.rect("spot", corner, size, 7);
+        }
+    }
+
+    fn background(&mut self, node: Node, is_down: bool, has_acted: bool) {
+        let Row { top, bottom } = self.rows[usize::from(node)];
+        let down = if is_down { " down" } else { "" };
+        let acts = if has_acted { " acts" } else { "" };
+
+        let width = self.width - 4;
+        let height = bottom - top;
+        let _ = write!(
+            self.body,
+            "<rect class=\"row{down}{acts}\" data-node=\"{node}\" x=\"2\" y=\"{top}\" \
+             width=\"{width}\" height=\"{height}\" rx=\"8\"/>"
+        );
+    }
+
+    /// Draws the committed records at `y`, and a vertical line through all logs after the last
+    /// committed offset.
+    fn committed(&mut self, name: &str, committed: &[Option<u8>], top: usize, y: usize) {
+        let end = self.column(committed.len());
+        let bottom = y + 30;
+        self.rect("band", (FIRST_COLUMN_X, top), (end - FIRST_COLUMN_X, bottom - top), 0);
+        let line = format!("M{end} {top}V{bottom}");
+        let _ = write!(self.body, "<path class=\"line\" data-key=\"line\" d=\"{line}\"/>");
+
+        self.text("fact strong good", 11, y + 18, name);
+        for (offset, value) in committed.iter().enumerate().skip(self.offsets.start) {
+            let Some(value) = value else { continue };
+            self.open("promise", &format!("c{offset}"));
+            self.rect("", (self.column(offset) + 4, y + 1), (CELL_WIDTH, 25), 5);
+            self.text(
+                "value mid",
+                self.column(offset) + COLUMN_WIDTH / 2,
+                y + 19,
+                &format!("v{value}"),
+            );
+            self.close();
+        }
+        if committed.is_empty() {
+            self.text("soft", FIRST_COLUMN_X + 8, y + 18, "none");
+        }
+
+        self.text("soft", 11, bottom + 11, "offset");
+        for offset in self.offsets.clone() {
+            self.text(
+                "soft mid",
+                self.column(offset) + COLUMN_WIDTH / 2,
+                bottom + 11,
+                &offset.to_string(),
+            );
+        }
+    }
+
+    /// Draws the current leader's role on a dark label, in the row that begins at `y`.
+    fn leader(&mut self, node: Node, y: usize, role: &str) {
+        self.open("leader", &format!("leads{node}"));
+        self.rect("", (37, y + 6), (text_width(role, 11) + 20, 16), 8);
+        self.text("fact", 44, y + 18, role);
+        self.close();
+    }
+
+    fn badges(&mut self, y: usize, chips: impl Iterator<Item = &'static str>) {
+        let mut x = 11;
+        for chip in chips {
+            let width = text_width(chip, 9) + 8;
+            self.rect("chip", (x, y + 26), (width, 13), 4);
+            self.text("tiny mid", x + width / 2, y + 36, chip);
+            x += width + 3;
+        }
+    }
+
+    /// Draws a log's LEO, its high watermark if it has one, and the marks on top.
+    fn ends_and_marks(&mut self, node: Node, y: usize, leo: usize, hw: Option<usize>, marks: &[Mark]) {
         // An empty cell shows where the next record goes, unless a mark takes its place.
         if self.offsets.contains(&leo) && marks.iter().all(|mark| mark.offset != leo) {
             self.open("empty", "");
@@ -618,31 +668,26 @@ impl Canvas<'_> {
 
         for mark in marks {
             let is_occupied = mark.offset < leo;
-            self.mark(node, &mark, y + 7, is_occupied);
+            self.mark(node, mark, y + 7, is_occupied);
         }
     }
 
-    /// Draws a record in the colour of its epoch. It is hatched from the high watermark on.
-    fn record(&mut self, node: Node, offset: usize, record: Record, y: usize) {
+    /// Draws a record, and whether it is below the high watermark, if there is one. The value 0 is
+    /// an entry that is no record.
+    fn cell(&mut self, node: Node, offset: usize, y: usize, is_below: Option<bool>, epoch: Option<u8>, value: u8) {
         let x = self.column(offset) + 4;
-        if record == Record::DELETED {
-            self.open("empty", "");
-            self.rect("", (x, y), CELL, 5);
-            self.text("tiny soft mid", x + CELL_WIDTH / 2, y + 20, "deleted");
-            return self.close();
-        }
-
-        let hw = hw(self.scene.view.broker(node));
-        let below = if hw.is_some_and(|hw| offset < hw) { " below" } else { "" };
-        let class = format!("record e{}{below}", usize::from(record.epoch) % EPOCHS);
-        self.open(&class, &format!("r{node}.{offset}.{}", record.value));
+        let below = if is_below == Some(true) { " below" } else { "" };
+        let class = format!("record e{}{below}", usize::from(epoch.unwrap_or(0)) % EPOCHS);
+        self.open(&class, &format!("r{node}.{offset}.{value}"));
         self.rect("", (x, y), CELL, 5);
-        if hw.is_some_and(|hw| offset >= hw) {
+        if is_below == Some(false) {
             let lines = "m0 13l13-13m-13 25l25-25m-21 33l33-33m-21 33l24-24m-12 24l12-12";
             let _ = write!(self.body, "<path class=\"hatch\" d=\"M{x} {y}{lines}\"/>");
         }
-        self.text("tiny", x + 4, y + 11, &format!("e{}", record.epoch));
-        self.text("value mid", x + CELL_WIDTH / 2, y + 27, &format!("v{}", record.value));
+        if let Some(epoch) = epoch {
+            self.text("tiny", x + 4, y + 11, &format!("e{epoch}"));
+        }
+        self.text("value mid", x + CELL_WIDTH / 2, y + 27, &entry(value));
         self.close();
     }
 

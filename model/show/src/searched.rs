@@ -198,7 +198,7 @@ fn unquoted(value: &Value) -> String {
 }
 
 /// Escapes whatever is not printable ASCII.
-fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     let shown = |c: char| match c {
         ' '..='~' => c.to_string(),
         _ => c.escape_default().to_string(),
@@ -206,7 +206,7 @@ fn plain(text: &str) -> String {
     text.chars().map(shown).collect()
 }
 
-fn view(cluster: &Cluster, broker: Node) -> &View {
+pub(crate) fn view(cluster: &Cluster, broker: Node) -> &View {
     &cluster.brokers[usize::from(broker) - 1]
 }
 

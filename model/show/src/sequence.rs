@@ -5,6 +5,8 @@
 //! any height, at any width. A row has one label above its middle and one below, and so no label
 //! can cover another.
 
+mod searched;
+
 use std::fmt::Write as _;
 
 use klog_trace::action::{CONTROLLER, Node};

@@ -56,7 +56,13 @@ fn class_of(turn: Turn) -> &'static str {
 }
 
 /// Renders what changes from step to step on a page that has all its `steps`.
-pub fn frame(step: usize, steps: usize, caption: &Markup, cluster: &Markup, panel: &Markup) -> Markup {
+pub fn frame(
+    step: usize,
+    steps: usize,
+    caption: &Markup,
+    cluster: &Markup,
+    panel: &Markup,
+) -> Markup {
     html! {
         div.frame hidden[step > 0] {
             div.told {

@@ -9,6 +9,8 @@
 //! left, and a short string as the first argument of a drawing method lists CSS classes of
 //! [`STYLE`].
 
+pub mod searched;
+
 use std::cmp::Reverse;
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -643,7 +645,14 @@ impl<Context, State> Canvas<'_, Context, State> {
     }
 
     /// Draws a log's LEO, its high watermark if it has one, and the marks on top.
-    fn ends_and_marks(&mut self, node: Node, y: usize, leo: usize, hw: Option<usize>, marks: &[Mark]) {
+    fn ends_and_marks(
+        &mut self,
+        node: Node,
+        y: usize,
+        leo: usize,
+        hw: Option<usize>,
+        marks: &[Mark],
+    ) {
         // An empty cell shows where the next record goes, unless a mark takes its place.
         if self.offsets.contains(&leo) && marks.iter().all(|mark| mark.offset != leo) {
             self.open("empty", "");
@@ -674,7 +683,15 @@ impl<Context, State> Canvas<'_, Context, State> {
 
     /// Draws a record, and whether it is below the high watermark, if there is one. The value 0 is
     /// an entry that is no record.
-    fn cell(&mut self, node: Node, offset: usize, y: usize, is_below: Option<bool>, epoch: Option<u8>, value: u8) {
+    fn cell(
+        &mut self,
+        node: Node,
+        offset: usize,
+        y: usize,
+        is_below: Option<bool>,
+        epoch: Option<u8>,
+        value: u8,
+    ) {
         let x = self.column(offset) + 4;
         let below = if is_below == Some(true) { " below" } else { "" };
         let class = format!("record e{}{below}", usize::from(epoch.unwrap_or(0)) % EPOCHS);

@@ -240,7 +240,7 @@ addEventListener("click", (event) => {
   if (target.matches(".broker, .rule :is(textarea, select)")) pause();
   if (target.dataset.search) poll(target.dataset.search);
   if (target.dataset.key === "copy") copyLink();
-  if (target.dataset.key !== "play") return;
+  if (target.dataset.key !== "play" || !bench()) return;
 
   const { value: at, max } = one("[name=to]");
   if (timer) pause();
@@ -249,7 +249,7 @@ addEventListener("click", (event) => {
 });
 
 addEventListener("input", (event) => {
-  if (event.target === one("[name=to]")) go(one("[name=to]").value);
+  if (bench() && event.target === one("[name=to]")) go(one("[name=to]").value);
   if (event.target === one("[name=line]")) pause();
 });
 

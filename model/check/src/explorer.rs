@@ -4,6 +4,7 @@
 //! path in the [`link`]. A [`navigator`] replays that path, and [`page`] renders the result.
 //! [`models`] fills the library. [`search`] and [`loss`] find states and counterexamples.
 //! [`edit`] changes a rule, and [`verdict`] judges the result.
+//! [`recordings`] keeps the traces of `conform search`, which are shown but not replayed.
 //!
 //! The command line uses the same navigator to explain a trace, and the same [`comparison`].
 
@@ -17,6 +18,7 @@ pub mod models;
 pub mod navigator;
 pub mod page;
 pub mod query;
+pub mod recordings;
 pub mod search;
 pub mod serve;
 pub mod verdict;

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use klog_check::cli::traces::{AnyTrace, load_any};
 use klog_check::explorer::library::Library as _;
 use klog_check::explorer::models::Models;
 use klog_check::explorer::serve::Server;
 
 use super::shared::complain;
 use crate::explore::{CODE, WithCode};
-use crate::files;
 use klog_check::names::scenario;
 
 /// The arguments of `conform explore`.
@@ -41,8 +41,9 @@ fn serve(args: &Explore) -> Result<(), String> {
     // the name `CODE`. In the first page's address, `of` is the scenario or the imported trace, and
     // `with` is the side to compare it with.
     let library = WithCode::new(Models::new(first.name, first.bounds));
-    let page = match &args.trace {
-        Some(file) => format!("?of={}&with={CODE}", library.import(&files::read(file)?)?),
+    let page = match args.trace.as_deref().map(load_any).transpose()? {
+        Some(AnyTrace::Model(trace)) => format!("?of={}&with={CODE}", library.import(&trace)?),
+        Some(AnyTrace::Searched(trace)) => server.open_searched(trace),
         None => format!("?of={}&rules=klog&with={CODE}", first.name),
     };
     server.announce(&page)?;

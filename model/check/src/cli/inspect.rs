@@ -168,7 +168,10 @@ pub fn explore(command: &Explore) -> CommandResult {
     let page = match &command.trace {
         Some(file) => match super::traces::story(file) {
             Some(story) => format!("?of={story}"),
-            None => format!("?of={}", models.import(&read_trace(file)?)?),
+            None => match read_any(file)? {
+                AnyTrace::Model(trace) => format!("?of={}", models.import(&trace)?),
+                AnyTrace::Searched(trace) => server.open_searched(trace),
+            },
         },
         None if is_default && command.model.scenario.is_none() => String::new(),
         None => {

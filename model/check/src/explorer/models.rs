@@ -116,7 +116,7 @@ struct Import {
 pub(super) const IMPORT_PREFIX: &str = "trace-";
 
 /// When more traces than this are imported, the oldest is dropped.
-const MAX_IMPORTS: usize = 100;
+pub(super) const MAX_IMPORTS: usize = 100;
 
 impl Models {
     /// Creates the library with `scenario` as its default scenario. `first` replaces that

@@ -13,6 +13,7 @@ mod next;
 mod outcome;
 pub mod question;
 mod rule;
+pub mod searched;
 mod sides;
 mod tools;
 pub mod verdict;
@@ -187,9 +188,13 @@ fn logs_beside_account(page: &PageState, scene: &Scene) -> Markup {
     html! { div.logs { (PreEscaped(Drawing::of(scene, options).svg)) } }
 }
 
+fn legend_button() -> Markup {
+    html! { button.link type="button" popovertarget="legend" { "What do the labels mean?" } }
+}
+
 fn legend(scene: &Scene) -> Markup {
     html! {
-        button.link type="button" popovertarget="legend" { "What do the labels mean?" }
+        (legend_button())
         div #legend popover tabindex="0" {
             (lanes::legend::legend(std::slice::from_ref(scene)))
             p { b { "Click a broker" } " to see what can happen to it." }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, FormRejection, QueryRejection};
-use axum::extract::{DefaultBodyLimit, Form, Query as QueryParams, RawQuery, Request, State};
+use axum::extract::{DefaultBodyLimit, Form, Path, Query as QueryParams, RawQuery, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
@@ -15,7 +15,7 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use klog_show::export::html::report;
 use klog_show::workbench;
-use klog_trace::Trace;
+use klog_trace::{Trace, searched};
 use levelwise::panic_message;
 use serde::Deserialize;
 use tokio::net::TcpListener;
@@ -26,9 +26,11 @@ use super::page::config::form::Fields;
 use super::page::home::home;
 use super::page::{self, document, fragment};
 use super::query::{PageState, Query};
+use super::recordings::Recordings;
 use super::search::with_cancellation;
 use super::verdict::Judge;
 use super::{free, within};
+use crate::cli::traces::AnyTrace;
 use crate::report::annotate;
 use crate::sweep::Stage;
 use crate::{given, names, refusal};
@@ -47,6 +49,7 @@ const MAX_UPLOAD_BYTES: usize = 8 << 20;
 pub struct Server {
     listener: std::net::TcpListener,
     address: SocketAddr,
+    recordings: Arc<Recordings>,
 }
 
 impl Server {
@@ -56,11 +59,16 @@ impl Server {
             let listener = std::net::TcpListener::bind(requested)?;
             listener.set_nonblocking(true)?;
             let address = listener.local_addr()?;
-            Ok(Self { listener, address })
+            Ok(Self { listener, address, recordings: Arc::default() })
         };
         bind().map_err(|e: io::Error| {
             format!("cannot listen on {requested}: {e}; choose another --address")
         })
+    }
+
+    /// Opens a trace of `conform search`, and returns its page for [`Self::announce`].
+    pub fn open_searched(&self, trace: searched::Trace) -> String {
+        self.recordings.keep(trace)
     }
 
     /// Prints the URL of `page` on standard output, and returns the bound address.
@@ -75,14 +83,14 @@ impl Server {
 
     /// Serves until the process ends.
     pub fn serve(self, library: Arc<dyn Library>) -> Result<(), String> {
-        let Self { listener, address } = self;
+        let Self { listener, address, recordings } = self;
         // A person takes longer to open the address than the home page's searches take.
         if io::stdout().is_terminal() {
             std::thread::spawn(without_and_with_epochs);
         }
         let run = || {
             let runtime = tokio::runtime::Builder::new_multi_thread().enable_io().build()?;
-            let router = router(library, address);
+            let router = router(library, address).layer(Extension(recordings));
             runtime.block_on(
                 async move { axum::serve(TcpListener::from_std(listener)?, router).await },
             )
@@ -106,11 +114,13 @@ fn router(library: Arc<dyn Library>, address: SocketAddr) -> Router {
         .route("/trace", get(trace))
         .route("/sequence.svg", get(sequence))
         .route("/open", post(open).layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES)))
+        .route("/searched/{name}", get(searched_page))
         .route("/save", get(save))
         .route("/verdict", get(verdict).layer(Extension(Arc::<Judge>::default())))
         .route("/page.css", asset("text/css; charset=utf-8", workbench::style() + STYLE))
         .route("/page.js", script(SCRIPT))
         .route("/player.js", script(workbench::PLAYER))
+        .route("/saved.js", script(workbench::SAVED))
         .route("/motion.js", script(workbench::MOTION))
         .fallback(unknown_page)
         .with_state(library)
@@ -134,6 +144,20 @@ async fn page(
         let is_first = raw.is_none_or(|raw| raw.is_empty());
         let page = if is_first { home(library) } else { document(library, &query) };
         Ok(html(page?.into_string()))
+    };
+    let result = try_blocking(library.clone(), render).await;
+    result.unwrap_or_else(|(status, why)| damaged_link(library.as_ref(), status, &why))
+}
+
+/// Serves the page of a trace of `conform search`.
+async fn searched_page(
+    library: SharedLibrary,
+    Extension(recordings): Extension<Arc<Recordings>>,
+    Path(name): Path<String>,
+) -> Response {
+    let render = move |library: &dyn Library| {
+        let trace = recordings.named(&name)?;
+        Ok(html(page::searched::document(library, &trace).into_string()))
     };
     let result = try_blocking(library.clone(), render).await;
     result.unwrap_or_else(|(status, why)| damaged_link(library.as_ref(), status, &why))
@@ -251,14 +275,22 @@ async fn verdict(
 }
 
 /// Imports an uploaded trace, and responds with the URL of its initial state.
-async fn open(library: SharedLibrary, text: Result<Bytes, BytesRejection>) -> Response {
+async fn open(
+    library: SharedLibrary,
+    Extension(recordings): Extension<Arc<Recordings>>,
+    text: Result<Bytes, BytesRejection>,
+) -> Response {
     let Ok(text) = text else {
         let message = "the trace is larger than 8 MiB; open a shorter one\n";
         return (StatusCode::PAYLOAD_TOO_LARGE, message).into_response();
     };
     let import = move |library: &dyn Library| {
-        let trace = Trace::from_bytes(&text).map_err(|e| e.to_string())?;
-        Ok(format!("/?of={}", library.import(&trace)?).into_response())
+        let of_model = |bytes: &[u8]| Trace::from_bytes(bytes).map_err(|e| e.to_string());
+        let page = match AnyTrace::parse(&text, of_model)? {
+            AnyTrace::Model(trace) => format!("?of={}", library.import(&trace)?),
+            AnyTrace::Searched(trace) => recordings.keep(trace),
+        };
+        Ok(format!("/{page}").into_response())
     };
     run_blocking(library, import).await
 }

@@ -8,7 +8,7 @@ use crate::explorer::query::PageState;
 pub fn header(library: &dyn Library, page: Option<&PageState>) -> Markup {
     html! {
         header {
-            a.brand href="/" { "kaen-log" }
+            (brand())
             @if let Some(page) = page {
                 h1 { (page.heading(library)) }
                 button type="button" data-key="copy" { "Copy link" }
@@ -18,11 +18,22 @@ pub fn header(library: &dyn Library, page: Option<&PageState>) -> Markup {
             } @else {
                 p.quiet { "Can replication lose a committed record?" }
             }
-            button type="button" popovertarget="menu" { "Open…" }
-            div #menu popover {
-                (scenario_and_protocol(library, page))
-                label { "trace file" input #file type="file" accept=".jsonl"; }
-            }
+            (open(library, page))
+        }
+    }
+}
+
+pub fn brand() -> Markup {
+    html! { a.brand href="/" { "kaen-log" } }
+}
+
+/// The menu that opens a story, a scenario or a file.
+pub fn open(library: &dyn Library, page: Option<&PageState>) -> Markup {
+    html! {
+        button type="button" popovertarget="menu" { "Open…" }
+        div #menu popover {
+            (scenario_and_protocol(library, page))
+            label { "trace file" input #file type="file" accept=".jsonl"; }
         }
     }
 }

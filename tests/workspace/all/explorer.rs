@@ -40,7 +40,7 @@ impl Explorer {
     }
 
     /// Requests a page, and returns the status and body.
-    fn get(&self, page: &str) -> (u16, String) {
+    pub fn get(&self, page: &str) -> (u16, String) {
         self.get_with(page, &self.host, "")
     }
 
@@ -55,7 +55,7 @@ impl Explorer {
     }
 
     /// Uploads a trace. The body of the response is its URL, or an error message.
-    fn open(&self, text: &[u8]) -> (u16, String) {
+    pub fn open(&self, text: &[u8]) -> (u16, String) {
         let (host, length) = (&self.host, text.len());
         let head = format!("POST /open HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n");
         self.send(&head, text)

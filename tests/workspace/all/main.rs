@@ -58,6 +58,7 @@ mod replicas;
 mod retries;
 mod rule_sets;
 mod search;
+mod searched_page;
 mod secrets;
 mod shipped;
 mod simulator;

@@ -56,7 +56,7 @@ impl<'a> Judge<'a> {
         invariants.iter().any(Invariant::reads_previous)
     }
 
-    /// Judges a state. If the one before it is given, this judges the step too.
+    /// Judges a state, and the step to it. Without a state before it, that step changes nothing.
     pub fn finding(
         &mut self,
         world: &World<'_>,
@@ -86,16 +86,17 @@ impl<'a> Judge<'a> {
         if self.invariants.is_empty() {
             return None;
         }
+        if before.is_some()
+            && let Some(finding) = self.violation(world, None, state)
+        {
+            return Some(finding);
+        }
         let key = (before.map_or(0, |before| self.hash(world, before)), self.hash(world, state));
 
         let violated = self.violated.entry(key).or_insert_with(|| {
             let before = before.map(|before| as_the_model_shows_it(world, before));
             let now = as_the_model_shows_it(world, state);
-            // A search also judges states without their steps, so only a step can violate an
-            // invariant about steps.
-            let applies = |invariant: &&Invariant| before.is_some() || !invariant.reads_previous();
-            let mut invariants = self.invariants.iter().filter(applies);
-            invariants.find(|invariant| !invariant.holds(before.as_ref(), &now))
+            self.invariants.iter().find(|invariant| !invariant.holds(before.as_ref(), &now))
         });
         violated.map(|invariant| Finding::Invariant {
             name: invariant.name().to_owned(),

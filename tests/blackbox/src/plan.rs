@@ -177,7 +177,7 @@ impl Search<'_> {
         let started = Instant::now();
         let first = self.plan.size.unwrap_or(Size::of(3, 1, 1));
         let (setting, start) = self.open(first, None)?;
-        if setting.judge().finding(&setting.world(), Some(&start), &start).is_some() {
+        if setting.judge().finding(&setting.world(), None, &start).is_some() {
             return self.report(&setting, &Way::Violation(Vec::new()), true);
         }
 

@@ -74,7 +74,7 @@ impl Setting {
     fn follow_in(&self, world: &mut World<'_>, script: &[Action]) -> Result<Followed, Halted> {
         let mut judge = self.judge();
         let mut state = world.start().map_err(|_| Halted)?;
-        let mut finding = judge.finding(world, Some(&state), &state);
+        let mut finding = judge.finding(world, None, &state);
         let mut path = Vec::new();
 
         for &action in script {

@@ -176,7 +176,7 @@ enum Format {
 }
 
 fn main() -> ExitCode {
-    let command = match command_line::parse(&Vec::from_iter(std::env::args_os()), &COMMON) {
+    let command = match command_line::parse(&std::env::args_os().collect::<Vec<_>>(), &COMMON) {
         Ok(Cli { command }) => command,
         Err(error) => return ExitCode::from(fail(EXIT_USAGE, &error)),
     };
@@ -295,7 +295,7 @@ fn broker_exit_code(result: Result<(), ServerError>) -> u8 {
     match error {
         ServerError::Refused(_) => EXIT_USAGE,
         ServerError::Disk(_) | ServerError::Exhausted(_) => EXIT_IO,
-        _ => EXIT_BUG,
+        ServerError::Bug(_) => EXIT_BUG,
     }
 }
 

@@ -168,7 +168,7 @@ impl<D: Disk> Partition<D> {
                 self.producers.read(&self.log, start_at)?;
             }
             ReplicaEffect::AdvanceLogStart { to, .. } => self.advance_start(to)?,
-            ReplicaEffect::Flush { .. } => {
+            ReplicaEffect::Flush => {
                 self.log.flush()?;
             }
             ReplicaEffect::StoreEpochs { ref entries, .. } => {

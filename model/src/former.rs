@@ -55,7 +55,7 @@ impl Protocol {
             V2 => Self::plain().with_former_rules(),
             V3 => Self::plain().based_on(V3, VERSION_3_RULES),
             V4 => Self::plain().based_on(V4, VERSION_4_RULES),
-            _ => Self::plain(),
+            V5 => Self::plain(),
         };
         protocol.with_safeguards(rule_set.safeguards)
     }
@@ -88,7 +88,7 @@ impl Protocol {
             V1 | V2 => FORMER_RULES,
             V3 => VERSION_3_RULES,
             V4 => VERSION_4_RULES,
-            _ => &[],
+            V5 => &[],
         };
         self.keeping(|fault| !former.contains(fault))
     }

@@ -77,7 +77,7 @@ enum Command {
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
-    let args: Args = match command_line::parse(&Vec::from_iter(std::env::args_os()), &COMMON) {
+    let args: Args = match command_line::parse(&std::env::args_os().collect::<Vec<_>>(), &COMMON) {
         Ok(args) => args,
         Err(error) => {
             print_error(&format!("conform: {error}"));

@@ -54,11 +54,7 @@ fn expecting(
     only: Option<Goal>,
     witnesses: Vec<Witness>,
 ) -> Expectation {
-    let mut expected = Expectation::default();
-    expected.violated = violated;
-    expected.only = only;
-    expected.witnesses = witnesses;
-    expected
+    Expectation { violated, only, witnesses }
 }
 
 /// Returns the result that the suite expects of this run. If the suite lacks the run and the rules

@@ -102,7 +102,7 @@ mod tests {
             protocol: "klog".to_owned(),
             faults: vec!["truncate-to-hw".to_owned()],
             added: Vec::new(),
-            bounds: bounds,
+            bounds,
             failures: None,
             wrong_disks: None,
             elections: Elections::USUAL,

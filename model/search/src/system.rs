@@ -291,7 +291,7 @@ impl System {
         match property.checked() {
             Checked::Everywhere => true,
             Checked::If(applies) => applies(&self.bounds),
-            _ => false,
+            Checked::OnRequest => false,
         }
     }
 

@@ -22,12 +22,14 @@ pub use objection_counts as sustains;
 /// given up what an unclean election lost, so that election explains nothing to it (rule W1).
 pub fn checks_of(image: &Image, broker: Node) -> Option<Checks> {
     let history = image.history?;
-    let mut checks = Checks::default();
-    // The broker keeps its committed records of this leader epoch and later, whatever its leader
-    // says. Earlier ones may have been given up by the unclean election.
-    checks.defends_from = Some(if image.is_candidate(broker) { 0 } else { history.unclean_epoch });
-    checks.deletable = history.deletable;
-    checks.had_records = history.had_records;
+    let mut checks = Checks {
+        // The broker keeps its committed records of this leader epoch and later, whatever its
+        // leader says. Earlier ones may have been given up by the unclean election.
+        defends_from: Some(if image.is_candidate(broker) { 0 } else { history.unclean_epoch }),
+        deletable: history.deletable,
+        had_records: history.had_records,
+        ..Checks::default()
+    };
     if image.leader == Some(broker) {
         let start = image.epoch_starts.iter().find(|start| start.epoch == image.leader_epoch);
         checks.awaits_start = history.awaits_start;

@@ -180,7 +180,7 @@ impl Oracle {
         let effect = self.ask(&mut interview, broker, input)?;
         interview.known.insert((broker, input), effect);
 
-        // Another question comes between the two askings, which shows state that is not written out.
+        // A question in between shows any state that the program does not write out.
         let asked = interview.known.len();
         if let Some((broker, input)) = interview.previous.replace((broker, input))
             && (asked <= AUDITED_AT_FIRST || asked.is_multiple_of(AUDIT_INTERVAL))

@@ -37,16 +37,20 @@ pub struct Args {
     format: Format,
 
     /// The number of brokers [default: 3].
-    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=5), help_heading = SIZE)]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=5))]
+    #[arg(help_heading = SIZE)]
     brokers: Option<u8>,
     /// The number of records [default: 1].
-    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=20), help_heading = SIZE)]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=20))]
+    #[arg(help_heading = SIZE)]
     records: Option<u8>,
     /// The number of failures, of all kinds together [default: 1].
-    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=20), help_heading = SIZE)]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=20))]
+    #[arg(help_heading = SIZE)]
     failures: Option<u8>,
     /// How often timers fire, if the replica has any [default: 2 + records + failures].
-    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=50), help_heading = SIZE)]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=50))]
+    #[arg(help_heading = SIZE)]
     timers: Option<u8>,
 
     /// Stop each size after about this many distinct states.
@@ -57,7 +61,8 @@ pub struct Args {
     #[arg(help_heading = LIMITS)]
     max_seconds: Option<u64>,
     /// Stop each size at this depth; the initial state has depth 1.
-    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..), help_heading = LIMITS)]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    #[arg(help_heading = LIMITS)]
     max_depth: Option<u32>,
     /// Stop each size at this memory use, such as 16G.
     #[arg(long, value_name = "SIZE", value_parser = size, help_heading = LIMITS)]

@@ -383,8 +383,7 @@ impl<'a> Validator<'a> {
     /// Checks that every process starts in the model's initial state.
     fn check_start(&mut self, run: &Run, cursor: &mut Cursor) -> Result<(), (Node, Attempt)> {
         let sent = self.walk.in_flight().map(|sent| &sent.envelope).collect();
-        let mut output = WalkOutput::default();
-        output.sent = sent;
+        let output = WalkOutput { sent, ..WalkOutput::default() };
         for node in 0..run.logs.len() as Node {
             self.compare(run, (node, 0), EventKind::Start, &output).map_err(|why| (node, why))?;
         }

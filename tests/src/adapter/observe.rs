@@ -125,13 +125,13 @@ pub(super) fn broker_view<D: Disk>(
 }
 
 fn checks(real: replica::io::Checks) -> Result<Checks, AdapterError> {
-    let mut checks = Checks::default();
-    checks.defends_from = real.defends_from.map(epoch).transpose()?;
-    checks.deletable = real.deletable.map(offset).transpose()?;
-    checks.had_records = real.had_records;
-    checks.awaits_start = real.awaits_start;
-    checks.epoch_start = real.epoch_start.map(offset).transpose()?;
-    Ok(checks)
+    Ok(Checks {
+        defends_from: real.defends_from.map(epoch).transpose()?,
+        deletable: real.deletable.map(offset).transpose()?,
+        had_records: real.had_records,
+        awaits_start: real.awaits_start,
+        epoch_start: real.epoch_start.map(offset).transpose()?,
+    })
 }
 
 pub(super) fn grounds(real: replica::Grounds) -> Result<Grounds, AdapterError> {
@@ -139,7 +139,9 @@ pub(super) fn grounds(real: replica::Grounds) -> Result<Grounds, AdapterError> {
         replica::Grounds::Committed { epoch, hw } => epoch_start(epoch, hw).map(Grounds::Committed),
         replica::Grounds::LogStart(start) => offset(start).map(Grounds::LogStart),
         replica::Grounds::EmptyLog => Ok(Grounds::EmptyLog),
-        other => Err(AdapterError::hidden(format!("it objects with {other:?}"))),
+        replica::Grounds::NewerEpoch(_) => {
+            Err(AdapterError::hidden(format!("it objects with {real:?}")))
+        }
     }
 }
 
@@ -427,14 +429,16 @@ fn history(controller: &Controller) -> Result<Option<History>, AdapterError> {
     // This offset is known exactly if the replay has klog's safeguards. Other traces have no
     // history.
     let Some(deletable) = controller.deletable() else { return Ok(None) };
-    let mut history = History::default();
-    history.unclean_epoch = epoch(controller.unclean_epoch())?;
-    history.has_forked = controller.has_forked();
-    history.deletable = Some(offset(deletable)?);
-    history.had_records = controller.had_records();
-    history.awaits_start = controller.awaits_start();
-    history.reused = controller.epoch_starts().map_or(Ok(0), |starts| offset(starts.reused))?;
-    history.is_choice_pending = controller.is_choice_pending();
+    let mut history = History {
+        unclean_epoch: epoch(controller.unclean_epoch())?,
+        has_forked: controller.has_forked(),
+        deletable: Some(offset(deletable)?),
+        had_records: controller.had_records(),
+        awaits_start: controller.awaits_start(),
+        reused: controller.epoch_starts().map_or(Ok(0), |starts| offset(starts.reused))?,
+        is_choice_pending: controller.is_choice_pending(),
+        ..History::default()
+    };
     if let Some(horizon) = controller.horizon() {
         history.horizon.oldest = epoch(horizon.oldest)?;
         history.horizon.chosen = horizon.chosen.map(epoch).transpose()?;

@@ -348,7 +348,7 @@ fn false_claims_are_refused(traces: impl Iterator<Item = NamedTrace>) {
         let mut trace = named.trace;
         let expected = trace.header.verdict.clone();
         for verdict in ["violated", "holds", "witnessed", "lost"] {
-            trace.header.verdict = verdict.to_owned();
+            trace.header.verdict = verdict.into();
             assert_eq!(
                 check_claim(&mut trace).is_ok(),
                 verdict == expected,
@@ -370,7 +370,7 @@ fn false_claims_are_refused(traces: impl Iterator<Item = NamedTrace>) {
             assert_eq!(error.line, 1, "{}: {error}", named.name);
         }
 
-        trace.header.property = "no-such-row".to_owned();
+        trace.header.property = "no-such-row".into();
         assert!(check_claim(&mut trace).is_err());
     }
 }

@@ -20,7 +20,8 @@ fn format_of(file: &str) -> u64 {
 }
 
 fn formats(files: &[String]) -> Vec<u64> {
-    BTreeSet::from_iter(files.iter().map(|file| format_of(file))).into_iter().collect()
+    let formats: BTreeSet<_> = files.iter().map(|file| format_of(file)).collect();
+    formats.into_iter().collect()
 }
 
 #[test]

@@ -172,7 +172,7 @@ impl Backup {
                 assert_eq!(life, known, "a new connection, without a notice");
             }
             (Some(Bug::ExpectsNothingFromTheDead), _) => {
-                assert!(*epoch > 0 || !self.knows_of_a_restart)
+                assert!(*epoch > 0 || !self.knows_of_a_restart);
             }
             (Some(Bug::ExpectsNoOldMessage), _) => assert!(*epoch >= self.epoch, "an old message"),
             _ => {}
@@ -307,14 +307,14 @@ fn only_the_full_world_has_stale_metadata_and_messages_of_a_dead_process() {
 /// stateright's checker takes every step, so it shows what the sleep sets must not change.
 fn assert_engines_agree(plan: &Plan, bug: Bug, world: u8) {
     let reduced = search(plan, bug, world);
-    let plain = search(&Plan { engine: Engine::Stateright, ..plan.clone() }, bug, world);
+    let whole = search(&Plan { engine: Engine::Stateright, ..plan.clone() }, bug, world);
 
     let figure = |report: &Report| match &report.finding {
         Some(trace) => trace.steps.len() as u64,
         None => report.runs[0].states.unwrap(),
     };
-    assert_eq!(reduced.verdict, plain.verdict, "{bug:?} in {world}");
-    assert_eq!(figure(&reduced), figure(&plain), "{bug:?} in {world}");
+    assert_eq!(reduced.verdict, whole.verdict, "{bug:?} in {world}");
+    assert_eq!(figure(&reduced), figure(&whole), "{bug:?} in {world}");
 }
 
 #[test]

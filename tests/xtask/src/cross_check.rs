@@ -187,8 +187,8 @@ fn compare_all(faults: &[Fault]) -> u8 {
 
 pub fn run(names: &[String]) -> u8 {
     match faults(names) {
-        Ok(named) if named.is_empty() => compare_all(Fault::ALL),
-        Ok(named) => compare_all(&named),
+        Ok(chosen) if chosen.is_empty() => compare_all(Fault::ALL),
+        Ok(chosen) => compare_all(&chosen),
         Err(what) => complain(&what),
     }
 }

@@ -451,7 +451,6 @@ impl Notice {
     /// The notice of every image below metadata version 3.
     pub const NONE: Self = Self { is_relied_on: false, had_unclean_election: false, checks: None };
 
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
     fn is_none(&self) -> bool {
         *self == Self::NONE
     }

@@ -203,7 +203,7 @@ fn answer(verdict: &str, drills: &[Drill]) -> String {
         let drill = orders.iter().find(|drill| !drill.causes.is_empty()).unwrap_or(&orders[0]);
         let lost = match drill.loses {
             Promise::Acknowledged => "an acknowledged record",
-            _ => "a record that a consumer has read",
+            Promise::Read => "a record that a consumer has read",
         };
         let _ = write!(text, "\n{}", wrap("", &format!("{} loses {lost}:", drill.name)));
         text += &steps(drill);

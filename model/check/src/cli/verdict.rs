@@ -185,8 +185,7 @@ mod tests {
     /// produces `NOT_ENOUGH_REPLICAS`.
     fn report(witnesses: &[Witness], limits: &Limits) -> Report {
         let scenario = scenario::by_name("fast-failover").expect("a scenario");
-        let mut expected = Expectation::default();
-        expected.witnesses = witnesses.to_vec();
+        let expected = Expectation { witnesses: witnesses.to_vec(), ..Expectation::default() };
         let job =
             Job::new(scenario.name, Protocol::klog(), scenario.bounds).expected(Some(expected));
         run(&job, limits, &Files::default()).expect("only files can fail")

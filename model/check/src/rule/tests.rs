@@ -336,8 +336,7 @@ fn any_number_of_lines_for_one_rule_live_side_by_side() {
 #[test]
 fn a_line_reads_the_facts_of_the_node_that_decides() {
     let rules = protocol_with("may_propose: target >= min_isr").expect("a line").rules();
-    let mut at = BrokerFacts::default();
-    at.min_isr = Some(2);
+    let at = BrokerFacts { min_isr: Some(2), ..BrokerFacts::default() };
     assert_eq!([1, 2].map(|target| rules.may_propose(false, false, target, at)), [false, true]);
 
     // `leo` and `hw` are own facts of `joins`, whereas `isr` and `min_isr` come from the broker.

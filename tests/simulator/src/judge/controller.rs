@@ -186,7 +186,7 @@ pub fn recover(
         RecoveryInput::Report(report) => {
             election.report(report, &state.shows.image, state.extras.history)?
         }
-        _ => Some(shown.ok_or("a forced election has no leader")?),
+        RecoveryInput::ElectAnyway => Some(shown.ok_or("a forced election has no leader")?),
     };
     let Some(leader) = leader else { return Ok(Vec::new()) };
 

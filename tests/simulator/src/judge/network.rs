@@ -121,7 +121,7 @@ impl Network {
             match (effect, &step.took) {
                 (&ReplicaEffect::SendFetch { to, fetch }, _) => self.fetches.put((to, fetch)),
                 (ReplicaEffect::SendAlterPartition { proposal }, _) => {
-                    self.proposals.put(proposal.clone())
+                    self.proposals.put(proposal.clone());
                 }
                 (
                     ReplicaEffect::AnswerFetch { read: None, .. },

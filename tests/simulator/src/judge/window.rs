@@ -239,7 +239,7 @@ impl Window {
             Grounds::Committed { epoch, hw } => checks::Grounds::Committed(self.entry((epoch, hw))),
             Grounds::LogStart(start) => checks::Grounds::LogStart(self.offsets.small(start)),
             Grounds::EmptyLog => checks::Grounds::EmptyLog,
-            _ => return None,
+            Grounds::NewerEpoch(_) => return None,
         })
     }
 

@@ -447,7 +447,7 @@ impl Shell {
                     broker.batches.extend_from_slice(&payload[..batches.len()]);
                 }
                 ReplicaEffect::Truncate { to } => {
-                    broker.batches.retain(|(batch, _)| batch.next <= to)
+                    broker.batches.retain(|(batch, _)| batch.next <= to);
                 }
                 ReplicaEffect::TruncateFully { .. } => broker.batches.clear(),
                 ReplicaEffect::SendFetch { to, fetch } => broker.fetch = Some((to, fetch)),

@@ -111,6 +111,10 @@ fn every_dependency_comes_from_the_table_of_the_workspace() {
     let mut used = BTreeSet::new();
     for file in files("/Cargo.toml") {
         let manifest = read(&file);
+        // An example with a workspace of its own cannot read the table.
+        if manifest.contains("\n[workspace]\n") {
+            continue;
+        }
         let all = entries(&manifest, "dependencies");
         assert!(!all.is_empty(), "{file} depends on nothing?");
         for (name, value) in all {

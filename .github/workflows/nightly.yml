@@ -21,7 +21,7 @@ jobs:
       matrix:
         stages:
           - workflow rustdoc packages upgrade-older
-          - brokers clients upgrade browser drivers tutorial
+          - brokers clients upgrade browser drivers libraries tutorial
           - engine slow-config slow-model slow-code tasks guides audit walks simulator results kafka
           - mutants planted former-faults
           - counts million

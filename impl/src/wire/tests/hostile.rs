@@ -154,14 +154,10 @@ fn every_corruption_of_one_byte_between_brokers_stays_in_bounds() {
     corrupt(frames.collect(), |_| (0..=u8::MAX).collect());
 }
 
-fn flipped_and_extreme(byte: u8) -> Vec<u8> {
-    (0..8).map(|bit| byte ^ (1 << bit)).chain([0, 0x7f, 0xff]).collect()
-}
-
 #[test]
 #[ignore = "slow"]
 fn every_flipped_bit_and_extreme_byte_stays_in_bounds() {
-    corrupt(frames(), flipped_and_extreme);
+    corrupt(frames(), |byte| (0..8).map(|bit| byte ^ (1 << bit)).chain([0, 0x7f, 0xff]).collect());
 }
 
 /// In bug B109, a decoder allocated gigabytes for a count before it checked the bytes left.
@@ -172,10 +168,8 @@ fn b109_huge_counts_stay_in_bounds_at_every_position() {
 }
 
 #[test]
-fn huge_counts_and_flipped_bits_stay_in_bounds_in_a_sample_of_the_frames() {
-    let sample: Vec<_> = frames().into_iter().step_by(11).collect();
-    plant_huge_counts(sample.clone());
-    corrupt(sample, flipped_and_extreme);
+fn huge_counts_stay_in_bounds_in_a_sample_of_the_frames() {
+    plant_huge_counts(frames().into_iter().step_by(11).collect());
 }
 
 fn plant_huge_counts(frames: Vec<(Vec<u8>, Decode)>) {

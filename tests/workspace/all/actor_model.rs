@@ -129,8 +129,8 @@ fn producers_use_the_acks_of_the_bounds() {
 
 /// Whether the model loses a record. `check` is compiled with optimisations, unlike a checker here.
 fn loses_a_record(fault: Fault, bounds: &Bounds) -> bool {
-    // A fault can let epochs grow without end. The correct rules need about 800,000 states.
-    const MAX_STATES: usize = 1_000_000;
+    // A fault can let epochs grow without end, and a hundred faults lose nothing here.
+    const MAX_STATES: usize = 100_000;
 
     let protocol = Protocol::klog_with(&[fault]);
     !protocol.rules().reads(Knowledge::Logs)

@@ -10,6 +10,7 @@ use levelwise::walks::Random;
 use crate::oracle::{Halted, LINK_CAPACITY};
 use crate::world::{Refusal, State, World};
 
+/// Attempts differ only in their timers, so a replica without any gets one.
 const ATTEMPTS: u64 = 64;
 
 /// The most writes and timers of an attempt, and the most of them that are writes.
@@ -31,7 +32,8 @@ pub struct Recovery {
 
 pub fn recovery(world: &mut World<'_>, state: &State) -> Result<Recovery, Halted> {
     let mut first = None;
-    for seed in 0..ATTEMPTS {
+    let attempts = if world.oracle.wants.timers.is_empty() { 1 } else { ATTEMPTS };
+    for seed in 0..attempts {
         let random = Random::new(seed, 0);
         let mut attempt = Attempt { world, start: state, state: *state, path: vec![], random };
 
@@ -41,13 +43,17 @@ pub fn recovery(world: &mut World<'_>, state: &State) -> Result<Recovery, Halted
             }
             Err(End::Died) => return Ok(Recovery { path: attempt.path, is_stalled: true }),
             Err(End::Halted) => return Err(Halted),
-            Err(End::Overflow) if attempt.has_flooded() => {
+            // Earlier delays may have filled the link, which says nothing against the replica.
+            Err(End::LinkFull) if attempt.began_congested() => {
+                return Ok(Recovery { path: attempt.path, is_stalled: false });
+            }
+            Err(End::LinkFull) => {
                 return Err(world.oracle.fail(&format!(
                     "floods a link: more than {LINK_CAPACITY} messages pile up, although each \
                      link delivers in turn and nothing fails"
                 )));
             }
-            Err(End::Overflow) | Ok(()) => first.get_or_insert(attempt.path),
+            Err(End::VersionsUsedUp) | Ok(()) => first.get_or_insert(attempt.path),
         };
     }
     Ok(Recovery { path: first.unwrap_or_default(), is_stalled: true })
@@ -115,7 +121,8 @@ struct Attempt<'w, 'a> {
 enum End {
     Acknowledged,
     Died,
-    Overflow,
+    LinkFull,
+    VersionsUsedUp,
     Halted,
 }
 
@@ -189,7 +196,8 @@ impl Attempt<'_, '_> {
         let before = self.state;
         self.world.take(&mut self.state, action).map_err(|refusal| match refusal {
             Refusal::Halted => End::Halted,
-            Refusal::Overflow => End::Overflow,
+            Refusal::Overflow if before.image.version == u8::MAX => End::VersionsUsedUp,
+            Refusal::Overflow => End::LinkFull,
         })?;
         if self.state == before && matches!(action, Action::Timer { .. }) {
             return Ok(());
@@ -206,10 +214,8 @@ impl Attempt<'_, '_> {
         Ok(())
     }
 
-    /// Whether an overflow is the replica's own doing, and not that of earlier delays.
-    fn has_flooded(&self) -> bool {
+    fn began_congested(&self) -> bool {
         let mut links = self.start.links.as_flattened().iter();
-        self.state.image.version < u8::MAX
-            && links.all(|link| self.world.queue(*link).len() <= LINK_CAPACITY / 8)
+        links.any(|link| self.world.queue(*link).len() > LINK_CAPACITY / 4)
     }
 }

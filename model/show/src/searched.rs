@@ -230,13 +230,13 @@ pub fn headline(trace: &Trace) -> String {
         Finding::Divergence { .. } => "Two logs DIVERGE in".to_owned(),
         Finding::Death { .. } => "The replica DIES in".to_owned(),
         Finding::Invariant { name, .. } => format!("The invariant {} is VIOLATED in", plain(name)),
-        Finding::Stall { .. } => "The replica STALLS after".to_owned(),
+        // The size includes the writes of the attempt, so it would only mislead.
+        Finding::Stall { after } => {
+            return format!("The replica STALLS after {}.", counted(*after as u64, "steps"));
+        }
     };
-    let steps = match trace.header.finding {
-        Finding::Stall { after } => after,
-        _ => trace.steps.len(),
-    };
-    format!("{what} {}, with {}.", counted(steps as u64, "steps"), size(trace.header.size))
+    let steps = counted(trace.steps.len() as u64, "steps");
+    format!("{what} {steps}, with {}.", size(trace.header.size))
 }
 
 /// What has gone wrong, in a paragraph.
@@ -323,12 +323,20 @@ fn stall(trace: &Trace, after: usize) -> String {
 
 /// What a stalled cluster fails to do.
 pub fn symptom(trace: &Trace) -> String {
-    let has_leader = replicas(trace.end()).iter().any(|replica| replica.role == "leader");
+    let clusters = (0..=trace.steps.len()).map(|steps| trace.after(steps));
+    let highest = clusters.flat_map(|cluster| &cluster.brokers).filter_map(|view| view.leads).max();
+    let has_leader = match &trace.end().controller {
+        Some(metadata) => {
+            let leader = trace.end().brokers.get(usize::from(metadata.leader).wrapping_sub(1));
+            leader.is_some_and(|view| view.leads == Some(metadata.epoch))
+        }
+        None => highest.is_some() && trace.end().brokers.iter().any(|view| view.leads == highest),
+    };
     match &trace.end().controller {
         _ if has_leader => "a new write to the leader gets no `ack`".to_owned(),
         Some(Metadata { leader, epoch, .. }) => {
             format!("b{leader} does not say that it `leads` epoch {epoch}")
         }
-        None => "no broker says that it `leads` the newest epoch".to_owned(),
+        None => "no broker says that it `leads` the highest epoch so far".to_owned(),
     }
 }

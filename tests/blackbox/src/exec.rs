@@ -81,6 +81,7 @@ pub struct Response {
     propose: Option<Proposal>,
     /// The record at each offset of its log. An entry that is no record is 0 or null.
     #[serde(deserialize_with = "Option::deserialize")]
+    #[schemars(with = "Vec<Option<u8>>")]
     log: Option<Vec<Option<u8>>>,
     /// How many of those entries it holds to be committed.
     hw: u8,
@@ -90,11 +91,13 @@ pub struct Response {
 
 impl Subject {
     /// The program that a shell command starts. Unless `shows_stderr`, only an error or a finding
-    /// quotes the last line of its standard error.
-    pub fn exec(command: &str, shows_stderr: bool) -> Self {
+    /// quotes the last line of its standard error. It has two minutes to greet, or `patience` if
+    /// that is less.
+    pub fn exec(command: &str, shows_stderr: bool, patience: Option<Duration>) -> Self {
+        let patience = patience.map_or(GREETING_PATIENCE, |given| given.min(GREETING_PATIENCE));
         let command = command.to_owned();
         let start = move || -> Result<Box<dyn Program>, String> {
-            let (process, greeting) = Process::start(&command, shows_stderr)?;
+            let (process, greeting) = Process::start(&command, shows_stderr, patience)?;
             Ok(Box::new(Remote {
                 command: command.clone(),
                 shows_stderr,
@@ -117,7 +120,11 @@ struct Process {
 }
 
 impl Process {
-    fn start(command: &str, shows_stderr: bool) -> Result<(Self, Greeting), String> {
+    fn start(
+        command: &str,
+        shows_stderr: bool,
+        patience: Duration,
+    ) -> Result<(Self, Greeting), String> {
         let mut command = shell(command);
         let (teller, last_words) = mpsc::channel();
         if !shows_stderr {
@@ -128,7 +135,7 @@ impl Process {
         let pipe = Pipe::spawn(command, ("the replica", MANUAL), None)?;
         let mut process = Self { pipe, last_words, live: BTreeMap::new() };
 
-        match process.pipe.receive::<Greeting>("its greeting", GREETING_PATIENCE) {
+        match process.pipe.receive::<Greeting>("its greeting", patience) {
             Ok(greeting) => greeting.validate().map(|()| (process, greeting)),
             Err(error) => Err(match process.death() {
                 Some(how) => format!("the replica did not greet, but {how}; check its command"),
@@ -274,7 +281,11 @@ impl Remote {
         let question = self.question(broker, state, input);
         let mut process = match self.process.take() {
             Some(process) => process,
-            None => Process::start(&self.command, self.shows_stderr).map_err(Trouble::Broken)?.0,
+            None => {
+                Process::start(&self.command, self.shows_stderr, GREETING_PATIENCE)
+                    .map_err(Trouble::Broken)?
+                    .0
+            }
         };
         let response = match process.pipe.ask(&question, PATIENCE) {
             Ok(_) if process.pipe.has_said_more() => {

@@ -128,7 +128,7 @@ fn bit(from: Node, to: Node) -> u32 {
 }
 
 fn is_stalled(world: &mut World<'_>, state: &State) -> Result<bool, Halted> {
-    Ok(is_at_rest(world, state)? && recovery(world, state)?.is_stalled)
+    Ok(is_at_rest(world, state)? && recovery(world, state)?.has_failed)
 }
 
 struct Search<'a> {

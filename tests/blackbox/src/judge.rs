@@ -14,7 +14,15 @@ use smallvec::SmallVec;
 use crate::world::{State, World};
 
 /// What an invariant can read of a replica, and of the controller if there is one.
-const SHOWN: [&str; 5] = ["broker.log", "broker.hw", "broker.leads", "broker.epoch", "committed"];
+const SHOWN: [&str; 7] = [
+    "broker.id",
+    "broker.log",
+    "broker.leo",
+    "broker.hw",
+    "broker.leads",
+    "broker.epoch",
+    "committed",
+];
 const OF_CONTROLLER: [&str; 4] =
     ["controller.leader", "controller.epoch", "controller.partition_epoch", "controller.isr"];
 
@@ -63,18 +71,7 @@ impl<'a> Judge<'a> {
         before: Option<&State>,
         state: &State,
     ) -> Option<Finding> {
-        let mut views = SmallVec::<[&View; MOST_BROKERS]>::new();
-        for id in world.ids() {
-            let broker = world.broker(state, id);
-            if let Some(how) = &broker.death {
-                return Some(Finding::Death { broker: id, how: how.to_string() });
-            }
-            views.push(&broker.view);
-        }
-
-        loss(world, state)
-            .or_else(|| divergence(&views))
-            .or_else(|| self.violation(world, before, state))
+        built_in_finding(world, state).or_else(|| self.violation(world, before, state))
     }
 
     fn violation(
@@ -112,6 +109,19 @@ impl<'a> Judge<'a> {
         }
         of_value(&(views, state.image, state.acks), 0)
     }
+}
+
+pub fn built_in_finding(world: &World<'_>, state: &State) -> Option<Finding> {
+    let mut views = SmallVec::<[&View; MOST_BROKERS]>::new();
+    for id in world.ids() {
+        let broker = world.broker(state, id);
+        if let Some(how) = &broker.death {
+            return Some(Finding::Death { broker: id, how: how.to_string() });
+        }
+        views.push(&broker.view);
+    }
+
+    loss(world, state).or_else(|| divergence(&views))
 }
 
 fn loss(world: &World<'_>, state: &State) -> Option<Finding> {

@@ -9,6 +9,7 @@
 //! | file | job |
 //! |---|---|
 //! | `plan.rs` | decides what to search, and gives the verdict |
+//! | `replay.rs` | takes a recorded trace again |
 //! | `exhaust.rs`, `walks.rs` | search one size, breadth first or at random |
 //! | `script.rs` | follows, shortens and records a path |
 //! | `judge.rs`, `recovery.rs` | say whether a state is wrong, or stalled |
@@ -23,6 +24,7 @@ mod oracle;
 mod plan;
 mod program;
 mod recovery;
+mod replay;
 mod replica;
 mod report;
 mod script;
@@ -33,9 +35,9 @@ pub use klog_show::predicate::Invariant;
 pub use klog_trace::searched::{Ack, Finding, Metadata, Size, Trace, View, Wants};
 pub use plan::{Engine, Plan};
 pub use program::{Input, Letter, Output, Proposal, Subject};
+pub use replay::{Replayed, replay};
 pub use replica::Replica;
-pub use report::{Replayed, Report, Run, Verdict, told};
-pub use script::replay;
+pub use report::{Report, Run, Verdict, told};
 
 /// Explores every state of this size. `new` creates the broker with a given id.
 ///

@@ -40,8 +40,15 @@ pub struct Broker {
 #[derive(PartialEq, Hash)]
 pub struct Given {
     pub input: Input<Print>,
-    /// For a message, a hash of its text without the numbers.
+    /// See [`shape_of`]. Any input but a message has 0.
     pub shape: u64,
+}
+
+/// A hash of a message's text without its numbers.
+pub fn shape_of(body: &Value) -> u64 {
+    let mut text = body.to_string();
+    text.retain(|c| !c.is_ascii_digit());
+    of_value(&text, 0)
 }
 
 /// An [`Output`] whose messages are the inputs of their receivers.
@@ -259,10 +266,8 @@ impl Oracle {
         for receiver in 1..=self.count {
             for &Letter { to, body } in output.send.iter().filter(|letter| letter.to == receiver) {
                 let number = messages.entry((from, body)).or_insert_with(|| {
-                    let mut text = program.body(body).to_string();
-                    text.retain(|c| !c.is_ascii_digit());
                     let input = Input::Message { from, body };
-                    self.inputs.intern(Given { input, shape: of_value(&text, 0) })
+                    self.inputs.intern(Given { input, shape: shape_of(&program.body(body)) })
                 });
                 send.push((to, *number));
             }

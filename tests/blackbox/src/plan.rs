@@ -120,13 +120,25 @@ enum Stop {
 }
 
 impl Plan {
+    /// An invariant that names a broker says nothing about a cluster without it.
+    fn admits(&self, brokers: Node) -> bool {
+        let parse = |invariant: &Invariant| {
+            Invariant::parse(&format!("{}: {invariant}", invariant.name()), brokers)
+        };
+        self.invariants.iter().all(|invariant| parse(invariant).is_ok())
+    }
+
     /// Searches, and tells `status` how far it has come. An error is one line for the user.
     pub fn search(&self, subject: &Subject, status: &dyn Fn(String)) -> Result<Report, String> {
-        let brokers = self.size.map_or(3, |size| size.brokers);
+        let fewest = (3..=MOST_BROKERS as Node).find(|brokers| self.admits(*brokers)).unwrap_or(3);
+        let first = self.size.unwrap_or(Size::of(fewest, 1, 1));
+        let brokers = first.brokers;
         if !(1..=MOST_BROKERS).contains(&brokers.into()) {
             return Err(format!("a cluster has 1 to {MOST_BROKERS} brokers, not {brokers}"));
         }
+        status("waiting for the greeting, which the replica must flush".to_owned());
         let oracle = Arc::new(Oracle::start(subject, brokers)?);
+        status("starting".to_owned());
         for invariant in &self.invariants {
             require_shown(invariant, &oracle.wants)?;
         }
@@ -141,7 +153,7 @@ impl Plan {
             is_silent: false,
             has_acknowledged: false,
         };
-        let (verdict, finding) = match search.run() {
+        let (verdict, finding) = match search.run(first) {
             Break(Stop::Error(error)) => return Err(error),
             Break(Stop::Found(trace)) => (Verdict::Failed, Some(*trace)),
             Break(Stop::Late) => (Verdict::Incomplete("the time is up".into()), None),
@@ -173,16 +185,15 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn run(&mut self) -> ControlFlow<Stop, Verdict> {
+    fn run(&mut self, first: Size) -> ControlFlow<Stop, Verdict> {
         let started = Instant::now();
-        let first = self.plan.size.unwrap_or(Size::of(3, 1, 1));
         let (setting, start) = self.open(first, None)?;
         if setting.judge().finding(&setting.world(), None, &start).is_some() {
             return self.report(&setting, &Way::Violation(Vec::new()), true);
         }
 
         let calm = answered(&setting, recovery(&mut setting.world(), &start))?;
-        if calm.is_stalled {
+        if calm.has_failed {
             return self.search_silent(&setting);
         }
 
@@ -203,7 +214,7 @@ impl Search<'_> {
         }
 
         self.is_silent = true;
-        self.walk(self.plan.size.unwrap_or(Size::of(3, 3, 4)), SHARE, None)?;
+        self.walk(self.plan.size.unwrap_or(Size::of(setting.size.brokers, 3, 4)), SHARE, None)?;
         if self.has_acknowledged {
             return Break(Stop::Found(trace.into()));
         }
@@ -280,16 +291,8 @@ impl Search<'_> {
         sizes.extend(
             GROWING.map(|(brokers, records, failures)| Size::of(brokers, records, failures)),
         );
-        sizes.retain(|size| self.admits(size.brokers));
+        sizes.retain(|size| self.plan.admits(size.brokers));
         sizes
-    }
-
-    /// An invariant that names a broker says nothing about a cluster without it.
-    fn admits(&self, brokers: Node) -> bool {
-        let parse = |invariant: &Invariant| {
-            Invariant::parse(&format!("{}: {invariant}", invariant.name()), brokers)
-        };
-        self.plan.invariants.iter().all(|invariant| parse(invariant).is_ok())
     }
 
     /// Each size gets its share of the work, and of the time until the end.
@@ -300,7 +303,7 @@ impl Search<'_> {
             let own_end = end.map(|end| now + (end - now) * shares / shares_left);
             shares_left -= shares;
 
-            if self.admits(brokers) {
+            if self.plan.admits(brokers) {
                 let size = Size { brokers, records, failures, timers: TIMERS_OF_A_WALK };
                 self.walk(size, u64::from(shares) * share, own_end)?;
             }
@@ -385,7 +388,10 @@ impl Search<'_> {
         walked?;
         answered(&setting, Ok(()))?;
         if let Some(way) = &found.way {
-            let is_shortest = setting.oracle.halt().is_none() && found.left_out == 0;
+            // stateright keeps the last of its discoveries, which need not be a shortest one.
+            let is_shortest = setting.oracle.halt().is_none()
+                && found.left_out == 0
+                && self.plan.engine != Engine::Stateright;
             return self.report(&setting, way, is_shortest && matches!(way, Way::Violation(_)));
         }
         if found.bound.is_some() {

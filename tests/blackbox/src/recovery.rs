@@ -7,6 +7,7 @@ use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::searched::Action;
 use levelwise::walks::Random;
 
+use crate::judge::built_in_finding;
 use crate::oracle::{Halted, LINK_CAPACITY};
 use crate::world::{Refusal, State, World};
 
@@ -26,8 +27,8 @@ const CYCLE: usize = 64;
 /// An attempt that shows whether a state is stalled.
 pub struct Recovery {
     pub path: Vec<Action>,
-    /// Whether every attempt has failed, or a broker has died in this one.
-    pub is_stalled: bool,
+    /// Whether every attempt has failed, or this one has met a death, a loss or a divergence.
+    pub has_failed: bool,
 }
 
 pub fn recovery(world: &mut World<'_>, state: &State) -> Result<Recovery, Halted> {
@@ -39,13 +40,13 @@ pub fn recovery(world: &mut World<'_>, state: &State) -> Result<Recovery, Halted
 
         match attempt.run() {
             Err(End::Acknowledged) => {
-                return Ok(Recovery { path: attempt.path, is_stalled: false });
+                return Ok(Recovery { path: attempt.path, has_failed: false });
             }
-            Err(End::Died) => return Ok(Recovery { path: attempt.path, is_stalled: true }),
+            Err(End::Wrong) => return Ok(Recovery { path: attempt.path, has_failed: true }),
             Err(End::Halted) => return Err(Halted),
             // Earlier delays may have filled the link, which says nothing against the replica.
             Err(End::LinkFull) if attempt.began_congested() => {
-                return Ok(Recovery { path: attempt.path, is_stalled: false });
+                return Ok(Recovery { path: attempt.path, has_failed: false });
             }
             Err(End::LinkFull) => {
                 return Err(world.oracle.fail(&format!(
@@ -56,7 +57,7 @@ pub fn recovery(world: &mut World<'_>, state: &State) -> Result<Recovery, Halted
             Err(End::VersionsUsedUp) | Ok(()) => first.get_or_insert(attempt.path),
         };
     }
-    Ok(Recovery { path: first.unwrap_or_default(), is_stalled: true })
+    Ok(Recovery { path: first.unwrap_or_default(), has_failed: true })
 }
 
 /// Whether a state is at the end of what happens by itself: either nothing is left to deliver, or
@@ -120,7 +121,7 @@ struct Attempt<'w, 'a> {
 /// What ends an attempt early.
 enum End {
     Acknowledged,
-    Died,
+    Wrong,
     LinkFull,
     VersionsUsedUp,
     Halted,
@@ -204,8 +205,8 @@ impl Attempt<'_, '_> {
         }
         self.path.push(action);
 
-        if action.broker().is_some_and(|id| self.world.broker(&self.state, id).death.is_some()) {
-            return Err(End::Died);
+        if built_in_finding(self.world, &self.state).is_some() {
+            return Err(End::Wrong);
         }
         let newest = self.world.acks(&self.state).last();
         if newest.is_some_and(|ack| ack.record > self.start.records) {

@@ -64,17 +64,6 @@ pub struct Run {
     pub seconds: f64,
 }
 
-/// The result of [`replay`](crate::replay).
-#[derive(Clone, Debug, Serialize)]
-pub struct Replayed {
-    /// How many steps the trace has.
-    pub steps: usize,
-    /// How many of them the replica has taken. It did not enable the others.
-    pub taken: usize,
-    /// What is wrong in those steps, or when they are followed by a calm run.
-    pub finding: Option<Trace>,
-}
-
 impl Run {
     pub(crate) fn new(size: Size, result: &'static str, started: Instant) -> Self {
         Self {

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use klog_show::predicate::Invariant;
 use klog_trace::searched::{Action, FORMAT, Finding, Header, Sent, Size, Step, Trace};
 
-use crate::judge::{Judge, require_shown};
+use crate::judge::Judge;
 use crate::oracle::{Effect, Halted, Oracle};
-use crate::program::{Input, Subject};
+use crate::program::Input;
 use crate::recovery::recovery;
-use crate::report::Replayed;
 use crate::world::{Refusal, State, World};
 
 /// A stall's trace shows at most this many steps of a failed attempt.
@@ -35,10 +34,10 @@ pub enum Way {
 }
 
 /// The steps of a script that were taken, up to the first finding.
-struct Followed {
-    path: Vec<Action>,
-    state: State,
-    finding: Option<Finding>,
+pub struct Followed {
+    pub path: Vec<Action>,
+    pub state: State,
+    pub finding: Option<Finding>,
 }
 
 impl Setting {
@@ -67,7 +66,7 @@ impl Setting {
         Self { size, ..self.clone() }
     }
 
-    fn follow(&self, script: &[Action]) -> Result<Followed, Halted> {
+    pub fn follow(&self, script: &[Action]) -> Result<Followed, Halted> {
         self.follow_in(&mut self.world(), script)
     }
 
@@ -97,8 +96,6 @@ impl Setting {
             Way::Stall(path) => self.with_attempt(path)?,
         };
 
-        let mut world = self.world();
-        let mut state = self.start()?;
         let header = Header {
             search: FORMAT,
             size: self.needed_by(&path).size,
@@ -107,17 +104,23 @@ impl Setting {
             finding: finding.expect("the way leads to a finding"),
             shortest,
             steps: path.len(),
-            start: world.cluster(&state),
+            start: self.world().cluster(&self.start()?),
         };
+        Ok(Trace { header, steps: self.steps(&path)? })
+    }
 
+    /// What is said and shown along a path.
+    pub fn steps(&self, path: &[Action]) -> Result<Vec<Step>, Halted> {
+        let mut world = self.world();
+        let mut state = self.start()?;
         let mut steps = Vec::new();
-        for action in path {
+        for &action in path {
             world.transcript = Some(Vec::new());
             world.take(&mut state, action).map_err(|_| Halted)?;
             let transcript = world.transcript.take().unwrap_or_default();
             steps.push(step(&world, action, &transcript, &state)?);
         }
-        Ok(Trace { header, steps })
+        Ok(steps)
     }
 
     /// Extends the path to a stall by a failed attempt. That may show something worse.
@@ -194,60 +197,4 @@ fn step(
         }
     }
     Ok(step)
-}
-
-/// Takes the steps of a trace on a replica, as far as it allows them. It must then still be able to
-/// acknowledge a record. An error is one line for the user.
-pub fn replay(subject: &Subject, trace: &Trace) -> Result<Replayed, String> {
-    let Header { size, kind_world, .. } = trace.header;
-    let oracle = Arc::new(Oracle::start(subject, size.brokers)?);
-
-    let mut invariants = Vec::new();
-    if let Finding::Invariant { name, expression } = &trace.header.finding {
-        let invariant = Invariant::parse(&format!("{name}: {expression}"), size.brokers);
-        let invariant = invariant.map_err(|error| format!("its invariant: {}", error.message))?;
-        require_shown(&invariant, &oracle.wants)?;
-        invariants.push(invariant);
-    }
-    if oracle.wants != trace.header.wants {
-        return Err("the replica's greeting asks for another world than the trace has; search it \
-                    again with --record"
-            .into());
-    }
-
-    let steps = match trace.header.finding {
-        Finding::Stall { after } => after,
-        _ => trace.steps.len(),
-    };
-    let script: Vec<Action> = trace.steps[..steps].iter().map(|step| step.action).collect();
-    let setting = Setting { oracle, size, is_kind: kind_world, invariants };
-
-    let replayed = setting.replay(&script);
-    setting.oracle.is_sound()?;
-    Ok(replayed.unwrap_or_else(|Halted| unreachable!("a replay has no limits")))
-}
-
-impl Setting {
-    fn replay(&self, script: &[Action]) -> Result<Replayed, Halted> {
-        let Followed { path, state, finding } = self.follow(script)?;
-        let finding = match finding {
-            Some(_) => Some(self.record(&Way::Violation(path.clone()), false)?),
-            None => self.aftermath(&path, &state)?,
-        };
-        Ok(Replayed { steps: script.len(), taken: path.len(), finding })
-    }
-
-    /// A replica that needs more steps for the same loss has it once everything has arrived.
-    fn aftermath(&self, path: &[Action], state: &State) -> Result<Option<Trace>, Halted> {
-        let attempt = recovery(&mut self.world(), state)?;
-        let whole = [path, &attempt.path].concat();
-        let setting = self.needed_by(&whole);
-
-        let way = match setting.follow(&whole)? {
-            Followed { path, finding: Some(_), .. } => Way::Violation(path),
-            _ if attempt.is_stalled => Way::Stall(path.to_vec()),
-            _ => return Ok(None),
-        };
-        setting.record(&way, false).map(Some)
-    }
 }

@@ -123,6 +123,11 @@ impl<'a> Walker<'a> {
         walker
     }
 
+    /// Leaves landmarks along a path that has no finding.
+    pub fn learn(&mut self, path: &[Action]) {
+        _ = self.follow(path);
+    }
+
     /// Takes one walk. Returns its path if it has found a violation.
     pub fn walk(&mut self) -> Result<Option<Way>, Halted> {
         let ending = self.wander();
@@ -139,7 +144,7 @@ impl<'a> Walker<'a> {
         if self.seeks_stalls
             && self.stall.is_none()
             && self.random.one_in(RECOVERY_INTERVAL)
-            && recovery(&mut self.world, &self.trail.state)?.is_stalled
+            && recovery(&mut self.world, &self.trail.state)?.has_failed
         {
             self.stall = Some(Way::Stall(self.trail.path.clone()));
         }

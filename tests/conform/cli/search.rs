@@ -103,7 +103,8 @@ fn search(args: &Args) -> Result<u8, String> {
     if let Some(folder) = &args.record {
         fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
     }
-    let report = plan.search(&Subject::exec(&args.exec, false), &progress::status)?;
+    let subject = Subject::exec(&args.exec, false, args.max_seconds.map(Duration::from_secs));
+    let report = plan.search(&subject, &progress::status)?;
 
     let saved = match (&args.record, &report.finding) {
         (Some(folder), Some(trace)) => Some(save(folder, trace)),

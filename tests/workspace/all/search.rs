@@ -20,6 +20,7 @@ enum Bug {
     /// After a break, the brokers exchange messages for ever, and serve no writes.
     Bickers,
     Floods,
+    KeepsOneRecord,
     AcknowledgesAnother,
     /// These are no bugs, but assertions about the world.
     ExpectsFreshMetadata,
@@ -78,6 +79,9 @@ impl Replica for Backup {
             }
             Input::Produce { record } if !self.is_bickering => {
                 self.log.push(record);
+                if self.has(Bug::KeepsOneRecord) {
+                    self.log.fill(record);
+                }
                 self.copy(output);
             }
             Input::Message { from, body } => self.receive(from, body, output),
@@ -361,6 +365,28 @@ fn a_trace_fails_on_its_bug_and_passes_on_the_fix() {
         assert_eq!(again.header.finding, trace.header.finding);
         assert!(replay(&subject(Bug::None, 0), &trace).unwrap().finding.is_none(), "{bug:?}");
     }
+}
+
+#[test]
+fn a_trace_still_fails_if_its_steps_no_longer_fit_the_bug() {
+    let mut trace = search(&plan(2, 1, 1), Bug::CommitsAlone, 0).finding.unwrap();
+    trace.steps.swap(0, 1);
+
+    let replayed = replay(&subject(Bug::CommitsAlone, 0), &trace).unwrap();
+    assert!(replayed.taken < replayed.steps && replayed.finding.is_some(), "{replayed:?}");
+    assert!(replay(&subject(Bug::None, 0), &trace).unwrap().finding.is_none());
+}
+
+#[test]
+fn a_loss_beyond_the_size_is_reported_if_the_search_comes_across_it() {
+    assert_eq!(outcome(&plan(2, 1, 0), Bug::KeepsOneRecord, 0), "acknowledged-survives");
+}
+
+#[test]
+fn an_invariant_is_not_judged_in_a_cluster_without_its_broker() {
+    let invariants = vec![Invariant::parse("fourth: b4.hw <= b4.leo", 5).unwrap()];
+    let plan = Plan { invariants, ..Plan::default() };
+    assert_eq!(outcome(&plan, Bug::CommitsAlone, 0), "acknowledged-survives");
 }
 
 #[test]

@@ -21,7 +21,7 @@ impl Setting {
             }
             Way::Stall(path) => Way::Stall(self.cut(path, |world, followed| {
                 followed.finding.is_none()
-                    && recovery(world, &followed.state).is_ok_and(|tried| tried.is_stalled)
+                    && recovery(world, &followed.state).is_ok_and(|tried| tried.has_failed)
             })),
         }
     }

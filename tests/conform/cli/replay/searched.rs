@@ -18,7 +18,7 @@ pub fn is_searched(path: &Path) -> bool {
 }
 
 pub fn run(command: &str, paths: &[PathBuf], format: Format) -> Result<u8, String> {
-    let subject = Subject::exec(command, true);
+    let subject = Subject::exec(command, true, None);
     let mut text = String::new();
     let mut cases = Vec::new();
     let mut replays = Vec::new();
@@ -56,11 +56,15 @@ fn replay_file(subject: &Subject, path: &Path) -> Result<Replayed, String> {
     replay(subject, &Trace::from_bytes(&bytes)?)
 }
 
-fn extent(&Replayed { steps, taken, .. }: &Replayed) -> String {
+fn extent(&Replayed { steps, taken, walks, .. }: &Replayed) -> String {
     let all = counted(steps as u64, "steps");
     let took = match steps - taken {
         0 => format!("all {all}"),
         skipped => format!("{taken} of the {all}, and did not enable the other {skipped}"),
     };
-    format!("The replica took {took}. It then acknowledged a new record, and nothing was wrong.")
+    let near = match walks {
+        0 => String::new(),
+        _ => format!(" Its steps differ from the trace's, so {walks} walks went near them too."),
+    };
+    format!("The replica took {took}, and then acknowledged a new record.{near} Nothing was wrong.")
 }

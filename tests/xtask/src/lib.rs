@@ -5,6 +5,8 @@
 // Replaces the implementation with a copy whose mutants can be switched on at run time.
 #[cfg(feature = "mutants")]
 extern crate klog_mutated as klog;
+#[cfg(feature = "mutants")]
+extern crate klog_mutated as klog_core;
 
 // Generated files.
 pub mod core_set;

@@ -38,6 +38,9 @@ enum Task {
     /// Switch on each mutant of the real code, and report which checks kill it.
     #[cfg(feature = "mutants")]
     Mutants(xtask::mutants::command::Args),
+    /// Count the mutants of the real code that the search of replica.rs catches without a model.
+    #[cfg(feature = "mutants")]
+    SearchedMutants,
 
     /// Mutate each rule of the model, and report which check kills each mutant.
     RuleMutants(rule_mutants::command::Args),
@@ -79,6 +82,8 @@ fn main() -> ExitCode {
         Task::Corrupt(args) => during(|| corrupt::command::run(&args)),
         #[cfg(feature = "mutants")]
         Task::Mutants(args) => during(|| xtask::mutants::command::run(&args)),
+        #[cfg(feature = "mutants")]
+        Task::SearchedMutants => xtask::mutants::searched::run(),
 
         Task::RuleMutants(args) => {
             let interrupted = Arc::default();

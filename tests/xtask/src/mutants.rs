@@ -3,13 +3,14 @@
 //! Each fault of the model that the implementation can have is written a second time, from its
 //! description, as a mutant in `impl/mutated`. [`kill`] finds which checks kill each mutant.
 //! [`bugs`] checks that a mutant reproduces the faulty model's trace, down to the lost record.
-//! [`reasons`] lists the exceptions.
+//! [`reasons`] lists the exceptions. [`searched`] asks the same of the search without a model.
 
 pub mod bugs;
 pub mod command;
 pub mod kill;
 pub mod reasons;
 pub mod report;
+pub mod searched;
 
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};

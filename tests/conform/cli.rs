@@ -29,8 +29,8 @@ use shared::{INTERNAL, USAGE};
 
 /// The commands that `--help` describes.
 const COMMON: [&str; 4] = ["search", "replay", "drill", "kafka"];
-/// conform checks that real code does what the model of log replication does. It runs the model's
-/// traces on klog (replica.rs) or on Apache Kafka, and compares their state after every step.
+/// conform checks real code. It searches your own replica for a lost record, and runs the model's
+/// traces on klog (replica.rs) or on Apache Kafka, comparing their state after every step.
 #[derive(Debug, Parser)]
 #[command(name = "conform", version, after_help = help::CONFORM, arg_required_else_help = true)]
 pub struct Args {

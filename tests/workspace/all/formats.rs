@@ -468,7 +468,7 @@ fn the_trace_schema_knows_every_key_of_the_committed_traces() {
     }
     let text = read(TRACE_SCHEMA);
     let mut keys = std::collections::BTreeSet::new();
-    let others = ["/drills.jsonl", "-logs/", "/seeds/"];
+    let others = ["/drills.jsonl", "-logs/", "/seeds/", "/searched-"];
     let is_trace = |file: &String| !others.iter().any(|part| file.contains(part));
     for file in files(".jsonl").into_iter().filter(is_trace) {
         for line in read(&file).lines() {

@@ -55,13 +55,14 @@ fn check_pages(command: &str) -> usize {
 #[test]
 fn every_page_says_what_the_command_is_and_fits_a_screen_with_its_own_examples() {
     // The numbers of pages show that no subcommand was skipped.
-    assert_eq!((check_pages("conform"), check_pages("klog")), (12, 29));
+    assert_eq!((check_pages("conform"), check_pages("klog")), (13, 29));
 }
 
 #[test]
 fn the_help_lists_only_the_commands_of_users() {
     let page = run("conform", &["help"]).out;
-    let users = ["replay", "drill", "edges", "simulate", "explore", "accept", "chaos", "kafka"];
+    let users =
+        ["search", "replay", "drill", "edges", "simulate", "explore", "accept", "chaos", "kafka"];
     assert_eq!(listed(&page, "Commands:"), users);
     let kafka = run("conform", &["kafka", "--help"]).out;
     assert_eq!(listed(&kafka, "Commands:"), ["lose", "replay", "walk"]);
@@ -69,7 +70,7 @@ fn the_help_lists_only_the_commands_of_users() {
 
 #[test]
 fn the_short_help_describes_a_few_commands_and_names_the_others() {
-    for (program, first) in [("check", "run"), ("conform", "replay"), ("klog", "cluster")] {
+    for (program, first) in [("check", "run"), ("conform", "search"), ("klog", "cluster")] {
         let [short, whole] = ["--help", "help"].map(|word| run(program, &[word]).out);
         let mut named = commands(&short);
         let mut all = commands(&whole);

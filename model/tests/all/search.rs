@@ -345,8 +345,10 @@ fn versions() -> Vec<Protocol> {
 
 fn every_protocol() -> Vec<Protocol> {
     let versions = LADDER.iter().filter_map(|&(name, ..)| Protocol::by_name(name));
-    // Under this fault, even the small scenarios have infinitely many states.
-    let finite = Fault::ALL.iter().filter(|fault| **fault != Fault::ElectInactiveLastLeader);
+    // Under these faults, even the small scenarios have infinitely many states. With the second,
+    // the leader proposes a fenced follower for ever, and each refusal raises the partition epoch.
+    let endless = [Fault::ElectInactiveLastLeader, Fault::JoinAtHwWhileFenced];
+    let finite = Fault::ALL.iter().filter(|fault| !endless.contains(fault));
     let faults = finite.map(|fault| Protocol::klog_with(&[*fault]));
     versions.chain(faults).collect()
 }

@@ -7,12 +7,13 @@ use klog_trace::searched::{Action, Finding, Header, Step, Trace};
 use levelwise::walks::Random;
 use serde::Serialize;
 
-use crate::judge::require_shown;
+use crate::judge::{built_in_finding, require_shown};
 use crate::oracle::{Halted, Oracle, shape_of};
 use crate::program::Subject;
 use crate::recovery::recovery;
-use crate::script::{Followed, Setting, Way};
+use crate::script::{Followed, Setting, Way, try_step};
 use crate::walks::Walker;
+use crate::world::BREAK;
 
 /// How many walks go near a trace that the replica does not follow exactly.
 const WALKS: u64 = 3_000;
@@ -61,8 +62,8 @@ pub fn replay(subject: &Subject, trace: &Trace) -> Result<Replayed, String> {
 fn take_again(setting: &Setting, recorded: &[Step]) -> Result<Replayed, Halted> {
     let script: Vec<Action> = recorded.iter().map(|step| step.action).collect();
     let setting = setting.needed_by(&script);
-    let Followed { path, state, finding } = setting.follow(&script)?;
-    let taken = path.len();
+    let (aligned, taken) = align(&setting, recorded)?;
+    let Followed { path, state, finding } = setting.follow(&aligned)?;
     let mut walks = 0;
 
     let mut way = if finding.is_some() {
@@ -71,7 +72,7 @@ fn take_again(setting: &Setting, recorded: &[Step]) -> Result<Replayed, Halted> 
         recovery(&mut setting.world(), &state)?.has_failed.then(|| Way::Stall(path.clone()))
     };
 
-    // One more message on a link is enough to disarm a script, although the bug is still there.
+    // Other messages can disarm a script, although the bug is still there.
     if way.is_none() && shapes(&setting.steps(&path)?) != shapes(recorded) {
         let mut walker = Walker::new(&setting, setting.start()?, Random::new(0, 0));
         walker.learn(&path);
@@ -84,6 +85,40 @@ fn take_again(setting: &Setting, recorded: &[Step]) -> Result<Replayed, Halted> 
 
     let finding = way.map(|way| setting.record(&way, false)).transpose()?;
     Ok(Replayed { steps: script.len(), taken, walks, finding })
+}
+
+/// Takes the recorded steps that are enabled. Where other messages have come before the recorded
+/// one on its link, they are delivered first. Returns the path, and how many recorded steps it has.
+fn align(setting: &Setting, recorded: &[Step]) -> Result<(Vec<Action>, usize), Halted> {
+    let mut world = setting.world();
+    let mut state = setting.start()?;
+    let mut path = Vec::new();
+    let mut taken = 0;
+
+    for step in recorded {
+        let mut actions = vec![step.action];
+        if let (Action::Deliver { from, to, place: 0 }, Some(body)) = (step.action, &step.message) {
+            let open =
+                world.queue(state.link(from, to)).iter().take_while(|input| **input != BREAK);
+            let mut shapes = open.map(|input| setting.oracle.inputs.get(*input).value.shape);
+            let before = shapes.position(|shape| shape == shape_of(body)).unwrap_or(0);
+            actions = actions.repeat(before + 1);
+        }
+
+        let steps = path.len();
+        for action in actions {
+            let Some(after) = try_step(&mut world, &state, action)? else { break };
+            state = after;
+            path.push(action);
+            if built_in_finding(&world, &state).is_some() {
+                return Ok((path, taken + 1));
+            }
+        }
+        if path.len() > steps {
+            taken += 1;
+        }
+    }
+    Ok((path, taken))
 }
 
 /// The shape of the message that each step delivers.

@@ -58,10 +58,7 @@ fn replay_file(subject: &Subject, path: &Path) -> Result<Replayed, String> {
 
 fn extent(&Replayed { steps, taken, walks, .. }: &Replayed) -> String {
     let all = counted(steps as u64, "steps");
-    let took = match steps - taken {
-        0 => format!("all {all}"),
-        skipped => format!("{taken} of the {all}, and did not enable the other {skipped}"),
-    };
+    let took = if taken == steps { format!("all {all}") } else { format!("{taken} of the {all}") };
     let near = match walks {
         0 => String::new(),
         _ => format!(" Its steps differ from the trace's, so {walks} walks went near them too."),

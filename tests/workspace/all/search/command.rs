@@ -127,6 +127,11 @@ fn the_bug_of_the_manual_is_found_recorded_and_replayed() {
     let replay = |command: &str| run("conform", &["replay", &traces, "--exec", command]).code;
     assert_eq!(replay(&buggy), Some(17));
     assert_eq!(replay(&format!("python3 {BACKUP}")), Some(0));
+
+    // A harmless message before each copy neither hides the bug nor counts as one.
+    let hello = ("send += [", r#"send += [{"to": to, "body": {}} for to in backups] + ["#);
+    assert_eq!(replay(&changed(&[ANY_EPOCH, hello]).1), Some(17));
+    assert_eq!(replay(&changed(&[hello]).1), Some(0));
     assert_eq!(run("conform", &["replay", &traces]).code, Some(2));
 }
 

@@ -30,9 +30,9 @@ const LARGE: [&str; 9] = [
     "--max-depth",
     "18",
 ];
-/// A search that needs more memory than [`LITTLE`], and violates nothing. A checkpoint would turn
-/// its symmetry off.
-const SAFE: [&str; 4] = ["run", "--scenario", "wrong-disk", "--no-symmetry"];
+/// A search that needs more memory than [`LITTLE`], and violates nothing. A checkpoint or a spill
+/// would turn its symmetry off, and choose this engine.
+const SAFE: [&str; 5] = ["run", "--scenario", "wrong-disk", "--no-symmetry", "--engine=levelwise"];
 const SMALL: [&str; 5] = ["run", "--scenario", "fast-failover", "--protocol", "kafka-0.11"];
 
 /// Returns `arguments` followed by `more`.

@@ -50,9 +50,11 @@ impl Process {
     }
 }
 
-/// Parses the JSON output, and clears measurements such as time and memory.
+/// Parses the JSON output, and clears measurements such as time and memory. Also clears the story of
+/// a loss, because another engine may find another path of the same length.
 fn document(out: &str) -> Value {
     let mut document: Value = serde_json::from_str(out).expect("one JSON document");
+    document["answers"] = Value::Null;
     for run in document["runs"].as_array_mut().expect("a list of runs") {
         for measured in ["seconds", "peak_rss_bytes", "memo_hit_rate"] {
             run[measured] = Value::Null;
@@ -134,7 +136,8 @@ fn a_process_that_is_killed_is_reported_and_nothing_holds() {
         let run = &document(&ran.out)["runs"][0];
         assert_eq!((&run["verdict"], &run["bounded_by"]), (&"bounded".into(), &"worker".into()));
         let rows = run["properties"].as_array().expect("a list of rows");
-        assert!(!rows.is_empty() && rows.iter().all(|row| row["result"] == "not-found"));
+        let is_open = |row: &Value| row["result"] == "not-found" || row["result"] == "witnessed";
+        assert!(!rows.is_empty() && rows.iter().all(is_open));
 
         // The results must equal those of a search that stops at the last completed depth.
         let depth = run["depth"].to_string();

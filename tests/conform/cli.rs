@@ -9,7 +9,6 @@ mod help;
 #[cfg(feature = "mutants")]
 mod hunt;
 pub mod kafka;
-pub mod progress;
 mod replay;
 mod results;
 mod runs;
@@ -21,6 +20,7 @@ pub mod verdict;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use klog_check::cli::ticker;
 use klog_check::refusal;
 use klog_settings::command_line;
 use klog_trace::usage::print_error;
@@ -105,7 +105,7 @@ fn run(args: &Args) -> u8 {
     match args.command {
         // These serve until they are ended.
         Command::Explore(_) | Command::ChaosBroker(_) | Command::Driver(_) => dispatch(args),
-        _ => progress::during(|| dispatch(args)),
+        _ => ticker::during("conform", || dispatch(args)),
     }
 }
 

@@ -31,6 +31,7 @@ pub mod formats;
 pub mod invocation;
 mod progress;
 pub mod saving;
+pub mod ticker;
 pub mod verdict;
 mod walks;
 
@@ -68,7 +69,9 @@ pub fn main() -> ExitCode {
         handle_signals(&interrupted);
     }
 
-    let result = match refusal::guard(|| dispatch(args, &interrupted)) {
+    let needs_ticker = args.needs_ticker();
+    let run = || refusal::guard(|| dispatch(args, &interrupted));
+    let result = match if needs_ticker { ticker::during("check", run) } else { run() } {
         Ok(result) => result,
         // The command panicked because of a rule of the user's, or else because of a bug.
         Err(Some(sentence)) => Err(sentence.to_owned()),

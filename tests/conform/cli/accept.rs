@@ -7,6 +7,7 @@ use std::fs::{self};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use klog_check::cli::ticker;
 use klog_model::Protocol;
 use klog_search::system::System;
 use klog_sim::chaos::PROCESS_LOGS;
@@ -65,7 +66,7 @@ pub fn run(args: &Args) -> u8 {
 
     let started = Instant::now();
     for files in &runs {
-        super::progress::status(format!("run {}", document.runs + 1));
+        ticker::status(format!("run {}", document.runs + 1));
         if files.iter().any(|file| judge::is_brokers_log(file)) {
             judge_one(&mut document, files);
         } else {

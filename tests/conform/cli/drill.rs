@@ -13,6 +13,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use clap::{ValueEnum, value_parser};
+use klog_check::cli::ticker;
 use klog_check::names;
 use klog_check::parallel::parallel_map;
 use klog_check::protocol_file::read_json;
@@ -25,7 +26,6 @@ use klog_model::Protocol;
 use klog_model::rules::Knowledge;
 use klog_sim::chaos::Launcher;
 
-use super::progress;
 use super::shared::{Format, INTERNAL, complain, exit_after_output, print_text};
 use crate::drill::attempt::Script;
 use crate::drill::driver::Driver;
@@ -284,7 +284,7 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
     // Writing the empty report finds a bad `--junit` path before any cluster starts.
     write_junit(args, &Report::new(args, &scripts, protocol.as_ref()))?;
     let patience = Duration::from_secs(args.timeout_seconds);
-    progress::status("starting the driver".into());
+    ticker::status("starting the driver".into());
     // This first driver is started only for its greeting, and ends at once.
     let greeting = Driver::start(driver(), patience, None)?.greeting;
 
@@ -318,7 +318,7 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
     let run_script = |index: usize| {
         let script = &scripts[index];
         let label = format!("drill {} of {} ({})", index + 1, scripts.len(), script.name());
-        let progress = |what: &str| progress::status(format!("{label}, {what}"));
+        let progress = |what: &str| ticker::status(format!("{label}, {what}"));
         // `predict` takes the drill's steps in the model, and says whether that loses the record.
         // Typed steps have no `drill`, and so no prediction.
         let prediction =

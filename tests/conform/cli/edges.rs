@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
 use klog_check::cli::model_args::in_range;
+use klog_check::cli::ticker;
 use klog_check::{names, refusal};
 use klog_conform::adapter::AdapterError;
 use klog_model::Protocol;
@@ -25,7 +26,6 @@ use klog_trace::bounds::Bounds;
 use klog_trace::usage::print_error;
 use serde::Serialize;
 
-use super::progress;
 use super::replay::nearest_step;
 use super::shared::{Format, INTERNAL, Threads, complain, faults, scenarios};
 use super::verdict::Verdict;
@@ -246,7 +246,7 @@ fn all_edges(
     system: &Arc<System>,
     args: &Args,
 ) -> Result<Walked, AdapterError> {
-    progress::status(format!("{label}: counting its edges"));
+    ticker::status(format!("{label}: counting its edges"));
     let limits = Limits { threads: args.threads.count(), ..Limits::default() };
     let found = search(system, None, &limits).figures;
     if is_endless(&found) {
@@ -259,11 +259,7 @@ fn all_edges(
     let walked = walk_with_progress(system, args.threads.count(), args.memo, &mut |edges| {
         if edges >= next_report {
             next_report = edges + total / 1_000;
-            progress::status(format!(
-                "{label}: {} of {} edges",
-                thousands(edges),
-                thousands(total)
-            ));
+            ticker::status(format!("{label}: {} of {} edges", thousands(edges), thousands(total)));
         }
     })?;
 
@@ -320,7 +316,7 @@ fn distinct_within(
     let started = Instant::now();
     let searching = format!("{label}: finding its distinct steps");
     let watch = Observer::by(move |so_far| {
-        progress::status(format!("{searching}, level {}", so_far.depth));
+        ticker::status(format!("{searching}, level {}", so_far.depth));
     });
     let limits =
         Limits { threads: args.threads.count(), states: max_states, watch, ..Limits::default() };
@@ -344,7 +340,7 @@ fn distinct_within(
     let done = AtomicU64::new(0);
     let difference = walk_paths(system, &paths, limits.threads, &|more| {
         let done = done.fetch_add(more as u64, Relaxed) + more as u64;
-        progress::status(format!("{label}: {} of {} steps", thousands(done), thousands(steps)));
+        ticker::status(format!("{label}: {} of {} steps", thousands(done), thousands(steps)));
     })?;
 
     let run = Run {

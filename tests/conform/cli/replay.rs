@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use klog::storage::disk::{FsDisk, MemDisk};
 use klog_check::cli::formats::ci::{Case, CaseResult};
+use klog_check::cli::ticker;
 use klog_conform::adapter::Storage;
 use klog_conform::replay::{
     Failure, FailureKind, NodeDifference, ReplaySummary, StaleCheck, replay_on,
@@ -143,7 +144,7 @@ pub fn run(args: &Args) -> u8 {
         return exec::run(command, args.protocol.as_deref(), &found, args.format);
     }
 
-    let paths = super::progress::counted("trace", found);
+    let paths = ticker::counted("trace", found);
     let replays: Vec<Replayed> = paths.map(|path| replay_file(&path, args.disk)).collect();
     let outcomes: Vec<&Outcome> = replays.iter().flat_map(|replayed| &replayed.outcomes).collect();
 

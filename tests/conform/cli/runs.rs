@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::{fs, io};
 
 use clap::value_parser;
+use klog_check::cli::ticker;
 use klog_check::parallel::{parallel_map, threads};
 use klog_check::screen::wrap;
 use klog_sim::chaos::{Counts, Finding, Kind, Report};
@@ -12,7 +13,6 @@ use klog_sim::reach::{Reach, named};
 use klog_trace::usage::print_error;
 use serde::Serialize;
 
-use super::progress;
 use super::shared::{DIFFERS, Format, INTERNAL};
 use super::verdict::Verdict;
 
@@ -154,7 +154,7 @@ pub fn in_parallel<T: Send, E: Send>(
         if stops_work(&result) {
             last.fetch_min(nth, SeqCst);
         }
-        progress::status(format!("{} of {count} {what} are done", done.fetch_add(1, SeqCst) + 1));
+        ticker::status(format!("{} of {count} {what} are done", done.fetch_add(1, SeqCst) + 1));
         Some(result)
     });
 

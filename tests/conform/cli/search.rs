@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use clap::{ValueEnum, value_parser};
 use klog_blackbox::{Engine, Invariant, Plan, Report, Size, Subject, Trace};
 use klog_check::cli::args::{count, size};
+use klog_check::cli::ticker;
 use klog_trace::searched::MOST_BROKERS;
 use levelwise::Limits;
 
-use super::progress;
 use super::results::Format;
 use super::shared::{DIFFERS, Threads, complain};
 use super::verdict::Verdict;
@@ -104,7 +104,7 @@ fn search(args: &Args) -> Result<u8, String> {
         fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
     }
     let subject = Subject::exec(&args.exec, false, args.max_seconds.map(Duration::from_secs));
-    let report = plan.search(&subject, &progress::status)?;
+    let report = plan.search(&subject, &ticker::status)?;
 
     let saved = match (&args.record, &report.finding) {
         (Some(folder), Some(trace)) => Some(save(folder, trace)),

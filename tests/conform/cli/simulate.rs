@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use klog_check::cli::invocation::quoted;
+use klog_check::cli::ticker;
 use klog_sim::chaos::{Counts, Finding, Report, SCHEDULE_FILE};
 use klog_sim::simulator::{self, EVERYTHING, Outcome, Plan, Survival};
 use serde::Serialize;
 use serde_json::json;
 
-use super::progress;
 use super::runs::{Args, RunResult, create_writable, fail, in_parallel, name, reach};
 use super::runs::{summary, unwritable, verdict};
 use super::shared::{Format, complain};
@@ -302,7 +302,7 @@ impl<'a> Simulation<'a> {
         };
         let mut commands = format!("again: {again}\n");
 
-        progress::status(format!("shrinking seed {seed}"));
+        ticker::status(format!("shrinking seed {seed}"));
         // A plan from `--schedule` is shown as the user gave it.
         if self.plan.is_none()
             && let Some(shrunk) = simulator::shrink(&outcome, self.patience())

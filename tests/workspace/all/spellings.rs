@@ -113,10 +113,16 @@ fn a_file_reads_like_the_clean_one_however_it_was_saved() {
 #[test]
 #[ignore = "slow"]
 fn a_long_command_says_how_far_it_is() {
-    let mut command = Command::new(binary("conform"));
-    command.args(["edges", "--all", "--threads=1"]).stderr(Stdio::piped());
-    let mut child = Supervised::spawn(&mut command).expect("it starts");
-    let line = BufReader::new(child.stderr.take().expect("piped")).lines().next();
-    let line = line.expect("a line").expect("text");
-    assert!(line.starts_with("conform: so far: 2 s, ") && line.ends_with(" edges"), "{line}");
+    for (program, arguments) in [
+        ("conform", "edges --all --threads=1"),
+        ("check", "find b1.hw=9 --protocol 4.1 --brokers 3 --failures 2"),
+        ("check", "drill --all --threads=1"),
+    ] {
+        let mut command = Command::new(binary(program));
+        command.args(arguments.split(' ')).stderr(Stdio::piped());
+        let mut child = Supervised::spawn(&mut command).expect("it starts");
+        let line = BufReader::new(child.stderr.take().expect("piped")).lines().next();
+        let line = line.expect("a line").expect("text");
+        assert!(line.starts_with(&format!("{program}: so far: 1 s, ")), "{line}");
+    }
 }

@@ -7,6 +7,7 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
+use klog_check::cli::ticker;
 use klog_conform::adapter::AdapterError;
 use klog_trace::Expect;
 use klog_trace::usage::print_error;
@@ -50,7 +51,7 @@ pub fn run(args: &Args) -> u8 {
     let mut steps = 0;
     let mut has_record = false;
     let mut failures = Vec::new();
-    for path in klog_harness::cli::progress::counted("trace", found) {
+    for path in ticker::counted("trace", found) {
         let trace = match files::read(&path) {
             Ok(trace) => trace,
             Err(report) => return complain(&report),

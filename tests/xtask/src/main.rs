@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clap::Parser;
 use klog_check::cli::exit::{self, CommandResult};
 use klog_check::cli::handle_signals;
-use klog_harness::cli::progress::during;
+use klog_check::cli::ticker::during;
 use klog_harness::cli::shared::{complain, exit_after_output, print_text};
 use xtask::{
     any_failures, bench, core_set, corrupt, cover, crash_points, cross_check, kafka_traces, record,
@@ -73,15 +73,15 @@ fn main() -> ExitCode {
 
     ExitCode::from(match Task::parse() {
         Task::Record(args) => print(record::command::run(&args)),
-        Task::Core(args) => during(|| core_set::command::run(&args)),
+        Task::Core(args) => during("xtask", || core_set::command::run(&args)),
         Task::KafkaTraces(args) => kafka_traces::command::run(&args),
         Task::Results(args) => results::run(&args),
 
-        Task::Cover(args) => during(|| cover::command::run(&args)),
-        Task::CrashPoints(args) => during(|| crash_points::run(&args)),
-        Task::Corrupt(args) => during(|| corrupt::command::run(&args)),
+        Task::Cover(args) => during("xtask", || cover::command::run(&args)),
+        Task::CrashPoints(args) => during("xtask", || crash_points::run(&args)),
+        Task::Corrupt(args) => during("xtask", || corrupt::command::run(&args)),
         #[cfg(feature = "mutants")]
-        Task::Mutants(args) => during(|| xtask::mutants::command::run(&args)),
+        Task::Mutants(args) => during("xtask", || xtask::mutants::command::run(&args)),
         #[cfg(feature = "mutants")]
         Task::SearchedMutants => xtask::mutants::searched::run(),
 

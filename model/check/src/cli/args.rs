@@ -245,7 +245,7 @@ pub struct Find {
     pub predicate: String,
     #[command(flatten)]
     pub model: ModelArgs,
-    /// Give up each search after this many states (exit 3).
+    /// Give up after this many states (exit 3).
     #[arg(long, value_name = "N", default_value_t = 2_000_000)]
     pub max_states: usize,
     /// Also print each step and the last state in the model's own terms.

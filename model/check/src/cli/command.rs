@@ -65,6 +65,15 @@ impl Args {
         self.suite.or(lists_searches.then_some(Suite::Ci))
     }
 
+    /// Whether the command can take long, and reports no progress of its own.
+    pub fn needs_ticker(&self) -> bool {
+        use Command::{Compare, Drill, Explain, Export, Find, Show, Site};
+        matches!(
+            self.command,
+            Some(Drill(_) | Explain(_) | Show(_) | Compare(_) | Export(_) | Site(_) | Find(_))
+        )
+    }
+
     /// Whether the command prints a partial result when it is interrupted.
     pub fn searches(&self) -> bool {
         use Command::{Run, Suite};

@@ -23,8 +23,8 @@ use super::args::TextOrJson as Format;
 use super::exit::{self, CommandResult};
 use super::invocation::{Invocation, quoted};
 use super::model_args::{ProtocolArgs, WHAT};
-use super::progress::Counter;
 use super::saving::write_atomically;
+use super::ticker;
 use crate::names;
 use crate::parallel::{parallel_map, threads};
 use crate::protocol_file::SHIPPED;
@@ -178,7 +178,6 @@ fn every_protocol() -> Result<Vec<Protocol>, String> {
 
 /// Returns each kit with the index of each protocol, and what was found.
 fn search_each(kits: &[Kit], protocols: &[Protocol], args: &Args) -> Vec<(Kit, usize, Findings)> {
-    let counter = Counter::new("searches");
     let done = AtomicUsize::new(0);
     let order: Vec<usize> = (0..kits.len() * protocols.len()).collect();
     parallel_map(threads(args.threads), "drill", &order, |number| {
@@ -189,9 +188,8 @@ fn search_each(kits: &[Kit], protocols: &[Protocol], args: &Args) -> Vec<(Kit, u
         let index = if kit == Kit::Moves { index } else { protocols.len() - 1 - index };
 
         let findings = find(&protocols[index], args.steps, kit);
-        if args.all {
-            counter.show(done.fetch_add(1, Ordering::Relaxed) + 1, order.len());
-        }
+        let done = done.fetch_add(1, Ordering::Relaxed) + 1;
+        ticker::status(format!("{done} of {} searches", order.len()));
         Some((kit, index, findings))
     })
 }

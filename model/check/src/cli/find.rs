@@ -1,15 +1,19 @@
 //! `check find`: the shortest path to a state that satisfies a predicate.
 
+use std::cell::Cell;
+
 use klog_model::Protocol;
 use klog_search::system::scope::Scope;
 use klog_search::text::{self, counted, excluded, thousands};
 use klog_show::predicate::{ParseError, Predicate};
+use klog_trace::ClusterView;
 use klog_trace::bounds::Interleaving;
 
 use super::args::Find;
 use super::exit::{self, CommandResult};
 use super::formats::colourize;
 use super::inspect::steps;
+use super::ticker;
 use crate::explorer::link::StepCode;
 use crate::explorer::models::{ModelSide, protocol_spec};
 use crate::explorer::navigator::{CachingNavigator, Navigator as _};
@@ -17,6 +21,8 @@ use crate::explorer::search::SearchResult;
 use crate::rule::NEEDS_RUST;
 use crate::rule::reductions::{may_hide_states, reads_hidden_field};
 use crate::screen::wrap;
+
+const STATES_BETWEEN_REPORTS: usize = 5000;
 
 pub fn find(command: &Find) -> CommandResult {
     let text = &command.predicate;
@@ -35,6 +41,7 @@ pub fn find(command: &Find) -> CommandResult {
         protocol: &protocol,
         scenario: scenario.name,
         max_states: command.max_states,
+        searched: Cell::new(0),
     };
     let subject = format!("{} under {}", scenario.name, protocol_spec(&protocol));
     let within = wrap("within ", &text::scope(&scopes[0]));
@@ -70,8 +77,9 @@ struct Question<'a> {
     predicate: &'a Predicate,
     protocol: &'a Protocol,
     scenario: &'a str,
-    /// The limit of each search.
+    /// The limit of all searches together.
     max_states: usize,
+    searched: Cell<usize>,
 }
 
 enum Answer {
@@ -101,16 +109,35 @@ impl Question<'_> {
         }
     }
 
+    /// Judges one more state, and counts it.
+    fn is_true_in(&self, view: &ClusterView) -> bool {
+        self.searched.update(|searched| searched + 1);
+        if self.searched.get().is_multiple_of(STATES_BETWEEN_REPORTS) {
+            let [searched, limit] =
+                [self.searched.get(), self.max_states].map(|n| thousands(n as u64));
+            ticker::status(format!("{searched} of at most {limit} states"));
+        }
+        self.predicate.holds(view)
+    }
+
     /// Each scope may have a path, and the shortest of all is the answer.
     fn search(&self, scopes: &[Scope]) -> Result<Answer, String> {
         let rules = protocol_spec(self.protocol);
         let mut found = Vec::new();
         let mut states = 0;
         let mut is_bounded = false;
-        for scope in scopes {
+        for (index, scope) in scopes.iter().enumerate() {
+            // Each scope gets an equal share of what the earlier searches have left.
+            let left = self.max_states.saturating_sub(self.searched.get());
+            let share = left / (scopes.len() - index);
+            if share < 2 {
+                is_bounded = true;
+                continue;
+            }
+
             let side = ModelSide::new(&rules, self.scenario, scope.clone())?;
             let navigator = CachingNavigator::new(side);
-            match navigator.find(&[], self.max_states, &|view| self.predicate.holds(view)) {
+            match navigator.find(&[], share, &|view| self.is_true_in(view)) {
                 SearchResult::Path(path) => found.push((navigator, path)),
                 SearchResult::Exhausted(reachable) => states += reachable,
                 SearchResult::Bounded(explored) => {

@@ -9,6 +9,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use klog_check::cli::ticker;
 use klog_search::scenario::Scenario;
 use klog_trace::usage::print_error;
 use serde::Serialize;
@@ -65,10 +66,7 @@ pub fn run(args: &Args) -> u8 {
     };
     let has_shipped = args.scenario.is_empty() || args.scenario.iter().any(|name| name == SHIPPED);
 
-    klog_harness::cli::progress::status(format!(
-        "classifying the edges of {} scenarios",
-        scenarios.len()
-    ));
+    ticker::status(format!("classifying the edges of {} scenarios", scenarios.len()));
     let threads = args.threads.count();
     // `classes` counts the transitions of each class, and `paths` have a step of each. A fault that
     // behaves correctly on all those paths gets a counterexample, under its own name.

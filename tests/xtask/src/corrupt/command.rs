@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use klog_check::cli::ticker;
 use klog_trace::usage::print_error;
 use klog_trace::{Expect, Trace, check_header};
 use rayon::prelude::*;
@@ -169,7 +170,7 @@ fn survey_all(traces: &[Trace]) -> Survey {
     let begun = AtomicUsize::new(0);
     let surveys = traces.par_iter().map(|trace| {
         let number = begun.fetch_add(1, Ordering::Relaxed) + 1;
-        klog_harness::cli::progress::status(format!("trace {number} of {}", traces.len()));
+        ticker::status(format!("trace {number} of {}", traces.len()));
         survey(trace)
     });
     surveys.reduce(Survey::default, |mut all, more| {

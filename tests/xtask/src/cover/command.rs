@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog::storage::disk::{FsDisk, MemDisk};
+use klog_check::cli::ticker;
 use klog_model::Protocol;
 use klog_search::scenario::Scenario;
 use klog_search::system::System;
@@ -76,7 +77,7 @@ pub fn run(args: &Args) -> u8 {
     };
     let mut runs = Vec::new();
     let mut failures = Vec::new();
-    for scenario in klog_harness::cli::progress::counted("scenario", scenarios) {
+    for scenario in ticker::counted("scenario", scenarios) {
         match run_one(&scenario, args) {
             Ok((run, failed)) => {
                 runs.push(run);

@@ -48,7 +48,13 @@ impl Cluster {
     }
 
     fn question<'a>(&'a self, predicate: &'a Predicate) -> Question<'a> {
-        Question { predicate, protocol: &self.protocol, scenario: "custom", max_states: ALL_STATES }
+        Question {
+            predicate,
+            protocol: &self.protocol,
+            scenario: "custom",
+            max_states: ALL_STATES,
+            searched: Cell::new(0),
+        }
     }
 
     fn finds(&self, predicate: &Predicate) -> bool {
@@ -205,4 +211,15 @@ fn merged_steps_hide_no_other_field_after_any_failure() {
             }
         }
     }
+}
+
+#[test]
+fn the_limit_is_for_all_searches_together() {
+    let cluster = Cluster::of("--brokers 2 --records 1 --crashes 1");
+    let never = Predicate::parse_among("b1.hw = 9", 2).unwrap();
+    let question = Question { max_states: 90, ..cluster.question(&never) };
+
+    let scopes = vec![cluster.merged.clone(); 3];
+    assert!(matches!(question.answer(&scopes), Ok(Answer::Bounded(90))));
+    assert_eq!(question.searched.get(), 90);
 }

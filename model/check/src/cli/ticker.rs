@@ -1,4 +1,5 @@
-//! Prints a long command's progress to standard error after 2, 5 and 10 seconds, then every 10.
+//! Prints a long command's progress to standard error after 1, 2, 5 and 10 seconds, then every 10.
+//! A search that knows its states has the richer lines of `progress`.
 
 use std::fmt::Display;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -25,20 +26,20 @@ pub fn counted<T>(what: impl Display, items: Vec<T>) -> impl Iterator<Item = T> 
 }
 
 /// Runs a command, and reports its status until it ends.
-pub fn during(command: impl FnOnce() -> u8) -> u8 {
+pub fn during<T>(program: &str, command: impl FnOnce() -> T) -> T {
     status("still running".to_owned());
     let started = Instant::now();
     thread::scope(|scope| {
         // Nothing is sent. The sender is dropped when the command ends, which wakes the thread.
         let (_running, ended) = mpsc::channel::<()>();
         scope.spawn(move || {
-            for seconds in [2, 5].into_iter().chain((10..).step_by(10)) {
+            for seconds in [1, 2, 5].into_iter().chain((10..).step_by(10)) {
                 let wait = Duration::from_secs(seconds).saturating_sub(started.elapsed());
                 if ended.recv_timeout(wait) != Err(RecvTimeoutError::Timeout) {
                     break;
                 }
                 let status = STATUS.lock().unwrap_or_else(PoisonError::into_inner).clone();
-                print_error(&format!("conform: so far: {seconds} s, {status}"));
+                print_error(&format!("{program}: so far: {seconds} s, {status}"));
             }
         });
         command()

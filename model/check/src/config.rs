@@ -12,6 +12,7 @@ pub mod assumed;
 pub mod changes;
 #[cfg(test)]
 mod counting;
+pub mod evidence;
 pub mod failures;
 pub mod finding;
 pub mod gate;

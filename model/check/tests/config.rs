@@ -99,28 +99,24 @@ fn a_failing_gate_names_its_topics() {
 }
 
 #[test]
-fn a_warning_stands_beside_the_verdict_and_fails_a_strict_gate() {
-    // The resource's `metadata` is left open, so that an annotation can be added to it.
-    let topic = "kind: KafkaTopic\nspec: {replicas: 3, config: {min.insync.replicas: 2}}\n\
-                 metadata: {name: a";
-    assert_eq!(exit_code(&format!("{topic}}}"), "--fail-on loss --strict"), OK);
+fn a_doubt_fails_every_gate_and_a_warning_only_a_strict_one() {
+    assert_eq!(exit_code(GOOD, "--fail-on loss --strict"), OK);
 
-    // Strimzi does not apply an unmanaged topic, which gets a warning. The gate still passes.
-    let unmanaged = format!("{topic}, annotations: {{strimzi.io/managed: 'false'}}}}");
-    let (code, out) = config(&unmanaged, "--fail-on loss");
-    assert!(
-        code == OK
-            && unwrapped(&out).contains("could change that (--strict). WARNING: file: line 3"),
-        "{out}"
-    );
+    let misspelled = format!("{GOOD}flush.message=1");
+    let (code, out) = config(&misspelled, "--fail-on loss");
+    assert!(code == OK && out.contains("WARNING: file: line 2 is ignored"), "{out}");
+    assert_eq!(exit_code(&misspelled, "--fail-on loss --strict"), INCOMPLETE);
 
-    // With `--strict` the warning leaves it undecided, unless there is a loss.
-    assert_eq!(exit_code(&unmanaged, "--fail-on loss --strict"), INCOMPLETE);
-    assert_eq!(exit_code(&unmanaged, "--fail-on loss --strict --acks 1"), LOSS);
+    // A loss that is certain comes before a doubt.
+    let cut_off = format!("{GOOD}Error while executing topic command : timeout");
+    for gate in ["--fail-on loss", "--fail-on advice", "--strict"] {
+        assert_eq!(exit_code(&cut_off, gate), INCOMPLETE, "{gate}");
+    }
+    assert_eq!(exit_code(&cut_off, "--fail-on loss --acks 1"), LOSS);
 }
 
 #[test]
-fn an_omitted_file_that_terraform_would_load_gets_a_warning() {
+fn an_omitted_file_that_terraform_would_load_is_doubted() {
     let folder = tempfile::tempdir().unwrap();
     let module = "variable \"n\" {}\nresource \"kafka_topic\" \"a\" { replication_factor = var.n }";
     std::fs::write(folder.path().join("main.tf"), module).unwrap();
@@ -133,7 +129,7 @@ fn an_omitted_file_that_terraform_would_load_gets_a_warning() {
         std::fs::write(folder.path().join(name), "").unwrap();
     }
 
-    // Name only two of the files. An omitted `network.tf` gets no warning, because it is an
+    // Name only two of the files. An omitted `network.tf` is not doubted, because it is an
     // ordinary file of the module.
     let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
     check.current_dir(&folder).args("config main.tf ./given.auto.tfvars --format json".split(' '));
@@ -145,7 +141,10 @@ fn an_omitted_file_that_terraform_would_load_gets_a_warning() {
         format!("c_override.tf: {cause}; merge it into the files that it overrides"),
         format!("terraform.tfvars: {cause}; name it too"),
     ];
-    assert_eq!(document["warnings"], Value::from_iter(expected));
+    let doubts = document["doubts"].as_array().unwrap().iter();
+    let message =
+        |doubt: &Value| ["cause", "remedy"].map(|part| doubt[part].as_str().unwrap()).join("; ");
+    assert_eq!(Vec::from_iter(doubts.map(message)), expected);
 }
 
 #[test]
@@ -172,18 +171,20 @@ const GOOD: &str = "Topic: good ReplicationFactor: 3 Configs: min.insync.replica
 #[ignore = "slow"]
 fn no_gate_passes_a_planted_loss_or_what_it_has_not_checked() {
     let partition = |state| format!("{GOOD}Topic: good Partition: 0 Replicas: 1,2,3 {state}");
-    let two_brokers = "kind: Kafka\nspec: {kafka: {replicas: 2, \
-                       config: {default.replication.factor: 3, min.insync.replicas: 2}}}";
+    let two_brokers = "kind: Kafka\nspec: {kafka: {version: 4.1.0, \
+                       config: {default.replication.factor: 3, min.insync.replicas: 2}}}\n---\n\
+                       kind: KafkaNodePool\nspec: {replicas: 2, roles: [broker, controller], \
+                       storage: {type: persistent-claim}}";
 
     // `codes` has the exit codes of `--fail-on loss` and of `--fail-on advice`, and `reason` is
     // what the first says. The limit of five states cuts even the search of a good topic short.
     for (text, codes, reason) in [
         ("replicas=1".to_owned(), [LOSS, LOSS], "can lose a record"),
-        ("acks=all".to_owned(), [INCOMPLETE, LOSS], "no file or flag describes a topic"),
+        ("acks=all".to_owned(), [INCOMPLETE, INCOMPLETE], "the files do not show replication"),
         (partition("Leader: 1 Isr: 1 Elr: 2"), [INCOMPLETE, LOSS], "acknowledges no record"),
-        (partition("Leader: none Isr:"), [INCOMPLETE, INCOMPLETE], "could not be checked"),
+        (partition("Leader: none Isr: Elr:"), [INCOMPLETE, INCOMPLETE], "could not be checked"),
         (
-            format!("{GOOD}Topic: wide ReplicationFactor: 9"),
+            format!("{GOOD}Topic: wide ReplicationFactor: 9 Configs:"),
             [INCOMPLETE, INCOMPLETE],
             "could not be checked",
         ),
@@ -277,7 +278,8 @@ fn two_crashes_lose_an_acknowledged_record_only_in_an_old_message_format() {
 #[test]
 fn the_overview_claims_nothing_that_is_false_for_one_of_its_topics() {
     // The advice raises the default min ISR for the offsets topic, which costs `bills` too.
-    let text = "offsets.topic.replication.factor=1\nTopic: bills ReplicationFactor: 3";
+    let text = "offsets.topic.replication.factor=1\nauto.create.topics.enable=false\n\
+                Topic: bills ReplicationFactor: 3";
     let cost = "2 failures block writes to bills";
     let out = unwrapped(&stdout(text, ""));
     assert!(out.contains(cost) && !out.contains("costs no availability"), "{out}");
@@ -287,7 +289,7 @@ fn the_overview_claims_nothing_that_is_false_for_one_of_its_topics() {
     assert!(!unwrapped(&stdout(&own, "")).contains(cost));
 
     // A topic that has too many replicas to search is not counted among those without a loss.
-    let out = unwrapped(&stdout(&format!("{GOOD}Topic: wide ReplicationFactor: 9"), ""));
+    let out = unwrapped(&stdout(&format!("{GOOD}Topic: wide ReplicationFactor: 9 Configs:"), ""));
     assert!(out.contains("were found to lose a record in 1 topic,"), "{out}");
 }
 
@@ -301,19 +303,16 @@ fn an_assumption_that_decides_stands_beside_the_verdict() {
         unwrapped(out.split("\n\n").find(is_beside).unwrap())
     };
 
-    // A pass names each value that was assumed to be safe, and the missing column `Elr:`.
-    let old = format!("{GOOD}Topic: good Partition: 0 Leader: 1 Replicas: 1,2,3 Isr: 1,2,3");
-    let out = beside(&old, "--fail-on loss");
-    for part in ["passes", "the release 4.4", "the ELR on", "acks=all", "line 2 has none"] {
+    // A pass names each condition that no description can show.
+    let out = beside(GOOD, "--fail-on loss");
+    for part in ["passes", "release is 4.1 or later", "the ELR is on", "acks=all", "a folder"] {
         assert!(out.contains(part), "{out}");
     }
-    let all_given = "--fail-on loss --protocol 4.1 --elr 1 --acks all --unclean false";
-    assert!(!beside(&old, all_given).contains("ASSUMED"));
+    let out = beside(GOOD, "--fail-on loss --protocol 4.1 --elr 1 --storage persistent");
+    assert!(!out.contains("release") && !out.contains("ELR") && !out.contains("folder"), "{out}");
 
     // A failure names only the assumed values that the advice would change.
-    let second = "Topic: a ReplicationFactor: 3 Configs: min.insync.replicas=1\n\
-                  Topic: b ReplicationFactor: 3";
-    assert!(beside(second, "--fail-on advice").ends_with("ASSUMED: min.insync.replicas=1."));
+    assert!(beside(GOOD, "--fail-on advice --protocol 4.0").ends_with("the ELR off (--elr)."));
     assert!(!beside("replicas=1", "--fail-on advice").contains("ASSUMED"));
 
     // Before 3.9, unclean elections count only if the cluster uses ZooKeeper.

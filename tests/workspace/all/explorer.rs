@@ -429,13 +429,16 @@ fn assert_same_verdict(page: &str, printed: &str) {
 
     assert!(unwrapped(printed).to_lowercase().contains(&sentence), "{sentence}: {printed}");
     assert_eq!(page.matches("class=\"answer").count(), 1, "{page}");
-    assert!(page.contains("<details class=\"failures\">"), "the table is not folded: {page}");
 }
 
 /// Asks the page `/config` about a topic's settings, and compares it with `check config`.
 fn each_loss_has_a_link(query: &str) {
     let explorer = Explorer::start("check");
-    let page = explorer.body(&format!("/config?{query}"));
+    let answer = explorer.body(&format!("/config?{query}"));
+    assert!(!answer.contains("class=\"failures\""), "the table delays the answer: {answer}");
+
+    let link = between(&answer, "<a class=\"button\" href=\"/config?", "\"").replace("&amp;", "&");
+    let page = explorer.body(&format!("/config?{link}"));
     let command = between(&page, "<code>check ", "</code>");
     let printed = run("check", &command.split(' ').collect::<Vec<_>>()).out;
     assert_same_verdict(&page, &printed);
@@ -475,9 +478,36 @@ fn the_loss_to_watch_is_that_of_the_partition_that_decides_the_verdict() {
 }
 
 #[test]
+fn a_pasted_file_gets_the_advice_of_the_command_and_keeps_its_release() {
+    let explorer = Explorer::start("check");
+    let pasted = |text: &str| {
+        let encoded = text.replace('=', "%3D").replace(' ', "+").replace('\n', "%0A");
+        explorer.body(&format!("/config?failures=1&text={encoded}"))
+    };
+
+    let broker = "node.id=1\nlog.dirs=/data\nmin.insync.replicas=2\n";
+    let page = pasted(&format!("{broker}offsets.topic.replication.factor=1"));
+    let advised = page.split("<li><b>Set ").skip(1).map(|item| between(item, "", " (the pasted"));
+    let advised: Vec<_> = advised.collect();
+    assert_eq!(advised, ["default.replication.factor=3", "offsets.topic.replication.factor=3"]);
+    assert!(pasted(&format!("{broker}{}", advised.join("\n"))).contains("<h2>Safe</h2>"));
+
+    for release in ["3.9.1", "4.0.0"] {
+        let page = pasted(&format!("kind: Kafka\nspec: {{kafka: {{version: {release}}}}}"));
+        assert!(page.contains(&format!("<option selected>{release}<")), "{page}");
+        assert!(
+            page.contains("What is not known")
+                && !page.contains("--protocol")
+                && !page.contains("--elr"),
+            "{page}"
+        );
+    }
+}
+
+#[test]
 fn a_configuration_is_judged_under_the_chosen_version() {
     let explorer = Explorer::start("check");
-    let page = explorer.body("/config?replication.factor=1&protocol=kafka-0.10");
+    let page = explorer.body("/config?replication.factor=1&protocol=kafka-0.10&table=on");
     assert!(page.contains("kafka-0.10 has no eligible leader replicas"), "{page}");
     assert!(page.contains("&amp;rules=kafka-0.10&amp;"), "{page}");
     let command = between(&page, "<code>check ", "</code>");

@@ -417,7 +417,7 @@ fn damaged(text: &str) -> Vec<String> {
 /// Returns all that a report can know of a file: the plan of its searches, or the error.
 fn reading(name: &str, text: &str) -> String {
     let file = File { name: name.to_owned(), text: text.to_owned() };
-    match input::read(&[file]).and_then(|sources| plan(&sources, &Flags::default())) {
+    match input::read(&[file], &|_| None).and_then(|sources| plan(&sources, &Flags::default())) {
         Ok(plan) => {
             let versions = plan.groups.iter().flat_map(|group| &group.pins);
             format!("{plan:?} {:?}", versions.map(ToString::to_string).collect::<Vec<_>>())

@@ -21,6 +21,7 @@ use super::formats::colourize;
 use super::model_args::in_range;
 use super::progress::ProgressReporter;
 use super::saving::{prepare, write_new};
+use crate::config::evidence::{COMMAND_LINE, Evidence};
 use crate::config::finding::SCENARIO;
 use crate::config::gate::{FailOn, Gate, Outcome};
 use crate::config::groups::{Flags, Group, Plan, plan};
@@ -37,7 +38,8 @@ const EXAMPLES: &str = "\
 Examples:
   check config --replication-factor 3 --min.insync.replicas 2 --acks all
   check config racks=a,a,b,b min.insync.replicas=2 --paths
-  check config manifests/ --fail-on advice --strict
+  check config manifests/ --fail-on advice
+  docker compose config | check config -
   kafka-topics.sh --bootstrap-server HOST:9092 --describe | check config - broker-*.properties
 ";
 
@@ -107,7 +109,7 @@ pub struct Args {
     /// Exit with 14 if the advice is a change, or on any loss within --failures; 3 if undecided.
     #[arg(long, value_name = "WHAT", value_enum)]
     fail_on: Option<FailOn>,
-    /// Exit with 3 if there is a warning, such as about input that was not read.
+    /// Exit with 3 if there is a warning, such as about a setting that Kafka ignores.
     #[arg(long)]
     strict: bool,
     /// Search every set of failures, list those that lose a record, and say what was not tried.
@@ -150,14 +152,14 @@ pub struct Args {
 }
 
 pub fn config(args: &Args) -> CommandResult {
-    let Plan { protocol, groups, warnings } = read_plan(args)?;
+    let Plan { protocol, groups, evidence, warnings } = read_plan(args)?;
     if let Some(folder) = &args.record {
         prepare(folder)?;
     }
 
     let gate = Gate::new(args.fail_on, args.strict, args.failures.into());
-    let groups = analyse_groups(args, groups, &protocol, &gate);
-    let verdict = gate.decide(&groups, warnings.len());
+    let groups = analyse_groups(args, groups, &evidence, &protocol, &gate);
+    let verdict = gate.decide(&groups, &evidence, warnings.len());
     let mut exit = match verdict.as_ref().map(|verdict| verdict.outcome) {
         None | Some(Outcome::Passes) => exit::OK,
         Some(Outcome::Fails) => exit::LOSS,
@@ -174,6 +176,7 @@ pub fn config(args: &Args) -> CommandResult {
 
     let output = Output {
         groups: &groups,
+        evidence: &evidence,
         failures: gate.failures,
         verdict,
         warnings,
@@ -199,7 +202,13 @@ pub fn config(args: &Args) -> CommandResult {
 }
 
 /// Analyses each group of partitions, and reports the progress over all of them.
-fn analyse_groups(args: &Args, groups: Vec<Group>, release: &Protocol, gate: &Gate) -> Vec<Judged> {
+fn analyse_groups(
+    args: &Args,
+    groups: Vec<Group>,
+    evidence: &Evidence,
+    release: &Protocol,
+    gate: &Gate,
+) -> Vec<Judged> {
     let &Gate { fail_on, failures, .. } = gate;
     let limits = Limits {
         states: Some(args.max_states),
@@ -215,7 +224,7 @@ fn analyse_groups(args: &Args, groups: Vec<Group>, release: &Protocol, gate: &Ga
     let total = searched.map(|group| sets_to_try(group.settings, failures).len()).sum();
     let reporter = ProgressReporter::of_parts(args.show_progress, total, "sets of failures");
 
-    judge(groups, release, |settings, protocol| {
+    judge(groups, evidence, release, |settings, protocol| {
         let limits = limits.clone();
         let question = Question { settings, protocol, failures, limits, fail_on, depth };
         analyse(&question, &|set| reporter.watch_part(&set.to_string()))
@@ -236,7 +245,7 @@ fn read_plan(args: &Args) -> Result<Plan, UsageError> {
         (Key::Flush, &args.flush),
     ];
     let mut flags = Flags {
-        place: assignments::PLACE,
+        place: COMMAND_LINE,
         values: values.iter().filter_map(|(key, value)| Some((*key, value.as_deref()?))).collect(),
         racks: args.racks.as_deref(),
         out_of_sync: args.out_of_sync.as_deref(),
@@ -251,8 +260,12 @@ fn read_plan(args: &Args) -> Result<Plan, UsageError> {
     let mut found = files::read(&remaining.paths)?;
     found.files.extend(remaining.of_brokers);
 
-    let mut plan = plan(&input::read(&found.files)?, &flags)?;
-    plan.warnings.extend(found.warnings);
+    let mut sources = input::read(&found.files, &files::neighbour)?;
+    for (fact, why) in found.doubts {
+        sources.doubt(fact, why);
+    }
+
+    let mut plan = plan(&sources, &flags)?;
     plan.warnings.extend(remaining.warnings);
     Ok(plan)
 }

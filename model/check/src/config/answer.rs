@@ -9,16 +9,19 @@ use serde::Serialize;
 
 use super::advice::Need;
 use super::changes::Change;
+use super::evidence::{Doubt, Evidence, Step, Target, left_open};
 use super::groups::Condition;
 use super::overview::{self, Judged};
 use super::settings::{Key, MAX_REPLICAS};
 use super::summary::{self, NO_CHANGE_SUFFICES, Smallest};
 use super::{Analysis, assumed, outage};
-use crate::names::shown;
 use crate::screen::listed;
 
+/// No more doubts are listed than this. The JSON has them all.
+const MOST_DOUBTS: usize = 5;
+
 #[derive(Debug)]
-pub struct Answer {
+pub struct Answer<'a> {
     /// One sentence for each kind of outage that is happening now.
     pub outages: Vec<String>,
     pub verdict: Verdict,
@@ -26,11 +29,13 @@ pub struct Answer {
     pub sentence: String,
     /// What to do, the most urgent first.
     pub changes: Vec<Change>,
+    /// What is not known. While there is any, the verdict is not SAFE.
+    pub doubts: &'a [Doubt],
     /// What the changes achieve and cost, or that none is needed or enough.
     pub effect: Option<String>,
     /// Where the verdict ends: larger sets of failures, Kafka's races, and blocked producers.
     pub limits: Vec<String>,
-    /// The assumed values on which the verdict depends.
+    /// The assumed values and the conditions on which the verdict depends.
     pub assumptions: Option<String>,
 }
 
@@ -39,9 +44,10 @@ pub struct Answer {
 pub enum Verdict {
     /// No topic needs a change.
     Safe,
-    /// A topic needs a change, so `--fail-on advice` fails.
+    /// A topic or its storage needs a change, so `--fail-on advice` fails.
     Unsafe,
-    /// No need for a change was found, but a topic could not be checked in full or as it is.
+    /// No need for a change was found, but a fact is not known, or a topic could not be checked in
+    /// full or as it is.
     Undecided,
 }
 
@@ -61,61 +67,61 @@ impl Verdict {
         }
     }
 
-    fn of(judged: &Judged) -> Self {
+    fn of(judged: &Judged, evidence: &Evidence) -> Self {
         // `need` is `None` if the group was not searched. A group that is not `Online` was
         // searched, if at all, as it would be once repaired, so it cannot be called safe.
         match (judged.need(), judged.group.condition) {
             (Some(Need::Change), _) => Self::Unsafe,
-            (Some(Need::Nothing), Condition::Online) => Self::Safe,
+            _ if !evidence.hazards.is_empty() => Self::Unsafe,
+            (Some(Need::Nothing), Condition::Online) if evidence.doubts.is_empty() => Self::Safe,
             _ => Self::Undecided,
         }
     }
 }
 
-impl Answer {
+impl<'a> Answer<'a> {
     /// Answers for all groups of partitions, which are sorted worst first. `gate_passes` says
     /// whether `--fail-on` has passed, in which case its assumptions matter too.
-    pub fn of(groups: &[Judged], gate_passes: bool) -> Self {
+    pub fn of(groups: &[Judged], evidence: &'a Evidence, gate_passes: bool) -> Self {
         // The first group that needs a change, or else the first of all, decides the verdict.
         let worst = overview::least_safe(groups);
-        let verdict = Verdict::of(worst);
+        let verdict = Verdict::of(worst, evidence);
         let outages: Vec<_> = groups.iter().flat_map(|judged| &judged.group.outages).collect();
 
+        let summaries = groups.iter().filter_map(|judged| judged.summary.as_ref());
+        let mut steps = Vec::from_iter(more_brokers(groups, evidence));
+        steps.extend(summaries.flat_map(|summary| summary.steps.clone()));
+        steps.extend(evidence.hazards.iter().map(|hazard| hazard.step.clone()));
         let mut changes = outage::remedies(&outages);
-        if groups.iter().any(|judged| judged.group.condition == Condition::TooFewBrokers) {
-            changes.push(Change::new("add brokers", "each replica needs a broker of its own"));
-        }
-        let advised = worst.summary.iter().flat_map(|summary| summary.changes.clone());
-        // The advice is for the worst group only. Among several topics, say which one is meant.
-        match worst.group.topics.keys().next() {
-            Some(topic) if overview::topics(groups) > 1 => {
-                changes.extend(advised.map(|change| change.for_topic(&shown(topic))));
-            }
-            _ => changes.extend(advised),
-        }
+        changes.extend(Change::merged(&steps));
 
+        let is_certain = evidence.doubts.is_empty();
+        let is_beyond_advice = |judged: &Judged| {
+            let has_advice = judged.summary.as_ref().is_some_and(|said| said.effect.is_some());
+            judged.need() == Some(Need::Change) && !has_advice
+        };
         let effect = match verdict {
-            Verdict::Unsafe => {
-                let effect = worst.summary.as_ref().and_then(|summary| summary.effect.clone());
-                Some(effect.unwrap_or_else(|| NO_CHANGE_SUFFICES.to_owned()))
+            _ if groups.iter().any(is_beyond_advice) => Some(NO_CHANGE_SUFFICES.to_owned()),
+            Verdict::Unsafe if is_certain => {
+                worst.summary.as_ref().and_then(|summary| summary.effect.clone())
             }
             Verdict::Safe if changes.is_empty() => Some("No change is needed.".to_owned()),
-            Verdict::Safe | Verdict::Undecided => None,
+            _ => None,
         };
         // The limits qualify good news. They are left out while there is something more urgent.
-        let limits = match &worst.analysis {
-            Some(analysis) if verdict != Verdict::Unsafe && outages.is_empty() => limits(analysis),
-            _ => Vec::new(),
-        };
+        let is_good_news = verdict != Verdict::Unsafe && is_certain && outages.is_empty();
+        let limits =
+            worst.analysis.as_ref().filter(|_| is_good_news).map(limits).unwrap_or_default();
 
         Self {
             outages: outage::sentences(&outages),
             verdict,
-            sentence: sentence(groups, verdict),
+            sentence: sentence(groups, evidence, verdict),
             changes,
+            doubts: &evidence.doubts,
             effect,
             limits,
-            assumptions: assumed::deciding(groups, gate_passes),
+            assumptions: assumed::deciding(groups, evidence, verdict, gate_passes),
         }
     }
 
@@ -127,7 +133,7 @@ impl Answer {
 
         let numbered = (1..).zip(&self.changes);
         let numbered = numbered.map(|(number, change)| Line::new(&format!("  {number}. "), change));
-        let mut changes = headed("What to do:", numbered.collect());
+        let mut changes = headed("What to do:", numbered.chain(self.doubt_lines()).collect());
         // The effect follows the changes, or the verdict if there are none.
         let last = if changes.is_empty() { &mut verdict } else { &mut changes };
         last.extend(self.effect.iter().map(|effect| Line::new("", effect)));
@@ -137,6 +143,37 @@ impl Answer {
         paragraphs.retain(|lines| !lines.is_empty());
         paragraphs
     }
+
+    /// Continues the numbered changes with the remedy of each doubt, and its cause below it.
+    fn doubt_lines(&self) -> Vec<Line> {
+        let mut lines = Vec::new();
+        for (number, doubt) in (self.changes.len() + 1..).zip(self.doubts).take(MOST_DOUBTS) {
+            let label = format!("  {number}. ");
+            // A command begins a line, so that it can be copied in one piece.
+            lines.push(Line::new(&label, &doubt.instruction().replace(" with `", " with\n`")));
+            lines.push(Line::new(&" ".repeat(label.len()), &format!("({})", doubt.cause)));
+        }
+        if self.doubts.len() > MOST_DOUBTS {
+            let more = self.doubts.len() - MOST_DOUBTS;
+            lines.push(Line::new("  ", &format!("and {more} more (--format json)")));
+        }
+        lines
+    }
+}
+
+/// Returns the step that gives each replica a broker, also after the advice has been followed.
+fn more_brokers(groups: &[Judged], evidence: &Evidence) -> Option<Step> {
+    let (brokers, place) = evidence.brokers.as_ref()?;
+    let needed = |Judged { group, analysis, .. }: &Judged| {
+        let advice = analysis.as_ref().and_then(|analysis| analysis.advice.as_ref());
+        let advised = advice.filter(|advice| advice.is_needed).map(|advice| advice.settings);
+        let present = (group.condition == Condition::TooFewBrokers).then_some(group.settings);
+        advised.or(present).map(|settings| usize::from(settings.replicas))
+    };
+
+    let needed = groups.iter().filter_map(needed).max().filter(|needed| needed > brokers)?;
+    let action = format!("raise the number of brokers from {brokers} to {needed}");
+    Some(Step::new(&action, "each replica needs a broker of its own", Target::new("", place)))
 }
 
 impl Line {
@@ -160,17 +197,24 @@ fn headed(heading: &str, mut lines: Vec<Line>) -> Vec<Line> {
 }
 
 /// Gives the reason for the verdict.
-fn sentence(groups: &[Judged], verdict: Verdict) -> String {
+fn sentence(groups: &[Judged], evidence: &Evidence, verdict: Verdict) -> String {
     let worst = overview::least_safe(groups);
     let Judged { group, analysis, .. } = worst;
+    if worst.need() != Some(Need::Change) {
+        if let Some(hazard) = evidence.hazards.first() {
+            return format!("{}.", capitalized(hazard.danger.finding()));
+        }
+        if !evidence.doubts.is_empty() {
+            return format!("{}.", capitalized(&left_open(&evidence.doubts)));
+        }
+    }
 
-    let finding = match (analysis, group.condition) {
-        (Some(analysis), _) if verdict == Verdict::Unsafe => danger(worst, analysis),
-        (Some(analysis), _) => survival(analysis),
-        (None, Condition::TooManyReplicas) => {
+    let finding = match analysis {
+        Some(analysis) if verdict == Verdict::Unsafe => danger(worst, analysis),
+        Some(analysis) => survival(analysis),
+        None => {
             format!("nothing was searched, because the model has at most {MAX_REPLICAS} replicas")
         }
-        (None, _) => "nothing was searched, because no write succeeds".to_owned(),
     };
     let premise = match group.condition {
         Condition::Leaderless if verdict == Verdict::Unsafe => {
@@ -194,11 +238,7 @@ fn sentence(groups: &[Judged], verdict: Verdict) -> String {
         (_, _) => format!("in the least safe topic, {}, ", group.example()),
     };
 
-    let sentence = capitalized(&format!("{which_topic}{premise}{finding}."));
-    if groups.iter().any(|judged| judged.group.assumes_zones()) {
-        return format!("The zones cannot be read, so two are ASSUMED. {sentence}");
-    }
-    sentence
+    capitalized(&format!("{which_topic}{premise}{finding}."))
 }
 
 /// Says how a topic that needs a change loses a record.

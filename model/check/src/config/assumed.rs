@@ -1,39 +1,67 @@
-//! Says which assumed values decide the answer, so that they can stand beside the verdict.
-//!
-//! A value is *assumed* if no file or flag gives it.
+//! Says which assumed values and conditions decide the answer, so that they can stand beside the
+//! verdict. A value is *assumed* if no file or flag gives it.
 
 use klog_model::KAFKA;
 
 use super::advice::Need;
+use super::answer::Verdict;
+use super::evidence::Evidence;
 use super::overview::{Judged, least_safe};
 use super::settings::{Key, Settings};
 use crate::screen::listed;
 
-/// Returns the sentence that names the deciding assumptions, or `None` if there are none.
-pub fn deciding(groups: &[Judged], gate_passes: bool) -> Option<String> {
+/// Returns the sentence that names what the verdict depends on, or `None` if there is nothing.
+pub fn deciding(
+    groups: &[Judged],
+    evidence: &Evidence,
+    verdict: Verdict,
+    gate_passes: bool,
+) -> Option<String> {
     let worst = least_safe(groups);
+    if evidence.is_from_files && (gate_passes || verdict == Verdict::Safe) {
+        return Some(format!(
+            "This holds on the condition that {}.",
+            listed(&conditions(groups, evidence))
+        ));
+    }
+
     // Good news depends on the values that were assumed to be safe. Advice depends on the values
     // that it would change. `need()` is `None` if the group was not searched.
-    let is_good_news = gate_passes || worst.need()? != Need::Change;
-    let mut parts = if is_good_news { behind_good_news(groups) } else { behind_advice(worst) };
+    let mut parts = match gate_passes || worst.need()? != Need::Change {
+        true if evidence.is_from_files => return None,
+        true => behind_good_news(groups),
+        false => behind_advice(worst),
+    };
     if groups.iter().any(|judged| judged.group.assumes_zookeeper) {
         parts.push("ZooKeeper, as KRaft ignores unclean elections before 3.9".to_owned());
     }
-    if parts.is_empty() {
-        return None;
-    }
+    (!parts.is_empty())
+        .then(|| format!("The answer depends on what is ASSUMED: {}.", listed(&parts)))
+}
 
-    let sentence = format!("The answer depends on what is ASSUMED: {}.", listed(&parts));
-    // A description of a partition without the column `Elr:` suggests an older release.
-    let place_without_elr =
-        groups.iter().find_map(|judged| judged.group.without_elr_column.as_ref());
-    match place_without_elr {
-        Some(place) if is_good_news && worst.assumes_release() => Some(format!(
-            "{sentence} The release may be older: Kafka prints `Elr:` since 3.8, and {place} has \
-             none."
-        )),
-        _ => Some(sentence),
-    }
+/// Returns what good news about files depends on, and no such file can show.
+fn conditions(groups: &[Judged], evidence: &Evidence) -> Vec<String> {
+    let first = &groups[0];
+    let assumes_elr =
+        |judged: &Judged| judged.group.settings.elr && judged.group.assumed.contains(&Key::Elr);
+    let of_release = if first.protocol.name == KAFKA {
+        "the release is 4.1 or later"
+    } else {
+        "the release is 3.9"
+    };
+
+    let usual = [
+        (true, "every producer uses acks=all"),
+        (first.assumes_release(), of_release),
+        (
+            groups.iter().any(assumes_elr) && !first.protocol.is_correct(),
+            "the ELR is on (it is off after an upgrade from before 4.1)",
+        ),
+    ];
+    let usual = usual.into_iter().filter(|(applies, _)| *applies).map(|(_, clause)| clause);
+    let particular = evidence.conditions.iter().map(String::as_str);
+    let last = "no other topic, node or dynamic setting is weaker";
+    usual.chain(particular).chain([last]).map(str::to_owned).collect()
 }
 
 /// Returns the values that were assumed to be safe. With another value, each needs a change.

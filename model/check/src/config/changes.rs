@@ -1,6 +1,6 @@
 //! Turns the advice into a list of changes, each with its reason, and says what they cost.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use klog_show::text::capitalized;
@@ -8,26 +8,27 @@ use klog_trace::Acks;
 use serde::Serialize;
 
 use super::advice::Advice;
+use super::evidence::{Danger, Evidence, Origin, Spot, Step, Target};
+use super::groups::Group;
 use super::outage::{self, Kind, Outage};
+use super::release::WITHOUT_ELR;
 use super::settings::{Key, Settings};
 use super::versions::Pin;
+use crate::names::shown;
 use crate::screen::listed;
 
-/// Returns the settings that the user must edit in order to change a key.
-type Names<'a> = &'a dyn Fn(Key) -> BTreeSet<&'static str>;
+/// No more owners or places of one change are named than this. The JSON has them all.
+const MOST_NAMED: usize = 8;
 
 /// What the advice must know of the user's files.
 pub struct Context<'a> {
-    pub names: Names<'a>,
-    /// The versions that withhold a fix.
-    pub pins: &'a [Pin],
+    pub group: &'a Group,
+    pub evidence: &'a Evidence,
     /// Whether all partitions in the files have these settings.
     pub is_alone: bool,
+    pub has_other_topics: bool,
     /// The topics that take their min ISR from the same default as this one.
     pub inheriting: &'a [(String, Settings)],
-    pub outages: &'a [Outage],
-    /// The brokers that are out of sync, if their ids are known.
-    pub lagging: &'a BTreeSet<u32>,
 }
 
 /// One thing to do. Both parts begin in lower case, and have no full stop.
@@ -35,27 +36,42 @@ pub struct Context<'a> {
 pub struct Change {
     pub action: String,
     pub reason: String,
-    /// Whether the change helps only one topic, which the action does not name.
-    #[serde(skip)]
-    is_of_topic: bool,
+    /// Every node, topic and place to which the action applies.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub targets: BTreeSet<Target>,
 }
 
 impl Change {
     pub fn new(action: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self { action: action.into(), reason: reason.into(), is_of_topic: false }
+        Self { action: action.into(), reason: reason.into(), targets: BTreeSet::new() }
     }
 
-    fn of_topic(action: String, reason: &str) -> Self {
-        Self { is_of_topic: true, ..Self::new(action, reason) }
-    }
-
-    /// Names the topic in the action, unless the change is to the whole cluster.
-    #[must_use]
-    pub fn for_topic(self, topic: &str) -> Self {
-        if !self.is_of_topic {
-            return self;
+    /// Makes one change of all steps with the same action. If two topics need different values in
+    /// one place, it gets the safer.
+    pub fn merged(steps: &[Step]) -> Vec<Self> {
+        let mut safest = BTreeMap::<&Origin, u8>::new();
+        for (origin, safety) in steps.iter().filter_map(|step| step.edit.as_ref()) {
+            let known = safest.entry(origin).or_default();
+            *known = *safety.max(known);
         }
-        Self::new(format!("{} for {topic}", self.action), self.reason)
+        let is_needed =
+            |step: &&Step| step.edit.as_ref().is_none_or(|(origin, new)| safest[origin] == *new);
+
+        let mut changes = Vec::new();
+        let mut indices = BTreeMap::new();
+        for Step { action, reason, target, .. } in steps.iter().filter(is_needed) {
+            let index = *indices.entry(action).or_insert_with(|| {
+                changes.push(Self::new(action, reason));
+                changes.len() - 1
+            });
+            if *target != Target::default() {
+                changes[index].targets.insert(target.clone());
+            }
+        }
+        for change in &mut changes {
+            change.action += &naming(&change.targets);
+        }
+        changes
     }
 }
 
@@ -65,62 +81,134 @@ impl fmt::Display for Change {
     }
 }
 
-/// Lists the changes that lead from `now` to the advised settings, except those that end an outage.
-pub fn advised(advice: &Advice, now: Settings, context: &Context<'_>) -> Vec<Change> {
-    let new = advice.settings;
-    let mut changes = Vec::new();
+/// Names the targets, as in ` a and b (compose.yaml, lines 3 and 9)`.
+fn naming(targets: &BTreeSet<Target>) -> String {
+    let mut owners = BTreeSet::new();
+    let mut lines_by_file = BTreeMap::<&str, BTreeSet<usize>>::new();
+    for Target { owner, place } in targets {
+        owners.extend(Some(owner).filter(|owner| !owner.is_empty()));
 
-    for Pin { name, .. } in context.pins {
-        changes.push(Change::new(format!("raise {name}"), "its old value withholds later fixes"));
-    }
-
-    for key in Key::all().into_iter().filter(|key| new.value(*key) != now.value(*key)) {
-        let reason = reason(key, now);
-        if key == Key::Elr && advice.upgrades {
-            changes.push(Change::new("upgrade to Kafka 4.1 with the ELR on", reason));
-            continue;
-        }
-        for name in (context.names)(key) {
-            // Any other name is a broker's setting, and the ELR is a feature of the whole cluster.
-            let is_of_topic = name == key.name() && key != Key::Elr;
-            let change = Change::new(format!("set {name}={}", new.value(key)), &reason);
-            changes.push(Change { is_of_topic, ..change });
+        let (file, rest) = place.rsplit_once(": line ").unwrap_or((place, ""));
+        let line = rest.split(',').next().and_then(|number| number.parse::<usize>().ok());
+        let file = if file == "-" { "standard input" } else { file };
+        if !file.is_empty() {
+            lines_by_file.entry(file).or_default().extend(line);
         }
     }
 
+    let place = |(file, lines): (&&str, &BTreeSet<usize>)| match lines.len() {
+        0 => (*file).to_owned(),
+        1 => format!("{file}, line {}", some_of(lines)),
+        _ => format!("{file}, lines {}", some_of(lines)),
+    };
+    let places: Vec<String> = lines_by_file.iter().map(place).collect();
+
+    let mut text = String::new();
+    if !owners.is_empty() {
+        text = format!(" {}", some_of(&owners));
+    }
+    if !places.is_empty() {
+        text = format!("{text} ({})", places[..places.len().min(MOST_NAMED)].join("; "));
+    }
+    if owners.len().max(places.len()) > MOST_NAMED {
+        text += ", as --format json lists in full";
+    }
+    text
+}
+
+fn some_of(items: impl IntoIterator<Item: ToString, IntoIter: ExactSizeIterator>) -> String {
+    let items = items.into_iter();
+    let omitted = items.len().saturating_sub(MOST_NAMED);
+    let mut names: Vec<String> = items.take(MOST_NAMED).map(|item| item.to_string()).collect();
+    if omitted > 0 {
+        names.push(format!("{omitted} more"));
+    }
+    listed(&names)
+}
+
+/// Lists the steps that lead to the advised settings, except those that end an outage.
+pub fn advised(advice: &Advice, context: &Context<'_>) -> Vec<Step> {
+    let Context { group, evidence, .. } = context;
+    let (now, new) = (group.settings, advice.settings);
+    let mut steps = Vec::new();
+
+    let upgrade = if new.elr == now.elr { &[][..] } else { &evidence.steps_to_elr };
+    for Pin { name, stated, .. } in &group.pins {
+        let target = Target::new("", &stated.place);
+        if target.place.is_empty() || upgrade.iter().all(|step| step.target != target) {
+            let written = stated.spot.as_ref().map_or(*name, |spot| spot.name.as_str());
+            let name = if evidence.is_from_files { written } else { name };
+            let reason = "its old value withholds later fixes";
+            steps.push(Step::new(&format!("raise {name}"), reason, target));
+        }
+    }
+
+    for key in Key::all() {
+        if key == Key::Elr && !upgrade.is_empty() {
+            steps.extend_from_slice(upgrade);
+        } else if key != Key::Elr || !group.shows_elr {
+            steps.extend(edits(key, new, context));
+        }
+    }
+
+    let by_zone = "a zone that fails should take few copies with it";
+    let zones = |settings: Settings| settings.racks.into_iter().max();
+    for Spot { name, target, .. } in evidence.racks.iter().filter(|_| zones(new) > zones(now)) {
+        let action = format!("run brokers in three zones, and name each zone in {name}");
+        steps.push(Step::new(&action, by_zone, Target::new("", &target.place)));
+    }
+
+    let mut for_each_topic = |action: String, reason| {
+        if !context.has_other_topics || group.topics.is_empty() {
+            return steps.push(Step::new(&action, reason, Target::default()));
+        }
+        let step =
+            |topic: &str| Step::new(&format!("{action} for"), reason, Target::new(topic, ""));
+        steps.extend(group.topics.keys().map(|topic| step(&shown(topic))));
+    };
     if new.racks != now.racks {
         let action = format!("put the replicas in the zones {}", new.racks_value());
-        changes.push(Change::of_topic(action, "a zone that fails should take few copies with it"));
+        for_each_topic(action, by_zone);
     }
 
     // An ISR below the min ISR is an outage, whose remedy already says to catch up.
     let is_urgent = |outage: &Outage| matches!(outage.kind, Kind::BelowMinIsr { .. });
-    if new.out_of_sync != now.out_of_sync && !context.outages.iter().any(is_urgent) {
+    if new.out_of_sync != now.out_of_sync && !group.outages.iter().any(is_urgent) {
         let reason = "a replica that is out of sync lacks the newest records";
-        changes.push(Change::of_topic(outage::catch_up(context.lagging), reason));
+        for_each_topic(outage::catch_up(&group.lagging), reason);
     }
 
-    if new.ephemeral != now.ephemeral {
+    // Storage that the files describe has steps of its own.
+    let is_described = evidence.hazards.iter().any(|hazard| hazard.danger == Danger::LostLogs);
+    if new.ephemeral != now.ephemeral && !is_described {
         let reason = "without that, a replaced pod comes back with an empty disk";
-        changes.push(Change::new("use persistent storage", reason));
+        steps.push(Step::new("use persistent storage", reason, Target::default()));
     }
-    changes
+    steps
 }
 
-/// Says what is wrong with the present value of a setting.
-fn reason(key: Key, now: Settings) -> String {
-    let copies = |count| if count == 1 { "1 copy".to_owned() } else { format!("{count} copies") };
+/// Returns a step for each value of a setting that takes effect, and is less safe than the new one.
+fn edits(key: Key, new: Settings, Context { group, evidence, .. }: &Context<'_>) -> Vec<Step> {
+    let inherited = evidence.inherited.iter().filter(|_| group.inherits.contains(&key));
+    let is_less_safe = |origin: &&Origin| origin.key == key && origin.safety < new.safety(key);
+
+    let step = |origin: &Origin| Step {
+        edit: Some((origin.clone(), new.safety(key))),
+        ..origin.spot.step(&new.value(key), &reason(origin))
+    };
+    inherited.chain(&group.own).filter(is_less_safe).map(step).collect()
+}
+
+/// Says what is wrong with a value.
+fn reason(&Origin { key, safety, .. }: &Origin) -> String {
+    let copies = if safety == 1 { "1 copy".to_owned() } else { format!("{safety} copies") };
     match key {
-        Key::Replicas => format!("without that, a record has only {}", copies(now.replicas)),
-        Key::MinIsr => {
-            format!("without that, a write can succeed with only {}", copies(now.min_isr))
-        }
-        Key::Acks if now.acks == Acks::None => {
-            "without that, a producer waits for no broker".to_owned()
-        }
+        Key::Replicas => format!("without that, a record has only {copies}"),
+        Key::MinIsr => format!("without that, a write can succeed with only {copies}"),
+        Key::Acks if safety == 0 => "without that, a producer waits for no broker".to_owned(),
         Key::Acks => "without that, a write succeeds before any follower has it".to_owned(),
         Key::Unclean => "without that, a replica that lacks records can lead".to_owned(),
-        Key::Elr => "without it, a broker that lost records can lead".to_owned(),
+        Key::Elr => WITHOUT_ELR.to_owned(),
         Key::Flush => "without that, a power loss destroys what is not yet on disk".to_owned(),
     }
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::advice::{ENOUGH, Need};
+use super::evidence::{Evidence, left_open};
 use super::failures::Failures;
 use super::groups::Condition;
 use super::overview::{self, Judged};
@@ -55,11 +56,20 @@ impl Gate {
     }
 
     /// Returns `None` if no `--fail-on` was given, and `--strict` has no objection.
-    pub fn decide(&self, groups: &[Judged], warnings: usize) -> Option<Verdict> {
+    pub fn decide(
+        &self,
+        groups: &[Judged],
+        evidence: &Evidence,
+        warnings: usize,
+    ) -> Option<Verdict> {
         let open_warnings = counted(warnings, "warning");
-        let strict_verdict = (self.is_strict && warnings > 0).then(|| Verdict {
+        let unknown = (!evidence.doubts.is_empty()).then(|| left_open(&evidence.doubts));
+        let against_strict = unknown
+            .clone()
+            .or_else(|| (warnings > 0).then(|| format!("{open_warnings} could change the answer")));
+        let strict_verdict = against_strict.filter(|_| self.is_strict).map(|why| Verdict {
             outcome: Outcome::Undecided,
-            sentence: format!("--strict fails: {open_warnings} could change the answer."),
+            sentence: format!("--strict fails: {why}."),
         });
         let Some(fail_on) = self.fail_on else { return strict_verdict };
 
@@ -67,7 +77,10 @@ impl Gate {
         if let Some(why) = groups.iter().find_map(|judged| fail_on.objection(judged)) {
             return Some(fail_on.verdict(Outcome::Fails, &(why + &fail_on.further_topics(groups))));
         }
-        if let Some(why) = groups.iter().find_map(|judged| fail_on.doubt(judged)) {
+        if let Some(hazard) = evidence.hazards.first() {
+            return Some(fail_on.verdict(Outcome::Fails, hazard.danger.finding()));
+        }
+        if let Some(why) = unknown.or_else(|| groups.iter().find_map(|one| fail_on.doubt(one))) {
             return Some(fail_on.verdict(Outcome::Undecided, &why));
         }
         if strict_verdict.is_some() {
@@ -75,7 +88,7 @@ impl Gate {
         }
 
         let tried = overview::tried(groups);
-        let mut why = match fail_on {
+        let why = match fail_on {
             FailOn::Advice => {
                 format!("no change is needed for up to {ENOUGH} ordinary failures ({tried})")
             }
@@ -84,9 +97,6 @@ impl Gate {
                 format!("no record is lost with up to {most} ({tried})")
             }
         };
-        if warnings > 0 {
-            why = format!("{why}, but {open_warnings} could change that (--strict)");
-        }
         Some(fail_on.verdict(Outcome::Passes, &why))
     }
 }

@@ -7,13 +7,17 @@ mod command;
 mod compose;
 mod container;
 mod describe;
+mod disk;
 mod documents;
 pub mod folder;
 mod hcl;
+mod images;
 mod kubernetes;
+mod kustomize;
+mod log;
+mod mounts;
 mod operators;
 mod properties;
-mod release;
 mod stateful_set;
 mod terraform;
 #[cfg(test)]
@@ -22,17 +26,23 @@ mod tree;
 mod unread;
 mod yaml;
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 pub use terraform::files::remedy_if_omitted;
 
+pub(super) use tree::is_over_limit;
+
+use super::evidence::{COMMAND_LINE, Fact};
 use super::sources::Sources;
+use disk::{Disk, Neighbours, absolute};
+use properties::Reader;
 
 /// A file of this size or larger is rejected.
 pub const MAX_MIB: usize = 16;
 
 /// The size limit for Terraform files, whose parser needs far more time and memory per byte.
 const MAX_HCL_MIB: usize = 2;
-
-use properties::Reader;
 
 pub const REMEDY: &str = "pass the running cluster's `kafka-topics --describe`, which is best, or \
                           the output of `helm template`, or flags such as --min.insync.replicas 2";
@@ -45,6 +55,7 @@ pub struct File {
 enum Syntax {
     /// A properties file, or the output of one of Kafka's tools.
     Lines,
+    Log,
     /// YAML or JSON.
     Yaml,
     Hcl,
@@ -60,10 +71,14 @@ struct Input<'a> {
 }
 
 /// Reads files that describe one cluster. All Terraform files are treated as one module.
-pub fn read(files: &[File]) -> Result<Sources, String> {
-    // All YAML is parsed first, because a Kubernetes resource can refer to one in another file.
+/// `neighbours` gives the files that Compose or Kustomize would load with them.
+pub fn read(files: &[File], neighbours: Neighbours<'_>) -> Result<Sources, String> {
+    let disk = Disk::new(neighbours);
+    let loaded = loaded_with(files, &disk);
+
+    // All YAML is parsed first, because a resource can refer to one in another file.
     let mut inputs = Vec::new();
-    for file in files {
+    for file in files.iter().chain(&loaded) {
         let syntax = syntax(file);
         let documents = match syntax {
             Syntax::Yaml => yaml::parse(file)?,
@@ -71,36 +86,32 @@ pub fn read(files: &[File]) -> Result<Sources, String> {
         };
         inputs.push(Input { file, syntax, documents });
     }
-    let mut resources =
-        kubernetes::Resources::new(inputs.iter().flat_map(|input| &input.documents));
+    let documents = || inputs.iter().flat_map(|input| &input.documents);
 
     let mut sources = Sources::default();
+    sources.has_files = files.iter().any(|file| file.name != COMMAND_LINE);
+    let kustomizations = documents().filter(|document| kustomize::is_kustomization(document));
+    if let Some(why) = kustomizations.filter_map(kustomize::need_to_render).next() {
+        sources.doubt(Fact::Every, why);
+        return Ok(sources);
+    }
+
+    // Compose comes first, because it says which of the other files are its own.
+    let of_compose: Vec<_> =
+        inputs.iter().flat_map(|one| documents::of_compose(&one.documents)).collect();
+    compose::read(&mut sources, &of_compose, &disk)?;
+
+    let mut resources = kubernetes::Resources::new(documents());
     let mut terraform_files = Vec::new();
-    for Input { file, syntax, documents } in &inputs {
-        let File { name, text } = file;
-        let understood_before = sources.understood;
-        match syntax {
-            Syntax::Lines => properties::read(&mut sources, name, 1, text, Reader::of(name))?,
-            Syntax::Yaml => documents::read(&mut sources, &mut resources, documents)?,
+    for input in &inputs {
+        let File { name, text } = input.file;
+        match input.syntax {
             Syntax::Hcl if text.len() >= MAX_HCL_MIB << 20 => {
                 return Err(format!("{name}: the file is {MAX_HCL_MIB} MiB or more; split it"));
             }
-            Syntax::Hcl => {
-                terraform_files.push(*file);
-                continue;
-            }
-            Syntax::Other(kind) => return Err(refusal(name, kind)),
-        }
-
-        // A folder of Kubernetes resources has files that do not concern Kafka.
-        let has_resource = documents.iter().any(|document| document.at(&["kind"]).is_some());
-        if sources.understood == understood_before && !has_resource {
-            if text.contains('\0') {
-                return Err(format!("{name}: this is not UTF-8 text; save it as that"));
-            }
-            return Err(format!(
-                "{name}: it has no setting such as min.insync.replicas=2; {REMEDY}"
-            ));
+            Syntax::Hcl => terraform_files.push(input.file),
+            Syntax::Lines if disk.has_used(name) => {}
+            _ => read_file(&mut sources, &mut resources, input, &disk)?,
         }
     }
 
@@ -109,7 +120,83 @@ pub fn read(files: &[File]) -> Result<Sources, String> {
     describe::check_counts(&mut sources);
     terraform::read(&mut sources, &terraform_files)?;
     resources.finish(&mut sources)?;
+    if let Some(first) = of_compose.first().filter(|_| sources.understood == 0) {
+        return Err(no_setting(&first.place.file));
+    }
+    note_missing_nodes(&mut sources);
     Ok(sources)
+}
+
+/// Returns the files that were not given, and that Compose or Kustomize loads with those that were.
+fn loaded_with(files: &[File], disk: &Disk<'_>) -> Vec<File> {
+    let mut seen: BTreeSet<_> = files.iter().map(|file| absolute(Path::new(&file.name))).collect();
+    let mut loaded = Vec::new();
+    for File { name, .. } in files.iter().filter(|file| disk.has(Path::new(&file.name))) {
+        let (_, own_name) = disk::folder_and_name(name);
+        let overrides = compose::overrides_of(name).into_iter().map(|path| (path, ""));
+        let kustomizations = kustomize::beside(name).map(|path| (path, own_name));
+
+        // A kustomization counts only if it names the file.
+        for (path, required) in overrides.chain(kustomizations) {
+            if let Some(text) = disk.read(&path).filter(|text| text.contains(required))
+                && seen.insert(absolute(&path))
+            {
+                loaded.push(File { name: path.display().to_string(), text });
+            }
+        }
+    }
+    loaded
+}
+
+fn read_file(
+    sources: &mut Sources,
+    resources: &mut kubernetes::Resources,
+    Input { file: File { name, text }, syntax, documents }: &Input<'_>,
+    disk: &Disk<'_>,
+) -> Result<(), String> {
+    let understood_before = sources.understood;
+    match syntax {
+        Syntax::Other(kind) => return Err(refusal(name, kind)),
+        Syntax::Yaml => documents::read(sources, resources, documents, disk)?,
+        Syntax::Log => {
+            let of_tools = log::read(sources, name, text)?;
+            properties::read(sources, name, 1, &of_tools, Reader::Unknown)?;
+        }
+        Syntax::Lines | Syntax::Hcl => properties::read(sources, name, 1, text, Reader::of(name))?,
+    }
+
+    // A project or a folder of resources has files that do not concern Kafka.
+    let is_part = documents.iter().any(|document| document.at(&["kind"]).is_some())
+        || documents::of_compose(documents).next().is_some()
+        || kustomize::is_named_so(name)
+        || name.contains("compose.override.");
+    if sources.understood > understood_before || is_part {
+        return Ok(());
+    }
+    if text.contains('\0') {
+        return Err(format!("{name}: this is not UTF-8 text; save it as that"));
+    }
+    Err(no_setting(name))
+}
+
+/// Notes the kinds of node that the cluster must have, and that no file describes.
+fn note_missing_nodes(sources: &mut Sources) {
+    if sources.has_only_controllers() {
+        let why = "the files describe only controllers; add those of the brokers";
+        sources.doubt(Fact::Further, why.to_owned());
+    }
+
+    let has_containers = sources.storage.is_some() || !sources.hazards.is_empty();
+    if let Some(place) = sources.zookeeper.as_ref().filter(|_| has_containers)
+        && !sources.has_zookeepers_storage
+    {
+        let why = "no file shows the storage of this ZooKeeper; add the file that runs it";
+        sources.doubt(Fact::Storage, format!("{place}: {why}"));
+    }
+}
+
+fn no_setting(file: &str) -> String {
+    format!("{file}: it has no setting such as min.insync.replicas=2; {REMEDY}")
 }
 
 fn refusal(place: &str, kind: &str) -> String {
@@ -135,6 +222,7 @@ fn syntax(file: &File) -> Syntax {
         }
         "hcl" if file.name.ends_with("terragrunt.hcl") => Syntax::Other("a Terragrunt file"),
         "toml" => Syntax::Other("TOML"),
+        _ if log::is_log(&file.text) => Syntax::Log,
         _ if first.starts_with('<') => Syntax::Other("XML"),
         _ if begins_json(first) => Syntax::Yaml,
         _ if any_line(|line| !line.starts_with(' ') && opens_block(line)) => Syntax::Hcl,

@@ -14,10 +14,11 @@ use klog_trace::Acks;
 use super::advice::{Need, falls_short};
 use super::answer::{Answer, Verdict};
 use super::changes::Context;
+use super::evidence::Evidence;
 use super::failures::kinds_in;
 use super::groups::{ASSUMED, Condition, Group, PROTOCOL};
 use super::outage::Kind;
-use super::settings::{Key, Settings, has_elr};
+use super::settings::{Key, STORAGE, Settings, has_elr};
 use super::summary::Summary;
 use super::{Analysis, Row};
 use crate::screen::counted;
@@ -44,6 +45,7 @@ pub struct Judged {
 /// sorts the groups worst first.
 pub fn judge(
     groups: Vec<Group>,
+    evidence: &Evidence,
     release: &Protocol,
     analyse: impl Fn(Settings, Protocol) -> Analysis,
 ) -> Vec<Judged> {
@@ -54,25 +56,16 @@ pub fn judge(
         .collect();
     // With a single group, the advice need not say which partitions it is for.
     let is_alone = groups.len() == 1;
+    let has_other_topics = count_topics(&groups) > 1;
 
     let mut results = Vec::new();
     for group in groups {
         let protocol = release.clone().with_faults(&group.faults);
         let analysis = group.is_searched().then(|| analyse(group.settings, protocol.clone()));
         let summary = analysis.as_ref().map(|analysis| {
-            // The summary says what to change, in the words of the user's files. A change that is
-            // needed, and not merely possible, also names the settings of Kafka's internal topics.
-            let is_needed = analysis.need() == Need::Change;
-            let context = Context {
-                names: &|key| group.names(key, is_needed),
-                // Versions in the files that withhold a fix of the release.
-                pins: &group.pins,
-                is_alone,
-                inheriting: if group.inheriting_topic.is_some() { &inheriting } else { &[] },
-                // Partitions that do not serve now, and brokers that are out of sync now.
-                outages: &group.outages,
-                lagging: &group.lagging,
-            };
+            let inheriting = if group.inheriting_topic.is_some() { &inheriting[..] } else { &[] };
+            let context =
+                Context { group: &group, evidence, is_alone, has_other_topics, inheriting };
             Summary::of(analysis, &context)
         });
         results.push(Judged { group, protocol, analysis, summary });
@@ -105,8 +98,12 @@ pub fn judge(
 /// Returns the number of topics that have a partition in any of these groups. A new topic with the
 /// cluster's defaults counts as one.
 pub fn topics<'a>(groups: impl IntoIterator<Item = &'a Judged>) -> usize {
+    count_topics(groups.into_iter().map(|judged| &judged.group))
+}
+
+fn count_topics<'a>(groups: impl IntoIterator<Item = &'a Group>) -> usize {
     let mut names = BTreeSet::new();
-    for Judged { group, .. } in groups {
+    for group in groups {
         if group.topics.is_empty() {
             names.insert(None);
         }
@@ -128,12 +125,15 @@ pub fn least_safe(groups: &[Judged]) -> &Judged {
 }
 
 /// Summarizes the results of all topics. With only one topic, describes its worst partitions.
-pub fn answer(groups: &[Judged]) -> String {
+pub fn answer(groups: &[Judged], evidence: &Evidence) -> String {
     if topics(groups) < 2 {
-        return groups[0].answer();
+        return groups[0].answer(evidence);
     }
 
-    let mut sentences = vec![sentence_on_losses(groups)];
+    let is_certain = evidence.doubts.is_empty() && evidence.hazards.is_empty();
+    let has_loss = groups.iter().any(Judged::falls_short);
+    let mut sentences =
+        Vec::from_iter((is_certain || has_loss).then(|| sentence_on_losses(groups)));
     // Adds a sentence with the number of topics to which something applies, if there are any.
     let mut add = |beginning: &str, applies: &dyn Fn(&Judged) -> bool| {
         let count = topics(groups.iter().filter(|judged| applies(judged)));
@@ -237,9 +237,9 @@ impl Judged {
     }
 
     /// Returns the answer and its notes as one paragraph.
-    pub fn answer(&self) -> String {
+    pub fn answer(&self, evidence: &Evidence) -> String {
         let gate_passes = false;
-        let answer = Answer::of(std::slice::from_ref(self), gate_passes);
+        let answer = Answer::of(std::slice::from_ref(self), evidence, gate_passes);
         let lines = answer.paragraphs().concat();
         let mut sentences: Vec<String> =
             lines.iter().map(|line| line.to_string().trim_start().to_owned()).collect();
@@ -258,10 +258,13 @@ impl Judged {
     }
 
     /// Returns each setting with the place where it was read.
-    pub fn places(&self) -> Vec<[String; 2]> {
+    pub fn places(&self, evidence: &Evidence) -> Vec<[String; 2]> {
         let Group { settings, places, pins, .. } = &self.group;
-        let mut shown = Key::all().map(|key| settings.show(key)).to_vec();
+        let mut shown = Key::all().map(|key| self.group.show(key)).to_vec();
         shown.extend(settings.show_placement());
+        if evidence.is_from_files && !settings.ephemeral && places.contains_key(STORAGE) {
+            shown.push(format!("{STORAGE}=persistent"));
+        }
         shown.extend(pins.iter().map(ToString::to_string));
         shown.push(format!("{PROTOCOL}={}", self.group.release));
 
@@ -284,8 +287,12 @@ impl Judged {
 
     /// Returns the group's table row, with the columns of [`HEADER`].
     pub fn cells(&self) -> [String; 4] {
-        let Group { settings, condition, topics, .. } = &self.group;
+        let Group { settings, condition, topics, unknown, .. } = &self.group;
         let verdict = match (condition, self.ordinary_losses().first()) {
+            (Condition::Unread, _) => "not known".to_owned(),
+            (Condition::Online, _) if !unknown.is_empty() && !self.falls_short() => {
+                "not known".to_owned()
+            }
             (Condition::Leaderless, _) => "NO LEADER now".to_owned(),
             (Condition::Online, _) if self.rejects_writes() => {
                 "acks=all is REJECTED now".to_owned()
@@ -297,9 +304,12 @@ impl Judged {
             (Condition::Online, Some(row)) => row.failures.to_string(),
         };
 
+        let is_known = |key| !unknown.contains(&key);
         let parts = [
-            (true, counted(settings.replicas.into(), "replica")),
-            (true, format!("min ISR {}", settings.min_isr)),
+            (is_known(Key::Replicas), counted(settings.replicas.into(), "replica")),
+            (!is_known(Key::Replicas), "? replicas".to_owned()),
+            (is_known(Key::MinIsr), format!("min ISR {}", settings.min_isr)),
+            (!is_known(Key::MinIsr), "min ISR ?".to_owned()),
             (settings.acks != Acks::All, settings.show(Key::Acks)),
             (settings.unclean, "unclean".to_owned()),
             (settings.flushes, "flushes".to_owned()),

@@ -4,12 +4,16 @@ use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_trace::Safeguards;
 
+use super::evidence::{Step, Target};
 use super::groups::{ASSUMED, Flags};
 use super::quoting::quoted;
 use super::settings::{Key, has_elr};
 use super::sources::{Features, Sources, Stated, safety};
 use super::versions::{self, Mode, Version, WITH_ELR_BY_DEFAULT, WITH_UNCLEAN_KRAFT};
 use crate::names::{self, shown};
+
+pub const UPGRADE: &str = "upgrade to Kafka 4.1 with the ELR on";
+pub const WITHOUT_ELR: &str = "without it, a broker that lost records can lead";
 
 pub struct Release {
     pub protocol: Protocol,
@@ -40,7 +44,8 @@ impl Release {
 
         // An unreadable release sorts first, so its error is reported.
         let version_of = |release: &&Stated| release.exposed().and_then(version);
-        let Some(Stated { value, place }) = sources.releases.iter().min_by_key(version_of) else {
+        let Some(stated @ Stated { place, .. }) = sources.releases.iter().min_by_key(version_of)
+        else {
             // No file names a release. Assume the newest that the files could be for.
             let place = sign_of_kafka_3(sources, flags)
                 .map(|sign| format!("{ASSUMED} to be 3.9, the last release with {sign}"));
@@ -48,8 +53,7 @@ impl Release {
             return Ok(release_with(names::protocol(name)?, name, None, place));
         };
 
-        let value = value.as_ref().map_err(|why| format!("{why}, or pass --protocol"))?;
-        let name = quoted(value.expose());
+        let name = quoted(stated.exposed().unwrap_or_default());
         // A rung is the name of the protocol that stands for a range of releases.
         let Some(protocol) = names::rung(&name).and_then(Protocol::by_name) else {
             let release = match version(&name) {
@@ -72,6 +76,21 @@ impl Release {
     /// Whether this release has a KRaft mode that never elects uncleanly by itself.
     pub fn kraft_ignores_unclean(&self) -> bool {
         self.is_before(WITH_UNCLEAN_KRAFT) && !self.is_before(Version(2, 8, 0))
+    }
+
+    /// Returns what keeps the ELR off, each with its remedy. The list is empty if only flags do.
+    pub fn steps_to_elr(&self, sources: &Sources, flags: &Flags<'_>) -> Vec<Step> {
+        let is_old = |release: &&Stated| {
+            release.exposed().and_then(version).is_some_and(|own| own < WITH_ELR_BY_DEFAULT)
+        };
+        let old = sources.releases.iter().filter(is_old).filter(|_| flags.protocol.is_none());
+        let mut targets: Vec<_> = old.map(|release| Target::new("", &release.place)).collect();
+        if targets.is_empty() && !has_elr(&self.protocol) {
+            targets.push(Target::default());
+        }
+
+        let upgrades = targets.into_iter().map(|target| Step::new(UPGRADE, WITHOUT_ELR, target));
+        upgrades.chain(sources.steps_to_elr.clone()).collect()
     }
 
     pub fn features(&self, sources: &Sources, flags: &Flags<'_>) -> Features {
@@ -115,7 +134,7 @@ fn version(name: &str) -> Option<Version> {
 fn stated_elr(sources: &Sources, flags: &Flags<'_>) -> Option<bool> {
     let flag = flags.values.get(&Key::Elr).map(|typed| Stated::new(typed, flags.place));
     let stated = flag.as_ref().or(sources.elr())?;
-    Some(safety(Key::Elr, Some(stated)) == Some(1))
+    Some(safety(Key::Elr, stated) == Some(1))
 }
 
 /// Names something in the files that Kafka 4 does not have, with its place.

@@ -12,6 +12,8 @@ use super::quoting::quoted_flag;
 
 pub const MAX_REPLICAS: u8 = 5;
 
+pub type Racks = [u8; MAX_REPLICAS as usize];
+
 pub const RACKS: &str = "racks";
 pub const OUT_OF_SYNC: &str = "out-of-sync";
 pub const STORAGE: &str = "storage";
@@ -31,7 +33,7 @@ pub struct Settings {
     /// The zone of each replica, the leader first, numbered from 1 by first appearance. All are 0
     /// if no zones are known.
     #[serde(serialize_with = "serialize_racks")]
-    pub racks: [u8; MAX_REPLICAS as usize],
+    pub racks: Racks,
     /// A bit set in which `1 << n` means that replica `n` is out of the ISR. Replicas are counted
     /// from 1, and replica 1 is the leader.
     #[serde(serialize_with = "serialize_out_of_sync")]
@@ -67,7 +69,7 @@ fn serialize_out_of_sync<S: Serializer>(set: &u8, to: S) -> Result<S::Ok, S::Err
 }
 
 /// Numbers the zones of at most [`MAX_REPLICAS`] replicas from 1, by first appearance.
-pub fn numbered<T: PartialEq>(zones: &[T]) -> [u8; MAX_REPLICAS as usize] {
+pub fn numbered<T: PartialEq>(zones: &[T]) -> Racks {
     let mut racks = [0; MAX_REPLICAS as usize];
     let mut zones_seen = 0;
     for (index, zone) in zones.iter().enumerate() {
@@ -214,6 +216,22 @@ impl Settings {
         Ok(())
     }
 
+    /// Ranks a value; higher is safer.
+    pub fn safety(self, key: Key) -> u8 {
+        match key {
+            Key::Replicas => self.replicas,
+            Key::MinIsr => self.min_isr,
+            Key::Acks => match self.acks {
+                Acks::None => 0,
+                Acks::Leader => 1,
+                Acks::All => 2,
+            },
+            Key::Unclean => (!self.unclean).into(),
+            Key::Elr => self.elr.into(),
+            Key::Flush => self.flushes.into(),
+        }
+    }
+
     /// Sets the zones from a list such as `a,a,b,b`, which has one name for each replica.
     pub fn set_racks(&mut self, typed: &str) -> Result<(), String> {
         let zones: Vec<&str> = typed.split(',').map(str::trim).collect();
@@ -281,7 +299,7 @@ impl Settings {
     }
 
     /// Returns the zones with further replicas, each in the smallest of at least three zones.
-    pub(super) fn racks_for(self, replicas: u8) -> [u8; MAX_REPLICAS as usize] {
+    pub(super) fn racks_for(self, replicas: u8) -> Racks {
         let mut racks = self.racks;
         let zones = racks.into_iter().max().unwrap_or(0);
         if zones == 0 {

@@ -1,20 +1,54 @@
-//! Collects the settings from all input files, and decides which value takes effect.
+//! Collects the settings from all input files.
 //!
 //! The readers in `input` add values, and `groups` looks them up. Each value belongs to a
 //! [`Scope`], such as one broker or one topic, and has a [`Rank`] within it. A *place* is the file
 //! and line to show in a message. A *mere broker* is one that is not a controller too.
 
+mod precedence;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::path::PathBuf;
 
 use klog_settings::Secret;
-use klog_trace::Acks;
 
+use super::evidence::{Danger, Fact, Hazard, Spot, Step, Target};
 use super::internal;
 use super::outage::Successor;
+use super::release::WITHOUT_ELR;
 use super::settings::{Key, Settings, letters};
 use super::versions::{self, METADATA, Mode, Pin, Version, Versions, WITH_ELR_BY_DEFAULT};
 use crate::names::shown;
+
+/// How a topic of a running cluster is changed.
+pub const BY_TOOL: &str = "with kafka-configs for";
+pub const BY_REASSIGNMENT: &str = "with kafka-reassign-partitions for";
+
+/// Kafka's defaults of the settings that a verdict rests on.
+const DEFAULTS: [(&str, &str); 7] = [
+    ("default.replication.factor", "1"),
+    ("min.insync.replicas", "1"),
+    ("unclean.leader.election.enable", "false"),
+    ("log.flush.interval.messages", "none"),
+    ("offsets.topic.replication.factor", "3"),
+    ("transaction.state.log.replication.factor", "3"),
+    ("transaction.state.log.min.isr", "2"),
+];
+
+/// Adds a value for each setting that a node may leave out. `unset` makes it from the name.
+pub fn completed(
+    mut pairs: Vec<(String, Stated)>,
+    unset: impl Fn(&str) -> Stated,
+) -> Vec<(String, Stated)> {
+    let set: BTreeSet<_> = pairs.iter().filter_map(|(name, _)| internal::setting(name)).collect();
+    // The other defaults are added in any case, and give way to a value that is spelled correctly.
+    for (name, _) in DEFAULTS {
+        if internal::setting(name).is_none_or(|setting| !set.contains(&setting)) {
+            pairs.push((name.to_owned(), Stated { is_default: true, ..unset(name) }));
+        }
+    }
+    pairs
+}
 
 /// The part of the cluster to which a setting applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,15 +81,41 @@ pub enum Rank {
 /// A value and the place where it was read.
 #[derive(Clone, Debug)]
 pub struct Stated {
-    /// The value, or why it could not be read. The error is reported only if the value is needed,
-    /// so a flag can override an unreadable value.
+    /// The value, or why it is not known, as `place: cause; remedy`. That becomes a doubt only if
+    /// the value is needed.
     pub value: Result<Secret, String>,
     pub place: String,
+    /// Where to change the value.
+    pub spot: Option<Spot>,
+    /// Whether the value applies only because none is set.
+    pub is_default: bool,
 }
 
 impl Stated {
     pub fn new(value: &str, place: &str) -> Self {
-        Self { value: Ok(value.into()), place: place.to_owned() }
+        Self { value: Ok(value.into()), place: place.to_owned(), spot: None, is_default: false }
+    }
+
+    pub fn unknown(why: String, place: &str) -> Self {
+        Self { value: Err(why), ..Self::new("", place) }
+    }
+
+    /// Returns Kafka's default for a broker's setting that is left out at this place.
+    pub fn default_of(name: &str, place: &str) -> Self {
+        let (_, value) = DEFAULTS.iter().find(|(known, _)| *known == name).expect("a default");
+        Self { is_default: true, ..Self::new(value, &format!("{place}, Kafka's default")) }
+    }
+
+    #[must_use]
+    pub fn at(self, spot: Spot) -> Self {
+        Self { spot: Some(spot), ..self }
+    }
+
+    /// Notes that the value is written under this name, at its own place.
+    #[must_use]
+    pub fn written(self, name: &str, how: &'static str, owner: &str) -> Self {
+        let spot = Spot::new(name, how, Target::new(owner, &self.place));
+        self.at(spot)
     }
 
     /// Returns the value for a parser, if it could be read. It must not get into a message.
@@ -64,8 +124,7 @@ impl Stated {
     }
 
     pub fn apply(&self, key: Key, settings: &mut Settings) -> Result<(), String> {
-        let value =
-            self.value.as_ref().map_err(|why| format!("{why}, or pass --{}", key.name()))?;
+        let value = self.value.clone()?;
         settings.set(key, value.expose()).map_err(|error| format!("{}: {error}", self.place))
     }
 }
@@ -109,18 +168,25 @@ pub struct Features {
     pub brokers_impose_default: bool,
 }
 
-/// The value that a setting has in one scope.
+/// The values of the highest rank that a setting has in one scope. If files disagree, the least
+/// safe value counts.
 #[derive(Debug)]
 struct Entry {
     rank: Rank,
-    /// When the value was read. Among values of the same rank, the latest wins.
-    serial: usize,
-    stated: Stated,
+    values: Vec<Stated>,
+}
+
+impl Entry {
+    fn values(&self) -> Vec<Stated> {
+        self.values.clone()
+    }
 }
 
 #[derive(Debug, Default)]
 pub struct Sources {
     entries: BTreeMap<Scope, BTreeMap<Key, Entry>>,
+    /// Whether there is any input besides the command line.
+    pub(super) has_files: bool,
     /// The number of settings, brokers and topics recognized so far. Used to detect a file that has
     /// none.
     pub(super) understood: usize,
@@ -128,8 +194,6 @@ pub struct Sources {
     /// The `broker.rack` of each broker id.
     pub(super) racks: BTreeMap<u32, Stated>,
     pub(super) zones: Option<Zones>,
-    /// Why the number of zones is not known, if the cluster's defaults depend on it.
-    pub(super) unknown_zones: Option<String>,
     /// The values that a managed service sets for every topic, whatever the files say.
     pub(super) fixed: BTreeMap<Key, Stated>,
     /// Whether a partition has brokers in its ELR, which shows that the ELR is on.
@@ -141,15 +205,18 @@ pub struct Sources {
     /// The brokers that are not controllers, and where each says so.
     mere_brokers: BTreeMap<Scope, String>,
     /// What the brokers set for the topics that Kafka creates for itself.
-    pub(super) internal: BTreeMap<&'static str, BTreeMap<Key, Stated>>,
-    /// Where the files say that a broker's logs do not outlive its pod.
-    pub(super) ephemeral: Option<String>,
-    /// Why it is not known whether the logs outlive a pod.
-    pub(super) unknown_storage: Option<String>,
-    /// Why the release is not known, although the files seem to have it.
-    pub(super) unknown_release: Option<String>,
-    /// Whether some file turns `auto.create.topics.enable` off.
-    pub(super) creates_no_topics: bool,
+    pub(super) internal: BTreeMap<&'static str, BTreeMap<Key, Vec<Stated>>>,
+    /// The scopes in which `auto.create.topics.enable` is off.
+    pub(super) creating_no_topics: BTreeSet<Scope>,
+    /// Says which file to add, if a file has topics of a cluster that is defined elsewhere.
+    pub(super) wanted_cluster: Option<String>,
+    /// A place that gives a broker storage which outlives it.
+    pub(super) storage: Option<String>,
+    pub(super) hazards: Vec<Hazard>,
+    /// The first node to keep its data in each folder of a volume.
+    folders: BTreeMap<PathBuf, Target>,
+    /// Whether a file shows where ZooKeeper keeps its data.
+    pub(super) has_zookeepers_storage: bool,
     /// Where the files say that the cluster uses ZooKeeper.
     pub(super) zookeeper: Option<String>,
     /// Whether the files have something that only KRaft has.
@@ -157,17 +224,56 @@ pub struct Sources {
     pub(super) versions: Versions,
     /// Where a broker's settings try to turn the ELR on, which only `kafka-features` can do.
     pub(super) static_elr: Option<String>,
+    /// What keeps the ELR off, besides an old release.
+    pub(super) steps_to_elr: Vec<Step>,
     /// The releases of Kafka that the brokers run.
     pub(super) releases: Vec<Stated>,
     /// Where properties files use a name without dots, which may be meant as a Terraform variable.
     pub(super) plain_names: BTreeMap<String, String>,
-    /// Warnings about input that may not have the effect its author intended.
+    pub(super) doubts: BTreeSet<(Fact, String)>,
+    pub(super) conditions: BTreeSet<String>,
     pub(super) warnings: BTreeSet<String>,
 }
 
 impl Sources {
+    /// Notes input that does not have the effect that its author intended.
     pub(super) fn warn(&mut self, warning: String) {
         self.warnings.insert(warning);
+    }
+
+    /// Notes that a fact is not known. `why` has the form `place: cause; remedy`.
+    pub fn doubt(&mut self, fact: Fact, why: String) {
+        self.doubts.insert((fact, why));
+    }
+
+    /// Notes what a verdict depends on, and no file can show.
+    pub(super) fn require(&mut self, condition: &str) {
+        self.conditions.insert(condition.to_owned());
+    }
+
+    pub(super) fn add_hazard(&mut self, danger: Danger, action: &str, target: Target) {
+        self.hazards.push(Hazard { danger, step: Step::new(action, danger.reason(), target) });
+    }
+
+    /// Notes that a node keeps its data in this folder. If `is_scaled`, several of its kind do.
+    pub(super) fn add_folder(&mut self, folder: PathBuf, node: Target, is_scaled: bool) {
+        let first = self.folders.entry(folder).or_insert_with(|| node.clone()).clone();
+        if is_scaled || first.owner != node.owner {
+            for node in [first, node] {
+                self.add_hazard(
+                    Danger::SharedFolder,
+                    "mount a separate volume for each container of",
+                    node,
+                );
+            }
+        }
+    }
+
+    pub(super) fn add_release(&mut self, release: Stated) {
+        match release.value {
+            Ok(_) => self.releases.push(release),
+            Err(why) => self.doubt(Fact::Release, why),
+        }
     }
 
     /// Notes that a broker or topic exists, even if it sets nothing.
@@ -179,8 +285,7 @@ impl Sources {
         }
     }
 
-    /// Sets a value, unless the scope has one of a higher rank. Warns if it replaces a different
-    /// value of the same rank.
+    /// Adds a value, unless the scope has one of a higher rank. Of two defaults, the first counts.
     pub(super) fn add(&mut self, scope: &Scope, key: Key, rank: Rank, stated: Stated) {
         self.declare(scope);
 
@@ -188,33 +293,14 @@ impl Sources {
         let is_shared =
             matches!((scope, key), (Scope::Broker(_) | Scope::Controller(_), Key::Acks | Key::Elr));
         let scope = if is_shared { Scope::All } else { scope.clone() };
-        // If the topic's replicas are listed, the new value has no effect, so the warning below
-        // names the earlier one as the winner.
-        let is_ignored = key == Key::Replicas && self.is_described_elsewhere(&scope, &stated.place);
+        let rank = if stated.is_default { Rank::Implied } else { rank };
 
         let entries = self.entries.entry(scope).or_default();
-        match entries.get(&key) {
-            Some(other) if other.rank > rank => return,
-            Some(other) if other.rank == rank && other.stated.value != stated.value => {
-                let new = &stated.place;
-                let old = &other.stated.place;
-                self.warnings.insert(if is_ignored {
-                    format!("{old} overrides {new}")
-                } else {
-                    format!("{new} overrides {old}")
-                });
-            }
-            _ => {}
+        match entries.get_mut(&key) {
+            Some(entry) if entry.rank > rank || rank == Rank::Implied => {}
+            Some(entry) if entry.rank == rank => entry.values.push(stated),
+            _ => drop(entries.insert(key, Entry { rank, values: vec![stated] })),
         }
-        entries.insert(key, Entry { rank, serial: self.understood, stated });
-    }
-
-    /// Whether `kafka-topics --describe` has listed the topic's partitions, and `place` is not the
-    /// heading of that list. The listed replicas take precedence over any replication factor.
-    fn is_described_elsewhere(&self, scope: &Scope, place: &str) -> bool {
-        let Scope::Topic(name) = scope else { return false };
-        let Topic { partitions, heading } = &self.topics[name];
-        !partitions.is_empty() && heading.as_ref().is_some_and(|heading| heading.place != place)
     }
 
     /// Adds a value under any of a setting's names. Warns about a name that looks like a typo.
@@ -233,9 +319,12 @@ impl Sources {
             return self.add_version(scope, name, stated);
         }
 
-        let is_off = stated.exposed().is_some_and(|value| value.eq_ignore_ascii_case("false"));
-        if is_off && letters(name) == "autocreatetopicsenable" {
-            self.creates_no_topics = true;
+        if letters(name) == "autocreatetopicsenable" {
+            if stated.exposed().is_some_and(|value| value.eq_ignore_ascii_case("false")) {
+                self.creating_no_topics.insert(scope.clone());
+            } else {
+                self.creating_no_topics.remove(scope);
+            }
         }
 
         let Some((topic, key)) = internal::setting(name) else {
@@ -246,10 +335,10 @@ impl Sources {
         }
 
         self.understood += 1;
-        let count = |stated: &Stated| stated.exposed()?.parse::<u32>().ok();
-        let known = self.internal.entry(topic).or_default();
-        if known.get(&key).is_none_or(|other| count(&stated) < count(other)) {
-            known.insert(key, stated);
+        let values = self.internal.entry(topic).or_default().entry(key).or_default();
+        // A default of the whole cluster gives way to any value.
+        if values.is_empty() || !stated.is_default || *scope != Scope::All {
+            values.push(stated);
         }
     }
 
@@ -264,7 +353,7 @@ impl Sources {
                 return;
             }
             // The value turns the ELR on, which no such file can do. Keep its place for a warning.
-            (Key::Elr, _) if safety(key, Some(&stated)) == Some(1) => {
+            (Key::Elr, _) if safety(key, &stated) == Some(1) => {
                 self.static_elr = Some(stated.place);
                 return;
             }
@@ -287,61 +376,23 @@ impl Sources {
         }
     }
 
-    /// Records a broker's default replication factor, which is 1.
-    pub(super) fn add_broker_default(&mut self, file: &str) {
-        let stated = Stated::new("1", &format!("{file}: a broker's default"));
-        self.add(&Scope::All, Key::Replicas, Rank::Implied, stated);
-    }
-
-    pub(super) fn add_controller_defaults(&mut self, scope: &Scope, file: &str) {
-        let stated = Stated::new("1", &format!("{file}: a controller's default"));
-        self.add(scope, Key::Replicas, Rank::Implied, stated.clone());
-        self.add(scope, Key::MinIsr, Rank::Implied, stated);
-    }
-
     pub(super) fn add_voters(&mut self, list: &Stated) {
         let count = list.exposed().map_or(0, |list| list.matches('@').count());
         self.voters = Some(self.voters.map_or(count, |other| other.min(count)));
     }
 
-    /// Returns klog's default, which differs from Kafka's, unless some node sets a value. Each of
-    /// klog's voters is a broker.
-    pub(super) fn default_of_klog(&self, key: Key, replicas: u8) -> Option<Stated> {
-        let nodes = self.entries.keys().take_while(|scope| !matches!(scope, Scope::Topic(_)));
-        let mut entries = nodes.filter_map(|scope| self.entry(scope, key)).peekable();
-        let has_implied = entries.peek().is_some();
-        if entries.any(|entry| entry.rank > Rank::Implied) {
-            return None;
-        }
-
-        let value = match key {
-            Key::Replicas if has_implied => {
-                self.voters.unwrap_or(0).max(self.brokers()).clamp(1, 3)
-            }
-            Key::MinIsr => replicas.min(2).into(),
-            _ => return None,
-        };
-        Some(Stated::new(&value.to_string(), "klog's default"))
+    /// Returns the number of voters that the files list, or of brokers if that is higher.
+    pub(super) fn voters(&self) -> usize {
+        self.voters.unwrap_or(0).max(self.nodes().take(3).count())
     }
 
     pub(super) fn add_mere_broker(&mut self, scope: &Scope, place: &str) {
         self.mere_brokers.insert(scope.clone(), place.to_owned());
     }
 
-    /// Records that a node with these `roles` has no persistent volume.
-    pub(super) fn add_ephemeral(&mut self, place: &str, roles: &str) {
-        if roles.contains("controller") {
-            let remedy = "give the controllers persistent volumes";
-            self.warn(format!("{place}: the loss of the metadata is not checked; {remedy}"));
-        }
-        if roles.contains("broker") {
-            self.ephemeral.get_or_insert_with(|| place.to_owned());
-        }
-    }
-
     /// Records that the cluster uses ZooKeeper, so it has no ELR and runs Kafka 3.9 at most.
     pub(super) fn add_zookeeper(&mut self, place: &str) {
-        self.imply_no_elr(place);
+        self.imply_no_elr(place, "move from ZooKeeper to KRaft");
         self.zookeeper.get_or_insert_with(|| place.to_owned());
     }
 
@@ -362,18 +413,22 @@ impl Sources {
 
         let place = &stated.place;
         let Some(version) = Version::of(&stated) else {
-            return self
-                .warn(format!("{place}: this {name} is not read; write a version, as in 3.9"));
+            let why = format!("{place}: this {name} is not read; write a version, as in 3.9");
+            return self.doubt(Fact::Further, stated.value.err().unwrap_or(why));
         };
 
         if name == METADATA && version < WITH_ELR_BY_DEFAULT {
-            self.imply_no_elr(place);
+            let written = stated.spot.as_ref().map_or(name, |spot| &spot.name);
+            self.imply_no_elr(place, &format!("raise {written} to 4.1 or later"));
         }
         self.warnings.extend(self.versions.add(scope, Pin { name, version, stated }));
     }
 
-    pub(super) fn imply_no_elr(&mut self, place: &str) {
+    pub(super) fn imply_no_elr(&mut self, place: &str, remedy: &str) {
         self.add(&Scope::All, Key::Elr, Rank::Implied, Stated::new("0", place));
+        if self.steps_to_elr.last().is_none_or(|last| last.action != remedy) {
+            self.steps_to_elr.push(Step::new(remedy, WITHOUT_ELR, Target::new("", place)));
+        }
     }
 
     /// Records that a partition lists eligible leader replicas. That outranks what a version
@@ -394,9 +449,7 @@ impl Sources {
         let is_plain = rack.exposed().is_some_and(|name| !name.is_empty() && !name.contains('$'));
         let id = id.and_then(|id| id.parse().ok());
         let Some(id) = id.filter(|_| is_plain) else {
-            self.warnings.insert(format!(
-                "{place} is ignored; broker.rack needs a plain value and the broker's node.id"
-            ));
+            self.zones.get_or_insert(Zones { count: None, place: place.clone() });
             return Ok(());
         };
 
@@ -412,11 +465,35 @@ impl Sources {
         Ok(())
     }
 
-    /// Returns the number of brokers that have settings of their own.
-    pub(super) fn brokers(&self) -> usize {
-        // Topics sort last, and there may be very many.
-        let before_topics = self.entries.range(..Scope::Topic(String::new()));
-        before_topics.filter(|(scope, _)| matches!(scope, Scope::Broker(_))).count()
+    /// Returns the brokers and controllers that have settings of their own.
+    fn nodes(&self) -> impl Iterator<Item = &Scope> {
+        // Producers and topics sort last, and there may be very many.
+        let before_producers = self.entries.range(..Scope::Producer(String::new()));
+        before_producers.map(|(scope, _)| scope).filter(|scope| **scope != Scope::All)
+    }
+
+    pub(super) fn brokers(&self) -> impl Iterator<Item = &Scope> {
+        self.nodes().filter(|scope| matches!(scope, Scope::Broker(_)))
+    }
+
+    /// Whether the files have the settings of controllers, and of no broker.
+    pub(super) fn has_only_controllers(&self) -> bool {
+        self.nodes().next().is_some() && self.brokers().next().is_none()
+    }
+
+    /// Whether a topic is created when a client first writes to it.
+    pub(super) fn creates_topics(&self) -> bool {
+        let creates = |scope| !self.creating_no_topics.contains(scope);
+        creates(&Scope::All) && (self.brokers().next().is_none() || self.brokers().any(creates))
+    }
+
+    /// Says which file to add, if the files have topics and nothing of their cluster.
+    pub(super) fn missing_cluster(&self) -> Option<&String> {
+        let wanted = self.wanted_cluster.as_ref()?;
+        let has_cluster = self.nodes().next().is_some()
+            || self.entry(&Scope::All, Key::Unclean).is_some()
+            || self.topics.values().any(|topic| topic.heading.is_some());
+        (!has_cluster).then_some(wanted)
     }
 
     /// Records how many brokers the resource with this name runs. Unless `count` is a number, the
@@ -427,129 +504,14 @@ impl Sources {
     }
 
     /// Returns the number of brokers and a place that counts some, if the files count them all.
-    pub(super) fn cluster_size(&self) -> Option<(usize, &str)> {
+    pub(super) fn cluster_size(&self) -> Option<(usize, String)> {
         let (_, place) = self.broker_counts.values().next()?;
         let counts = self.broker_counts.values().map(|(count, _)| count.map(usize::from));
-        Some((counts.sum::<Option<usize>>()?, place))
+        Some((counts.sum::<Option<usize>>()?, place.clone()))
     }
 
     fn entry(&self, scope: &Scope, key: Key) -> Option<&Entry> {
         self.entries.get(scope)?.get(&key)
-    }
-
-    pub(super) fn elr(&self) -> Option<&Stated> {
-        self.entry(&Scope::All, Key::Elr).map(|entry| &entry.stated)
-    }
-
-    pub(super) fn of_topic(&self, topic: &str, key: Key) -> Option<&Stated> {
-        let own = self.entry(&Scope::Topic(topic.to_owned()), key).map(|entry| &entry.stated);
-        own.or_else(|| self.internal.get(topic)?.get(&key))
-    }
-
-    /// Returns the value for topics that do not set `key`, and warnings about it. If the brokers,
-    /// controllers or producers that decide it disagree, returns the least safe value.
-    pub(super) fn of_cluster(
-        &self,
-        key: Key,
-        features: Features,
-    ) -> (Option<&Stated>, Vec<String>) {
-        let mut warnings = Vec::new();
-        // Split the scopes that may have a value into those whose value counts, and the others.
-        let (mut deciding, overruled): (Vec<&Scope>, Vec<&Scope>) = self
-            .entries
-            .keys()
-            .filter(|scope| self.may_set(scope, key))
-            .partition(|scope| self.decides(scope, key, features));
-
-        // Without the settings of a controller, those of the brokers are all there is to go by.
-        let has_controller = self.entries.keys().any(|scope| self.is_controller(scope));
-        if !has_controller
-            && let Some(place) = overruled.iter().find_map(|scope| self.mere_brokers.get(scope))
-        {
-            warnings.push(format!(
-                "{place}: a controller's defaults override this broker's; add its settings"
-            ));
-            deciding.extend(&overruled);
-        }
-
-        // Among equally safe scopes, one that states a value counts as the weakest, so that the
-        // value has a place to show.
-        let by_safety = |scope: &&Scope| {
-            let value = self.value_in(scope, key);
-            (safety(key, value), value.is_none())
-        };
-        let weakest = deciding.iter().copied().min_by_key(by_safety);
-        let strongest = deciding.iter().copied().max_by_key(by_safety);
-        // If no single broker, controller or producer decides, the cluster-wide value applies.
-        let Some((weakest, strongest)) = weakest.zip(strongest) else {
-            return (self.entry(&Scope::All, key).map(|entry| &entry.stated), warnings);
-        };
-
-        let value = self.value_in(weakest, key);
-        let least_safety = safety(key, value);
-        // Look for a value that the user has set where it has no effect. For example, a mere broker
-        // sets min.insync.replicas=2, but with the ELR its controller's default of 1 counts.
-        let ignored = overruled.iter().filter_map(|scope| self.entry(scope, key)).find(|entry| {
-            entry.rank > Rank::Implied && safety(key, Some(&entry.stated)) != least_safety
-        });
-
-        let name = key.broker_name();
-        if has_controller && let Some(Entry { stated, .. }) = ignored {
-            warnings.push(format!("{} is ignored; set {name} on {weakest}", stated.place));
-        } else if least_safety < safety(key, self.value_in(strongest, key)) {
-            warnings.push(format!(
-                "{weakest} has a less safe {name} than {strongest}, so its value is used"
-            ));
-        }
-        (value, warnings)
-    }
-
-    /// Returns the value that a broker, controller or producer uses: its own, or the shared one.
-    fn value_in(&self, scope: &Scope, key: Key) -> Option<&Stated> {
-        let shared = self.entry(&Scope::All, key);
-        let own = self.entry(scope, key);
-
-        // In a tie the last entry wins. Defaults always tie, because a controller's own default
-        // names the better place.
-        let precedence = |entry: &&Entry| {
-            let serial = if entry.rank == Rank::Implied { 0 } else { entry.serial };
-            (entry.rank, serial)
-        };
-        shared.into_iter().chain(own).max_by_key(precedence).map(|entry| &entry.stated)
-    }
-
-    /// A broker counts as a controller too, unless its roles say otherwise.
-    fn is_controller(&self, scope: &Scope) -> bool {
-        match scope {
-            Scope::Broker(_) => !self.mere_brokers.contains_key(scope),
-            _ => matches!(scope, Scope::Controller(_)),
-        }
-    }
-
-    fn may_set(&self, scope: &Scope, key: Key) -> bool {
-        match scope {
-            Scope::Broker(_) | Scope::Controller(_) => !matches!(key, Key::Acks | Key::Elr),
-            Scope::Producer(_) => self.entry(scope, key).is_some(),
-            Scope::All | Scope::Topic(_) => false,
-        }
-    }
-
-    /// Whether the value of this broker, controller or producer can take effect.
-    fn decides(&self, scope: &Scope, key: Key, features: Features) -> bool {
-        let is_broker = matches!(scope, Scope::Broker(_));
-        let rank = self.entry(scope, key).map(|entry| entry.rank);
-        match key {
-            Key::Acks | Key::Elr => true,
-            Key::Unclean => self.is_controller(scope),
-            // With the ELR, the controller writes its own min ISR as the cluster's default.
-            Key::MinIsr if features.has_elr => {
-                self.is_controller(scope) || rank == Some(Rank::Dynamic)
-            }
-            Key::Flush | Key::MinIsr => is_broker,
-            Key::Replicas => {
-                self.is_controller(scope) || rank.is_some() || features.brokers_impose_default
-            }
-        }
     }
 }
 
@@ -565,23 +527,10 @@ impl fmt::Display for Scope {
     }
 }
 
-/// Ranks a value; higher is safer. An unreadable value ranks lowest, so that its error is reported.
-pub(super) fn safety(key: Key, stated: Option<&Stated>) -> Option<u8> {
+/// Ranks a value, as [`Settings::safety`] does. Returns `None`, which sorts first, unless it is
+/// valid.
+pub(super) fn safety(key: Key, stated: &Stated) -> Option<u8> {
     let mut settings = Settings::DEFAULT;
-    if let Some(stated) = stated {
-        stated.apply(key, &mut settings).ok()?;
-    }
-
-    Some(match key {
-        Key::Replicas => settings.replicas,
-        Key::MinIsr => settings.min_isr,
-        Key::Acks => match settings.acks {
-            Acks::None => 0,
-            Acks::Leader => 1,
-            Acks::All => 2,
-        },
-        Key::Unclean => (!settings.unclean).into(),
-        Key::Elr => settings.elr.into(),
-        Key::Flush => settings.flushes.into(),
-    })
+    stated.apply(key, &mut settings).ok()?;
+    Some(settings.safety(key))
 }

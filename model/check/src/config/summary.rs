@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::Analysis;
 use super::advice::{Advice, Need, falls_short};
 use super::changes::{self, Change, Context, cost, in_one_clause};
+use super::evidence::Step;
 use super::failures::{Failure, kinds_in};
 use super::finding::{Finding, is_race};
 use super::orderly::Producers;
@@ -30,7 +31,7 @@ pub struct Summary {
     pub notes: Vec<String>,
     /// The changes that are needed, except those that end an outage.
     #[serde(skip)]
-    pub changes: Vec<Change>,
+    pub steps: Vec<Step>,
     /// What the topic survives after the needed changes, and what they cost.
     #[serde(skip)]
     pub effect: Option<String>,
@@ -38,13 +39,12 @@ pub struct Summary {
 
 impl Summary {
     pub fn of(analysis: &Analysis, context: &Context<'_>) -> Self {
-        let now = analysis.settings;
-        let mut changes = Vec::new();
+        let mut steps = Vec::new();
         let mut effect = None;
         let mut notes = Vec::new();
         match &analysis.advice {
             Some(advice) if advice.is_needed => {
-                changes = changes::advised(advice, now, context);
+                steps = changes::advised(advice, context);
                 effect = Some(needed_effect(advice, analysis, context));
             }
             Some(advice) => notes.push(further_step(advice, analysis, context)),
@@ -61,10 +61,10 @@ impl Summary {
         Self {
             survives: survives(analysis),
             loses: loses(analysis),
-            change: change(analysis, &changes, context),
+            change: change(analysis, &steps, context),
             gaps: gaps(analysis),
             notes,
-            changes,
+            steps,
             effect,
         }
     }
@@ -185,9 +185,13 @@ fn loses(analysis: &Analysis) -> String {
 pub const NO_CHANGE_SUFFICES: &str =
     "A change is needed, but none that was tried is enough; --paths names the cause.";
 
-fn change(analysis: &Analysis, advised: &[Change], context: &Context<'_>) -> String {
-    let mut actions = outage::remedies(&Vec::from_iter(context.outages));
-    actions.extend_from_slice(advised);
+fn change(analysis: &Analysis, advised: &[Step], context: &Context<'_>) -> String {
+    let Context { group, evidence, .. } = context;
+    let of_storage = evidence.hazards.iter().map(|hazard| &hazard.step);
+    let steps: Vec<Step> = advised.iter().chain(of_storage).cloned().collect();
+
+    let mut actions = outage::remedies(&Vec::from_iter(&group.outages));
+    actions.extend(Change::merged(&steps));
     let clause = capitalized(&in_one_clause(&actions));
 
     match (analysis.need(), &analysis.advice) {
@@ -196,6 +200,7 @@ fn change(analysis: &Analysis, advised: &[Change], context: &Context<'_>) -> Str
         }
         (Need::Change, None) => NO_CHANGE_SUFFICES.to_owned(),
         _ if !actions.is_empty() => format!("{clause}."),
+        _ if !evidence.doubts.is_empty() => "First settle what the files leave open.".to_owned(),
         (Need::Unknown, _) => "A bounded search found nothing to change.".to_owned(),
         (Need::Nothing, _) => "Change nothing.".to_owned(),
     }
@@ -225,7 +230,7 @@ fn needed_effect(advice: &Advice, analysis: &Analysis, context: &Context<'_>) ->
 
 /// Tells those who must survive more than a topic usually does what that takes.
 fn further_step(advice: &Advice, analysis: &Analysis, context: &Context<'_>) -> String {
-    let clause = in_one_clause(&changes::advised(advice, analysis.settings, context));
+    let clause = in_one_clause(&Change::merged(&changes::advised(advice, context)));
     let cost = cost(analysis.settings, advice.settings, context);
     format!(
         "Only if you must survive more, {clause}; {cost}. With those settings, {}.",

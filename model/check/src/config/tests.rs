@@ -10,13 +10,14 @@ use klog_trace::property::Property::DataLoss;
 use super::allowance::Allowance;
 use super::answer::Answer;
 use super::changes::Context;
+use super::evidence::{Origin, Spot, Target};
 use super::failures::Failures;
-use super::groups::{Flags, plan};
+use super::groups::{Flags, Plan, plan};
 use super::input::{File, read};
 use super::overview::judge;
 use super::run::Run;
 use super::search::interleavings;
-use super::settings::Settings;
+use super::settings::{Key, Settings};
 use super::summary::Summary;
 use super::trial::Trial;
 use super::{Analysis, Depth, Question, analyse, proof, rejoining, sets_to_try, text};
@@ -162,14 +163,30 @@ fn analysed(settings: Settings, protocol: &str, failures: usize) -> Analysis {
     analyse(&question(settings, protocol, failures), &|_| Observer::default())
 }
 
+/// Plans a file with this text, or only the flags if it is empty.
+fn planned(text: &str, flags: &Flags<'_>) -> Plan {
+    let file = (!text.is_empty()).then(|| File { name: "file".to_owned(), text: text.to_owned() });
+    plan(&read(file.as_slice(), &|_| None).unwrap(), flags).unwrap()
+}
+
 fn summarized(analysis: &Analysis) -> Summary {
+    let flags = Flags { protocol: Some(&analysis.protocol), ..Flags::default() };
+    let Plan { mut groups, evidence, .. } = planned("", &flags);
+    let mut group = groups.remove(0);
+    let origin = |key: Key| Origin {
+        key,
+        safety: analysis.settings.safety(key),
+        spot: Spot::new(key.name(), "", Target::default()),
+    };
+    group.settings = analysis.settings;
+    group.own = Key::all().map(origin).into();
+
     let context = Context {
-        names: &|key| [key.name()].into(),
-        pins: &[],
+        group: &group,
+        evidence: &evidence,
         is_alone: true,
+        has_other_topics: false,
         inheriting: &[],
-        outages: &[],
-        lagging: &BTreeSet::new(),
     };
     Summary::of(analysis, &context)
 }
@@ -313,28 +330,29 @@ fn the_advice_names_the_own_settings_of_an_internal_topic() {
     for (text, expected) in [
         (
             format!("{safe}\noffsets.topic.replication.factor=1"),
-            "Set offsets.topic.replication.factor=3 and min.insync.replicas=2;",
+            "Set offsets.topic.replication.factor=3 (file, line 4);",
         ),
         (
             format!("{safe}\ntransaction.state.log.min.isr=1"),
-            "Set transaction.state.log.min.isr=2;",
+            "Set transaction.state.log.min.isr=2 (file, line 4);",
         ),
         (
             "node.id=1\noffsets.topic.replication.factor=1".to_owned(),
-            "Set offsets.topic.replication.factor=3, replication.factor=3 and min.",
+            "Set default.replication.factor=3 (file), offsets.topic.replication.factor=3 (file, l",
         ),
         (
             "node.id=1\noffsets.topic.replication.factor=3".to_owned(),
-            "Set replication.factor=3 and",
+            "Set default.replication.factor=3 (file) and min.",
         ),
         (
             "Topic: __consumer_offsets Partition: 0 Leader: 1 Replicas: 1 Isr: 1".to_owned(),
-            "Set replication.factor=3 and",
+            "Set replication.factor=3 with kafka-reassign-partitions for __consumer_offsets;",
         ),
     ] {
-        let sources = read(&[File { name: "file".to_owned(), text }]).unwrap();
-        let groups = plan(&sources, &Flags::default()).unwrap().groups;
-        let all = judge(groups, &Protocol::kafka(), |settings, _| analysed(settings, KAFKA, 1));
+        let Plan { groups, evidence, .. } = planned(&text, &Flags::default());
+        let all = judge(groups, &evidence, &Protocol::kafka(), |settings, _| {
+            analysed(settings, KAFKA, 1)
+        });
         let summary = all[0].summary.as_ref().unwrap();
         assert!(summary.change.starts_with(expected), "{summary:#?}");
     }
@@ -345,16 +363,20 @@ fn the_advice_names_the_own_settings_of_an_internal_topic() {
 fn optional_advice_names_the_settings_of_the_topic_that_was_asked_about() {
     let text = "node.id=1\ndefault.replication.factor=3\nmin.insync.replicas=2\n\
                 offsets.topic.replication.factor=3";
-    let sources = read(&[File { name: "file".to_owned(), text: text.to_owned() }]).unwrap();
     for (topic, expected) in [
-        (None, "set replication.factor=4 and min."),
-        (Some("__consumer_offsets"), "set offsets.topic.replication.factor=4 and min."),
+        (None, "set default.replication.factor=4 (file, line 2)"),
+        (
+            Some("__consumer_offsets"),
+            "set offsets.topic.replication.factor=4 (file, line 4) and min.",
+        ),
     ] {
-        let groups = plan(&sources, &Flags { topic, ..Flags::default() }).unwrap().groups;
-        let all = judge(groups, &Protocol::kafka(), |settings, _| analysed(settings, KAFKA, 3));
+        let Plan { groups, evidence, .. } = planned(text, &Flags { topic, ..Flags::default() });
+        let all = judge(groups, &evidence, &Protocol::kafka(), |settings, _| {
+            analysed(settings, KAFKA, 3)
+        });
         let summary = all[0].summary.as_ref().unwrap();
         assert!(summary.notes[0].contains(expected), "{summary:#?}");
-        assert!(summary.changes.is_empty() && !summary.change.contains('='), "{summary:#?}");
+        assert!(summary.steps.is_empty() && !summary.change.contains('='), "{summary:#?}");
     }
 }
 
@@ -402,16 +424,16 @@ fn the_answer_is_the_same_with_and_without_the_table() {
             "replicas=3\nmin.insync.replicas=3\nflush.messages=1",
         ] {
             let [short, long] = [Depth::Answer, Depth::Table].map(|depth| {
-                let file = File { name: "file".to_owned(), text: text.to_owned() };
                 let flags = Flags { protocol: Some(protocol), ..Flags::default() };
-                let plan = plan(&read(&[file]).unwrap(), &flags).unwrap();
-                let all = judge(plan.groups, &plan.protocol, |settings, protocol| {
-                    let limits = Limits { states: Some(100_000), ..Limits::default() };
-                    let question =
-                        Question { protocol, limits, depth, ..question(settings, KAFKA, 2) };
-                    analyse(&question, &|_| Observer::default())
-                });
-                format!("{:#?}", Answer::of(&all, false))
+                let plan = planned(text, &flags);
+                let all =
+                    judge(plan.groups, &plan.evidence, &plan.protocol, |settings, protocol| {
+                        let limits = Limits { states: Some(100_000), ..Limits::default() };
+                        let question =
+                            Question { protocol, limits, depth, ..question(settings, KAFKA, 2) };
+                        analyse(&question, &|_| Observer::default())
+                    });
+                format!("{:#?}", Answer::of(&all, &plan.evidence, false))
             });
             assert_eq!(short, long, "{text} under {protocol}");
         }

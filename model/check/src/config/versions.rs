@@ -8,6 +8,7 @@ use std::fmt;
 
 use klog_model::fault::Fault;
 
+use super::evidence::Fact;
 use super::settings::letters;
 use super::sources::{Scope, Stated};
 use crate::config::quoting::quoted;
@@ -154,7 +155,7 @@ impl Versions {
         topic: Option<&str>,
         mode: Mode,
         release: Option<Version>,
-        warnings: &mut BTreeSet<String>,
+        doubts: &mut BTreeSet<(Fact, String)>,
     ) -> Vec<&Pin> {
         let of_brokers = |name| self.of_brokers.get(name);
         // KRaft reads only the metadata version.
@@ -179,11 +180,12 @@ impl Versions {
             && inter_broker.is_none()
             && mode == Mode::Unknown
         {
-            warnings.insert(format!(
+            let why = format!(
                 "{}: this message format has no leader epochs, and applies if {INTER_BROKER} is \
                  below 3.0; add the brokers' settings",
                 stated.place
-            ));
+            );
+            doubts.insert((Fact::Further, why));
         }
         Vec::new()
     }

@@ -38,15 +38,16 @@ fn the_recommended_topic_hears_of_a_fourth_replica_only_on_request() {
 
 #[test]
 fn each_change_has_its_own_line_and_reason() {
-    let out = stdout("replicas=2\nacks=1\nunclean.leader.election.enable=true", "");
+    let out = stdout("replicas=2\nacks=1\nunclean.leader.election.enable=true", "--min-isr 1");
     let expected = "\
 NOT SAFE. A record CAN BE LOST with 1 failure: a shutdown (acks=1).
 
 What to do:
-  1. Set replication.factor=3: without that, a record has only 2 copies.
+  1. Set replicas=3 (file, line 1): without that, a record has only 2 copies.
   2. Set min.insync.replicas=2: without that, a write can succeed with only 1 copy.
-  3. Set acks=all: without that, a write succeeds before any follower has it.
-  4. Set unclean.leader.election.enable=false: without that, a replica that lacks records can lead.
+  3. Set acks=all (file, line 2): without that, a write succeeds before any follower has it.
+  4. Set unclean.leader.election.enable=false (file, line 3): without that, a replica that lacks
+     records can lead.
 ";
     assert!(out.starts_with(expected), "{out}");
 }
@@ -83,21 +84,24 @@ fn an_outage_of_one_topic_hides_no_loss_in_another() {
     assert!(out.starts_with("OUTAGE: good (partition 0) has NO LEADER"), "{out}");
     assert!(out.contains("NOT SAFE. In the least safe topic, thin, a record CAN BE"), "{out}");
     assert!(
-        out.contains("1. Start broker 2") && out.contains("2. Set replication.factor=3 for thin:")
+        out.contains("1. Start broker 2") && out.contains("kafka-reassign-partitions for thin:")
     );
 }
 
 #[test]
-fn the_first_line_says_if_the_zones_are_assumed() {
-    let first_line = |subnets| {
-        let text = format!(
-            "resource \"aws_msk_cluster\" \"k\" {{\nnumber_of_broker_nodes = 6\n\
-             broker_node_group_info {{ client_subnets = {subnets} }}\n}}"
-        );
-        stdout(&text, "").lines().next().unwrap().to_owned()
-    };
-    assert!(first_line("var.subnets").contains("The zones cannot be read, so two are ASSUMED."));
-    assert!(!first_line("[a.id, b.id]").contains("zones"));
+fn an_undecided_verdict_says_what_is_not_known_and_what_to_do() {
+    let text = "resource \"aws_msk_cluster\" \"k\" {\nkafka_version = \"4.1.x\"\n\
+                storage_mode = \"TIERED\"\nbroker_node_group_info { client_subnets = var.a }\n}";
+    let expected = "\
+UNDECIDED. The files do not show replication.factor and min.insync.replicas.
+
+What to do:
+  1. Name the files that define them, or pass --replication.factor and --min.insync.replicas.
+     (file: line 4: the client_subnets cannot be counted)
+";
+    let out = stdout(text, "");
+    assert!(out.starts_with(expected) && !out.contains("No change"), "{out}");
+    assert!(stdout(text, "--replication.factor 3 --min.insync.replicas 2").starts_with("SAFE."));
 }
 
 #[test]

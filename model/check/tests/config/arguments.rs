@@ -54,11 +54,11 @@ fn a_folder_is_read_as_terraform_reads_its_module() {
     assert_eq!((replicas(&document), &document["warnings"]), (&json!(2), &json!([])));
     assert_eq!(document["groups"][0]["places"]["replication.factor"], "terraform.tfvars: line 1");
 
-    // Terraform loads `test.tfvars` only on request, so it gets a warning until it is named.
+    // Terraform loads `test.tfvars` only on request, so nothing is decided until it is named.
     let files = [&MODULE[..], &[("test.tfvars", "n = 1")]].concat();
     let document = run(&files, ". main.tf").unwrap();
-    assert_eq!(replicas(&document), 2);
-    assert!(document["warnings"][0].as_str().unwrap().starts_with("test.tfvars: Terraform loads"));
+    assert_eq!(document["verdict"], "undecided");
+    assert!(document["doubts"][0]["cause"].as_str().unwrap().starts_with("test.tfvars: Terraform"));
 
     let document = run(&files, ". test.tfvars").unwrap();
     assert_eq!((replicas(&document), &document["warnings"]), (&json!(1), &json!([])));
@@ -76,7 +76,8 @@ fn a_folder_of_manifests_may_have_files_for_other_programs() {
         ("k8s/docs/notes.txt", "nothing"),
     ];
     let document = run(&files, "k8s/").unwrap();
-    assert_eq!((replicas(&document), &document["warnings"]), (&json!(1), &json!([])));
+    assert_eq!(replicas(&document), 1);
+    assert_eq!(document["doubts"].as_array().unwrap().len(), 1, "only the Kafka is missing");
 
     let broken = [("a.yaml", TOPIC), ("b.yaml", "kind: KafkaTopic\nspec: [")];
     assert!(run(&broken, ".").unwrap_err().contains("b.yaml: line"));
@@ -89,11 +90,11 @@ fn what_a_folder_has_beyond_that_is_named() {
     let in_subfolder = ("more/deep/b.yaml", other.as_str());
     let files = [("a.yaml", TOPIC), values, in_subfolder];
 
-    // A subfolder with a topic and Helm's values are not read, and each gets a warning.
-    let warnings = run(&files, ".").unwrap()["warnings"].to_string();
-    assert!(warnings.contains("more: a subfolder is not read"), "{warnings}");
-    assert!(warnings.contains("values.yaml: line 1: YAML or JSON with `kafka`"), "{warnings}");
-    assert!(!run(&files, ". more/deep").unwrap()["warnings"].to_string().contains("subfolder"));
+    // A subfolder with a topic and Helm's values are not read, and each is doubted.
+    let doubts = run(&files, ".").unwrap()["doubts"].to_string();
+    assert!(doubts.contains("more: this subfolder has Kafka's settings"), "{doubts}");
+    assert!(doubts.contains("values.yaml: line 1: YAML or JSON with `kafka`"), "{doubts}");
+    assert!(!run(&files, ". more/deep").unwrap()["doubts"].to_string().contains("subfolder"));
 
     // If the folder has only one of those, or nothing, that is an error.
     assert!(run(&[values], ".").unwrap_err().contains("the output of `helm template`"));

@@ -9,13 +9,12 @@ use klog_settings::quoting::{self, HIDDEN, may_have_password};
 use klog_trace::usage::spelled;
 
 use crate::cli::exit::UsageError;
+use crate::config::evidence::COMMAND_LINE;
 use crate::config::groups::{Flags, PROTOCOL};
 use crate::config::input::File;
 use crate::config::is_setting_of_brokers;
 use crate::config::quoting::{quoted_flag, quoted_setting};
 use crate::config::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE};
-
-pub const PLACE: &str = "command line";
 
 const EXAMPLE: &str = "min.insync.replicas=2";
 
@@ -125,7 +124,7 @@ impl<'a> Rest<'a> {
         let typed = if self.may_have_password(name) { HIDDEN.into() } else { quoted_setting(name) };
         self.has_other_setting = true;
         if is_setting_of_brokers(name) {
-            let empty = || File { name: PLACE.to_owned(), text: String::new() };
+            let empty = || File { name: COMMAND_LINE.to_owned(), text: String::new() };
             let text = &mut self.of_brokers.get_or_insert_with(empty).text;
             text.push_str(properties::line(name, &value.into()).expose());
         } else if name.starts_with("bootstrap") {
@@ -140,7 +139,8 @@ impl<'a> Rest<'a> {
         } else if name.contains('.') {
             // A topic's settings are often pasted whole.
             let known = listed_settings();
-            self.warnings.push(format!("{PLACE}: {typed} is ignored; what counts is {known}"));
+            self.warnings
+                .push(format!("{COMMAND_LINE}: {typed} is ignored; what counts is {known}"));
         } else {
             let known = listed_settings();
             return Err(format!("`{typed}` is neither a setting nor a file; expected {known}"));

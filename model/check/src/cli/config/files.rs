@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use super::assignments;
 use crate::cli::exit::UsageError;
+use crate::config::evidence::Fact;
 use crate::config::input::folder::{Relevance, Role, names_kafka, relevance, role};
 use crate::config::input::{self, File, MAX_MIB, REMEDY};
 use crate::screen::listed;
@@ -22,7 +23,7 @@ const MOST_ENTRIES: usize = 500;
 pub struct Found {
     pub files: Vec<File>,
     /// What was left out, and could change the answer.
-    pub warnings: BTreeSet<String>,
+    pub doubts: Vec<(Fact, String)>,
     /// Where the files are, as the user would write it.
     paths: Vec<PathBuf>,
     /// The same places without links, so that no file is read twice.
@@ -44,12 +45,21 @@ pub fn read(paths: &[&Path]) -> Result<Found, UsageError> {
     // A subfolder may be named after its parent.
     for folder in paths.iter().filter(|path| path.is_dir()) {
         for subfolder in found.unread_subfolders(folder) {
-            let remedy = "name it too, or check it alone";
-            found.warnings.insert(format!("{subfolder}: a subfolder is not read; {remedy}"));
+            let remedy = "name the subfolder too, or name only the files beside it";
+            let why = format!("{subfolder}: this subfolder has Kafka's settings; {remedy}");
+            found.doubts.push((Fact::Further, why));
         }
     }
-    found.warn_of_omitted_files();
+    found.doubt_omitted_files();
     Ok(found)
+}
+
+/// Returns the text of a file to which a given one refers. A folder counts as an empty file.
+pub fn neighbour(path: &Path) -> Option<String> {
+    if path.is_dir() {
+        return Some(String::new());
+    }
+    path.is_file().then(|| read_file(path).ok()).flatten().map(|file| file.text)
 }
 
 impl Found {
@@ -81,7 +91,8 @@ impl Found {
                 Role::OnRequest if !names_variables => {
                     let cause = "Terraform loads this file only on request, so it was not read";
                     let name = path.display();
-                    self.warnings.insert(format!("{name}: {cause}; name it if it applies"));
+                    let remedy = format!("name {name} too, or name only the .tf files");
+                    self.doubts.push((Fact::Every, format!("{name}: {cause}; {remedy}")));
                     continue;
                 }
                 Role::OnRequest | Role::Other => continue,
@@ -91,7 +102,7 @@ impl Found {
         }
 
         if has_settings {
-            self.warnings.extend(refusals);
+            self.doubts.extend(refusals.into_iter().map(|why| (Fact::Further, why)));
             return Ok(());
         }
         let subfolders = self.unread_subfolders(folder);
@@ -123,8 +134,8 @@ impl Found {
         false
     }
 
-    /// Warns of the files that Terraform would load with those that were read.
-    fn warn_of_omitted_files(&mut self) {
+    /// Notes the files that Terraform would load with those that were read.
+    fn doubt_omitted_files(&mut self) {
         let is_terraform =
             |path: &&PathBuf| path.extension().is_some_and(|end| end == "tf" || end == "tofu");
         let folders: BTreeSet<_> =
@@ -135,7 +146,7 @@ impl Found {
                 && !self.resolved.contains(&resolved(&path))
             {
                 let cause = "Terraform loads this file, but it was not read";
-                self.warnings.insert(format!("{}: {cause}; {remedy}", path.display()));
+                self.doubts.push((Fact::Every, format!("{}: {cause}; {remedy}", path.display())));
             }
         }
     }

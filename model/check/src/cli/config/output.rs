@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use crate::config::answer::{Answer, Line};
+use crate::config::evidence::Evidence;
 use crate::config::gate::{Outcome, Verdict};
 use crate::config::groups::PROTOCOL;
 use crate::config::overview::{self, CAVEAT, HEADER, Judged};
@@ -24,6 +25,7 @@ const GROUP_LINES: usize = 8;
 pub struct Output<'a> {
     /// The groups of partitions, least safe first.
     pub groups: &'a [Judged],
+    pub evidence: &'a Evidence,
     pub failures: usize,
     /// The verdict of the gate, if one was asked for.
     pub verdict: Option<Verdict>,
@@ -50,7 +52,9 @@ impl Output<'_> {
         // screen.
         let room = LINES.saturating_sub(MARGIN + height(&parts));
         let is_one_topic = overview::topics(self.groups) < 2;
-        parts.extend(if is_one_topic { self.one_topic(room) } else { self.many_topics(room) });
+        if !self.evidence.is_void() {
+            parts.extend(if is_one_topic { self.one_topic(room) } else { self.many_topics(room) });
+        }
         if self.paths {
             parts.extend(self.stories());
         }
@@ -87,16 +91,16 @@ impl Output<'_> {
         lines
     }
 
-    fn answer(&self) -> Answer {
+    fn answer(&self) -> Answer<'_> {
         let passes =
             self.verdict.as_ref().is_some_and(|verdict| verdict.outcome == Outcome::Passes);
-        Answer::of(self.groups, passes)
+        Answer::of(self.groups, self.evidence, passes)
     }
 
     /// Returns the paragraphs about a single topic. `room` is the number of screen lines left.
     fn one_topic(&self, room: usize) -> Vec<String> {
         let worst = overview::least_safe(self.groups);
-        let places = worst.places();
+        let places = worst.places(self.evidence);
         let width = places.iter().map(|[setting, _]| setting.len()).max().unwrap_or(0);
         let places =
             places.iter().map(|[setting, place]| wrap(&format!("  {setting:width$}  "), place));
@@ -136,7 +140,10 @@ impl Output<'_> {
     }
 
     fn many_topics(&self, room: usize) -> Vec<String> {
-        let mut notes = vec![format!("The release is {}. {CAVEAT}", self.groups[0].group.release)];
+        let first = &self.groups[0];
+        let release = format!("The release is {}. ", first.group.release);
+        let is_shown = !first.assumes_release() || !self.evidence.is_from_files;
+        let mut notes = vec![format!("{}{CAVEAT}", if is_shown { &release } else { "" })];
         if self.verbose {
             notes.push(self.scope());
         }
@@ -145,7 +152,7 @@ impl Output<'_> {
         notes.push(hint.to_owned());
 
         let mut parts = vec![
-            wrap("", &overview::answer(self.groups)),
+            wrap("", &overview::answer(self.groups, self.evidence)),
             notes.iter().map(|note| wrap("", note)).collect(),
         ];
         parts.insert(1, self.group_table(room.saturating_sub(height(&parts))));
@@ -199,9 +206,10 @@ impl Output<'_> {
         let group = |judged: &Judged| {
             let losses: Vec<_> = judged.smallest_losses().map(|row| &row.failures).collect();
             json!({
-                "answer": judged.answer(),
+                "answer": judged.answer(self.evidence),
                 "analysis": judged.analysis,
                 "assumed": assumed(judged),
+                "unknown": Vec::from_iter(judged.group.unknown.iter().map(|key| key.name())),
                 "condition": judged.group.condition,
                 "settings": judged.group.settings,
                 "places": judged.group.places,
@@ -217,7 +225,7 @@ impl Output<'_> {
         let answer = self.answer();
         json!({
             "schema": "klog-config/1",
-            "answer": overview::answer(self.groups),
+            "answer": overview::answer(self.groups, self.evidence),
             "analysis": worst.analysis,
             "assumed": assumed(worst),
             "summary": worst.summary,
@@ -227,6 +235,7 @@ impl Output<'_> {
             "outages": answer.outages,
             "verdict": answer.verdict,
             "changes": answer.changes,
+            "doubts": answer.doubts,
             "release": worst.group.release,
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
         })

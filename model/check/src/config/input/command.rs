@@ -1,27 +1,43 @@
-//! Reads the `--override` arguments in a container's command. Nothing is run or expanded.
+//! Reads a container's command: the arguments with which it starts Kafka, and the topics that it
+//! creates. Nothing is run or expanded.
 
-use klog_settings::quoting::HIDDEN;
+use klog_settings::quoting;
 
 use super::tree::{Node, Value};
-use super::unread;
-use crate::config::internal;
-use crate::config::quoting::quoted_setting;
+use super::{images, unread};
+use crate::config::evidence::{Fact, RUNNING};
+use crate::config::quoting::quoted;
 use crate::config::settings::Key;
-use crate::config::sources::{Sources, Stated};
+use crate::config::sources::{Rank, Scope, Sources, Stated};
 
 pub const START: &str = "kafka-server-start";
+pub const BY_OVERRIDE: &str = "with --override in the command of";
 const OVERRIDE: &str = "--override";
 
-/// Unless a command overrides all of these, the properties file that it names can decide.
-const DECIDING: [&str; 4] = [
-    "default.replication.factor",
-    "min.insync.replicas",
-    "offsets.topic.replication.factor",
-    "unclean.leader.election.enable",
-];
+/// The programs for which a broker's image is used, other than to run a broker.
+pub const TOOLS: [&str; 5] =
+    ["kafka-topics", "kafka-configs", "kafka-console", "zookeeper-server-start", "connect-"];
+
+/// The programs that a script may run before the node, and that read and set no settings.
+const HARMLESS: &str = "set export echo printf sleep wait true test [ [[ for done fi ) } \
+    mkdir rm rmdir chown chmod ulimit hostname cut grep awk tr rev nc nslookup getent cub \
+    entrypoint kafka-storage kafka-topics kafka-configs kafka-broker-api-versions";
 
 /// Replaces the variables that the file itself defines, or returns `None` if it cannot.
 pub type Resolve<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+#[derive(Default)]
+pub struct Command {
+    /// The properties file with which it starts Kafka itself, without the image's script.
+    pub file: Option<String>,
+    pub overrides: Vec<(String, Stated)>,
+    /// The scripts that it runs, other than Kafka's.
+    pub scripts: Vec<String>,
+    /// The paths that it removes, each with its place.
+    pub removed: Vec<(String, String)>,
+    /// Why it may change the settings in some other way, as `place: cause; remedy`.
+    pub unread: Option<String>,
+}
 
 /// A word of a command, with the node that it comes from.
 struct Word<'a> {
@@ -29,106 +45,182 @@ struct Word<'a> {
     node: &'a Node,
 }
 
-/// Returns the settings that a broker's command overrides, and warns of those that it may set in
-/// other ways. `fields` has the program first, and then its arguments.
-pub fn overrides(
+/// Reads the `fields` of the container `owner`, which are its program and then the arguments.
+/// `script` is what its image runs by default, if the image is known.
+pub fn read(
     sources: &mut Sources,
     fields: &[&Node],
+    script: Option<&str>,
     resolve: Resolve<'_>,
-) -> Vec<(String, Stated)> {
-    let mentions = |words: &[Word<'_>], part| words.iter().any(|word| word.text.contains(part));
-    let (mut broker_commands, mut other_commands): (Vec<_>, Vec<_>) = commands(fields)
-        .into_iter()
-        .partition(|words| mentions(words, START) || mentions(words, OVERRIDE));
-    if broker_commands.len() > 1 {
-        // Which of them runs is up to the script.
-        other_commands.append(&mut broker_commands);
-    }
-
-    // Warn if a word cannot be read, or if another command may change the settings.
+    owner: &str,
+) -> Command {
+    let mut command = Command::default();
+    let Some(first) = fields.first() else { return command };
+    let script = script.filter(|script| !script.is_empty());
     let unknown = fields.iter().flat_map(|field| field.items()).find(|item| item.is_unknown());
-    let setting = other_commands.iter().flatten().find(|word| may_set(word)).map(|word| word.node);
-    if let Some(node) = unknown.or(setting) {
-        warn_of_unread(sources, node);
-    } else if let Some(first) = fields.first() {
-        let texts: Vec<&str> =
-            other_commands.iter().flatten().map(|word| word.text.as_str()).collect();
-        unread::text(sources, &first.place.to_string(), &texts.join(" "));
+
+    let mut unread = unknown;
+    let mut starts = 0;
+    let mut scripts = 0;
+    for mut words in commands(fields) {
+        for word in &mut words {
+            word.text = resolve(&word.text).unwrap_or_else(|| word.text.clone());
+        }
+        let has = |part: &str| words.iter().position(|word| word.text.contains(part));
+
+        if let Some(start) = has(START) {
+            starts += 1;
+            let before = &words[..start];
+            let wrapper = before.iter().find(|word| may_set(word)).or(program(before));
+            unread = unread.or(wrapper.map(|word| word.node));
+            unread = unread.or(read_start(&words[start..], owner, &mut command));
+        } else if has("kafka-topics").and(has("--create")).is_some() {
+            read_creation(sources, &words, owner);
+        } else {
+            let is_script = |word: &&Word<'_>| script.is_some_and(|name| word.text.ends_with(name));
+            scripts += words.iter().filter(is_script).count();
+            let setting = words.iter().filter(|word| !is_script(word)).find(|word| may_set(word));
+            let program = program(&words).filter(|word| !is_script(word) && !is_harmless(word));
+            unread = unread.or(setting.or(program).map(|word| word.node));
+            command.note_files(&words);
+
+            let texts: Vec<&str> = words.iter().map(|word| word.text.as_str()).collect();
+            unread::text(sources, &first.place.to_string(), &texts.join(" "));
+        }
     }
 
-    broker_commands.first().map(|words| arguments(sources, words, resolve)).unwrap_or_default()
+    // Unless exactly one command starts the node, a script decides how it starts.
+    let unread = unread.or((starts + scripts != 1).then_some(*first));
+    command.unread = unread.map(|Node { place, .. }| {
+        let remedy = format!("move the command's settings into variables, or {RUNNING}");
+        format!("{place}: what this command does to the settings is not read; {remedy}")
+    });
+    command
 }
 
-/// Whether a word suggests that its command changes the broker's settings.
-fn may_set(word: &Word<'_>) -> bool {
-    [OVERRIDE, ".properties", "KAFKA_"].iter().any(|part| word.text.contains(part))
+impl Command {
+    fn note_files(&mut self, words: &[Word<'_>]) {
+        let scripts = words.iter().filter(|word| word.text.ends_with(".sh") && !is_harmless(word));
+        self.scripts.extend(scripts.map(|word| word.text.clone()));
+
+        // A new disk and a crash each leave a file that keeps Kafka from starting.
+        let is_data = |Word { text, .. }: &&Word<'_>| {
+            text.starts_with(['/', '$'])
+                && !text.ends_with("lost+found")
+                && !text.ends_with(".lock")
+        };
+        let arguments = words.iter().skip_while(|word| word.text != "rm" && word.text != "/bin/rm");
+        for Word { text, node } in arguments.skip(1).filter(is_data) {
+            self.removed.push((text.clone(), node.place.to_string()));
+        }
+    }
 }
 
-fn warn_of_unread(sources: &mut Sources, Node { place, .. }: &Node) {
-    sources.warn(format!("{place}: settings from this command are not read; pass them too"));
+/// Returns the program that a command runs.
+fn program<'w, 'a>(words: &'w [Word<'a>]) -> Option<&'w Word<'a>> {
+    let before_program = "sh bash exec if then elif else while until do ! ( {";
+    words.iter().find(|Word { text, .. }| {
+        let name = text.rsplit('/').next().unwrap_or(text);
+        !before_program.split(' ').any(|word| word == name)
+            && !text.contains('=')
+            && !text.starts_with('-')
+    })
 }
 
-/// Reads the one command that starts the broker.
-fn arguments(
-    sources: &mut Sources,
-    words: &[Word<'_>],
-    resolve: Resolve<'_>,
-) -> Vec<(String, Stated)> {
-    let mut settings = Vec::new();
-    let mut remaining = words.iter();
+/// Whether a program changes no setting, unless one of its arguments suggests that.
+fn is_harmless(Word { text, .. }: &Word<'_>) -> bool {
+    let name = text.rsplit('/').next().unwrap_or(text).trim_end_matches(".sh");
+    HARMLESS.split_whitespace().any(|harmless| harmless == name)
+}
+
+/// Whether an argument suggests that its command changes the node's settings.
+fn may_set(word @ Word { text, .. }: &Word<'_>) -> bool {
+    let name = text.split('=').next().unwrap_or(text);
+    images::is_deciding(name)
+        || name.starts_with('`')
+        || name.starts_with("$(")
+        || (text.ends_with(".sh") && !is_harmless(word))
+        || [OVERRIDE, ".properties", ">"].iter().any(|part| text.contains(part))
+}
+
+/// Reads the arguments of `kafka-server-start`. Returns the node of any that cannot be read.
+fn read_start<'a>(words: &[Word<'a>], owner: &str, command: &mut Command) -> Option<&'a Node> {
+    let mut unread = None;
+    let mut remaining = words.iter().skip(1).filter(|word| word.text != "-daemon");
+    command.file = Some(remaining.next().map(|word| word.text.clone()).unwrap_or_default());
+
     while let Some(word) = remaining.next() {
         let (text, node) = match word.text.strip_prefix("--override=") {
             Some(text) => (text, word.node),
             None if word.text == OVERRIDE => {
                 remaining.next().map_or(("", word.node), |next| (next.text.as_str(), next.node))
             }
-            None if word.text.contains(START) || word.text.ends_with(".properties") => continue,
-            None => {
-                if may_set(word) || word.text.contains('$') {
-                    warn_of_unread(sources, word.node);
-                }
-                continue;
-            }
+            None if may_set(word) || word.text.contains('$') => ("", word.node),
+            None => continue,
         };
-        settings.extend(setting(sources, resolve(text).as_deref().unwrap_or(text), node));
-    }
 
-    let Some(start) = words.iter().find(|word| word.text.contains(START)) else {
-        sources.warn(format!(
-            "{}: {OVERRIDE} is assumed to reach {START}; use kafka-configs --describe",
-            words[0].node.place
-        ));
-        return settings;
-    };
-
-    let is_not_overridden = |name: &&str| settings.iter().all(|(overridden, _)| overridden != name);
-    if let Some(name) = DECIDING.into_iter().find(is_not_overridden) {
-        sources.warn(format!(
-            "{}: the properties file from this command may set {name}; override that too",
-            start.node.place
-        ));
+        let Some((name, value)) = text.split_once('=').filter(|(name, _)| is_literal(name)) else {
+            unread = Some(node);
+            continue;
+        };
+        // The readers of folders and racks deal with a variable themselves.
+        let stated = match name {
+            "log.dirs" | "log.dir" | "broker.rack" => Stated::new(value, &node.place.to_string()),
+            _ => literal(value, node),
+        };
+        command.overrides.push((name.to_owned(), stated.written(name, BY_OVERRIDE, owner)));
     }
-    settings
+    unread
 }
 
-/// Parses the `name=value` after `--override`, or warns if that cannot be done.
-fn setting(sources: &mut Sources, text: &str, node: &Node) -> Option<(String, Stated)> {
-    let place = &node.place;
-    let is_literal = |text: &str| !text.contains(['$', '`', '{']);
-    // The readers of other settings, such as `log.dirs`, deal with a variable themselves.
-    let is_readable = |(name, value): &(&str, &str)| {
-        let must_be_literal = Key::of(name).is_some() || internal::setting(name).is_some();
-        is_literal(name) && (is_literal(value) || !must_be_literal)
-    };
-    let Some((name, value)) = text.split_once('=').filter(is_readable) else {
-        // A lone word may be a password, with or without its name.
-        let name = quoted_setting(text);
-        let is_name = name.strip_suffix(HIDDEN).is_some_and(|name| name.contains('.'));
-        let text = if is_name { &name } else { HIDDEN };
-        sources.warn(format!("{place}: `{OVERRIDE} {text}` is not read; write a literal value"));
-        return None;
-    };
-    Some((name.to_owned(), Stated::new(value, &format!("{place}, {OVERRIDE}"))))
+fn is_literal(text: &str) -> bool {
+    !text.contains(['$', '`', '{'])
+}
+
+fn literal(value: &str, Node { place, .. }: &Node) -> Stated {
+    if is_literal(value) {
+        return Stated::new(value, &place.to_string());
+    }
+    let why = format!("{place}: a value in this command is not known; write a literal value");
+    Stated::unknown(why, &place.to_string())
+}
+
+/// Reads a call of `kafka-topics --create`.
+fn read_creation(sources: &mut Sources, words: &[Word<'_>], owner: &str) {
+    let node = words[0].node;
+    let mut arguments = Vec::new();
+    for (index, Word { text, .. }) in words.iter().enumerate() {
+        let next = words.get(index + 1).map_or("", |next| next.text.as_str());
+        if text.starts_with("--") {
+            arguments.push(text.split_once('=').unwrap_or((text, next)));
+        } else if text.contains(['$', '`']) && index > 0 && !words[index - 1].text.starts_with("--")
+        {
+            let why = "these arguments cannot be read";
+            sources.doubt(Fact::Topics, format!("{}: {why}; {RUNNING}", node.place));
+        }
+    }
+
+    let name = arguments.iter().find(|(flag, name)| *flag == "--topic" && is_literal(name));
+    let name = name.map_or(format!("a topic of {owner}"), |(_, name)| quoting::name(name));
+    let scope = Scope::Topic(name);
+    let topic = scope.to_string();
+    sources.declare(&scope);
+
+    for (flag, value) in arguments {
+        let how = "in the command that creates";
+        if flag == "--replication-factor" {
+            let replicas = literal(value, node).written(flag, how, &topic);
+            sources.add(&scope, Key::Replicas, Rank::FirstName, replicas);
+        } else if flag == "--config"
+            && let Some((name, value)) = value.split_once('=').filter(|(name, _)| is_literal(name))
+        {
+            let written = format!("--config {}", quoted(name));
+            sources.add_exact(&scope, name, literal(value, node).written(&written, how, &topic));
+        } else if flag == "--config" || flag == "--replica-assignment" {
+            let why = format!("{}: this {flag} is not read; {RUNNING}", node.place);
+            sources.doubt(Fact::Topics, why);
+        }
+    }
 }
 
 /// Returns the words of each command, including those in the script of `sh -c`.
@@ -165,7 +257,9 @@ fn commands<'a>(fields: &[&'a Node]) -> Vec<Vec<Word<'a>>> {
 /// Splits a script into commands and words. A script with an open quotation is one word.
 fn split(script: &str) -> Vec<Vec<String>> {
     // Make every operator a word of its own. A line feed stays, because it ends a comment.
-    let marked = script.replace("\\\n", "").replace([';', '&', '|'], " ; ").replace('\n', "\n ; ");
+    let noise = ["\\\n", "2>&1", "2>/dev/null", ">/dev/null", "> /dev/null"];
+    let plain = noise.iter().fold(script.to_owned(), |script, part| script.replace(part, ""));
+    let marked = plain.replace([';', '&', '|'], " ; ").replace('\n', "\n ; ");
     let words = shlex::split(&marked).unwrap_or_else(|| vec![script.to_owned()]);
     words.split(|word| word == ";").map(<[String]>::to_vec).collect()
 }

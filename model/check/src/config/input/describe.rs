@@ -7,8 +7,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::config::evidence::Fact;
 use crate::config::outage::{Claim, Successor};
 use crate::config::quoting::quoted;
+use crate::config::release::UPGRADE;
 use crate::config::sources::{Partition, Scope, Sources, Stated, Topic};
 
 const REMEDY: &str = "use the output of kafka-topics --describe as it was printed";
@@ -97,12 +99,12 @@ pub fn topic(sources: &mut Sources, line: &str, place: &str) -> Result<Scope, St
         // The tool prints `N/A` if the brokers report no ELR. An empty list shows nothing, since
         // the ELR of a healthy partition is empty too.
         if field(line, "Elr:").is_some_and(|words| words == ["N/A"]) {
-            sources.imply_no_elr(place);
+            sources.imply_no_elr(place, UPGRADE);
         } else if ELR_LABELS.iter().any(|label| !brokers(line, label).is_empty()) {
             sources.show_elr(place);
         }
         if !line.contains("Isr:") {
-            sources.warn(wrong("no `Isr:`, so a full ISR is assumed".to_owned()));
+            sources.doubt(Fact::Further, wrong("it has no `Isr:`".to_owned()));
         }
     } else if let Some(other) = topic.heading.replace(Stated::new(line, place))
         && other.exposed() != Some(line)
@@ -116,13 +118,14 @@ pub fn topic(sources: &mut Sources, line: &str, place: &str) -> Result<Scope, St
     Ok(Scope::Topic(name.to_owned()))
 }
 
-/// Warns of each topic whose list of partitions is cut off.
+/// Notes each topic whose list of partitions is cut off.
 pub fn check_counts(sources: &mut Sources) {
     let partitions = sources.topics.values().flat_map(|topic| &topic.partitions);
     let files_with_partitions = partitions.map(|partition| file_of(&partition.place)).collect();
 
     for topic in sources.topics.values() {
-        sources.warnings.extend(warning_of_missing_partitions(topic, &files_with_partitions));
+        let why = missing_partitions(topic, &files_with_partitions);
+        sources.doubts.extend(why.map(|why| (Fact::Further, why)));
     }
 }
 
@@ -130,11 +133,8 @@ fn file_of(place: &str) -> &str {
     place.rsplit_once(':').map_or(place, |(file, _line)| file)
 }
 
-fn warning_of_missing_partitions(
-    topic: &Topic,
-    files_with_partitions: &BTreeSet<&str>,
-) -> Option<String> {
-    let Stated { value: Ok(heading), place } = topic.heading.as_ref()? else { return None };
+fn missing_partitions(topic: &Topic, files_with_partitions: &BTreeSet<&str>) -> Option<String> {
+    let Stated { value: Ok(heading), place, .. } = topic.heading.as_ref()? else { return None };
     let total = first_number(heading.expose(), "PartitionCount:").ok().flatten()? as usize;
 
     // With `--topics-with-overrides` the tool prints headings alone, but then for every topic.

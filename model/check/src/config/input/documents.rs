@@ -4,31 +4,52 @@
 //! A document is a Kubernetes resource, a Compose file, a flat list of settings or a Spring
 //! configuration. Anything else is refused.
 
+use super::disk::Disk;
 use super::kubernetes::{Resources, resources};
 use super::tree::{Node, Value};
-use super::{compose, properties, refusal, unread};
+use super::{compose, kustomize, properties, refusal, unread};
 use crate::config::quoting::quoted;
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources};
 
-pub fn read(
-    sources: &mut Sources,
-    kubernetes: &mut Resources,
-    documents: &[Node],
-) -> Result<(), String> {
+/// Returns the documents of a file that are Compose's.
+pub fn of_compose(documents: &[Node]) -> impl Iterator<Item = &Node> {
+    // One Spring document makes the whole file Spring's, in which `services` does not mean Compose.
+    let has_spring = has_spring(documents);
+    documents.iter().filter(move |document| !has_spring && is_compose(document))
+}
+
+fn is_compose(document: &Node) -> bool {
+    let has = |field| document.at(&[field]).is_some();
+    let is_only_for_compose =
+        has("include") || (has("volumes") && document.place.file.contains("compose"));
+    !has("kind") && (has("services") || is_only_for_compose)
+}
+
+fn has_spring(documents: &[Node]) -> bool {
     let is_spring = |document: &Node| {
         let mut keys = document.map().into_iter().flatten();
         keys.any(|(key, _)| key.split('.').next() == Some("spring"))
     };
-    // One Spring document makes the whole file Spring's, in which `services` does not mean Compose.
-    let has_spring = documents.iter().any(is_spring);
+    documents.iter().any(is_spring)
+}
 
+/// Reads the documents of one file, except those of Compose and Kustomize.
+pub fn read(
+    sources: &mut Sources,
+    kubernetes: &mut Resources,
+    documents: &[Node],
+    disk: &Disk<'_>,
+) -> Result<(), String> {
+    let has_spring = has_spring(documents);
     let mut of_kubernetes = Vec::new();
     for document in documents {
+        if kustomize::is_kustomization(document) || (is_compose(document) && !has_spring) {
+            continue;
+        }
+
         if document.at(&["kind"]).is_some() {
             of_kubernetes.extend(resources(document));
-        } else if document.at(&["services"]).is_some() && !has_spring {
-            compose::read(sources, document)?;
         } else if documents.len() == 1
             && let Some(list) = plain_list(document)
         {
@@ -39,7 +60,7 @@ pub fn read(
             return Err(refusal(&document.place.to_string(), &kind(document)));
         }
     }
-    kubernetes.read(sources, &of_kubernetes)
+    kubernetes.read(sources, &of_kubernetes, disk)
 }
 
 /// Describes an unsupported document for an error message.
@@ -71,7 +92,12 @@ fn plain_list(document: &Node) -> Option<&Node> {
 fn spring(sources: &mut Sources, path: &str, node: &Node) {
     if path.starts_with("spring.kafka.") && path.ends_with(".acks.") {
         let scope = Scope::Producer(node.place.to_string());
-        return sources.add(&scope, Key::Acks, Rank::OtherName, node.stated());
+        return sources.add(
+            &scope,
+            Key::Acks,
+            Rank::OtherName,
+            node.stated().written("acks", "", ""),
+        );
     }
     match node.value() {
         Value::Map(map) => {

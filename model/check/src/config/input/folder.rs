@@ -3,8 +3,9 @@
 //!
 //! [`role`] judges a file by its name. For a candidate, [`relevance`] then judges its text.
 
+use super::disk::folder_and_name;
 use super::terraform::files::{is_loaded, remedy_if_omitted};
-use super::{File, read, unread};
+use super::{File, kustomize, read, unread};
 
 /// The endings of the files that may have settings, besides Terraform's.
 const ENDINGS: [&str; 10] =
@@ -48,7 +49,7 @@ pub fn role(file_name: &str) -> Role {
         _ if file_name.starts_with('.') => Role::Other,
         "tfvars" if is_loaded(file_name) => Role::OfModule,
         "tfvars" => Role::OnRequest,
-        // An override or Terraform's JSON gets the warning of a file that was left out.
+        // An override or Terraform's JSON is noted as a file that was left out.
         _ if remedy_if_omitted(file_name).is_some() => Role::Other,
         "tf" | "tofu" => Role::OfModule,
         ending if ENDINGS.contains(&ending) => Role::Candidate,
@@ -57,9 +58,15 @@ pub fn role(file_name: &str) -> Role {
 }
 
 pub fn relevance(file: &File) -> Relevance {
-    // A manifest may matter only together with others, and a mistake in it must not be skipped.
-    let is_kind = |line: &str| line.starts_with("kind:");
-    if file.text.lines().any(is_kind) || file.text.contains("\"apiVersion\"") {
+    // A manifest or a Compose file may matter only together with others, and a mistake in it must
+    // not be skipped.
+    let is_of_compose = folder_and_name(&file.name).1.contains("compose");
+    let starts: &[_] = if is_of_compose { &["services:", "include:"] } else { &["kind:"] };
+    let is_kind = |line: &str| starts.iter().any(|start| line.starts_with(start));
+    if kustomize::is_named_so(&file.name)
+        || file.text.lines().any(is_kind)
+        || file.text.contains("\"apiVersion\"")
+    {
         return Relevance::Read;
     }
 
@@ -67,11 +74,12 @@ pub fn relevance(file: &File) -> Relevance {
     if !WORDS.iter().any(|word| text.contains(word)) {
         return Relevance::Unrelated;
     }
-    // Try to read the file. A failure is worth a warning only if the text names a setting that
-    // could change the answer, or looks like a list of topics.
-    let has_settings = unread::mentioned(&file.text).is_some()
-        || ["replicationfactor", "partition", "kafka_"].iter().any(|word| text.contains(word));
-    match read(std::slice::from_ref(file)) {
+    // Try to read the file. A failure matters only if the text has an unsafe value, or looks like
+    // the settings of a broker or a topic.
+    let signs = ["min.insync", "min_insync", "replicationfactor", "_node_id", "_broker_id"];
+    let has_settings =
+        unread::mentioned(&file.text).is_some() || signs.iter().any(|word| text.contains(word));
+    match read(std::slice::from_ref(file), &|_| None) {
         Ok(_) => Relevance::Read,
         Err(why) if has_settings => Relevance::Refused(why),
         Err(_) => Relevance::Unrelated,

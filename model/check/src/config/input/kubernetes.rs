@@ -1,12 +1,15 @@
-//! Passes each Kubernetes resource to its reader, and warns of those that are skipped.
+//! Passes each Kubernetes resource to its reader, and notes those that are skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::disk::Disk;
 use super::operators::{CONFLUENT, Cluster, STRIMZI, add_acks};
-use super::stateful_set::{self, ConfigMaps, KeyRef};
+use super::stateful_set::{self, CONFIG_MAP, ConfigMaps, KeyRef, SECRET};
 use super::tree::Node;
-use super::{properties, refusal, unread};
+use super::{command, properties, refusal, unread};
+use crate::config::evidence::{Fact, RUNNING};
 use crate::config::quoting::quoted;
+use crate::config::settings::Key;
 use crate::config::sources::Sources;
 
 /// What the resources of one file need to know of the other files.
@@ -17,6 +20,12 @@ pub struct Resources {
     used: BTreeSet<String>,
     /// The keys that a `StatefulSet` reads one by one, by the name of their `ConfigMap`.
     used_keys: BTreeMap<String, BTreeSet<String>>,
+    /// The names that a second `ConfigMap` or `Secret` has too, each with its place.
+    repeated: BTreeMap<String, String>,
+    /// Whether a resource runs the brokers, so that no other `ConfigMap` has their settings.
+    has_brokers: bool,
+    /// Where a `ConfigMap` that no `StatefulSet` uses has settings of a cluster.
+    lone_settings: Option<String>,
     cluster: Cluster,
     /// The error to report if no file has a setting.
     why_empty: Option<String>,
@@ -44,8 +53,13 @@ impl Resources {
     pub fn new<'a>(documents: impl Iterator<Item = &'a Node>) -> Self {
         let mut found = Self::default();
         for node in documents.flat_map(resources) {
-            if has_kind("ConfigMap", node) {
-                found.config_maps.insert(name(node).to_owned(), node.clone());
+            found.has_brokers |= has_kind("Kafka", node)
+                || (has_kind("StatefulSet", node) && stateful_set::may_run_broker(node));
+            if let Some(kind) = [CONFIG_MAP, SECRET].into_iter().find(|kind| has_kind(kind, node)) {
+                let first = found.config_maps.insert((kind, name(node).to_owned()), node.clone());
+                found
+                    .repeated
+                    .extend(first.map(|_| (name(node).to_owned(), node.place.to_string())));
             } else if has_kind("StatefulSet", node) {
                 found
                     .used
@@ -63,42 +77,36 @@ impl Resources {
     }
 
     /// Reads the resources of one file.
-    pub fn read(&mut self, sources: &mut Sources, nodes: &[&Node]) -> Result<(), String> {
-        let understood_before = sources.understood;
+    pub fn read(
+        &mut self,
+        sources: &mut Sources,
+        nodes: &[&Node],
+        disk: &Disk<'_>,
+    ) -> Result<(), String> {
         let mut skipped = Vec::new();
         for &node in nodes {
-            if !self.resource(sources, node)? {
+            if !self.resource(sources, node, disk)? {
                 skipped.push(node);
             }
         }
 
-        // Beside Kafka's own resources, a ConfigMap probably belongs to another program.
-        let reads_config_maps = sources.understood == understood_before;
         for other in skipped {
             let place = &other.place;
-            let understood_so_far = sources.understood;
-
-            if reads_config_maps
-                && has_kind("ConfigMap", other)
+            if has_kind(CONFIG_MAP, other)
                 && let Some(data) = other.at(&["data"])
             {
-                config_map(sources, data)?;
+                if config_map(sources, data, self.has_brokers)? {
+                    self.lone_settings = Some(place.to_string());
+                }
             } else if stateful_set::may_run_broker(other) {
                 sources.add_brokers(name(other), None, place);
-                sources.warn(format!(
-                    "{place}: this may run a broker, but only a StatefulSet is read; add \
-                     kafka-configs --describe"
-                ));
+                let why = "this may run a broker or create topics, but only a StatefulSet is read";
+                sources.doubt(Fact::Further, format!("{place}: {why}; {RUNNING}"));
+            } else if let Some(container) = stateful_set::tool_container(other) {
+                let fields = stateful_set::commands(container);
+                command::read(sources, &fields, None, &|_| None, &quoted(name(other)));
             } else {
                 unread::node(sources, other);
-            }
-
-            let had_settings = understood_before < understood_so_far;
-            let adds_settings = understood_so_far < sources.understood;
-            if had_settings && adds_settings {
-                return Err(format!(
-                    "{place}: a second ConfigMap has settings; put each in a file"
-                ));
             }
         }
 
@@ -113,7 +121,12 @@ impl Resources {
     }
 
     /// Reads a resource, or returns false if it is of a kind that is skipped.
-    fn resource(&mut self, sources: &mut Sources, node: &Node) -> Result<bool, String> {
+    fn resource(
+        &mut self,
+        sources: &mut Sources,
+        node: &Node,
+        disk: &Disk<'_>,
+    ) -> Result<bool, String> {
         let api = node.text_at(&["apiVersion"]).unwrap_or(STRIMZI);
         let group = api.split('/').next().unwrap_or(api);
         match (group, node.text_at(&["kind"]).unwrap_or("?")) {
@@ -122,10 +135,8 @@ impl Resources {
             (STRIMZI | CONFLUENT, "KafkaTopic") => self.cluster.topic(sources, node, group)?,
             (CONFLUENT, "Kafka") => {
                 sources.add_brokers(name(node), node.text_at(&["spec", "replicas"]), &node.place);
-                sources.warn(format!(
-                    "{}: Confluent's Kafka is not read; add the output of kafka-configs --describe",
-                    node.place
-                ));
+                let why = format!("{}: Confluent's Kafka is not read; {RUNNING}", node.place);
+                sources.doubt(Fact::Further, why);
             }
             // Strimzi's other kinds, such as `KafkaConnect`, matter only for their producers.
             (STRIMZI, kind) if kind.starts_with("Kafka") && !resembles_ours(kind) => {
@@ -133,11 +144,11 @@ impl Resources {
                     add_acks(sources, spec);
                 }
             }
-            (_, "StatefulSet") => return self.stateful_set(sources, node),
+            (_, "StatefulSet") => return self.stateful_set(sources, node, disk),
             // Its settings are read with the StatefulSet that uses it.
             (_, "ConfigMap") if self.used.contains(name(node)) => sources.understood += 1,
             (_, "ConfigMap") if self.used_keys.contains_key(name(node)) => {
-                self.warn_of_unused_keys(sources, node);
+                self.note_unused_keys(sources, node);
             }
             (_, kind)
                 if kind.bytes().all(|c| c.is_ascii_alphanumeric()) && !resembles_ours(kind) =>
@@ -150,7 +161,7 @@ impl Resources {
         Ok(true)
     }
 
-    fn warn_of_unused_keys(&self, sources: &mut Sources, config_map: &Node) {
+    fn note_unused_keys(&self, sources: &mut Sources, config_map: &Node) {
         sources.understood += 1;
         let used = &self.used_keys[name(config_map)];
         let data = config_map.at(&["data"]).and_then(|data| data.map().ok());
@@ -160,13 +171,19 @@ impl Resources {
     }
 
     /// Reads a `StatefulSet`, and returns whether anything in it was recognized.
-    fn stateful_set(&self, sources: &mut Sources, node: &Node) -> Result<bool, String> {
+    fn stateful_set(
+        &self,
+        sources: &mut Sources,
+        node: &Node,
+        disk: &Disk<'_>,
+    ) -> Result<bool, String> {
         let understood_before = sources.understood;
-        let has_broker = stateful_set::read(sources, node, &self.config_maps)?;
+        let has_broker = stateful_set::read(sources, node, &self.config_maps, disk)?;
 
         if !has_broker {
             let used = stateful_set::config_maps_of(node);
-            for config_map in used.into_iter().filter_map(|name| self.config_maps.get(name)) {
+            let named = |name: &str| self.config_maps.get(&(CONFIG_MAP, name.to_owned()));
+            for config_map in used.into_iter().filter_map(named) {
                 unread::node(sources, config_map);
             }
         }
@@ -174,7 +191,23 @@ impl Resources {
     }
 
     /// Checks that the resources of all files fit together.
-    pub fn finish(&self, sources: &mut Sources) -> Result<(), String> {
+    pub fn finish(&mut self, sources: &mut Sources) -> Result<(), String> {
+        let is_used = |name: &String| self.used.contains(name) || self.used_keys.contains_key(name);
+        if let Some((_, place)) = self.repeated.iter().find(|(name, _)| is_used(name)) {
+            let why = "a second resource has this name; pass only the one that applies";
+            sources.doubt(Fact::Every, format!("{place}: {why}"));
+        }
+        if let Some(place) = self
+            .lone_settings
+            .as_ref()
+            .filter(|_| sources.storage.is_none() && sources.hazards.is_empty())
+        {
+            let why =
+                format!("{place}: no StatefulSet in the files uses this; add the file that has it");
+            sources.doubt(Fact::Storage, why.clone());
+            sources.wanted_cluster.get_or_insert(why);
+        }
+
         match &self.why_empty {
             Some(refusal) if sources.understood == 0 => Err(refusal.clone()),
             _ => self.cluster.finish(sources),
@@ -196,25 +229,37 @@ fn refused(node: &Node) -> String {
     refusal(&node.place.to_string(), &format!("this `{kind}` of {api}{what}"))
 }
 
-/// Reads the settings in a `ConfigMap` that no `StatefulSet` uses.
-fn config_map(sources: &mut Sources, data: &Node) -> Result<(), String> {
+/// Reads a `ConfigMap` that no `StatefulSet` uses, and returns whether it has settings of brokers
+/// or topics. If a resource `has_brokers`, these are meant for another program, and only `acks`
+/// count.
+fn config_map(sources: &mut Sources, data: &Node, has_brokers: bool) -> Result<bool, String> {
     let file = &data.place.file;
-    let mut pairs = Vec::new();
+    let mut lists = vec![Vec::new()];
     for (name, node) in data.map()?.iter().filter(|(_, node)| !node.is_null()) {
         if name.ends_with(".properties") {
             // A block scalar starts on the line after its `|`.
-            properties::read(
-                sources,
-                file,
-                node.place.line + 1,
-                node.text()?,
-                properties::Reader::Java,
-            )?;
+            lists.push(properties::pairs(file, node.place.line + 1, node.text()?)?);
         } else if name.starts_with("KAFKA_") || name.contains('.') {
-            pairs.push((name.clone(), node.stated()));
+            lists[0].push((name.clone(), node.stated()));
         } else {
             unread::pair(sources, name, &node.stated());
         }
     }
-    properties::add(sources, file, pairs)
+
+    let mut has_settings = false;
+    for list in lists {
+        let is_acks =
+            |(name, _): &(String, _)| Key::of(name).is_some_and(|(key, _)| key == Key::Acks);
+        let (acks, others): (Vec<_>, Vec<_>) = list.into_iter().partition(is_acks);
+        properties::add(sources, file, acks)?;
+
+        let understood_before = sources.understood;
+        if has_brokers {
+            others.iter().for_each(|(name, stated)| unread::pair(sources, name, stated));
+        } else {
+            properties::add(sources, file, others)?;
+        }
+        has_settings |= sources.understood > understood_before;
+    }
+    Ok(has_settings)
 }

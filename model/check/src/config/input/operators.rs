@@ -6,15 +6,18 @@ use klog_settings::quoting;
 
 use super::tree::{Node, Place};
 use super::{container, unread};
+use crate::config::evidence::{Danger, Fact, RUNNING, Spot, Target};
 use crate::config::quoting::quoted;
 use crate::config::settings::Key;
-use crate::config::sources::{Rank, Scope, Sources, Zones};
+use crate::config::sources::{Rank, Scope, Sources, Stated, Zones, completed};
 use crate::config::versions::METADATA;
 
 pub const STRIMZI: &str = "kafka.strimzi.io";
 pub const CONFLUENT: &str = "platform.confluent.io";
 
 const ONE_CLUSTER: &str = "check one cluster at a time";
+const NO_KAFKA: &str =
+    "no file has the cluster of this resource; add the files with the Kafka and its node pools";
 const RESOURCE_FIELDS: [&str; 5] = ["apiVersion", "kind", "metadata", "spec", "status"];
 
 /// The fields of a topic's `spec`.
@@ -59,9 +62,9 @@ pub struct Cluster {
     /// The names in the `strimzi.io/cluster` labels, and the kind and place of the first resource
     /// with each.
     labels: BTreeMap<String, (&'static str, Place)>,
-    /// Whether a resource has given the storage of brokers.
-    knows_storage: bool,
-    /// Whether node pools replace the `replicas` of the Kafka.
+    /// The roles for which a resource has given the storage.
+    roles_with_storage: String,
+    /// Whether node pools replace the `replicas` and the storage of the Kafka.
     has_pools: bool,
 }
 
@@ -73,7 +76,7 @@ impl Cluster {
             return Err(format!("{place}: a second Kafka, after {}; {ONE_CLUSTER}", first.place));
         }
         only_fields(node, &RESOURCE_FIELDS)?;
-        warn_if_unapplied(sources, node);
+        doubt_if_unapplied(sources, node);
         let Some(kafka) = node.at(&["spec", "kafka"]) else {
             return Err(format!("{place}: the Kafka has no spec.kafka; check its indentation"));
         };
@@ -87,19 +90,20 @@ impl Cluster {
             return Err(format!("{place}: Strimzi ignores this; move it to spec.kafka.config"));
         }
 
-        // A broker's replication factor is 1 unless the settings below have another.
-        sources.add_broker_default(&place.file);
-        let release = kafka.at(&["version"]).or(node.at(&["status", "kafkaVersion"]));
-        sources.releases.extend(release.map(Node::stated));
-        if release.is_none()
-            && let Some(image) = kafka.at(&["image"])
-        {
-            container::add_release(sources, &image.stated());
-        }
+        let version = kafka.at(&["version"]).or(node.at(&["status", "kafkaVersion"]));
+        let of_image = || kafka.at(&["image"]).map(|image| container::release_of(&image.stated()));
+        sources.add_release(version.map(Node::stated).or_else(of_image).unwrap_or_else(|| {
+            let why = format!("{place}: the operator chooses the release; set spec.kafka.version");
+            Stated::unknown(why, "")
+        }));
         let metadata =
             kafka.at(&["metadataVersion"]).or(node.at(&["status", "kafkaMetadataVersion"]));
         if let Some(version) = metadata {
-            sources.add_version(&Scope::All, METADATA, version.stated());
+            sources.add_version(
+                &Scope::All,
+                METADATA,
+                version.stated().written("metadataVersion", "", ""),
+            );
         }
 
         if node.text_at(&["metadata", "annotations", "strimzi.io/kraft"]) == Some("enabled") {
@@ -107,18 +111,27 @@ impl Cluster {
         }
         if let Some(zookeeper) = node.at(&["spec", "zookeeper"]) {
             sources.add_zookeeper(&zookeeper.place.to_string());
+            sources.has_zookeepers_storage = zookeeper.at(&["storage"]).is_some();
+            self.storage(sources, zookeeper, "controller", "ZooKeeper")?;
         }
 
-        // With node pools, Strimzi ignores the storage of the Kafka.
         if node.text_at(&["metadata", "annotations", "strimzi.io/node-pools"]) == Some("enabled") {
             self.has_pools = true;
-        } else {
-            self.storage(sources, kafka, "broker")?;
         }
         if let Some(Node { place, .. }) = kafka.at(&["rack"]) {
             sources.zones = Some(Zones { count: None, place: place.to_string() });
         }
-        add_settings(sources, &Scope::All, kafka.at(&["config"]))
+
+        let how = "in spec.kafka.config";
+        let config = kafka.at(&["config"]);
+        let place = config.unwrap_or(kafka).place.to_string();
+        let default = |name: &str| {
+            Stated::default_of(name, &place).at(Spot::new(name, how, Target::new("", &place)))
+        };
+        for (name, stated) in completed(settings(config, how, "")?, default) {
+            sources.add_exact(&Scope::Broker("the Kafka".to_owned()), &name, stated);
+        }
+        Ok(())
     }
 
     /// Reads Strimzi's `KafkaNodePool`.
@@ -141,26 +154,43 @@ impl Cluster {
         if roles.contains("controller") {
             sources.has_kraft = true;
         }
+        let name = quoted(node.text_at(&["metadata", "name"]).unwrap_or_default());
         if roles.contains("broker") {
-            let name = node.text_at(&["metadata", "name"]).map_or(place.to_string(), str::to_owned);
-            sources.add_brokers(&name, count, &spec.place);
+            let replicas = spec.at(&["replicas"]).unwrap_or(spec);
+            sources.add_brokers(&format!("{name} {place}"), count, &replicas.place);
         }
+        sources.wanted_cluster.get_or_insert_with(|| format!("{place}: {NO_KAFKA}"));
 
         // The storage of an empty pool holds nothing.
-        if count == Some("0") { Ok(()) } else { self.storage(sources, spec, &roles) }
+        if count == Some("0") {
+            Ok(())
+        } else {
+            self.storage(sources, spec, &roles, format!("the node pool {name}").trim_end())
+        }
     }
 
-    /// Reads the `storage` of nodes with these roles.
-    fn storage(&mut self, sources: &mut Sources, owner: &Node, roles: &str) -> Result<(), String> {
+    /// Reads the `storage` of the nodes `name`, which have these roles.
+    fn storage(
+        &mut self,
+        sources: &mut Sources,
+        owner: &Node,
+        roles: &str,
+        name: &str,
+    ) -> Result<(), String> {
         let Some(storage) = owner.at(&["storage"]) else { return Ok(()) };
-        if roles.contains("broker") {
-            self.knows_storage = true;
-        }
+        self.roles_with_storage += roles;
+        let danger = if roles.contains("broker") { Danger::LostLogs } else { Danger::LostMetadata };
 
         for volume in [storage].into_iter().chain(storage.list("volumes")) {
             let place = &volume.place;
             match volume.text_at(&["type"]) {
-                Some("ephemeral") => sources.add_ephemeral(&place.to_string(), roles),
+                Some("ephemeral") => {
+                    let action = "set type=persistent-claim, with a size, in the storage of";
+                    sources.add_hazard(danger, action, Target::new(name, place));
+                }
+                Some("persistent-claim") if danger == Danger::LostLogs => {
+                    sources.storage.get_or_insert_with(|| place.to_string());
+                }
                 Some("persistent-claim" | "jbod") => {}
                 _ => {
                     let expected = "expected the type ephemeral, persistent-claim or jbod";
@@ -176,7 +206,7 @@ impl Cluster {
         let place = &node.place;
         let fields = if group == STRIMZI { OF_STRIMZI } else { OF_CONFLUENT };
         only_fields(node, &RESOURCE_FIELDS)?;
-        warn_if_unapplied(sources, node);
+        doubt_if_unapplied(sources, node);
 
         let name = node.at(&["spec", fields.name]).or(node.at(&["metadata", "name"]));
         let missing = || format!("{place}: the KafkaTopic has no name; add metadata.name");
@@ -188,15 +218,26 @@ impl Cluster {
 
         self.add_label("topic", node)?;
         let scope = Scope::Topic(name);
+        let owner = scope.to_string();
         sources.declare(&scope);
+        let remedy = if group == STRIMZI {
+            NO_KAFKA.to_owned()
+        } else {
+            format!("the cluster of this topic is not read; {RUNNING}")
+        };
+        sources.wanted_cluster.get_or_insert_with(|| format!("{place}: {remedy}"));
 
         let Some(spec) = node.at(&["spec"]) else { return Ok(()) };
         only_fields(spec, fields.all)?;
         // -1 asks for the cluster's default.
         if let Some(replicas) = spec.at(&["replicas"]).filter(|count| count.text() != Ok("-1")) {
-            sources.add(&scope, Key::Replicas, Rank::FirstName, replicas.stated());
+            let replicas = replicas.stated().written("replicas", "in the spec of", &owner);
+            sources.add(&scope, Key::Replicas, Rank::FirstName, replicas);
         }
-        add_settings(sources, &scope, spec.at(&[fields.settings]))
+        for (name, stated) in settings(spec.at(&[fields.settings]), "in the config of", &owner)? {
+            sources.add_exact(&scope, &name, stated);
+        }
+        Ok(())
     }
 
     fn add_label(&mut self, kind: &'static str, node: &Node) -> Result<(), String> {
@@ -209,16 +250,22 @@ impl Cluster {
     }
 
     /// Rejects resources that belong to another cluster, since they would get the wrong defaults.
-    pub fn finish(&self, sources: &mut Sources) -> Result<(), String> {
-        let Some(kafka) = &self.kafka else { return Ok(()) };
-        if !self.has_pools
-            && let Some(count) = kafka.at(&["spec", "kafka", "replicas"])
-        {
-            sources.add_brokers("Kafka", count.text().ok(), &count.place);
+    pub fn finish(&mut self, sources: &mut Sources) -> Result<(), String> {
+        let Some(kafka) = self.kafka.clone() else { return Ok(()) };
+        if let Some(spec) = kafka.at(&["spec", "kafka"]).filter(|_| !self.has_pools) {
+            self.storage(sources, spec, "broker", "the Kafka")?;
+            if let Some(count) = spec.at(&["replicas"]) {
+                sources.add_brokers("Kafka", count.text().ok(), &count.place);
+            }
         }
-        if !self.knows_storage {
-            sources.unknown_storage =
-                Some(format!("{}: no file has the brokers' KafkaNodePool", kafka.place));
+        if let Some(role) = ["broker", "controller"]
+            .into_iter()
+            .find(|role| !self.roles_with_storage.contains(role))
+        {
+            let why = format!(
+                "no file has the storage of the {role}s; add the files with their KafkaNodePool"
+            );
+            sources.doubt(Fact::Storage, format!("{}: {why}", kafka.place));
         }
 
         let Some(kafka_name) = kafka.text_at(&["metadata", "name"]) else { return Ok(()) };
@@ -234,17 +281,21 @@ impl Cluster {
     }
 }
 
-/// Reads the `acks` of a bridge, a connector or a mirror, and warns of the topics that it creates.
+/// Reads the `acks` of a bridge, a connector or a mirror, and notes the topics that it creates.
 pub fn add_acks(sources: &mut Sources, node: &Node) {
     for (name, child) in node.map().into_iter().flatten() {
         if name.rsplit('.').next() == Some("acks") {
             let scope = Scope::Producer(format!("the producer in {}", child.place));
-            sources.add(&scope, Key::Acks, Rank::OtherName, child.stated());
+            sources.add(
+                &scope,
+                Key::Acks,
+                Rank::OtherName,
+                child.stated().written(&quoted(name), "", ""),
+            );
         } else if name == "replication.factor" && matches!(child.text(), Ok("1" | "2")) {
             let place = &child.place;
-            sources.warn(format!(
-                "{place}: the topics that this creates are not read; add kafka-topics --describe"
-            ));
+            let why = "the topics that this creates have few replicas; raise that to 3";
+            sources.doubt(Fact::Topics, format!("{place}: {why}, or {RUNNING}"));
         } else if child.text().is_ok() {
             unread::pair(sources, name, &child.stated());
         } else {
@@ -255,7 +306,7 @@ pub fn add_acks(sources: &mut Sources, node: &Node) {
     }
 }
 
-fn warn_if_unapplied(sources: &mut Sources, node: &Node) {
+fn doubt_if_unapplied(sources: &mut Sources, node: &Node) {
     let annotation = UNAPPLIED.iter().find_map(|(name, value)| {
         let found = node.at(&["metadata", "annotations", name])?;
         found.text().ok()?.eq_ignore_ascii_case(value).then_some(found)
@@ -269,10 +320,8 @@ fn warn_if_unapplied(sources: &mut Sources, node: &Node) {
     let mut conditions =
         node.at(&["status"]).into_iter().flat_map(|status| status.list("conditions"));
     if let Some(Node { place, .. }) = annotation.or_else(|| conditions.find(has_failed)) {
-        sources.warn(format!(
-            "{place}: the operator does not apply this resource, so the cluster may differ; use \
-             kafka-topics --describe"
-        ));
+        let why = "the operator does not apply this resource, so the cluster may differ";
+        sources.doubt(Fact::Further, format!("{place}: {why}; {RUNNING}"));
     }
 }
 
@@ -288,10 +337,12 @@ fn only_fields(node: &Node, known: &[&str]) -> Result<(), String> {
     ))
 }
 
-fn add_settings(sources: &mut Sources, scope: &Scope, config: Option<&Node>) -> Result<(), String> {
-    let Some(config) = config else { return Ok(()) };
-    for (name, stated) in config.pairs()? {
-        sources.add_exact(scope, &name, stated);
-    }
-    Ok(())
+/// Returns the entries of a `config`, each with its spot.
+fn settings(
+    config: Option<&Node>,
+    how: &'static str,
+    owner: &str,
+) -> Result<Vec<(String, Stated)>, String> {
+    let pairs = config.map_or(Ok(Vec::new()), Node::pairs)?.into_iter();
+    Ok(pairs.map(|(name, stated)| (name.clone(), stated.written(&name, how, owner))).collect())
 }

@@ -4,16 +4,24 @@
 //! whole, because its `node.id` or `process.roles` decides to which broker, controller or topic its
 //! settings apply.
 
-use std::collections::BTreeMap;
-use std::mem::replace;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::{replace, take};
+use std::path::Path;
 
 use klog_settings::properties::{self, Malformed, Property, is_comment};
 use klog_settings::quoting;
 
-use super::{describe, release, unread};
+use super::container::Named;
+use super::images::{self, BITNAMI, OFFSETS_REPLICAS};
+use super::{describe, unread};
+use crate::config::evidence::{COMMAND_LINE, Fact, Spot, Target};
 use crate::config::settings::{Key, letters};
-use crate::config::sources::{Rank, Scope, Sources, Stated};
+use crate::config::sources::{BY_REASSIGNMENT, BY_TOOL, Rank, Scope, Sources, Stated, completed};
 use crate::config::{internal, versions};
+
+/// The way to turn the ELR on in a cluster that has it.
+const ENABLE_ELR: &str = "run `kafka-features.sh --bootstrap-server HOST:9092 upgrade --feature \
+                          eligible.leader.replicas.version=1`";
 
 enum Line {
     /// A heading or a row that one of Kafka's tools has printed.
@@ -45,6 +53,10 @@ struct Section {
     container: Option<String>,
     /// Whether the heading introduces the cluster's dynamic defaults.
     is_default: bool,
+    /// Whether a tool or a broker has printed the settings, so that an edit here changes nothing.
+    is_printed: bool,
+    /// Whether what is left out has its default.
+    is_whole: bool,
     reader: Reader,
     pairs: Vec<(String, Stated)>,
 }
@@ -59,7 +71,6 @@ pub fn read(
 ) -> Result<(), String> {
     let mut lines = first_lines(text, first);
     describe::as_kafka_prints(&mut lines);
-    sources.releases.extend(logged_release(file, &lines));
 
     let mut section = Section { reader, ..Section::new(Scope::All) };
     for (number, line) in classified(text, first, lines) {
@@ -78,7 +89,8 @@ pub fn read(
                 return Err(format!("{place}: {}", Malformed::MESSAGE));
             }
             Line::Setting(Err(_)) => {
-                sources.warn(format!("{place} is not read; {}", Malformed::MESSAGE));
+                let why = format!("{place}: this line is not read; {}", Malformed::MESSAGE);
+                sources.doubt(Fact::Further, why);
                 continue;
             }
         };
@@ -109,7 +121,7 @@ fn classified(text: &str, first: usize, lines: Vec<(usize, String)>) -> BTreeMap
     lines
 }
 
-fn is_of_tool(line: &str) -> bool {
+pub fn is_of_tool(line: &str) -> bool {
     let is_partition = line.contains("Partition:") && line.contains("Replicas:");
     describe::is_heading(line)
         || describe::is_error(line)
@@ -131,15 +143,26 @@ pub fn add(sources: &mut Sources, file: &str, pairs: Vec<(String, Stated)>) -> R
     Section { pairs, ..Section::new(Scope::All) }.finish(sources, file)
 }
 
-/// Reads the settings of the broker or controller in a container.
+/// Reads the settings of the broker or controller in a container, which include its defaults.
 pub fn add_node(
     sources: &mut Sources,
     name: &str,
     file: &str,
-    pairs: Vec<(String, Stated)>,
+    settings: Named,
 ) -> Result<(), String> {
-    Section { pairs, container: Some(quoting::name(name)), ..Section::new(Scope::All) }
-        .finish(sources, file)
+    let pairs = settings.into_iter().collect();
+    let container = Some(name.to_owned());
+    Section { pairs, container, is_whole: false, ..Section::new(Scope::All) }.finish(sources, file)
+}
+
+/// Reads the settings that a broker has logged.
+pub fn add_logged(
+    sources: &mut Sources,
+    file: &str,
+    pairs: Vec<(String, Stated)>,
+    is_whole: bool,
+) -> Result<(), String> {
+    Section { pairs, is_whole, ..Section::printed(Scope::All) }.finish(sources, file)
 }
 
 /// Returns the names and values of a properties file that begins in line `first`.
@@ -150,47 +173,41 @@ pub fn pairs(file: &str, first: usize, text: &str) -> Result<Vec<(String, Stated
         let property =
             property.map_err(|wrong| format!("{}: {}", place(wrong.line), Malformed::MESSAGE))?;
         let (name, value) = pair(&property, Reader::Java);
-        pairs.push((name.to_owned(), Stated::new(value, &place(property.line))));
+        let stated = Stated::new(value, &place(property.line)).written(name, "", "");
+        pairs.push((name.to_owned(), stated));
     }
     Ok(pairs)
 }
 
-/// Returns the release that a broker has logged at its last start. A client logs its own release
-/// in the same words.
-fn logged_release(file: &str, lines: &[(usize, String)]) -> Option<Stated> {
-    let is_of_broker = lines.iter().any(|(_, line)| line.contains("KafkaConfig values"));
-    if !is_of_broker {
-        return None;
-    }
-
-    lines.iter().rev().find_map(|(number, line)| {
-        let (_, rest) = line.split_once("Kafka version")?;
-        let version = rest.trim_start().strip_prefix(':')?.split_whitespace().next()?;
-        Some(Stated::new(&release(version), &format!("{file}: line {number}")))
-    })
+/// Whether `process.roles` has this role. Without a list, a node is a broker of ZooKeeper's.
+pub fn has_role(role: &str, roles: Option<&Stated>) -> bool {
+    let roles = roles.and_then(Stated::exposed).filter(|list| list.contains(char::is_alphabetic));
+    roles.unwrap_or("broker").to_lowercase().contains(role)
 }
 
-/// Returns the release of Kafka in a version such as `3.8.0`, or Confluent's `7.8.0-ccs`.
-fn release(version: &str) -> String {
-    let of_confluent = version.strip_suffix("-ccs").or(version.strip_suffix("-ce"));
-    let plain = || version.split('-').next().unwrap_or(version).to_owned();
-    of_confluent.and_then(release::of_confluent).unwrap_or_else(plain)
-}
-
-/// Whether `process.roles` has only this role. A broker logs the list in brackets.
-fn has_only(role: &str, roles: Option<&Stated>) -> bool {
-    let roles = roles.and_then(Stated::exposed);
-    roles.is_some_and(|roles| roles.trim_matches(['[', ']', ' ']) == role)
-}
-
-pub fn is_controller(roles: Option<&Stated>) -> bool {
-    has_only("controller", roles)
+/// Whether most systems clear this folder, at the latest when they restart.
+pub fn is_temporary(folder: &str) -> bool {
+    ["/tmp", "/dev/shm", "/run"]
+        .iter()
+        .any(|temporary| Path::new(folder.trim()).starts_with(temporary))
 }
 
 impl Section {
     fn new(scope: Scope) -> Self {
-        let reader = Reader::Unknown;
-        Self { scope, id: None, container: None, is_default: false, reader, pairs: Vec::new() }
+        Self {
+            scope,
+            id: None,
+            container: None,
+            is_default: false,
+            is_printed: false,
+            is_whole: true,
+            reader: Reader::Unknown,
+            pairs: Vec::new(),
+        }
+    }
+
+    fn printed(scope: Scope) -> Self {
+        Self { is_printed: true, is_whole: false, ..Self::new(scope) }
     }
 
     /// Begins the section that a heading such as `Dynamic configs for broker 1 are:` introduces.
@@ -200,7 +217,8 @@ impl Section {
         Self {
             id: name_after(" for broker "),
             is_default: line.starts_with("Default"),
-            ..Self::new(scope)
+            is_whole: line.starts_with("All configs for broker"),
+            ..Self::printed(scope)
         }
     }
 
@@ -213,7 +231,7 @@ impl Section {
         place: &str,
     ) -> Result<Vec<(&'a str, &'a str)>, String> {
         if line.starts_with("Topic:") {
-            let next = Self::new(describe::topic(sources, line, place)?);
+            let next = Self::printed(describe::topic(sources, line, place)?);
             replace(self, next).finish(sources, file)?;
 
             let factor = word_after(line, "ReplicationFactor:");
@@ -221,38 +239,133 @@ impl Section {
             Ok(list(line, "Configs:").chain(factor).collect())
         } else if let Some(name_and_level) = feature(line) {
             replace(self, Self::new(Scope::All)).finish(sources, file)?;
+            if name_and_level == (Key::Elr.name(), "0") {
+                sources.imply_no_elr(place, ENABLE_ELR);
+            }
             Ok(vec![name_and_level])
         } else if describe::is_heading(line) {
             replace(self, Self::under_heading(line)).finish(sources, file)?;
             Ok(list(line, " are").collect())
         } else if describe::is_error(line) {
-            let warning = "the tool failed, so its output may be cut; run it again";
-            sources.warn(format!("{place}: {warning}"));
+            let why = "the tool failed, so its output may be cut; run it again";
+            sources.doubt(Fact::Further, format!("{place}: {why}"));
             Ok(Vec::new())
         } else {
             Err(format!("{place}: a partition's line must begin with `Topic:`; restore it"))
         }
     }
 
+    /// Returns the values of the settings with these names, in lower case and without punctuation.
+    fn values_of(&self, wanted: &[&str]) -> impl DoubleEndedIterator<Item = &Stated> {
+        let pairs = self.pairs.iter().filter(|(name, _)| wanted.contains(&letters(name).as_str()));
+        pairs.map(|(_, stated)| stated)
+    }
+
     /// Adds the section's settings to the sources, with what they show about the cluster.
-    fn finish(self, sources: &mut Sources, file: &str) -> Result<(), String> {
-        let names: Vec<String> = self.pairs.iter().map(|(name, _)| letters(name)).collect();
-        // Looks up settings by their names in lower case and without punctuation.
-        let values_of = |wanted: &'static [&str]| {
-            let pairs = names.iter().zip(&self.pairs);
-            pairs.filter(|(name, _)| wanted.contains(&name.as_str())).map(|(_, (_, stated))| stated)
+    fn finish(mut self, sources: &mut Sources, file: &str) -> Result<(), String> {
+        // Of two lines with one name, the later counts.
+        let mut names = BTreeSet::new();
+        self.pairs.reverse();
+        self.pairs.retain(|(name, _)| {
+            letters(name) == "nodeid" || letters(name) == "brokerid" || names.insert(name.clone())
+        });
+        self.pairs.reverse();
+
+        let (scope, is_node) = self.add_identity(sources, file)?;
+        if self.container.is_none() && file != COMMAND_LINE {
+            self.note_temporary_folder(sources, file, &scope);
+        }
+
+        let of_brokers =
+            ["defaultreplicationfactor", "offsetstopicreplicationfactor", "zookeeperconnect"];
+        let is_of_broker = is_node || self.values_of(&of_brokers).next().is_some();
+        let prefix = self.prefix_of_variables();
+        let mut pairs = take(&mut self.pairs);
+        if is_of_broker && self.is_whole && file != COMMAND_LINE {
+            pairs = completed(pairs, |name| {
+                let written =
+                    prefix.map_or(name.to_owned(), |prefix| images::variable(prefix, name));
+                let spot = self.spot(&written, &scope, file);
+                if prefix == BITNAMI.prefix && name == OFFSETS_REPLICAS {
+                    return Stated::new("1", &format!("{file}, the default of Bitnami's image"))
+                        .at(spot);
+                }
+                Stated::default_of(name, file).at(spot)
+            });
+        }
+
+        for (name, mut stated) in pairs {
+            stated.spot.get_or_insert_with(|| self.spot(&name, &scope, &stated.place));
+            self.add_pair(sources, &scope, file, is_node, (&name, stated));
+        }
+        Ok(())
+    }
+
+    /// Returns the prefix of an environment file's variables, if this is one.
+    fn prefix_of_variables(&self) -> Option<&'static str> {
+        let is_used = |prefix: &&str| self.pairs.iter().any(|(name, _)| name.starts_with(*prefix));
+        ["KAFKA_CFG_", "KAFKA_"]
+            .into_iter()
+            .find(is_used)
+            .filter(|_| self.reader == Reader::Unknown)
+    }
+
+    /// Says where the setting with this name and place is changed.
+    fn spot(&self, name: &str, scope: &Scope, place: &str) -> Spot {
+        let (how, owner) = match scope {
+            _ if !self.is_printed => return Spot::new(name, "", Target::new("", place)),
+            Scope::Topic(_) if name == Key::Replicas.name() => (BY_REASSIGNMENT, scope.to_string()),
+            Scope::Topic(_) => (BY_TOOL, scope.to_string()),
+            _ if self.is_default => (BY_TOOL, "all brokers".to_owned()),
+            _ => ("in the settings of", scope.to_string()),
         };
-        let roles = values_of(&["processroles"]).next_back();
-        let rack = values_of(&["brokerrack"]).next_back();
+        Spot::new(name, how, Target::new(&owner, ""))
+    }
+
+    /// Doubts the storage of a node whose data is in a folder that may be cleared. Only the files
+    /// of a container show what is mounted there.
+    fn note_temporary_folder(&self, sources: &mut Sources, file: &str, scope: &Scope) {
+        let logs =
+            self.values_of(&["logdirs"]).next_back().or(self.values_of(&["logdir"]).next_back());
+        let others = self.values_of(&["metadatalogdir", "datadir", "datalogdir"]);
+        let is_cleared =
+            |list: &&Stated| list.exposed().is_some_and(|list| list.split(',').any(is_temporary));
+
+        let is_node = matches!(scope, Scope::Broker(_) | Scope::Controller(_));
+        let has_default =
+            is_node && logs.is_none() && !self.is_printed && self.prefix_of_variables().is_none();
+        let why = match logs.into_iter().chain(others).find(is_cleared) {
+            Some(Stated { place, .. }) => {
+                format!("{place}: most systems clear this folder; keep the data in another folder")
+            }
+            None if has_default => {
+                format!(
+                    "{file}: by default the logs are in /tmp, which may be cleared; set log.dirs"
+                )
+            }
+            None => return,
+        };
+        sources.understood += 1;
+        sources.doubt(Fact::Storage, why);
+    }
+
+    /// Adds what the section says of its node. Returns the scope of its settings, and whether they
+    /// are those of a broker or a controller.
+    fn add_identity(&self, sources: &mut Sources, file: &str) -> Result<(Scope, bool), String> {
+        let roles = self.values_of(&["processroles"]).next_back();
+        let rack = self.values_of(&["brokerrack"]).next_back();
 
         let mut id = self.id.as_deref();
-        for stated in values_of(&["nodeid", "brokerid"]) {
+        for stated in self.values_of(&["nodeid", "brokerid"]) {
             // -1 is Kafka's default, and means that no id is set.
             let Some(stated_id) = stated.exposed().filter(|id| *id != "-1") else {
                 continue;
             };
-            // With two ids, it would be unclear which broker has the rack.
-            if rack.is_some() && id.is_some_and(|earlier| earlier != stated_id) {
+            // The settings of a second broker would replace those of the first.
+            if id.is_some_and(|earlier| earlier != stated_id)
+                && self.container.is_none()
+                && !self.is_printed
+            {
                 let place = &stated.place;
                 return Err(format!("{place}: a second broker id; name one file for each broker"));
             }
@@ -264,51 +377,39 @@ impl Section {
             sources.declare(&scope);
         }
 
-        let is_node = self.container.is_some()
-            || values_of(&["nodeid", "brokerid", "logdirs", "processroles"]).next().is_some();
-        // A broker's replication factor is 1 unless it sets another.
-        if is_node {
-            sources.add_broker_default(file);
-        }
         // A controller holds no replicas, so its rack does not matter.
-        if is_controller(roles) {
-            sources.add_controller_defaults(&scope, file);
-        } else if let Some(rack) = rack {
+        if let Some(rack) = rack.filter(|_| has_role("broker", roles)) {
             sources.add_rack(id, rack.clone())?;
         }
-        // Note a broker that is no controller, because a controller overrides some of its defaults.
-        if has_only("broker", roles)
-            && let Some(roles) = roles
-        {
-            sources.add_mere_broker(&scope, &roles.place);
+        // With ZooKeeper, a broker logs an empty list of roles.
+        let listed_roles = roles
+            .filter(|list| list.exposed().is_some_and(|list| list.contains(char::is_alphabetic)));
+        if let Some(Stated { place, .. }) = listed_roles {
+            sources.has_kraft = true;
+            if !has_role("controller", roles) {
+                sources.add_mere_broker(&scope, place);
+            }
         }
-
-        if let Some(voters) = values_of(&["controllerquorumvoters"]).next_back() {
+        if let Some(voters) = self.values_of(&["controllerquorumvoters"]).next_back() {
             sources.add_voters(voters);
         }
-
-        let mut zookeeper_hosts = values_of(&["zookeeperconnect"]);
+        let mut zookeeper_hosts = self.values_of(&["zookeeperconnect"]);
         if let Some(hosts) = zookeeper_hosts.find(|hosts| hosts.exposed() != Some("")) {
             sources.add_zookeeper(&hosts.place);
         }
-        // With ZooKeeper, a broker logs an empty list of roles.
-        if roles.is_some() && !has_only("", roles) {
-            sources.has_kraft = true;
-        }
 
-        for (name, stated) in &self.pairs {
-            self.add_pair(sources, &scope, file, is_node, (name, stated.clone()));
-        }
-        Ok(())
+        let of_nodes = ["nodeid", "brokerid", "logdirs", "processroles"];
+        Ok((scope, self.container.is_some() || self.values_of(&of_nodes).next().is_some()))
     }
 
     /// Returns the scope of the one broker or controller that has these settings, if there is one.
     fn scope_of_node(&self, id: Option<&str>, roles: Option<&Stated>, file: &str) -> Option<Scope> {
-        let kind = if is_controller(roles) { "controller" } else { "broker" };
+        let is_broker = has_role("broker", roles);
+        let kind = if is_broker { "broker" } else { "controller" };
         let by_id = id.map(|id| format!("{kind} {}", quoting::name(id)));
-        let by_file = has_only(kind, roles).then(|| format!("the {kind} in {file}"));
+        let by_file = roles.map(|_| format!("the {kind} in {file}"));
         let name = self.container.clone().or(by_id).or(by_file)?;
-        Some(if is_controller(roles) { Scope::Controller(name) } else { Scope::Broker(name) })
+        Some(if is_broker { Scope::Broker(name) } else { Scope::Controller(name) })
     }
 
     /// Adds one setting. `is_node` says whether the section configures a broker or a controller.
@@ -350,9 +451,9 @@ impl Section {
                 sources.add_named(scope, name, stated);
             }
             None => {
-                // An unknown name may still mention a setting, which `unread` warns of. One with a
-                // typo gets its own warning from `add_named`.
-                if Key::nearly(name).is_none() {
+                // A broker ignores a name that it does not know. Another program may make a
+                // setting of it. A name with a typo gets a warning from `add_named`.
+                if Key::nearly(name).is_none() && !is_node && !self.is_printed {
                     unread::pair(sources, name, &stated);
                 }
                 sources.add_named(scope, name, stated);

@@ -12,6 +12,7 @@ use klog_settings::quoting;
 use super::hcl::{Context, Module, ONE_DEFINITION, is_vpc_module, label, parsed, unknown};
 use super::tree::{Map, Node, Place, Value};
 use super::{File, unread};
+use crate::config::evidence::{Fact, RUNNING, Spot, Target};
 use crate::config::quoting::quoted;
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated};
@@ -61,6 +62,8 @@ const INSTANCE_COST: usize = 100;
 
 /// A large block counts for more: one unit of work for this many bytes.
 const BYTES_OF_A_UNIT: usize = 8;
+
+const IN_CONFIG: &str = "in the config of";
 
 const DESCRIBE: &str = "use kafka-topics --describe";
 
@@ -116,24 +119,25 @@ pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
     report_unread(sources, seen, &first.name)
 }
 
-/// Warns about what the module may create besides what was read. Fails if that leaves nothing to
+/// Notes what the module may create besides what was read. Fails if that leaves nothing to
 /// check.
 fn report_unread(sources: &mut Sources, mut seen: Seen<'_>, file: &str) -> Result<(), String> {
-    let unread_calls = warning_of_calls(&seen.calls);
-    sources.warnings.extend(unread_calls.clone());
+    let unread_calls = unread_calls(&seen.calls);
+    let of_topics = |why| (Fact::Topics, why);
+    sources.doubts.extend(unread_calls.clone().map(of_topics));
 
     let has_cluster = !seen.clusters.is_empty();
     let has_topic = !seen.names.is_empty();
     // This says why an MSK cluster that the module declares was not read, if there is one.
     let unread_cluster = seen.switched_off.remove(msk::CLUSTER).or(seen.serverless);
 
-    // The module has something to check, so what is missing from it only gets a warning.
+    // The module has something to check, so what is missing from it is only a doubt.
     if has_cluster || has_topic || !seen.configurations.is_empty() {
         if !has_cluster {
-            sources.warnings.extend(unread_cluster);
+            sources.doubts.extend(unread_cluster.map(of_topics));
         }
         if !has_topic {
-            sources.warnings.extend(seen.why_empty);
+            sources.doubts.extend(seen.why_empty.map(of_topics));
         }
         return Ok(());
     }
@@ -141,7 +145,7 @@ fn report_unread(sources: &mut Sources, mut seen: Seen<'_>, file: &str) -> Resul
     // Beside files that describe the cluster, Terraform may only provide its network.
     let why_empty = seen.why_empty.or(seen.switched_off.remove(msk::CONFIGURATION));
     if sources.understood > 0 && why_empty.is_none() {
-        sources.warnings.extend(unread_cluster);
+        sources.doubts.extend(unread_cluster.map(of_topics));
         return Ok(());
     }
 
@@ -185,13 +189,13 @@ fn switched_off(context: &Context<'_>, block: &Block, effect: &str) -> String {
     }
 }
 
-fn warning_of_calls(calls: &[Place]) -> Option<String> {
+fn unread_calls(calls: &[Place]) -> Option<String> {
     let (first, more) = calls.split_first()?;
     let others = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
-    Some(format!("{first}: topics in this module{others} are not read; {DESCRIBE}"))
+    Some(format!("{first}: topics in this module{others} are not read; {RUNNING}"))
 }
 
-/// Reads a topic at once, and keeps an MSK resource in `seen` until all are known. Warns of other
+/// Reads a topic at once, and keeps an MSK resource in `seen` until all are known. Notes other
 /// resources that may concern Kafka, or refuses them.
 fn read_resource<'a>(
     sources: &mut Sources,
@@ -203,7 +207,7 @@ fn read_resource<'a>(
 
     match label(block, 0) {
         resource @ (msk::CONFIGURATION | msk::CLUSTER) => {
-            let instances = likely_instances(sources, context, block);
+            let instances = likely_instances(context, block);
             if instances.is_empty() {
                 let why = switched_off(context, block, &format!("this {resource} is switched off"));
                 seen.switched_off.insert(resource, why);
@@ -245,23 +249,20 @@ fn read_resource<'a>(
                     "{place}: a topic inside a cluster resource is not read; {DESCRIBE}"
                 ));
             }
-            sources.warnings.insert(format!(
-                "{place}: {resource} is not read; pass its release with --protocol, and its \
-                 defaults in a properties file"
-            ));
+            sources.doubt(Fact::Further, format!("{place}: {resource} is not read; {RUNNING}"));
         }
         "kubernetes_manifest" | "kubectl_manifest" => {
-            for instance in likely_instances(sources, context, block) {
+            for instance in likely_instances(context, block) {
                 check_manifest(sources, &instance, block)?;
             }
         }
-        // Any other resource is skipped, with a warning if it mentions a setting that matters.
+        // Any other resource is skipped, with a doubt if it has an unsafe value.
         _ => unread::text(sources, &place.to_string(), &block.body.to_string()),
     }
     Ok(())
 }
 
-/// Rejects a Kubernetes manifest of a topic, and warns about one that may concern Kafka.
+/// Rejects a Kubernetes manifest of a topic, and notes one that may concern Kafka.
 fn check_manifest(
     sources: &mut Sources,
     context: &Context<'_>,
@@ -273,25 +274,18 @@ fn check_manifest(
         Some("KafkaTopic") => return Err(format!("{place}: this topic is not read; {DESCRIBE}")),
         Some("Kafka") | None => {
             let remedy = "if it is Strimzi's, name it as a YAML file";
-            sources.warnings.insert(format!("{place}: this manifest is not read; {remedy}"));
+            sources.doubt(Fact::Topics, format!("{place}: this manifest is not read; {remedy}"));
         }
         Some(_) => unread::text(sources, &place.to_string(), &block.body.to_string()),
     }
     Ok(())
 }
 
-/// Like [`instances`], but warns and assumes one instance if their number cannot be evaluated.
-fn likely_instances<'a>(
-    sources: &mut Sources,
-    context: &Context<'a>,
-    block: &Block,
-) -> Vec<Context<'a>> {
+/// Like [`instances`], but assumes one instance if their number cannot be evaluated.
+fn likely_instances<'a>(context: &Context<'a>, block: &Block) -> Vec<Context<'a>> {
     if let Ok(instances) = instances(context, block) {
         return instances.into_iter().map(|instance| instance.context).collect();
     }
-
-    let place = context.file.place(block);
-    sources.warnings.insert(format!("{place}: the number of instances is unknown; one is assumed"));
     vec![context.clone()]
 }
 
@@ -354,7 +348,7 @@ fn topic_name(
     if taken.insert(name.clone()) {
         return Ok(name);
     }
-    sources.warnings.insert(format!(
+    sources.warn(format!(
         "{place}: a second topic is named {}; it is checked under its resource's address",
         quoted(&name)
     ));
@@ -372,14 +366,22 @@ fn read_topic(
     let place = context.file.place(block);
     sources.declare(scope);
 
+    let owner = scope.to_string();
+    let mut add_default = |key: Key, value, whose, name, how| {
+        let default = Stated::new(value, &format!("{place}, {whose}"));
+        let spot = Spot::new(name, how, Target::new(&owner, &place));
+        sources.add(scope, key, Rank::Implied, default.at(spot));
+    };
     if topic_type.resource == CONFLUENT {
-        let place = format!("{place}, Confluent Cloud's default");
-        sources.add(scope, Key::Replicas, Rank::Implied, Stated::new("3", &place));
-        sources.add(scope, Key::MinIsr, Rank::Implied, Stated::new("2", &place));
-    }
-    if topic_type.resource == DIGITAL_OCEAN {
-        let place = format!("{place}, the provider's default");
-        sources.add(scope, Key::Replicas, Rank::Implied, Stated::new("2", &place));
+        for (key, value) in [(Key::Replicas, "3"), (Key::MinIsr, "2"), (Key::Unclean, "false")] {
+            add_default(key, value, "Confluent Cloud's default", key.name(), IN_CONFIG);
+        }
+    } else {
+        if topic_type.resource == DIGITAL_OCEAN {
+            add_default(Key::Replicas, "2", "the provider's default", topic_type.replicas, "for");
+        }
+        let why = format!("{place}: no file has the cluster of this topic; {RUNNING}");
+        sources.wanted_cluster.get_or_insert(why);
     }
 
     // -1 asks for the broker's default.
@@ -387,16 +389,17 @@ fn read_topic(
         && !replicas.is_null()
         && replicas.text() != Ok("-1")
     {
-        sources.add(scope, Key::Replicas, Rank::FirstName, replicas.stated());
+        let replicas = replicas.stated().written(topic_type.replicas, "for", &owner);
+        sources.add(scope, Key::Replicas, Rank::FirstName, replicas);
     }
 
-    warn_of_ignored_changes(sources, context, block, topic_type);
+    doubt_ignored_changes(sources, context, block, topic_type);
     warn_of_misplaced_settings(sources, context, block, topic_type);
     read_config(sources, scope, context, block, topic_type.config);
 }
 
-/// Warns if Terraform is told not to apply changes to the topic's replicas or settings.
-fn warn_of_ignored_changes(
+/// Notes if Terraform is told not to apply changes to the topic's replicas or settings.
+fn doubt_ignored_changes(
     sources: &mut Sources,
     context: &Context<'_>,
     block: &Block,
@@ -407,8 +410,8 @@ fn warn_of_ignored_changes(
         let text = ignored.value.to_string();
         if [replicas, config, "all"].iter().any(|name| text.contains(name)) {
             let place = context.file.place(ignored);
-            sources
-                .warn(format!("{place}: with ignore_changes, the cluster may differ; {DESCRIBE}"));
+            let why = format!("{place}: with ignore_changes, the cluster may differ; {RUNNING}");
+            sources.doubt(Fact::Topics, why);
         }
     }
 }
@@ -444,22 +447,25 @@ fn read_config(
     block: &Block,
     config: &str,
 ) {
+    let owner = scope.to_string();
     for setting in block.body.get_blocks(config).flat_map(|inner| inner.body.attributes()) {
         let value = context.eval(&setting.value);
         if !value.is_null() {
-            sources.add_exact(scope, &setting.key.as_str().replace('_', "."), value.stated());
+            let name = setting.key.as_str();
+            let stated = value.stated().written(name, IN_CONFIG, &owner);
+            sources.add_exact(scope, &name.replace('_', "."), stated);
         }
     }
 
     match config_map(context, block, config) {
         Ok(pairs) => {
             for (name, stated) in pairs {
-                sources.add_exact(scope, &name, stated);
+                sources.add_exact(scope, &name, stated.written(&name, IN_CONFIG, &owner));
             }
         }
         // A map that cannot be evaluated may contain any of these settings.
         Err(why) => {
-            let stated = Stated { value: Err(why), place: context.file.place(block).to_string() };
+            let stated = Stated::unknown(why, &context.file.place(block).to_string());
             for key in [Key::MinIsr, Key::Unclean, Key::Flush] {
                 sources.add_exact(scope, key.name(), stated.clone());
             }

@@ -8,21 +8,32 @@
 //! that runs a tool in an old broker image, and a producer with acks=1. The tests edit these files
 //! with `replace`.
 
-mod gate;
+mod containers;
+mod evidence;
+mod logs;
 mod msk;
 mod outages;
 mod terraform;
 mod versions;
 
-use super::{File, read};
-use crate::config::groups::{Condition, Flags, Plan, plan};
+use std::path::Path;
+
+use super::File;
+use crate::config::groups::{Condition, Flags, Group, Plan, plan};
 use crate::config::settings::{Key, Settings};
+use crate::config::sources::Sources;
 
 const STRIMZI: &str = include_str!("../../../tests/config/strimzi.yaml");
 const COMPOSE: &str = include_str!("../../../tests/config/compose.yaml");
 
 fn file(name: &str, text: &str) -> File {
     File { name: name.to_owned(), text: text.to_owned() }
+}
+
+/// Reads files that lie in a folder with no others.
+fn read(files: &[File]) -> Result<Sources, String> {
+    let given = |path: &Path| files.iter().find(|file| Path::new(&file.name) == path);
+    super::read(files, &|path| given(path).map(|file| file.text.clone()))
 }
 
 fn planned(texts: &[&str], flags: &Flags<'_>) -> Result<Plan, String> {
@@ -35,7 +46,10 @@ fn plan_of(text: &str) -> Plan {
 
 fn settings(text: &str, topic: Option<&str>, flags: &[(Key, &str)]) -> Result<Settings, String> {
     let flags = Flags { topic, values: flags.iter().copied().collect(), ..Flags::default() };
-    Ok(planned(&[text], &flags)?.groups[0].settings)
+    // A topic that Kafka creates for itself comes last.
+    let groups = planned(&[text], &flags)?.groups;
+    let is_internal = |group: &&Group| group.topics.keys().any(|name| name.starts_with("__"));
+    Ok(groups.iter().min_by_key(is_internal).unwrap().settings)
 }
 
 /// Formats each group as its topics, its values in the order of [`Key::all`], and its placement.
@@ -54,6 +68,37 @@ fn assert_refused(text: &str, part: &str) {
     let error = settings(text, None, &[]).expect_err(part);
     assert!(error.contains(part) && error.starts_with("file: "), "no {part:?} in {error}");
     assert!(error.contains("; ") && !error.contains('\n'), "{error}");
+}
+
+/// Returns each doubt as `place: cause; remedy`.
+fn doubts(plan: &Plan) -> Vec<String> {
+    let doubts = plan.evidence.doubts.iter();
+    doubts.map(|doubt| format!("{}; {}", doubt.cause, doubt.remedy)).collect()
+}
+
+/// Asserts that there is one doubt with each of these parts, and no other.
+#[track_caller]
+fn assert_doubts(plan: &Plan, parts: &[&str]) {
+    assert_lines(&doubts(plan), parts);
+}
+
+#[track_caller]
+fn assert_warns(plan: &Plan, parts: &[&str]) {
+    assert_lines(&Vec::from_iter(plan.warnings.clone()), parts);
+}
+
+#[track_caller]
+fn assert_lines(lines: &[String], parts: &[&str]) {
+    let has = |part: &&str| lines.iter().any(|line| line.contains(part));
+    assert!(parts.iter().all(has) && lines.len() == parts.len(), "{parts:?} in {lines:#?}");
+}
+
+/// Asserts that the file leaves something open, in a doubt that has its name and this part.
+#[track_caller]
+fn assert_open(text: &str, part: &str) {
+    let doubts = doubts(&plan_of(text));
+    let is_meant = |doubt: &String| doubt.starts_with("file: ") && doubt.contains(part);
+    assert!(doubts.iter().any(is_meant), "no {part:?} in {doubts:#?}");
 }
 
 /// The crate `klog-settings` has the whole table of Java's readings.
@@ -81,13 +126,12 @@ fn properties_are_read_as_java_reads_them() {
     let commented = format!("{SAFE}unclean.leader.election.enable=true # configs for the outage");
     assert!(settings(&commented, None, &[]).unwrap().unclean);
 
-    for (lines, warning) in [
-        ("a=b\\\nlog.retention.ms=1", "file: line 4: a backslash joins line 5 to it"),
-        ("\nlog.dirs=C:\\users", "file: line 5 is not read; `\\u` needs"),
-    ] {
-        let warnings = plan_of(&format!("{SAFE}{lines}")).warnings;
-        assert!(warnings.iter().any(|said| said.starts_with(warning)), "{warnings:?}");
-    }
+    let joined = plan_of(&format!("{SAFE}a=b\\\nlog.retention.ms=1"));
+    assert_warns(&joined, &["file: line 4: a backslash joins line 5 to it"]);
+    assert_open(
+        &format!("{SAFE}\nlog.dirs=C:\\users"),
+        "line 5: this line is not read; `\\u` needs",
+    );
 }
 
 #[test]
@@ -152,19 +196,25 @@ fn what_a_file_implies_is_not_assumed_to_be_safer() {
                 Default configs for brokers in the cluster are:\nmin.insync.replicas=2";
     assert_eq!(read(both).min_isr, 1);
 
-    // One warning is for the second `acks`, and one for the typo `enabled`.
-    assert_eq!(
-        plan_of("replicas=3\nacks=1\nacks=0\nunclean.leader.election.enabled=true").warnings.len(),
-        2
-    );
+    // The later of two lines counts, and a typo gets a warning.
+    let plan = plan_of("replicas=3\nacks=0\nacks=1\nunclean.leader.election.enabled=true");
+    assert_eq!(plan.groups[0].settings.value(Key::Acks), "1");
+    assert_warns(&plan, &["did you mean unclean.leader.election.enable?"]);
 }
 
 #[test]
 fn strimzi_topics_stay_apart_and_get_the_defaults_and_release_of_their_cluster() {
     let plan = plan_of(STRIMZI);
-    assert_eq!(rows(&plan), ["orders 2 1 all false 0 none", "audit 3 2 all false 0 1"]);
+    assert_eq!(
+        rows(&plan),
+        [
+            "orders 2 1 all false 0 none",
+            "__consumer_offsets 3 1 all false 0 none",
+            "audit 3 2 all false 0 1"
+        ]
+    );
     assert_eq!(plan.protocol.name, "kafka-3.9");
-    assert_eq!(plan.groups[1].places["min.insync.replicas"], "file: line 30");
+    assert_eq!(plan.groups[2].places["min.insync.replicas"], "file: line 30");
 
     // `--protocol` overrides the release. For klog, the analysis searches the rules of `plain-isr`.
     let flags = Flags { protocol: Some("klog"), ..Flags::default() };
@@ -195,7 +245,7 @@ fn strimzi_topics_stay_apart_and_get_the_defaults_and_release_of_their_cluster()
 #[test]
 fn the_least_safe_and_the_oldest_broker_of_a_compose_file_count() {
     let plan = plan_of(COMPOSE);
-    assert_eq!(rows(&plan), ["2 2 1 false 0 none racks=a,b"]);
+    assert_eq!(rows(&plan), ["2 2 1 false 0 none racks=a,b storage=ephemeral"]);
     assert_eq!((&*plan.protocol.name, plan.warnings.len()), ("kafka-3.8", 0));
     assert_eq!(plan.groups[0].places["min.insync.replicas"], "file: line 3, a variable's default");
 
@@ -204,9 +254,6 @@ fn the_least_safe_and_the_oldest_broker_of_a_compose_file_count() {
     for (old, new) in [("OTHER-2", "OTHER-1"), ("KAFKA_CFG_MIN", "KAFKA_MIN")] {
         let plan = plan_of(&COMPOSE.replace(old, new));
         assert_eq!(plan.groups[0].settings.min_isr, 1);
-        assert!(
-            plan.warnings.iter().any(|warning| warning.contains("less safe min.insync.replicas"))
-        );
     }
 
     // Without a version in the first image, the second one decides the release.
@@ -217,13 +264,16 @@ fn the_least_safe_and_the_oldest_broker_of_a_compose_file_count() {
     let third = plan_of(&COMPOSE.replace("command:", "hostname:"));
     assert_eq!(third.groups[0].settings.racks, [0; 5]);
 
-    // What depends on other files or on the shell is refused, unless a flag gives the value.
+    // What depends on other files or on the shell is left open, unless a flag gives the value.
     assert_refused(&COMPOSE.replace("environment:\n", "environment: !override\n"), "!override");
-    assert_refused(&COMPOSE.replace("two:", "two: !override"), "!override");
     let unset = COMPOSE.replace("OTHER-2", "OTHER");
-    assert_refused(&unset, "line 3: a variable in this value has no default");
-    assert_eq!(settings(&unset, None, &[(Key::MinIsr, "1")]).unwrap().min_isr, 1);
-    assert_refused(&COMPOSE.replace("two:", "two:\n    extends: one"), "line 13: `extends`");
+    assert_open(&unset, "line 3: this has a variable that .env or the shell may set");
+    let given = Flags { values: [(Key::MinIsr, "1")].into(), ..Flags::default() };
+    assert_doubts(&planned(&[&unset], &given).unwrap(), &[]);
+    assert_open(
+        &COMPOSE.replace("two:", "two:\n    extends: one"),
+        "line 13: this service extends",
+    );
 }
 
 #[test]
@@ -328,15 +378,17 @@ fn partitions_get_the_racks_of_their_brokers_and_are_grouped() {
     let files = [described, "broker.rack=x\nnode.id=1", "broker.id=2\nbroker.rack=x", third];
     let plan = planned(&files, &Flags::default()).unwrap();
 
-    // In the first partitions of `a` and `b`, the follower in the leader's rack is out of sync.
+    // A new topic gets one replica. In the first partitions of `a` and `b`, the follower in the
+    // leader's rack is out of sync.
     let expected = [
         "c 2 1 all false 1 none",
+        "1 1 all false 1 none racks=a",
         "a b 3 1 all false 1 none racks=a,a,b out-of-sync=2",
         "b 3 1 all false 1 none racks=a,b,b",
     ];
     assert_eq!(rows(&plan), expected);
     assert_eq!(plan.groups[0].condition, Condition::Leaderless);
-    assert!(plan.warnings.iter().any(|warning| warning.contains("the rack of broker 4")));
+    assert!(doubts(&plan).iter().any(|doubt| doubt.contains("the rack of broker 4")));
     assert_refused(&described.replace("Isr: 2,3", "Isr: 3"), "line 1: the leader is missing");
     assert_refused(&described.replace("3,2,1", "3;2;1"), "line 2: `Replicas:` has something");
 }
@@ -365,8 +417,8 @@ fn the_canonical_form_forgets_only_the_order_of_followers() {
 #[test]
 fn the_min_isr_is_capped_since_3_7() {
     let under = |release| {
-        let flags = Flags { protocol: Some(release), ..Flags::default() };
-        planned(&["node.id=1\nmin.insync.replicas=2"], &flags)
+        let values = [(Key::Replicas, "1"), (Key::MinIsr, "2")].into();
+        planned(&[], &Flags { protocol: Some(release), values, ..Flags::default() })
     };
     assert_eq!(under("kafka-3.7").unwrap().groups[0].settings.min_isr, 1);
     assert!(under("kafka-3.6").unwrap_err().contains("reject every acks=all produce"));
@@ -406,17 +458,17 @@ fn the_value_that_takes_effect_counts_in_either_order_of_the_files() {
 }
 
 #[test]
-fn a_listing_that_ends_after_a_heading_gets_a_warning() {
-    let heading = |topic| format!("Topic: {topic} PartitionCount: 1 ReplicationFactor: 3\n");
-    let whole_topic = heading("a") + "Topic: a Partition: 0 Replicas: 1,2,3 Isr: 1,2,3\n";
+fn a_listing_that_ends_after_a_heading_is_doubted() {
+    let heading =
+        |topic| format!("Topic: {topic} PartitionCount: 1 ReplicationFactor: 3 Configs:\n");
+    let whole_topic = heading("a") + "Topic: a Partition: 0 Replicas: 1,2,3 Isr: 1,2,3 Elr:\n";
 
     let cut = plan_of(&(whole_topic.clone() + &heading("b")));
-    assert!(cut.warnings.first().unwrap().starts_with("file: line 3: only 0 of 1 partitions"));
+    assert_doubts(&cut, &["file: line 3: only 0 of 1 partitions"]);
 
     // A file of headings alone is whole, even beside a file that has partitions.
     let files = [file("whole", &whole_topic), file("headings", &(heading("b") + &heading("c")))];
-    let warnings = plan(&read(&files).unwrap(), &Flags::default()).unwrap().warnings;
-    assert!(warnings.is_empty(), "{warnings:?}");
+    assert_doubts(&plan(&read(&files).unwrap(), &Flags::default()).unwrap(), &[]);
 }
 
 #[test]
@@ -431,16 +483,16 @@ fn a_hint_at_a_less_safe_cluster_is_heeded() {
         ["2", "", "N/A"].map(|elr| described(elr).groups[0].settings.elr),
         [true, false, false]
     );
-    assert!(described("2").warnings.first().unwrap().contains("only 1 of 2 partitions"));
+    assert_doubts(&described("2"), &["only 1 of 2 partitions"]);
 
     // A broker ignores a topic's name for the flush setting, and ZooKeeper means Kafka 3.9 at most.
     assert!(!plan_of("node.id=1\nflush.messages=1").groups[0].settings.flushes);
     assert_eq!(plan_of("zookeeper.connect=z").protocol.name, "kafka-3.9");
 
-    // MSK allows unclean elections by default.
+    // A configuration of MSK names its releases.
     let msk =
         plan_of("resource \"aws_msk_configuration\" \"a\" { kafka_versions = [\"2.8.2.tiered\"] }");
-    assert_eq!((&*msk.protocol.name, msk.groups[0].settings.unclean), ("kafka-2.8.1", true));
+    assert_eq!(msk.protocol.name, "kafka-2.8.1");
 }
 
 /// Returns the replicas and the min ISR of a new topic on the broker of this file.

@@ -13,6 +13,8 @@ pub const MAX_DEPTH: usize = 48;
 /// The largest allowed [`Node::weight`], after aliases are expanded.
 pub const MAX_WEIGHT: usize = 4_000_000;
 
+const SIMPLIFY: &str = "write Kafka's settings in a simpler file";
+
 #[derive(Clone, Debug)]
 pub struct Place {
     pub file: Rc<str>,
@@ -138,7 +140,7 @@ impl Node {
     }
 
     pub fn stated(&self) -> Stated {
-        Stated { value: self.text().map(Secret::from), place: self.place.to_string() }
+        Stated { value: self.text().map(Secret::from), ..Stated::new("", &self.place.to_string()) }
     }
 
     /// Returns the error for a value that is not `what` was needed.
@@ -159,5 +161,10 @@ pub fn check_limits(depth: usize, weight: usize, place: &Place) -> Result<(), St
     } else {
         return Ok(());
     };
-    Err(format!("{place}: {excess}; write Kafka's settings in a simpler file"))
+    Err(format!("{place}: {excess}; {SIMPLIFY}"))
+}
+
+/// Whether this is an error of [`check_limits`].
+pub fn is_over_limit(why: &str) -> bool {
+    why.ends_with(SIMPLIFY)
 }

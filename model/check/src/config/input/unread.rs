@@ -1,4 +1,4 @@
-//! Warns of input that is skipped, if it mentions a setting that could change the answer.
+//! Notices input that is skipped, and that gives some setting an unsafe value.
 //!
 //! [`text`], [`pair`] and [`node`] do the same for a piece of text, for a name with its value, and
 //! for a tree of YAML values.
@@ -6,30 +6,48 @@
 use std::fmt::Write as _;
 
 use super::tree::{Node, Value};
+use crate::config::evidence::{Fact, RUNNING};
+use crate::config::settings::Key;
 use crate::config::sources::{Sources, Stated};
 
-/// Parts of the names of settings, without punctuation, and the name to show for each.
-const SETTINGS: [(&str, &str); 7] = [
-    ("mininsyncreplicas", "min.insync.replicas"),
-    ("uncleanleaderelectionenable", "unclean.leader.election.enable"),
-    ("defaultreplicationfactor", "default.replication.factor"),
-    ("offsetstopicreplicationfactor", "offsets.topic.replication.factor"),
-    ("flushmessages", "flush.messages"),
-    ("messageformatversion", "message.format.version"),
-    ("interbrokerprotocolversion", "inter.broker.protocol.version"),
+const REPLICATED: &[&str] = &["3", "4", "5", "all"];
+
+/// Parts of the names of settings without punctuation, the name to show, and how a safe value
+/// begins. Kafka Connect creates topics with settings such as `offset.storage.replication.factor`.
+const SETTINGS: [(&str, &str, &[&str]); 10] = [
+    ("mininsyncreplicas", "min.insync.replicas", &["2", "3", "4"]),
+    ("uncleanleaderelectionenable", "unclean.leader.election.enable", &["false"]),
+    ("defaultreplicationfactor", "default.replication.factor", REPLICATED),
+    ("offsetstopicreplicationfactor", "offsets.topic.replication.factor", REPLICATED),
+    ("storagereplicationfactor", "replication.factor", REPLICATED),
+    ("flagreplicationfactor", "replication.factor", REPLICATED),
+    ("ksqlsinkreplicas", "replication.factor", REPLICATED),
+    ("internaltopicreplicas", "replication.factor", REPLICATED),
+    ("messageformatversion", "message.format.version", &["1", "2", "3"]),
+    ("eligibleleaderreplicasversion", "eligible.leader.replicas.version", &["1"]),
 ];
 
 pub fn text(sources: &mut Sources, place: &str, text: &str) {
-    let Some(setting) = mentioned(text) else { return };
-    sources.warn(format!(
-        "{place}: this mentions {setting}, but is not read; if it applies, pass it as a flag or in \
-         a properties file"
-    ));
+    match mentioned(text) {
+        Some("acks") => {
+            let why = format!(
+                "{place}: this may give a producer weak acks; give every producer acks=all"
+            );
+            sources.doubt(Fact::Setting(Key::Acks), why);
+        }
+        Some(name) => {
+            let why = format!(
+                "{place}: this may give {name} an unsafe value; give {name} a safe value there, or {RUNNING}"
+            );
+            sources.doubt(Fact::Topics, why);
+        }
+        None => {}
+    }
 }
 
-/// An unreadable value counts as 0, so that an unknown `acks` gets a warning too.
+/// An unreadable value counts as 0, which is not safe for any setting.
 pub fn pair(sources: &mut Sources, name: &str, stated: &Stated) {
-    text(sources, &stated.place, &format!("{name} {}", stated.exposed().unwrap_or("0")));
+    text(sources, &stated.place, &format!("{name}={}", stated.exposed().unwrap_or("0")));
 }
 
 pub fn node(sources: &mut Sources, node: &Node) {
@@ -47,7 +65,7 @@ fn flatten(node: &Node, words: &mut String) {
         Value::List(items) => items.iter().for_each(|item| flatten(item, words)),
         Value::Map(map) => {
             for (name, child) in map {
-                let _ = write!(words, "{name} ");
+                let _ = write!(words, "{name}=");
                 flatten(child, words);
             }
         }
@@ -55,10 +73,11 @@ fn flatten(node: &Node, words: &mut String) {
     }
 }
 
-/// Returns a setting that the text mentions, and that could change the answer.
+/// Returns a setting to which the text gives a value that is not known to be safe.
 pub fn mentioned(text: &str) -> Option<&'static str> {
     // Split names such as `requiredAcks`, and keep `acks=-1` from being read as `acks 1`.
     let text = text.replace("Acks", " acks").replace("-1", " all").to_lowercase();
+    let text = text.replace("--replication", "flag replication");
     // Kubernetes writes a variable as `name: ACKS` and `value: 1`.
     let is_word = |word: &&str| !word.is_empty() && *word != "value";
     let words: Vec<&str> = text.split(|c: char| !c.is_alphanumeric()).filter(is_word).collect();
@@ -67,14 +86,28 @@ pub fn mentioned(text: &str) -> Option<&'static str> {
         return Some("acks");
     }
 
-    // Kafka Connect creates its own topics, with settings such as
-    // `offset.storage.replication.factor`.
-    let is_of_connect =
-        words.windows(4).any(|four| four == ["storage", "replication", "factor", "1"]);
-    if is_of_connect || text.contains("--replication-factor") {
+    let asks_for_few = |pair: &[&str]| matches!(pair, ["r" | "replicas", "1" | "2"]);
+    if words.contains(&"rpk") && words.windows(2).any(asks_for_few) {
         return Some("replication.factor");
     }
 
-    let letters = words.concat();
-    SETTINGS.iter().find(|(part, _)| letters.contains(part)).map(|(_, name)| *name)
+    let is_kept = |c: &char| c.is_alphanumeric() || "=:$".contains(*c);
+    let letters: String = text.chars().filter(is_kept).collect();
+    let (_, name, _) = SETTINGS.iter().find(|(part, _, safe)| {
+        let mut values = letters.split(part).skip(1).filter_map(assigned);
+        values.any(|value| !safe.iter().any(|start| value.starts_with(start)))
+    })?;
+    Some(name)
+}
+
+/// Returns the value with which the text after a setting's name begins. Prose has none.
+fn assigned(rest: &str) -> Option<&str> {
+    let is_value = |text: &&str| {
+        text.starts_with(|c: char| c.is_ascii_digit() || c == '$') || text.starts_with("true")
+    };
+    let after_sign = rest.trim_start_matches("valuefrom").trim_start_matches("value");
+    match after_sign.strip_prefix(['=', ':']) {
+        Some(value) => Some(value.trim_start_matches("value=")),
+        None => Some(rest.trim_start_matches("to")).filter(is_value),
+    }
 }

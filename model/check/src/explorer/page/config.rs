@@ -2,7 +2,7 @@
 
 pub mod form;
 
-use klog_model::{KAFKA, LADDER};
+use klog_model::KAFKA;
 use klog_search::{Limits, Observer};
 use klog_show::account::with_code;
 use klog_show::text::capitalized;
@@ -10,6 +10,7 @@ use maud::{Markup, html};
 
 use super::{menus, shell};
 use crate::config::answer::{Answer, Verdict};
+use crate::config::evidence::{Doubt, Fact};
 use crate::config::groups::{PROTOCOL, Plan};
 use crate::config::overview::{self, CAVEAT, HEADER, Judged, judge};
 use crate::config::settings::{Key, Settings};
@@ -20,6 +21,7 @@ use crate::explorer::library::Library;
 use crate::explorer::link::StepCode;
 use crate::explorer::query::percent_encode;
 use crate::explorer::search::cancellation;
+use crate::names;
 use crate::parallel::threads;
 use crate::screen::counted;
 use form::{FAILURES, Fields};
@@ -28,8 +30,10 @@ const TITLE: &str = "What can my configuration lose?";
 
 /// Renders the result for the settings or the pasted file of a submitted form.
 pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> {
-    let (Plan { protocol, groups, warnings }, failures) = form::read(fields)?;
-    let groups = judge(groups, &protocol, |settings, protocol| {
+    let (Plan { protocol, groups, evidence, warnings }, failures) = form::read(fields)?;
+    // The table takes far longer than the answer, so it is searched only on request.
+    let has_table = fields.contains_key(form::TABLE);
+    let groups = judge(groups, &evidence, &protocol, |settings, protocol| {
         let limits =
             Limits { threads: threads(None), interrupted: cancellation(), ..Limits::default() };
         let question = Question {
@@ -38,25 +42,27 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
             failures: failures.into(),
             limits,
             fail_on: None,
-            depth: Depth::Table,
+            depth: if has_table { Depth::Table } else { Depth::Answer },
         };
         analyse(&question, &|_| Observer::default())
     });
 
-    let version = &protocol.name;
     let worst = overview::least_safe(&groups);
+    let version = &release(worst);
     let is_one_topic = overview::topics(&groups) < 2;
     let settings = worst.group.settings;
     let scope = format!("Scope: one record and up to {}", counted(failures.into(), "failure"));
     let gate_passes = false;
-    let answer = Answer::of(&groups, gate_passes);
+    let answer = Answer::of(&groups, &evidence, gate_passes);
 
     let content = html! {
-        @if is_one_topic { p.quiet { (settings) ", under " (version) } }
+        @if is_one_topic && worst.group.unknown.is_empty() {
+            p.quiet { (settings) ", under " (version) }
+        }
         (advice(&answer))
         @for warning in warnings.iter().take(10) { p.warning { (warning) } }
         @if warnings.len() > 10 { p.warning { "And " (warnings.len() - 10) " more warnings." } }
-        @if !is_one_topic { p { (overview::answer(&groups)) } }
+        @if !is_one_topic { p { (overview::answer(&groups, &evidence)) } }
         @if !is_one_topic || groups.len() > 1 {
             (group_table(&groups, failures))
             p.quiet { (scope) ", under " (version) ". " (CAVEAT) }
@@ -68,31 +74,45 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
                     p { a.button href=(link) { "▶ Watch the smallest loss" } }
                 }
             }
-            details.failures {
-                summary { "Each set of failures, and what it loses" }
-                (table(analysis))
-                p.quiet {
-                    (scope) ", under " (version) ". On the command line: "
-                    code {
-                        "check config" @for flag in flags(settings, failures) { " --" (flag) }
-                        @if analysis.protocol != KAFKA { " --protocol " (analysis.protocol) }
+            @if has_table {
+                details.failures open {
+                    summary { "Each set of failures, and what it loses" }
+                    (table(analysis))
+                    p.quiet {
+                        (scope) ", under " (version) ". On the command line: "
+                        code {
+                            "check config" @for flag in flags(settings, failures) { " --" (flag) }
+                            @if analysis.protocol != KAFKA { " --protocol " (analysis.protocol) }
+                        }
                     }
+                    dl { @for (word, what) in text::words() { dt { (word) } dd { (what) } } }
                 }
-                dl { @for (word, what) in text::words() { dt { (word) } dd { (what) } } }
+            } @else {
+                p { (form::table_button(fields)) " This can take a minute." }
             }
         }
-        @if is_one_topic {
+        @if is_one_topic && !evidence.is_void() {
             details open[fields.contains_key(form::TEXT)] {
                 summary { "Where each setting comes from" }
-                dl { @for [setting, place] in worst.places() { dt { (setting) } dd { (place) } } }
+                @let places = worst.places(&evidence);
+                dl { @for [setting, place] in places { dt { (setting) } dd { (place) } } }
             }
         }
     };
     Ok(page(library, &content, &form::forms(settings, version, fields)))
 }
 
+/// Returns the release under which these partitions were searched, as `--protocol` takes it.
+fn release(judged: &Judged) -> String {
+    match &judged.analysis {
+        Some(analysis) if !judged.group.faults.is_empty() => analysis.protocol.clone(),
+        _ if judged.assumes_release() => judged.protocol.name.clone(),
+        _ => judged.group.release.clone(),
+    }
+}
+
 /// Renders any outage, the verdict in its colour, the changes, and where the verdict ends.
-fn advice(answer: &Answer) -> Markup {
+fn advice(answer: &Answer<'_>) -> Markup {
     let class = match answer.verdict {
         Verdict::Safe => "safe",
         Verdict::Unsafe => "unsafe",
@@ -112,10 +132,29 @@ fn advice(answer: &Answer) -> Markup {
                 }
             }
         }
-        @for line in answer.effect.iter().chain(&answer.assumptions) { p { (with_code(line)) } }
+        @if !answer.doubts.is_empty() {
+            h2 { "What is not known" }
+            ul { @for doubt in answer.doubts.iter().take(10) { (unknown(doubt)) } }
+        }
+        @for line in answer.effect.iter().chain(&answer.assumptions) {
+            p { (with_code(&line.replace(" (--elr)", "").replace(" (--protocol)", ""))) }
+        }
         @if !answer.limits.is_empty() {
             h2 { "Where this verdict ends" }
             ul { @for limit in &answer.limits { li { (with_link_to_gaps(limit)) } } }
+        }
+    }
+}
+
+/// The terminal names flags and pipes. A page has fields and pasting.
+fn unknown(Doubt { cause, remedy, facts }: &Doubt) -> Markup {
+    let remedy = capitalized(&remedy.replace(" | check config -`", "`, and paste its output"));
+    let has_field =
+        facts.iter().all(|fact| matches!(fact, Fact::Release | Fact::Storage | Fact::Zones));
+    html! {
+        li {
+            (with_code(&capitalized(cause))) ". "
+            b { (with_code(&remedy)) @if has_field { ", or fill in the form's field" } "." }
         }
     }
 }
@@ -136,7 +175,7 @@ pub fn refusal(library: &dyn Library, fields: &Fields, why: &str) -> Markup {
         // An invalid value leaves the default selected.
         let _ = fields.get(key.name()).map(|value| settings.set(key, value));
     }
-    let is_known = |version: &&String| LADDER.iter().any(|(name, ..)| name == version);
+    let is_known = |version: &&String| names::protocol(version).is_ok();
     let version = fields.get(PROTOCOL).filter(is_known);
     page(library, &content, &form::forms(settings, version.map_or(KAFKA, String::as_str), fields))
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{self, PathBuf};
 
+use crate::config::evidence::Fact;
 use crate::config::input::File;
 use crate::config::input::hcl::Parsed;
 use crate::config::quoting::quoted;
@@ -62,7 +63,9 @@ pub fn parse(sources: &mut Sources, files: &[&File]) -> Result<Vec<Parsed>, Stri
     files.sort_by_cached_key(loading);
 
     let requested = files.iter().filter(|file| loading(file) == Loading::OnRequest);
-    sources.warnings.extend(overridden_variables(requested));
+    sources
+        .doubts
+        .extend(overridden_variables(requested).into_iter().map(|why| (Fact::Every, why)));
     check_declarations(sources, &files);
     Ok(files)
 }
@@ -116,11 +119,11 @@ fn check_declarations(sources: &mut Sources, files: &[Parsed]) {
     }
 }
 
-/// Warns about each variable that these files set to different values. They may belong to different
+/// Describes each variable that these files set to different values. They may belong to different
 /// environments, of which only the last would be checked.
 fn overridden_variables<'a>(files: impl Iterator<Item = &'a Parsed>) -> Vec<String> {
     let mut latest = BTreeMap::new();
-    let mut warnings = Vec::new();
+    let mut conflicts = Vec::new();
     for file in files {
         for attribute in file.body.attributes() {
             let place = file.place(attribute);
@@ -128,9 +131,10 @@ fn overridden_variables<'a>(files: impl Iterator<Item = &'a Parsed>) -> Vec<Stri
             if let Some((earlier_place, earlier_value)) = earlier
                 && *earlier_value != attribute.value
             {
-                warnings.push(format!("{place} overrides {earlier_place}"));
+                let remedy = "name the files of one environment, and set each variable once";
+                conflicts.push(format!("{place}: this overrides {earlier_place}; {remedy}"));
             }
         }
     }
-    warnings
+    conflicts
 }

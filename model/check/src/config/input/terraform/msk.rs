@@ -5,15 +5,19 @@
 use hcl_edit::expr::Expression;
 use hcl_edit::structure::Block;
 
-use crate::config::groups::ASSUMED;
+use crate::config::evidence::{Fact, RUNNING, Spot, Target};
 use crate::config::input::hcl::{Context, label};
+use crate::config::input::images::{OFFSETS_REPLICAS, of_apache};
 use crate::config::input::properties;
 use crate::config::input::tree::Node;
 use crate::config::settings::Key;
-use crate::config::sources::{Rank, Scope, Sources, Stated, Zones};
+use crate::config::sources::{Rank, Scope, Sources, Stated, Zones, completed};
 
 pub const CLUSTER: &str = "aws_msk_cluster";
 pub const CONFIGURATION: &str = "aws_msk_configuration";
+
+const IN_PROPERTIES: &str =
+    "in the server_properties to which the cluster's configuration_info refers";
 
 /// The values that Express brokers have for every topic, and that cannot be changed.
 const OF_EXPRESS: [(Key, &str); 3] =
@@ -36,9 +40,15 @@ pub fn read(
 
     let Some(first @ (context, block)) = candidates.first() else { return Ok(()) };
     let place = context.file.place(*block);
+    let spot = |name: &str| Spot::new(name, IN_PROPERTIES, Target::new("", &place));
+    sources.storage = Some(format!("{place}, kept by MSK"));
+    sources.creating_no_topics.insert(Scope::All);
     if clusters.is_empty() {
-        add_default(sources, Key::Unclean, "true", &format!("{place}, MSK's default"));
-        sources.warn(format!("{place}: no cluster in these files uses this configuration; add it"));
+        let why = format!("{place}: no cluster in the files uses this configuration; add its file");
+        for key in [Key::Replicas, Key::MinIsr, Key::Unclean] {
+            add_default(sources, key, Stated::unknown(why.clone(), ""), first);
+        }
+        sources.doubt(Fact::Release, why);
         add_releases(sources, first);
         return read_configuration(sources, first);
     }
@@ -59,18 +69,21 @@ pub fn read(
         add_zone_defaults(sources, first, brokers.and_then(|count| count.parse().ok()));
     }
 
-    if let Some(attribute) = block.body.get_attribute("kafka_version") {
-        let version = context.eval(&attribute.value);
-        if version.mentions("kraft") {
-            sources.has_kraft = true;
-        }
-        sources.releases.push(release(&version));
+    let version = block.body.get_attribute("kafka_version").map(|it| context.eval(&it.value));
+    sources.has_kraft |= version.as_ref().is_some_and(|version| version.mentions("kraft"));
+    let unset = || Stated::unknown(format!("{place}: it has no kafka_version; write one"), "");
+    sources.add_release(version.as_ref().map_or_else(unset, release));
+
+    if let Some(used) = used_configuration(sources, first, configurations) {
+        read_configuration(sources, used)?;
     }
 
-    match used_configuration(sources, first, configurations) {
-        Some(used) => read_configuration(sources, used),
-        None => Ok(()),
+    // In all else, MSK has Kafka's defaults.
+    let of_kafka = |name: &str| Stated::default_of(name, &place.to_string()).at(spot(name));
+    for (name, default) in completed(Vec::new(), of_kafka) {
+        sources.add_exact(&Scope::All, &name, default);
     }
+    Ok(())
 }
 
 /// Returns an attribute of the cluster's `broker_node_group_info`.
@@ -79,8 +92,11 @@ fn of_brokers<'a>(cluster: &'a Block, name: &str) -> Option<&'a Expression> {
     groups.find_map(|group| Some(&group.body.get_attribute(name)?.value))
 }
 
-fn add_default(sources: &mut Sources, key: Key, value: &str, place: &str) {
-    sources.add(&Scope::All, key, Rank::Implied, Stated::new(value, place));
+/// MSK's defaults are not Kafka's, and do not depend on the release.
+fn add_default(sources: &mut Sources, key: Key, default: Stated, (context, block): &Instance<'_>) {
+    let target = Target::new("", &context.file.place(*block));
+    let spot = Spot::new(key.broker_name(), IN_PROPERTIES, target);
+    sources.add(&Scope::All, key, Rank::Implied, default.at(spot));
 }
 
 /// Express brokers always run in three zones.
@@ -96,27 +112,29 @@ fn add_express_values(sources: &mut Sources, place: &str) {
 /// Standard brokers allow unclean elections, unless the cluster has tiered storage.
 fn add_unclean_default(
     sources: &mut Sources,
-    (context, block): &Instance<'_>,
+    cluster: &Instance<'_>,
     instance_type: Option<&Node>,
 ) {
+    let (context, block) = cluster;
     let storage = block.body.get_attribute("storage_mode").map(|mode| context.eval(&mode.value));
-    if let Some(Node { place, .. }) = storage.as_ref().filter(|mode| mode.mentions("TIERED")) {
-        let place = format!("{place}, MSK's default with tiered storage");
-        return add_default(sources, Key::Unclean, "false", &place);
-    }
-
+    let tiered = storage.as_ref().filter(|mode| mode.mentions("TIERED"));
     let unknown = instance_type.into_iter().chain(&storage).find(|node| node.is_unknown());
-    let place = match unknown {
-        Some(Node { place, .. }) => {
-            format!("{ASSUMED}: MSK's default on Standard brokers, as {place} is not known")
+
+    let default = match (tiered, unknown) {
+        (Some(Node { place, .. }), _) => {
+            Stated::new("false", &format!("{place}, MSK's default with tiered storage"))
         }
-        None => format!("{}, MSK's default", context.file.place(*block)),
+        (None, Some(unknown)) => unknown.stated(),
+        (None, None) => {
+            Stated::new("true", &format!("{}, MSK's default", context.file.place(*block)))
+        }
     };
-    add_default(sources, Key::Unclean, "true", &place);
+    add_default(sources, Key::Unclean, default, cluster);
 }
 
 /// The defaults of Standard brokers depend on the number of zones, each of which has one subnet.
-fn add_zone_defaults(sources: &mut Sources, (context, block): &Instance<'_>, brokers: Option<u32>) {
+fn add_zone_defaults(sources: &mut Sources, cluster: &Instance<'_>, brokers: Option<u32>) {
+    let (context, block) = cluster;
     let place = context.file.place(*block);
     let subnets = of_brokers(block, "client_subnets");
 
@@ -130,23 +148,19 @@ fn add_zone_defaults(sources: &mut Sources, (context, block): &Instance<'_>, bro
     let listed = subnets.and_then(|subnets| context.length_of(subnets).ok());
     let count = listed.filter(|count| *count > 1).or(by_brokers);
 
-    let (replicas, min_isr, origin) = match count {
-        Some(3..) => ("3", "2", format!("{place}, MSK's default in three zones")),
-        Some(_) => ("2", "1", format!("{place}, MSK's default in two zones")),
-        None => ("2", "1", format!("{ASSUMED}: MSK's default in two zones")),
-    };
-    add_default(sources, Key::Replicas, replicas, &origin);
-    add_default(sources, Key::MinIsr, min_isr, &origin);
-
-    if count.is_none() {
-        let place = subnets.map_or(place.clone(), |subnets| context.file.place(subnets));
-        sources.unknown_zones = Some(format!(
-            "{place}: the client_subnets cannot be counted; name the files that define them or, \
-             for three zones, pass --replication-factor 3 --min.insync.replicas 2"
-        ));
+    for (key, in_three, in_two) in [(Key::Replicas, "3", "2"), (Key::MinIsr, "2", "1")] {
+        let default = match count {
+            Some(3..) => Stated::new(in_three, &format!("{place}, MSK's default in three zones")),
+            Some(_) => Stated::new(in_two, &format!("{place}, MSK's default in two zones")),
+            None => {
+                let place = subnets.map_or(place.clone(), |subnets| context.file.place(subnets));
+                let why = "the client_subnets cannot be counted; name the files that define them";
+                Stated::unknown(format!("{place}: {why}"), "")
+            }
+        };
+        add_default(sources, key, default, cluster);
     }
-    // Where the zones are assumed, two replicas are assumed to be in one each.
-    sources.zones = Some(Zones { count: count.or(Some(2)), place: place.to_string() });
+    sources.zones = Some(Zones { count, place: place.to_string() });
 }
 
 /// Returns the configuration that the cluster names, and warns of the others.
@@ -176,11 +190,10 @@ fn used_configuration<'a>(
     }
 
     let place = context.file.place(reference?);
-    let remedy = "add the output of kafka-configs --describe";
     let [used] = named[..] else {
-        sources.warn(format!(
-            "{place}: this configuration is not in the files, or is one of several; {remedy}"
-        ));
+        let why = "this configuration is not in the files, or is one of several";
+        hide_settings(sources, &Stated::unknown(format!("{place}: {why}; {RUNNING}"), ""));
+        sources.doubt(Fact::Further, format!("{place}: {why}; {RUNNING}"));
         return None;
     };
 
@@ -188,7 +201,8 @@ fn used_configuration<'a>(
     let source = configuration.body.to_string();
     let has_setting = source.split(['=', ' ', '\n', '"']).any(|word| Key::of(word).is_some());
     if has_setting && !text.contains("latest_revision") {
-        sources.warn(format!("{place}: this revision may be older than the files; {remedy}"));
+        let why = "this revision may be older than the files; use its latest_revision";
+        sources.doubt(Fact::Further, format!("{place}: {why}"));
     }
     Some(used)
 }
@@ -196,7 +210,9 @@ fn used_configuration<'a>(
 /// Takes a configuration's `kafka_versions` as the release, for lack of a cluster that names one.
 fn add_releases(sources: &mut Sources, (context, block): &Instance<'_>) {
     if let Some(versions) = block.body.get_attribute("kafka_versions") {
-        sources.releases.extend(context.eval(&versions.value).items().iter().map(release));
+        for version in context.eval(&versions.value).items() {
+            sources.add_release(release(version));
+        }
     }
 }
 
@@ -214,16 +230,21 @@ fn read_configuration(
         return properties::read(sources, &text.place.file, line, known, properties::Reader::Java);
     }
 
-    // The error is reported only for a setting that neither the topic nor a flag gives.
-    for key in [Key::Replicas, Key::MinIsr, Key::Unclean, Key::Flush] {
-        sources.add(&Scope::All, key, Rank::FirstName, text.stated());
-    }
+    hide_settings(sources, &text.stated());
     Ok(())
+}
+
+/// Makes every setting unknown that neither a topic nor a flag gives.
+fn hide_settings(sources: &mut Sources, unknown: &Stated) {
+    for key in [Key::Replicas, Key::MinIsr, Key::Unclean] {
+        sources.add(&Scope::All, key, Rank::FirstName, unknown.clone());
+    }
+    sources.add_exact(&Scope::All, OFFSETS_REPLICAS, unknown.clone());
 }
 
 /// Returns the version without a suffix such as `.x.kraft`.
 fn release(node: &Node) -> Stated {
-    match node.text().ok().and_then(super::super::release::of_apache) {
+    match node.text().ok().and_then(of_apache) {
         Some(release) => Stated::new(&release, &node.place.to_string()),
         None => node.stated(),
     }

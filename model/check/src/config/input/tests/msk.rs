@@ -1,7 +1,6 @@
 //! Tests the defaults of Amazon MSK, and the ways in which Terraform gives a cluster its zones.
 
-use super::gate::assert_warns;
-use super::{assert_refused, plan_of, planned, rows};
+use super::{assert_doubts, assert_open, assert_refused, assert_warns, plan_of, planned, rows};
 use crate::config::groups::Flags;
 use crate::config::settings::Key;
 
@@ -32,9 +31,7 @@ fn only_standard_brokers_without_tiered_storage_elect_uncleanly() {
     }
 
     let unknown = plan_of(&cluster("var.size", "[a.id, b.id, c.id]", ""));
-    assert!(
-        unknown.groups[0].settings.unclean && unknown.groups[0].assumed.contains(&Key::Unclean)
-    );
+    assert_eq!(unknown.groups[0].unknown, [Key::Unclean].into());
 }
 
 #[test]
@@ -82,14 +79,13 @@ fn the_subnets_are_counted_although_their_ids_are_not_known() {
                 cluster(STANDARD, subnets, "")
             ));
             assert_eq!(rows(&plan), [format!("{expected} all true 0 none")], "{subnets}");
-            assert!(!plan.groups[0].assumes_zones(), "{subnets}");
-            assert_warns(&plan, &[]);
+            assert_doubts(&plan, &[]);
         }
     }
 }
 
 #[test]
-fn zones_that_cannot_be_read_are_assumed() {
+fn zones_that_cannot_be_read_leave_the_defaults_open() {
     let own_module = "module \"net\" {\nsource = \"./net\"\nprivate_subnets = [1, 2, 3]\n}\n";
     for (subnets, definition) in [
         ("var.subnets", ""),
@@ -97,18 +93,14 @@ fn zones_that_cannot_be_read_are_assumed() {
         ("module.net.private_subnets", own_module),
     ] {
         let text = cluster(STANDARD, subnets, "") + definition;
-        let plan = plan_of(&text);
-        let group = &plan.groups[0];
-        assert!(group.assumes_zones() && group.assumed.contains(&Key::MinIsr), "{subnets}");
-        assert!(
-            plan.warnings.iter().any(|line| line.contains("line 7: the client_subnets cannot"))
-        );
+        assert_eq!(plan_of(&text).groups[0].unknown, [Key::Replicas, Key::MinIsr].into());
+        assert_open(&text, "line 7: the client_subnets cannot");
 
-        // Nothing is assumed if flags give both defaults, or if nine brokers imply three zones.
+        // Nothing is open if flags give both defaults, or if nine brokers imply three zones.
         let values = [(Key::Replicas, "3"), (Key::MinIsr, "2")].into();
         let given = planned(&[&text], &Flags { values, ..Flags::default() }).unwrap();
-        assert!(!given.groups[0].assumes_zones());
-        assert!(!plan_of(&text.replace("= 6", "= 9")).groups[0].assumes_zones());
+        assert!(given.groups[0].unknown.is_empty());
+        assert!(plan_of(&text.replace("= 6", "= 9")).groups[0].unknown.is_empty());
     }
 }
 
@@ -125,8 +117,8 @@ fn a_cluster_that_is_switched_off_names_its_switch() {
         assert_eq!(rows(&plan_of(&text.replace("false", "true"))), ["3 2 all false 0 none"]);
 
         let topic = "resource \"kafka_topic\" \"t\" { replication_factor = 3 }";
-        assert_warns(&plan_of(&(text.clone() + topic)), &["is switched off"]);
-        assert_warns(&plan_of(&(text + &cluster(EXPRESS, "[]", ""))), &[]);
+        assert_open(&(text.clone() + topic), "is switched off");
+        assert_doubts(&plan_of(&(text + &cluster(EXPRESS, "[]", ""))), &[]);
     }
     assert_refused(&cluster(EXPRESS, "[]", "count = 0"), "its count is 0; change that");
 }
@@ -138,5 +130,5 @@ fn a_serverless_cluster_is_refused_unless_it_is_described() {
 
     let described = "Topic: a Partition: 0 Leader: 1 Replicas: 1,2,3 Isr: 1,2,3";
     let plan = planned(&[serverless, described], &Flags::default()).unwrap();
-    assert_eq!(rows(&plan), ["a 3 1 all false 1 none"]);
+    assert_eq!(rows(&plan), ["a 3 2 all false 1 none"]);
 }

@@ -1,7 +1,6 @@
 //! Tests which outages a description shows, and what ends them.
 
-use super::gate::assert_warns;
-use super::{plan_of, planned};
+use super::{assert_warns, plan_of, planned};
 use crate::config::groups::{Flags, Plan};
 use crate::config::outage::{remedies, sentences};
 use crate::config::settings::Key;

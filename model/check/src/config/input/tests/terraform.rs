@@ -6,7 +6,7 @@ const TERRAFORM: &str = include_str!("../../../../tests/config/topics.tf");
 
 #[test]
 fn terraform_resources_are_expanded_with_their_variables() {
-    let logs = "logs 2 1 all true 1 none";
+    let logs = "logs 2 2 all true 1 none";
     let groups = rows(&plan_of(TERRAFORM));
     assert_eq!(groups, ["shop.orders 2 1 all false 1 1", logs, "shop.audit 3 2 all false 1 1"]);
 
@@ -24,7 +24,7 @@ fn terraform_resources_are_expanded_with_their_variables() {
 }
 
 #[test]
-fn a_terraform_expression_is_evaluated_or_refused() {
+fn a_terraform_expression_is_evaluated_or_left_open() {
     let with =
         |expression| TERRAFORM.replace("replication = 2", &format!("replication = {expression}"));
 
@@ -50,19 +50,19 @@ fn a_terraform_expression_is_evaluated_or_refused() {
     }
 
     // These have no value that the files determine, or use what is not supported.
-    assert_refused(&with("var.other"), "line 19: var.other has no value");
-    assert_refused(&with("try(data.a.b, 3)"), "line 19: data.a cannot be evaluated");
-    assert_refused(&with("\"1\" == 1 ? 3 : 1"), "line 19: a comparison of different types");
-    assert_refused(&with("try(tonumber(\"x\"), 0) == 0 ? 1 : 3"), "value has the wrong type");
-    assert_refused(&with("\" ${~3}\""), "line 19: a `~`");
-    assert_refused(&with("[for it in toset([10, 2]) : it][0]"), "a set of numbers cannot");
-    assert_refused(&with("{} == {} ? 3 : 1"), "a comparison of lists or maps cannot");
-    assert_refused(&with("length(\"abc\")"), "this call of length() cannot");
-    assert_refused(&with("slice([1], 0, 2)[0]"), "a slice beyond its list cannot");
-    assert_refused(&with("length(flatten([var.other]))"), "var.other has no value");
+    assert_open(&with("var.other"), "line 19: var.other has no value");
+    assert_open(&with("try(data.a.b, 3)"), "line 19: data.a cannot be evaluated");
+    assert_open(&with("\"1\" == 1 ? 3 : 1"), "line 19: a comparison of different types");
+    assert_open(&with("try(tonumber(\"x\"), 0) == 0 ? 1 : 3"), "value has the wrong type");
+    assert_open(&with("\" ${~3}\""), "line 19: a `~`");
+    assert_open(&with("[for it in toset([10, 2]) : it][0]"), "a set of numbers cannot");
+    assert_open(&with("{} == {} ? 3 : 1"), "a comparison of lists or maps cannot");
+    assert_open(&with("length(\"abc\")"), "this call of length() cannot");
+    assert_open(&with("slice([1], 0, 2)[0]"), "a slice beyond its list cannot");
+    assert_open(&with("length(flatten([var.other]))"), "var.other has no value");
     assert_refused(&with("length(range(99999999999))"), "it expands");
     assert_refused(&with("= 3"), "line 19: not valid Terraform");
-    assert_refused(&TERRAFORM.replace("merge", "zipmap"), "line 14: this call of zipmap()");
+    assert_open(&TERRAFORM.replace("merge", "zipmap"), "line 14: this call of zipmap()");
     assert_refused(&TERRAFORM.replace("aiven_", "other_"), "other_kafka_topic is not read");
 }
 
@@ -110,14 +110,18 @@ fn ordinary_terraform_mistakes_are_named() {
     let nested = format!("count = {}1{}", "(".repeat(70), ")".repeat(70));
     for (body, part) in [
         ("config = {\na = \"\\\"\"\nb = \"1\n}", "quotes on line 4"),
-        ("config = {\nmin.insync.replicas = 2\n}", "line 3: this key has dots"),
-        ("config = { var.key = 2 }", "in parentheses if it is a reference"),
-        ("config = { (var.key) = 2 }", "line 2: var.key has no value"),
         ("count = -1", "line 2: the count is negative"),
         ("count = 0", "creates no topic"),
         (&nested, "line 2: too complex"),
     ] {
         assert_refused(&format!("resource \"kafka_topic\" \"a\" {{\n{body}\n}}"), part);
+    }
+    for (body, part) in [
+        ("config = {\nmin.insync.replicas = 2\n}", "line 3: this key has dots"),
+        ("config = { var.key = 2 }", "in parentheses if it is a reference"),
+        ("config = { (var.key) = 2 }", "line 2: var.key has no value"),
+    ] {
+        assert_open(&format!("resource \"kafka_topic\" \"a\" {{\n{body}\n}}"), part);
     }
 }
 
@@ -127,11 +131,17 @@ const MAIN: (&str, &str) = (
      resource \"kafka_topic\" \"a\" {\nname = \"a\"\nreplication_factor = var.replicas\n}",
 );
 
-/// Reads files from their names and texts. Returns the first group's replicas, and all warnings.
+/// Reads files from their names and texts, and gives their cluster as flags. Returns the first
+/// group's replicas, and all warnings and doubts.
 fn replicas(files: &[(&str, &str)]) -> Result<(u8, String), String> {
     let files: Vec<_> = files.iter().map(|(name, text)| file(name, text)).collect();
-    let plan = plan(&read(&files)?, &Flags::default())?;
-    Ok((plan.groups[0].settings.replicas, Vec::from_iter(plan.warnings).join("\n")))
+    let values = [(Key::MinIsr, "1"), (Key::Unclean, "false")].into();
+    let flags =
+        Flags { values, protocol: Some("4.1"), storage: Some("persistent"), ..Flags::default() };
+
+    let plan = plan(&read(&files)?, &flags)?;
+    let remarks = [doubts(&plan), Vec::from_iter(plan.warnings)].concat();
+    Ok((plan.groups[0].settings.replicas, remarks.join("\n")))
 }
 
 #[test]
@@ -142,11 +152,11 @@ fn only_the_modules_own_folder_has_files_that_load_first() {
     assert_eq!(with("./terraform.tfvars"), Ok((2, String::new())));
     assert_eq!(with("src/../terraform.tfvars"), Ok((2, String::new())));
 
-    // Files that load on request get a warning only if they disagree, and then the last one wins.
+    // Files that load on request may be for different environments if they disagree.
     let same = [MAIN, ("a.tfvars", "replicas = 1"), ("b.tfvars", "\nreplicas=1")];
     assert_eq!(replicas(&same), Ok((1, String::new())));
-    let warning = "prod/terraform.tfvars: line 1 overrides a.tfvars: line 1";
-    assert_eq!(with("prod/terraform.tfvars"), Ok((1, warning.into())));
+    let (_, doubt) = with("prod/terraform.tfvars").unwrap();
+    assert!(doubt.starts_with("prod/terraform.tfvars: line 1: this overrides a.tfvars: line 1"));
 }
 
 #[test]
@@ -179,7 +189,7 @@ fn a_topic_that_is_nested_in_another_resource_is_not_skipped_silently() {
     assert!(with("kubectl_manifest", "yaml_body = file(\"a\")").unwrap().1.contains("is not read"));
     let unused = "count = 0\nmanifest = { kind = \"KafkaTopic\" }";
     assert_eq!(with("kubernetes_manifest", unused).unwrap().1, "");
-    assert!(with("aiven_kafka", "kafka_user_config {}").unwrap().1.contains("--protocol"));
+    assert!(with("aiven_kafka", "kafka_user_config {}").unwrap().1.contains("is not read"));
     assert_eq!(with("kubernetes_manifest", "manifest = { kind = \"Secret\" }").unwrap().1, "");
 }
 
@@ -195,24 +205,19 @@ fn msk_resources_are_expanded_like_topics() {
     // Only a configuration that has an instance counts, and there may be just one.
     let unused = msk("count = 0", "\"min.insync.replicas=3\"");
     let used = msk("for_each = { a = 2 }", "\"min.insync.replicas=${each.value}\"");
-    assert_eq!(rows(&plan_of(&(used + &unused))), ["3 2 all true 1 none"]);
+    assert_eq!(rows(&plan_of(&(used + &unused))), ["3 2 all false 1 none"]);
     assert_refused(&msk("count = 2", "\"\""), "a second cluster");
-    let warnings = plan_of(&msk("count = data.a.b", "\"\"")).warnings;
-    assert!(warnings.iter().any(|warning| warning.ends_with("one is assumed")));
+    assert_open(&msk("count = data.a.b", "\"\""), "no cluster in the files uses this");
 
-    // A cluster whose configuration is not in the files has the defaults of MSK, with a warning.
+    // The defaults of MSK do not count if the cluster has a configuration that is not in the files.
     let cluster = "resource \"aws_msk_cluster\" \"a\" {\nconfiguration_info {}\n}\n";
-    let plan = plan_of(&format!("{cluster}{}", MAIN.1));
-    assert!(plan.groups[0].settings.unclean);
-    assert!(
-        plan.warnings
-            .iter()
-            .any(|warning| warning.contains("line 2: this configuration is not in"))
-    );
+    let text = format!("{cluster}{}", MAIN.1);
+    assert!(plan_of(&text).groups[0].unknown.contains(&Key::Unclean));
+    assert_open(&text, "line 2: this configuration is not in");
 
-    // Properties that cannot be evaluated are refused, unless flags give every setting.
+    // Properties that cannot be evaluated are left open, unless flags give every setting.
     let unknown = msk("", "file(\"a\")");
-    assert_refused(&unknown, "this call of file()");
+    assert_open(&unknown, "this call of file()");
     let flags =
         [(Key::Replicas, "2"), (Key::MinIsr, "1"), (Key::Unclean, "false"), (Key::Flush, "1")];
     assert_eq!(settings(&unknown, None, &flags).unwrap().replicas, 2);
@@ -222,7 +227,7 @@ fn msk_resources_are_expanded_like_topics() {
 fn a_variable_in_another_kind_of_file_is_not_ignored_silently() {
     for (name, text) in [("a.vars", "replicas = 2"), ("a.json", "{\"replicas\": 2}")] {
         let warning = format!("{name}: line 1 does not set var.replicas; only a .tfvars file does");
-        assert_eq!(replicas(&[MAIN, (name, text)]), Ok((3, warning)));
+        assert_eq!(replicas(&[MAIN, (name, text)]), Ok((2, warning)));
     }
     let error = replicas(&[MAIN, ("terragrunt.hcl", "inputs = {\nreplicas = 1\n}")]).unwrap_err();
     assert!(error.contains("a Terragrunt file is not read"), "{error}");
@@ -232,8 +237,7 @@ fn a_variable_in_another_kind_of_file_is_not_ignored_silently() {
 fn described_replicas_override_the_declared_number() {
     let heading = "Topic: a PartitionCount: 1 ReplicationFactor: 2";
     let described = format!("{heading}\nTopic: a Partition: 0 Leader: 1 Replicas: 1,2 Isr: 1,2");
-    let warning = "a.txt: line 1 overrides main.tf: line 1";
-    assert_eq!(replicas(&[MAIN, ("a.txt", &described)]), Ok((2, warning.into())));
+    assert_eq!(replicas(&[MAIN, ("a.txt", &described)]), Ok((2, String::new())));
 }
 
 #[test]

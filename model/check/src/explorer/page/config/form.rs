@@ -12,12 +12,14 @@ use crate::config::DEFAULT_FAILURES;
 use crate::config::groups::{Flags, PROTOCOL, Plan, plan};
 use crate::config::input::{self, File};
 use crate::config::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE, Settings, has_elr};
+use crate::explorer::query::percent_encode;
 use crate::names;
 
 pub type Fields = BTreeMap<String, String>;
 
 pub const TEXT: &str = "text";
 pub const FAILURES: &str = "failures";
+pub const TABLE: &str = "table";
 const TOPIC: &str = "topic";
 
 /// The values that the form offers.
@@ -47,7 +49,7 @@ pub fn read(fields: &Fields) -> Result<(Plan, u8), String> {
             OUT_OF_SYNC => flags.out_of_sync = given,
             STORAGE => flags.storage = given,
             PROTOCOL => flags.protocol = given,
-            FAILURES => {}
+            FAILURES | TABLE => {}
             _ => {
                 let key = Key::all().into_iter().find(|key| key.name() == name);
                 let unknown = || format!("unknown setting `{}`; use the form", names::shown(name));
@@ -77,7 +79,7 @@ pub fn read(fields: &Fields) -> Result<(Plan, u8), String> {
         notes.push(format!("{} has no eligible leader replicas, so they are off.", protocol.name));
     }
 
-    let mut plan = plan(&input::read(&files)?, &flags)?;
+    let mut plan = plan(&input::read(&files, &|_| None)?, &flags)?;
     if plan.groups.iter().any(|group| group.settings.min_isr < asked.min_isr) {
         notes.push("Kafka caps the min ISR at the number of replicas.".to_owned());
     }
@@ -137,7 +139,7 @@ pub fn forms(settings: Settings, version: &str, fields: &Fields) -> Markup {
         }
         details.paste open[is_pasted] {
             summary { "Or paste a file" }
-            form.fields action="/config" method="post" {
+            form.fields #pasted action="/config" method="post" {
                 label.wide {
                     "Properties, Kubernetes, Compose, Terraform, or kafka-topics --describe"
                     // Browsers drop a leading newline, which would shift the line numbers.
@@ -148,12 +150,32 @@ pub fn forms(settings: Settings, version: &str, fields: &Fields) -> Markup {
                 button { "Check this file" }
                 (text_field("Topic", TOPIC, pasted(TOPIC), "all"))
                 (zones(pasted(RACKS)))
+                label { "Storage" select name=(STORAGE) {
+                    option value="" { "as the file says" }
+                    @for kind in ["persistent", "ephemeral"] {
+                        option selected[pasted(STORAGE) == kind] { (kind) }
+                    }
+                } }
                 label { "Kafka version" select name=(PROTOCOL) {
                     option value="" { "as the file says" }
                     (versions(pasted(PROTOCOL)))
                 } }
                 (failures_menu)
             }
+        }
+    }
+}
+
+/// Renders the control that submits the same fields again, and asks for the table too.
+pub fn table_button(fields: &Fields) -> Markup {
+    let label = "Search each set of failures";
+    let field = |(name, value): (&String, &String)| format!("{name}={}&", percent_encode(value));
+    html! {
+        @if fields.contains_key(TEXT) {
+            button form="pasted" name=(TABLE) value="on" { (label) }
+        } @else {
+            @let query = String::from_iter(fields.iter().map(field));
+            a.button href={ "/config?" (query) (TABLE) "=on" } { (label) }
         }
     }
 }
@@ -167,9 +189,11 @@ fn text_field(label: &str, name: &str, value: &str, hint: &str) -> Markup {
     }
 }
 
-/// Renders an option for each Kafka version.
+/// Renders an option for each Kafka version, and one for a release that a file has named.
 fn versions(chosen: &str) -> Markup {
+    let is_listed = chosen.is_empty() || LADDER.iter().any(|(name, ..)| *name == chosen);
     html! {
+        @if !is_listed { option selected { (chosen) } }
         @for &(name, sentence, _) in LADDER {
             option title=(sentence) selected[name == chosen] { (name) }
         }

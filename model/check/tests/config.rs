@@ -7,6 +7,12 @@
 mod answers;
 #[path = "config/arguments.rs"]
 mod arguments;
+#[path = "config/deployment.rs"]
+mod deployment;
+#[path = "config/following.rs"]
+mod following;
+#[path = "config/hiding.rs"]
+mod hiding;
 
 use std::fmt::Write as _;
 use std::process::Command;

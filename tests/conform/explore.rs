@@ -11,6 +11,7 @@ use klog_check::explorer::models::{ModelSide, Models};
 use klog_check::explorer::navigator::{Navigator, Side};
 use klog_conform::adapter::{AdapterError, Cluster};
 use klog_search::system::System;
+use klog_search::system::scope::Scope;
 use klog_trace::trace::Start;
 use klog_trace::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
@@ -164,6 +165,10 @@ impl Library for WithCode {
 
     fn import(&self, trace: &Trace) -> Result<String, String> {
         self.models.import(trace)
+    }
+
+    fn scope(&self, scenario: &str) -> Result<Scope, String> {
+        self.models.scope(scenario)
     }
 
     fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String> {

@@ -98,6 +98,7 @@ function fields(more) {
 /** Initializes the page for a newly loaded state. */
 function begin() {
   document.title = one("main").dataset.title ?? document.title;
+  one("header h1").textContent = one("main").dataset.heading ?? "";
   one("a.save").setAttribute("href", `/save${one("main").dataset.address?.slice(1)}`);
   one("[name=pick]").value = "";
   if (!one("[name=to]").matches(":active")) one("[name=to]").value = one("[name=to]").defaultValue;

@@ -5,21 +5,22 @@
 
 pub mod blame;
 pub mod cause;
+pub mod conclusion;
 pub mod copies;
 pub mod remedy;
 pub mod violation;
 
 use klog_search::system::System;
 pub use klog_show::account::Account;
-use klog_show::account::LOST;
+use klog_show::account::{LOST, WHAT};
 use klog_show::history::History;
 use klog_show::incident::Incident;
 use klog_show::predicate::Invariant;
 use klog_show::text::capitalized;
 use klog_trace::action::Node;
 use klog_trace::progress::Progress;
-use klog_trace::property::Property;
-use klog_trace::{Action, ClusterView, Trace};
+use klog_trace::property::{Property, Reason};
+use klog_trace::{Action, ClusterView};
 
 use crate::invariants;
 use crate::screen::{listed, paragraphs};
@@ -85,56 +86,6 @@ pub fn of_path(system: &System, actions: &[Action]) -> Option<Account> {
     of_incidents((&view, &history), &history.incidents(), &blame, &on_return)
 }
 
-/// Describes what a trace was recorded to show, with the cause. That is the violation which its
-/// header names, or else its worst incident, or a commit that stalls because of a gap in Kafka.
-pub fn of_trace(system: &System, trace: &Trace) -> Option<(Account, Blame)> {
-    let actions: &[Action] = &trace.steps.iter().map(|step| step.action).collect::<Vec<_>>();
-    let violated =
-        Some(trace.header.property.as_str()).filter(|_| trace.header.verdict == "violated");
-
-    // No single state violates a progress property, so the header is taken at its word.
-    if let Some(progress) = violated.and_then(Progress::by_id) {
-        let blamed = Blame::of_stall(&system.protocol);
-        let account = of_stall(progress, actions.len(), None, blamed.as_ref());
-        return Some((account, blamed.unwrap_or_else(|| Blame::of_protocol(&system.protocol))));
-    }
-
-    if let Some(account) = violated.and_then(|text| of_invariant(system, actions, text)) {
-        return Some((account, Blame::of_protocol(&system.protocol)));
-    }
-
-    let (view, history) = ending(system, actions);
-    let mut incidents = history.incidents();
-
-    // Choose the properties to check in the last state. The one that the header names comes first,
-    // if it is not among the invariants that every search checks. Those invariants are checked only
-    // if there is no incident, because a lost record says more than the invariant that it breaks.
-    let named = violated.and_then(Property::by_id).filter(|property| !property.is_invariant());
-    let has_no_incident = incidents.is_empty();
-    let invariants = Property::invariants().filter(|_| has_no_incident);
-    let mut properties = named.into_iter().chain(invariants);
-    let is_violated = |property: &Property| violation_after(system, actions, *property).is_some();
-    if let Some(property) = properties.find(is_violated) {
-        let blamed = Blame::of_violation(system, actions, property);
-        return Some((of_violation(system, actions, property, &blamed)?, blamed));
-    }
-
-    // Many traces simply end before their last record is committed. So an uncommitted record counts
-    // as stalled only if there is no other incident, and a gap is what keeps it from being
-    // committed.
-    let blame = |incident| Blame::of(system, actions, incident);
-    if incidents.is_empty() {
-        let waiting = history.records().iter().filter(|record| record.committed.is_none());
-        let stalls =
-            waiting.map(|record| (actions.len(), Incident::Stalled { value: record.value }));
-        incidents.extend(stalls.filter(|(_, stall)| blame(*stall).needs_gap()));
-    }
-    let on_return = |incident| copies::on_return(system, actions, incident);
-    let account = of_incidents((&view, &history), &incidents, &blame, &on_return)?;
-    let (_, worst) = incidents[0];
-    Some((account, blame(worst)))
-}
-
 /// Describes how the last step violates an invariant: as a lost record or as diverged logs, if the
 /// invariant is about that.
 pub fn of_violation(
@@ -150,18 +101,26 @@ pub fn of_violation(
 
     let on_return = |incident| copies::on_return(system, actions, incident);
     of_incidents((&view, &history), &incidents, &|_| blame.clone(), &on_return).or_else(|| {
-        let reason = violation_after(system, actions, property)?;
-        // The violation is no loss or divergence. `stake` is a headline such as "A committed record
-        // is AT RISK", and `what` is the evidence.
-        let (stake, what) = violation::meaning(reason, &view);
-
-        let first_row = ("What", capitalized(&what) + ".");
-        Some(Account {
-            headline: capitalized(&stake.to_lowercase()),
-            summary: format!("{stake}: {what}."),
-            rows: [first_row].into_iter().chain(rows(blame)).collect(),
-        })
+        Some(of_reason(violation_after(system, actions, property)?, &view, None, blame))
     })
+}
+
+/// Describes a violation that is no loss or divergence. `until` is the step that ends it, if the
+/// path goes on.
+fn of_reason(reason: Reason, view: &ClusterView, until: Option<usize>, blame: &Blame) -> Account {
+    // `stake` is a headline such as "A committed record is AT RISK", and `what` is the evidence.
+    let (stake, what) = violation::meaning(reason, view);
+    let stake = match until {
+        Some(step) => format!("{stake} until step {step}"),
+        None => stake.to_owned(),
+    };
+
+    let first_row = (WHAT, capitalized(&what) + ".");
+    Account {
+        headline: capitalized(&stake.to_lowercase()),
+        summary: format!("{stake}: {what}."),
+        rows: [first_row].into_iter().chain(rows(blame)).collect(),
+    }
 }
 
 /// Describes how the last step violates a user's invariant, which is given as `NAME: EXPRESSION`.
@@ -187,7 +146,7 @@ pub fn of_invariant(system: &System, actions: &[Action], text: &str) -> Option<A
     Some(Account {
         headline: format!("{yours} is violated"),
         summary: format!("{yours} is VIOLATED: {what}."),
-        rows: vec![("What", what + ".")],
+        rows: vec![(WHAT, what + ".")],
     })
 }
 

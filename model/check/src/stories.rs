@@ -141,7 +141,6 @@ mod tests {
     use klog_model::Protocol;
     use klog_search::system::System;
     use klog_show::predicate::Predicate;
-    use klog_show::scene::Scene;
     use klog_trace::{Acks, Action, ClusterView};
 
     use super::{StoryFile, stories};
@@ -200,19 +199,17 @@ mod tests {
     }
 
     /// The page of a story's last step.
-    fn last_step(models: &Models, story: &Story) -> (PageState, Scene) {
+    fn last_step(models: &Models, story: &Story) -> PageState {
         let query =
             Query { of: Some(story.name.clone()), at: Some(usize::MAX), ..Query::default() };
-        let page = PageState::resolve(models, &query).expect("it can be opened");
-        let scene = page.navigator.follow(page.here(), 0).scene;
-        (page, scene)
+        PageState::resolve(models, &query).expect("it can be opened")
     }
 
     #[test]
     fn the_last_step_names_the_cause_that_the_story_declares() {
         let models = Models::new("one-crash", klog_trace::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
-            let (page, _) = last_step(&models, story);
+            let page = last_step(&models, story);
             let html = fragment(&page).into_string();
             let why = html.split_once("<dt>Cause</dt><dd>").map(|(_, rest)| rest);
             let why = why.and_then(|rest| rest.split("</dd>").next());
@@ -226,9 +223,9 @@ mod tests {
     fn without_its_cause_a_story_has_no_incident() {
         let models = Models::new("one-crash", klog_trace::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
-            let (page, scene) = last_step(&models, story);
+            let page = last_step(&models, story);
             let name = &story.name;
-            let incident = page.incidents(&scene).first().map(|(_, incident)| *incident);
+            let incident = page.conclusion().incident;
             assert_eq!(incident.is_some(), file.cause.is_some(), "{name}");
             let Some((incident, cause)) = incident.zip(file.cause) else { continue };
 

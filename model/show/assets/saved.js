@@ -14,6 +14,10 @@ class Player {
 
     article.addEventListener("click", (event) => this.press(/** @type {Element} */ (event.target)));
     this.part("[name=to]").addEventListener("input", () => this.go(this.part("[name=to]").valueAsNumber));
+
+    // A page opens at the step that was shown when it was saved.
+    const saved = Number(this.part("[name=to]").defaultValue);
+    if (saved > 0) this.show(saved);
   }
 
   /** @param {string} selector */

@@ -11,6 +11,8 @@ use crate::incident::Incident;
 use crate::text::capitalized;
 
 pub const LOST: &str = "Lost";
+pub const WHAT: &str = "What";
+const DIVERGED: &str = "Diverged";
 
 pub const STYLE: &str = "\
     .account{background:color-mix(in srgb,var(--klog-bad) 8%,var(--klog-page));border-radius:10px;\
@@ -43,7 +45,7 @@ impl Account {
                 Self {
                     headline,
                     summary: format!("Two logs DIVERGE: {records}."),
-                    rows: vec![("Diverged", format!("In step {step}. {records}."))],
+                    rows: vec![(DIVERGED, format!("In step {step}. {records}."))],
                 }
             }
             Incident::Stalled { value } => {
@@ -86,11 +88,18 @@ impl Account {
         self.rows.iter().find(|(row_label, _)| *row_label == label).map(|(_, text)| text.as_str())
     }
 
+    /// Whether only the summary says what has happened, as for a stall.
+    fn needs_summary(&self) -> bool {
+        let is_told = [LOST, DIVERGED, WHAT].iter().any(|label| self.row(label).is_some());
+        !is_told && self.summary.trim_end_matches('.') != self.headline
+    }
+
     /// Renders the account for a page that has [`STYLE`], with `more` below it.
     pub fn html(&self, more: &Markup) -> Markup {
         html! {
             div.account {
                 h2 { "✗ " (self.headline) }
+                @if self.needs_summary() { p { (with_code(&self.summary)) } }
                 dl { @for (label, text) in &self.rows { dt { (label) } dd { (with_code(text)) } } }
                 (more)
             }

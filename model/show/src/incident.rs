@@ -12,8 +12,8 @@ pub enum Incident {
     Diverged { one: Node, other: Node, offset: u8 },
     /// The current leader lacks a record.
     Lost { value: u8, is_committed: bool },
-    /// A record could be committed but is not. This cannot be detected in a single state, so only
-    /// the Explorer's guided stories report it.
+    /// A record could be committed but is not. No single state shows that, so it is reported only
+    /// at the end of a path, and only if a gap in Kafka is the cause.
     Stalled { value: u8 },
 }
 

@@ -8,6 +8,7 @@
 
 pub mod account;
 pub mod differences;
+pub mod ending;
 pub mod export;
 pub mod frames;
 pub mod history;

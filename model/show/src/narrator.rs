@@ -70,6 +70,12 @@ impl Narration {
         std::iter::once(&self.start).chain(self.steps.iter().map(|step| &step.scene))
     }
 
+    /// The scene after the step with this number. A skipped step leaves the scene as it was.
+    pub fn scene_after(&self, number: usize) -> &Scene {
+        let taken = self.steps.iter().rfind(|narrated| narrated.step.step <= number);
+        taken.map_or(&self.start, |narrated| &narrated.scene)
+    }
+
     /// The step with this number, unless a replay has skipped it.
     pub fn step(&self, number: usize) -> Option<&NarratedStep> {
         self.steps.iter().find(|narrated| narrated.step.step == number)

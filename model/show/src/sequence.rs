@@ -389,12 +389,16 @@ fn event_name(before: &Scene, narrated: &NarratedStep) -> String {
 
 /// Renders a whole trace as one SVG file, with the sentence of each step beside its row.
 pub fn sequence(trace: &Trace) -> String {
+    titled(&Narration::of(trace), &title(trace))
+}
+
+/// Like [`sequence`], for any path and title.
+pub fn titled(narration: &Narration, title: &str) -> String {
     const TEXT_WIDTH: usize = 400;
     const LANE_WIDTH: usize = 80;
     const LINE_HEIGHT: usize = 16;
 
-    let narration = Narration::of(trace);
-    let Diagram { lanes, rows } = Diagram::of(&narration);
+    let Diagram { lanes, rows } = Diagram::of(narration);
     let lanes_width = LANE_WIDTH * lanes.len();
     let width = TEXT_WIDTH + lanes_width + 16;
 
@@ -405,7 +409,7 @@ pub fn sequence(trace: &Trace) -> String {
 
     // At the top are the title, and below it the name of each lane. All sizes are in pixels.
     let mut top = 8;
-    for line in wrap(&title(trace), width - 40, 14) {
+    for line in wrap(title, width - 40, 14) {
         top += LINE_HEIGHT;
         add_text("font-weight=\"700\"", 12, top, &line);
     }
@@ -447,7 +451,7 @@ pub fn sequence(trace: &Trace) -> String {
          <rect width=\"{width}\" height=\"{height}\" style=\"fill:var(--klog-page)\"/>\n\
          <g style=\"font:13px system-ui,sans-serif;fill:var(--klog-ink)\">\n{body}</g>\n\
          {drawings}</svg>\n",
-        escape(&title(trace)),
+        escape(title),
         palette::css(),
     )
 }

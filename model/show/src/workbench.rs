@@ -6,8 +6,6 @@
 use klog_trace::ClusterView;
 use maud::{Markup, PreEscaped, html};
 
-use crate::account::with_code;
-use crate::history::History;
 use crate::lanes::svg;
 use crate::narrator::{NarratedStep, Narration, Turn};
 use crate::sequence::{self, DEFINITIONS, Diagram};
@@ -38,6 +36,15 @@ pub fn caption(sentence: &str, turn: Option<Turn>, note: Option<&str>) -> Markup
     html! {
         p class={ "caption " (turn.map_or("", class_of)) } { (sentence) }
         @if let Some(note) = note { p.note { (note) } }
+    }
+}
+
+/// The [`caption`] of the step with this number. The narration must cover that step.
+pub fn caption_of(narration: &Narration, step: usize, note: Option<&str>) -> Markup {
+    match narration.step(step) {
+        Some(NarratedStep { sentence, .. }) => caption(&sentence.complete(), sentence.turn, note),
+        None if step == 0 => caption(&opening(&narration.start.view), None, note),
+        None => caption("This step is not possible under these rules, and is skipped.", None, note),
     }
 }
 
@@ -174,23 +181,6 @@ impl Rule {
                     strong { "→ " (result) }
                 }
             }
-        }
-    }
-}
-
-/// Ends a path on which nothing went wrong. A story adds what that shows.
-pub fn good_ending(history: &History, moral: Option<&str>) -> Markup {
-    let committed = history.records().iter().filter(|record| record.committed.is_some());
-    let headline = match committed.count() {
-        0 => "Nothing is lost",
-        1 => "The record survives",
-        _ => "The records survive",
-    };
-    html! {
-        div.ending {
-            h2 { "✓ " (headline) }
-            p { (history.outcome()) }
-            @if let Some(moral) = moral { p { (with_code(moral)) } }
         }
     }
 }

@@ -40,7 +40,7 @@ fn serve(args: &Explore) -> Result<(), String> {
     // The library lists what the Explorer can run: the model's protocols, and the real code under
     // the name `CODE`. In the first page's address, `of` is the scenario or the imported trace, and
     // `with` is the side to compare it with.
-    let library = WithCode::new(Models::new(first.name, first.bounds));
+    let library = WithCode::new(Models::new(first.name, first.scope()));
     let page = match args.trace.as_deref().map(load_any).transpose()? {
         Some(AnyTrace::Model(trace)) => format!("?of={}&with={CODE}", library.import(&trace)?),
         Some(AnyTrace::Searched(trace)) => server.open_searched(trace),

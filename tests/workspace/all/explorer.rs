@@ -80,13 +80,13 @@ impl Explorer {
 }
 
 /// Returns the first text between `before` and `after`.
-fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
+pub fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
     let (_, rest) = text.split_once(before).unwrap_or_else(|| panic!("no {before} in {text}"));
     rest.split_once(after).expect("an end").0
 }
 
 /// Returns the address of the state that a page shows.
-fn address(page: &str) -> String {
+pub fn address(page: &str) -> String {
     between(page, "data-address=\"", "\"").replace("&amp;", "&")
 }
 
@@ -352,9 +352,9 @@ fn responses_stay_small_for_an_imported_trace_of_thousands_of_steps() {
 #[test]
 fn an_invalid_upload_is_rejected_with_position_and_reason() {
     let explorer = Explorer::start("check");
-    let (status, message) = explorer.open(b"{}");
+    let (status, message) = explorer.open(b"{\"steps\":1}");
     assert_eq!(status, NOT_FOUND);
-    assert!(message.starts_with("line 1, column 2: missing field `format`"), "{message}");
+    assert!(message.starts_with("line 1, column 11: missing field `format`"), "{message}");
     let (status, message) = explorer.open(&vec![b' '; (8 << 20) + 1]);
     assert_eq!(status, CONTENT_TOO_LARGE, "{message}");
     assert!(message.starts_with("the trace is larger than 8 MiB"), "{message}");

@@ -24,6 +24,7 @@ mod documents;
 mod drill_evidence;
 mod drills;
 mod edges;
+mod endings;
 mod explorer;
 mod extending;
 mod failures;

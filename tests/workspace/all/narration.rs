@@ -9,7 +9,9 @@ use klog_check::explorer::page::fragment;
 use klog_check::explorer::query::{PageState, Query};
 use klog_check::explorer::search::SearchResult;
 use klog_check::question::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
+use klog_check::report::Finding;
 use klog_search::system::System;
+use klog_show::ending::Ending;
 use klog_show::narrator::Narration;
 use klog_show::scene::Scene;
 use klog_trace::bounds::Bounds;
@@ -296,9 +298,8 @@ fn the_command_line_the_explorer_and_the_exports_give_one_account() {
     let mut told = 0;
     for story in models.stories() {
         let navigator = models.open(&story.name, &story.rules).unwrap();
-        let trace: Trace = navigator.record(&story.path);
+        let trace: Trace = navigator.record(&story.path, None);
         assert_eq!(StepCode::path(&trace.steps), story.path);
-        let system = System::new(klog_check::names::protocol(&story.rules).unwrap(), &trace);
         let exported =
             std::fs::read_to_string(folder.path().join(format!("{}.html", story.name))).unwrap();
         assert!(
@@ -308,7 +309,7 @@ fn the_command_line_the_explorer_and_the_exports_give_one_account() {
         );
 
         // If the story has an account, `check explain`, the site and the Explorer all give it.
-        let Some((account, _)) = account::of_trace(&system, &trace) else { continue };
+        let Ending::Bad(account) = Finding::of(&trace).unwrap().ending else { continue };
         let file = folder.path().join("trace.jsonl");
         std::fs::write(&file, trace.to_text()).unwrap();
         let explained = check(&["explain", "--max-states=1", file.to_str().unwrap()]);

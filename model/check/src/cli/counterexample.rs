@@ -19,8 +19,7 @@ use super::saving::{file_name, scenario_of};
 use crate::explorer::link::StepCode;
 use crate::explorer::models::ModelSide;
 use crate::explorer::navigator::{CachingNavigator, Navigator as _, describe_recoverability};
-use crate::explorer::query::percent_encode;
-use crate::explorer::within;
+use crate::explorer::query::address_of_path;
 use crate::invariants;
 use crate::screen::{next_command, table_width, wrap};
 
@@ -117,12 +116,11 @@ pub fn next(run: &Report, row: &Row) -> String {
     let scope = run.scope();
     let Repetition { flags, record, file } = Repetition::of(run, row, &scope, path);
 
-    // The Explorer has no wrong disks, and by itself finds only what a search finds. So open a file
-    // that is already recorded, or let the Explorer search again, or else record the path first.
+    // `explore` has no flag for wrong disks, and by itself finds only what a search finds. So open a
+    // file that is already recorded, or let the Explorer search again, or else record the path.
     let is_searched = run.walks.is_none() && Property::by_id(row.id).is_some();
     let arguments = match (record, run.wrong_disks) {
-        (None, None) => format!("explore {file}"),
-        (None, Some(_)) => format!("explain {file} --verbose"),
+        (None, _) => format!("explore {file}"),
         (Some(_), None) if is_searched => format!("explore{flags}"),
         (Some(record), _) => record,
     };
@@ -135,21 +133,19 @@ pub fn follow_up_commands(run: &Report, row: &Row) -> String {
     let scope = run.scope();
     let Repetition { flags, record, file } = Repetition::of(run, row, &scope, path);
     let Invocation { check, conform, install_conform } = Invocation::current();
-    let mut text = String::new();
 
-    if run.wrong_disks.is_none() {
-        let codes: String = path.iter().map(|action| StepCode::of(*action).to_string()).collect();
-        let rules = percent_encode(&text::protocol(run));
-        // With its bounds, the link opens in any Explorer.
-        let within = within::encode(&scope.bounds_for(path).into());
-        let _ = writeln!(
-            text,
-            "  open     {check} explore{flags}\n  and then \
-             http://127.0.0.1:3000/?of={}&rules={rules}&within={within}&way={codes}&at={}",
-            scenario_of(run),
-            path.len()
-        );
-    }
+    let codes: Vec<StepCode> = path.iter().copied().map(StepCode::of).collect();
+    let property = invariants::text_of(row).unwrap_or_else(|| row.id.to_owned());
+    let violated = (row.result == Outcome::Violated).then_some(property.as_str());
+    let scope = scope.rebounded(scope.bounds_for(path));
+    let address = address_of_path(scenario_of(run), &text::protocol(run), scope, &codes, violated);
+
+    // The link has its bounds, so it opens in any Explorer. `explore` has no flag for wrong disks.
+    let flags = if run.wrong_disks.is_none() { flags.as_str() } else { "" };
+    let mut text = format!(
+        "  open     {check} explore{flags}\n  and then http://127.0.0.1:3000{address}&at={}\n",
+        path.len()
+    );
     text.extend(record.map(|arguments| format!("  record   {check} {arguments}\n")));
     text.extend(install_conform.map(|command| format!("  install  {command}\n")));
     text + &format!("  replay   {conform} replay {file}\n")

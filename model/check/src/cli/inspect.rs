@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klog_search::system::scope::Scope;
-use klog_search::text::{self, within};
+use klog_search::text;
+use klog_show::ending::Ending;
 use klog_show::export::html::report;
 use klog_show::export::{self, Format};
 use klog_show::frames::frames;
@@ -66,8 +67,7 @@ pub fn export(command: &Export) -> CommandResult {
             return Err("the folder has no traces; `check run --record` writes some".to_owned());
         }
         (traces, Format { name: "html", .. }) => {
-            let parts =
-                traces.iter().map(|(trace, file)| annotate(trace, origin(trace, file), None));
+            let parts = traces.iter().map(|(trace, file)| annotate(trace, origin(trace, file)));
             report(&parts.collect::<Vec<_>>())
         }
         ([(trace, _)], to) => export::export(trace, to),
@@ -107,23 +107,24 @@ pub fn explain(command: &Explain) -> CommandResult {
         }
     };
 
-    let Finding { title, account, gap } = Finding::of(&trace)?;
+    let Finding { title, ending, gap } = Finding::of(&trace)?;
     let header = &trace.header;
 
     // A trace without an account has only the names of its header for a title.
-    let title = match &account {
-        Some(_) => title,
-        None => format!("{} under {}", header.scenario, trace_protocol_spec(&trace)?),
+    let title = match &ending {
+        Ending::Bad(_) | Ending::Open(_) => title,
+        Ending::Good => format!("{} under {}", header.scenario, trace_protocol_spec(&trace)?),
     };
-    let mut head = wrap("", &title) + &wrap("within ", &within(&header.bounds));
+    let mut head = wrap("", &title) + &wrap("within ", &text::scope(&Scope::from(trace.as_ref())));
     if command.verbose {
         head += &wrap("", &sequence::title(&trace));
     }
 
     let narration = Narration::of(&trace);
-    let mut verdict = match &account {
-        Some(account) => account::verdict(account),
-        None => vec![narration.end().history.outcome()],
+    let mut verdict = match ending {
+        Ending::Bad(account) => account::verdict(&account),
+        Ending::Open(why) => vec![why],
+        Ending::Good => vec![narration.end().history.outcome()],
     };
     let path = StepCode::path(&trace.steps);
     verdict.push(describe_recoverability(&navigator_for(&trace)?, &path, command.max_states));
@@ -157,11 +158,9 @@ pub fn explore(command: &Explore) -> CommandResult {
     if command.trace.is_some() && !(is_default && bounds == scenario.bounds) {
         return Err("a trace sets its own scenario and protocol; remove the other options".into());
     }
-    if scenario.scope().wrong_disks.is_some() {
-        return Err("the Explorer has no wrong disks; use `check run` or `check show`".into());
-    }
 
-    let scope = scope_to_explore(&command.model, bounds);
+    let Scope { wrong_disks, elections, .. } = scenario.scope();
+    let scope = Scope { wrong_disks, elections, ..scope_to_explore(&command.model, bounds) };
     let server = Server::bind(command.address)?;
     let models = Models::new(scenario.name, scope);
     // Choose the address to print: a story, an imported trace, the home page or the scenario.
@@ -169,7 +168,13 @@ pub fn explore(command: &Explore) -> CommandResult {
         Some(file) => match super::traces::story(file) {
             Some(story) => format!("?of={story}"),
             None => match read_any(file)? {
-                AnyTrace::Model(trace) => format!("?of={}", models.import(&trace)?),
+                AnyTrace::Model(trace) => {
+                    // `read_any` has printed the notice that precedes the reason.
+                    let refused = |why: String| {
+                        format!("{}: {}", file.display(), why.lines().last().unwrap_or_default())
+                    };
+                    format!("?of={}", models.import(&trace).map_err(refused)?)
+                }
                 AnyTrace::Searched(trace) => server.open_searched(trace),
             },
         },

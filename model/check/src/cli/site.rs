@@ -36,10 +36,10 @@ pub fn site(Args { folder }: &Args) -> CommandResult {
     let mut pages = Vec::new();
     let mut answers = Vec::new();
     for (index, story) in models.stories().iter().enumerate() {
-        let trace: Trace = models.open(&story.name, &story.rules)?.record(&story.path);
+        let trace: Trace = models.open(&story.name, &story.rules)?.record(&story.path, None);
         let play = format!("Run `check explore {}`.", story.name);
         let links = links(models.stories().get(index + 1).map(AsRef::as_ref));
-        let part = AnnotatedTrace { links, ..annotate(&trace, vec![("Go on", play)], None) };
+        let part = AnnotatedTrace { links, ..annotate(&trace, vec![("Go on", play)]) };
 
         if let Some(side) = STORIES.iter().position(|name| *name == story.name) {
             answers.push(answer(side, &story.name, &part)?);
@@ -72,7 +72,7 @@ fn answer(side: usize, name: &str, part: &AnnotatedTrace<'_>) -> Result<Markup, 
         (verdict(&without_and_with_epochs()?[side], &navigator_for(part.trace)?))
         p { (rule) " " a href={ (name) ".html" } { "See every step " (title.to_lowercase()) } }
         (key_steps(part.trace))
-        @if let Some(account) = &part.account { (account.html(&html! {})) }
+        @if let Some(account) = part.ending.account() { (account.html(&html! {})) }
     })
 }
 

@@ -14,6 +14,7 @@ use klog_trace::{Header, Trace, searched};
 
 use super::exit::UsageError;
 use super::foreign::{FileKind, of_kafka};
+use crate::report::notice;
 pub use named::story;
 
 /// The folders that `cargo xtask record` writes.
@@ -38,16 +39,13 @@ pub enum AnyTrace {
 }
 
 impl AnyTrace {
-    /// Reads a file. `of_model` reads it unless it is from `conform search`.
-    pub fn parse(
-        bytes: &[u8],
-        of_model: impl FnOnce(&[u8]) -> Result<Trace, String>,
-    ) -> Result<Self, String> {
+    /// Reads a file. An error says what else it is, or where it is damaged.
+    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         // A first line that is cut off is no JSON, but still tells its format.
         if searched::Trace::is_in(bytes) || bytes.starts_with(b"{\"search\":") {
             return searched::Trace::from_bytes(bytes).map(Self::Searched);
         }
-        Ok(Self::Model(Box::new(of_model(bytes)?)))
+        Ok(Self::Model(Box::new(parse(bytes)?)))
     }
 
     fn of_model(self, path: &Path) -> Result<Trace, UsageError> {
@@ -74,7 +72,7 @@ pub fn read_any(path: &Path) -> Result<AnyTrace, UsageError> {
         let message = "a name in line 1 has control characters; record the trace again";
         return Err(format!("{}: {message}", path.display()));
     }
-    if let Err(mismatch) = klog_trace::check_header(trace) {
+    if let Some(mismatch) = notice(trace) {
         print_error(&format!("check: note: {}: {mismatch}", path.display()));
     }
     Ok(loaded)
@@ -90,7 +88,7 @@ pub fn load(path: &Path) -> Result<Trace, UsageError> {
 pub fn load_any(path: &Path) -> Result<AnyTrace, UsageError> {
     let at_path = |problem: String| format!("{}: {problem}", path.display());
     if let Some((_, bytes)) = embedded_fallback(path).find(|(file, _)| *file == relative(path)) {
-        return AnyTrace::parse(bytes, parse).map_err(at_path);
+        return AnyTrace::parse(bytes).map_err(at_path);
     }
     // Refuse a folder, whether it is on disk or among the embedded traces.
     if path.is_dir() || embedded_or_itself(path) != [path] {
@@ -98,7 +96,7 @@ pub fn load_any(path: &Path) -> Result<AnyTrace, UsageError> {
     }
 
     let loaded = match fs::read(path) {
-        Ok(bytes) => AnyTrace::parse(&bytes, parse),
+        Ok(bytes) => AnyTrace::parse(&bytes),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             named::trace(path).map(|trace| AnyTrace::Model(Box::new(trace)))
         }

@@ -23,6 +23,7 @@ pub struct Comparison {
     pub sides: [Ending; 2],
 }
 
+#[derive(Clone)]
 pub enum Difference {
     /// Every node is in the same state after every step.
     None,
@@ -36,6 +37,7 @@ pub enum Difference {
 }
 
 /// The differences between the states under the two protocols after one step.
+#[derive(Clone)]
 pub struct Parting {
     pub step: usize,
     /// What the step does under each of the two protocols.
@@ -52,7 +54,11 @@ pub struct Ending {
 
 impl Comparison {
     pub fn of(sides: [&dyn Navigator; 2], path: &[StepCode]) -> Self {
-        let difference = Difference::of(sides, path);
+        Self::with(Difference::of(sides, path), sides, path)
+    }
+
+    /// Like [`Self::of`], if the difference is known already.
+    pub fn with(difference: Difference, sides: [&dyn Navigator; 2], path: &[StepCode]) -> Self {
         Self { difference, sides: sides.map(|side| Ending::of(side, path)) }
     }
 
@@ -114,6 +120,15 @@ fn whereabouts(history: &History, value: u8) -> Option<String> {
 }
 
 impl Difference {
+    /// The last step that it mentions. Every longer part of the same path has the same difference.
+    pub fn last_step(&self) -> usize {
+        match self {
+            Self::None => 0,
+            Self::Internal { step, .. } => *step,
+            Self::Records(partings) => partings.last().map_or(0, |parting| parting.step),
+        }
+    }
+
     pub fn of(sides: [&dyn Navigator; 2], path: &[StepCode]) -> Self {
         let [ours, theirs] = sides.map(|side| side.states(path));
         let differs = |step: &usize| {

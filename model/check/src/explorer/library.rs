@@ -2,10 +2,12 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use klog_search::system::scope::Scope;
 use klog_trace::Trace;
 
 use super::link::StepCode;
 use super::navigator::{CachingNavigator, Navigator, Side};
+use crate::account::conclusion::Violated;
 use crate::stories::Gap;
 
 /// The content that the Explorer serves. Errors are messages for the user.
@@ -22,8 +24,11 @@ pub trait Library: Send + Sync {
     /// The story or imported trace with this name.
     fn story(&self, name: &str) -> Option<Arc<Story>>;
 
-    /// Imports a trace and returns the name to open it by. Fails if its protocol is unknown.
+    /// Imports a trace and returns the name to open it by. Fails unless the model repeats it.
     fn import(&self, trace: &Trace) -> Result<String, String>;
+
+    /// Returns what a scenario, story or imported trace allows, under any protocol.
+    fn scope(&self, scenario: &str) -> Result<Scope, String>;
 
     /// Opens a scenario, story or imported trace under the protocol `rules`.
     fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String>;
@@ -55,6 +60,10 @@ pub struct Story {
     pub focus: Option<&'static str>,
     pub intro: Option<String>,
     pub moral: Option<String>,
+    /// What the header of an imported trace says that it violates.
+    pub violated: Option<Violated>,
+    /// Why an imported trace is not to be trusted, if there is a reason.
+    pub notice: Option<String>,
 }
 
 impl Story {

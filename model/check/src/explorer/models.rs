@@ -9,21 +9,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use klog_model::fault::Fault;
 use klog_model::{ABOUT_PLAIN, FORMER_RULES, FULL_KLOG, KLOG, LADDER, PLAIN, Protocol};
 use klog_search::record::{Purpose, record, start_of, step_of};
-use klog_search::scenario::scenarios;
+use klog_search::scenario::{scenarios, with_wrong_disks};
 use klog_search::system::System;
 use klog_search::system::network;
 use klog_search::system::scope::Scope;
-use klog_search::text::any_failures;
+use klog_search::text;
 use klog_trace::bounds::Bounds;
-use klog_trace::trace::{Header, Start};
+use klog_trace::property::{Reason, violations};
+use klog_trace::trace::Start;
 use klog_trace::{Action, Connection, Envelope, MetadataVersion, Step, Trace};
 
 use super::library::{Item, Library, NavigatorCache, Story};
 use super::link::StepCode;
-use super::navigator::{CachingNavigator, Navigator, Side};
+use super::navigator::{CachingNavigator, Navigator, Side, departure};
 use super::{free, within};
+use crate::account::conclusion::Violated;
 use crate::config::{self, finding};
 use crate::names;
+use crate::report::{Finding, notice};
 use crate::stories::{StoryBounds, StoryFile, stories};
 
 /// A protocol within the bounds of a scenario.
@@ -37,8 +40,12 @@ impl ModelSide {
     /// Creates the model. `rules` is a protocol with optional faults, such as
     /// `klog+truncate-to-hw`.
     pub fn new(rules: &str, scenario: &str, scope: impl Into<Scope>) -> Result<Self, String> {
-        let system = System::new(names::protocol(rules)?, scope.into());
-        Ok(Self { name: protocol_spec(&system.protocol), scenario: scenario.into(), system })
+        Ok(Self::of(names::protocol(rules)?, scenario, scope.into()))
+    }
+
+    pub fn of(protocol: Protocol, scenario: &str, scope: Scope) -> Self {
+        let system = System::new(protocol, scope);
+        Self { name: protocol_spec(&system.protocol), scenario: scenario.into(), system }
     }
 }
 
@@ -89,6 +96,10 @@ impl Side for ModelSide {
             .collect()
     }
 
+    fn violation(&self, row: &Vec<u32>) -> Option<(&'static str, Reason)> {
+        violations(&self.system.view(&self.system.state(row))).next()
+    }
+
     fn record(&self, path: &[Action], property: &str, verdict: &str) -> Trace {
         record(&self.system, path, &Purpose { scenario: &self.scenario, property, verdict })
     }
@@ -97,9 +108,7 @@ impl Side for ModelSide {
 /// The model's [`Library`]: every scenario and story, under every protocol and fault.
 pub struct Models {
     scenarios: Vec<Item>,
-    bounds: BTreeMap<String, Bounds>,
-    /// The limit on all failures together in the first scenario.
-    failures: Option<u8>,
+    scopes: BTreeMap<String, Scope>,
     rules: Vec<Item>,
     stories: Vec<Arc<Story>>,
     imports: Mutex<Vec<Import>>,
@@ -110,7 +119,7 @@ pub struct Models {
 struct Import {
     story: Arc<Story>,
     scenario: String,
-    bounds: Bounds,
+    scope: Scope,
 }
 
 pub(super) const IMPORT_PREFIX: &str = "trace-";
@@ -122,39 +131,41 @@ impl Models {
     /// Creates the library with `scenario` as its default scenario. `first` replaces that
     /// scenario's bounds.
     pub fn new(scenario: &str, first: impl Into<Scope>) -> Self {
-        let Scope { bounds: first, failures, .. } = first.into();
+        let first: Scope = first.into();
         let mut menu = scenarios();
-        menu.extend(names::scenario(scenario).ok().filter(|named| named.name == names::CUSTOM));
+        let is_listed = menu.iter().any(|listed| listed.name == scenario);
+        menu.extend(names::scenario(scenario).ok().filter(|_| !is_listed));
         // The default scenario comes first.
         menu.sort_by_key(|other| other.name != scenario);
 
-        let mut bounds: BTreeMap<String, Bounds> =
-            menu.iter().map(|known| (known.name.to_owned(), known.bounds.clone())).collect();
+        let unlisted = with_wrong_disks();
+        let named = menu.iter().chain(&unlisted);
+        let mut scopes: BTreeMap<String, Scope> =
+            named.map(|known| (known.name.to_owned(), known.scope())).collect();
         let mut guided = Vec::new();
         for file in stories() {
-            let story_bounds = match &file.bounds {
-                StoryBounds::Bounds(own) => Bounds::clone(own),
-                StoryBounds::Scenario(name) => bounds[name].clone(),
+            let scope = match &file.bounds {
+                StoryBounds::Bounds(own) => Bounds::clone(own).into(),
+                StoryBounds::Scenario(name) => scopes[name].clone(),
             };
-            bounds.insert(file.name.to_owned(), story_bounds);
+            scopes.insert(file.name.to_owned(), scope);
             guided.push(Arc::new(guided_story(file)));
         }
-        // Override the scenario's bounds only now, so that the stories above copy its original
-        // bounds.
-        bounds.insert(scenario.to_owned(), first);
-        bounds.insert(free::SCENARIO.to_owned(), free::bounds());
 
         let mut scenarios: Vec<_> =
             menu.iter().map(|known| item(known.name, known.sentence)).collect();
         scenarios.push(item(free::SCENARIO, free::SENTENCE));
-        if let Some(total) = failures {
-            scenarios[0].sentence = any_failures(total);
+        if scenario == names::CUSTOM || scopes.get(scenario) != Some(&first) {
+            scenarios[0].sentence = text::scope(&first);
         }
+        // Override the scenario's bounds only now, so that the stories above copy its original
+        // bounds.
+        scopes.insert(scenario.to_owned(), first);
+        scopes.insert(free::SCENARIO.to_owned(), free::bounds().into());
 
         Self {
             scenarios,
-            bounds,
-            failures,
+            scopes,
             rules: protocol_menu(),
             stories: guided,
             imports: Mutex::default(),
@@ -166,33 +177,6 @@ impl Models {
     fn imported<T>(&self, name: &str, read: impl Fn(&Import) -> T) -> Option<T> {
         let imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
         imports.iter().find(|import| import.story.name == name).map(read)
-    }
-
-    /// Returns what a scenario, story or imported trace allows.
-    pub fn scope(&self, scenario: &str) -> Result<Scope, String> {
-        if let Some(bounds) = scenario.strip_prefix(within::PREFIX) {
-            return within::decode(bounds);
-        }
-        let failures = self.failures.filter(|_| self.scenarios[0].name == scenario);
-        Ok(Scope::new(self.bounds(scenario)?, failures))
-    }
-
-    fn bounds(&self, scenario: &str) -> Result<Bounds, String> {
-        if let Some(bounds) = self.bounds.get(scenario) {
-            return Ok(bounds.clone());
-        }
-        if let Some((settings, failures)) = config::scenario(scenario) {
-            return Ok(failures.bounds(settings));
-        }
-        if let Some(bounds) = self.imported(scenario, |import| import.bounds.clone()) {
-            return Ok(bounds);
-        }
-
-        if scenario.starts_with(IMPORT_PREFIX) {
-            Err(format!("`{scenario}` is no longer loaded; open its file again"))
-        } else {
-            Err(format!("unknown scenario `{scenario}`; see `check list scenarios`"))
-        }
     }
 }
 
@@ -229,6 +213,8 @@ fn guided_story(file: StoryFile) -> Story {
         focus,
         intro,
         moral,
+        violated: None,
+        notice: None,
     }
 }
 
@@ -251,7 +237,15 @@ impl Library for Models {
     }
 
     fn import(&self, trace: &Trace) -> Result<String, String> {
-        let rules = trace_protocol_spec(trace)?;
+        let navigator = navigator_for(trace)?;
+        let notice = notice(trace);
+        if let Some(why) = departure(&navigator, trace) {
+            let refusal = format!("{why}; `check explain` shows the steps as they are recorded");
+            return Err(notice.into_iter().chain([refusal]).collect::<Vec<_>>().join("\n"));
+        }
+
+        let rules = navigator.name().to_owned();
+        let scope = within::portable(trace.into(), &rules);
         let name = format!("{IMPORT_PREFIX}{}", trace.fingerprint());
         let compare_with = match rules.as_str() {
             KLOG | PLAIN => "kafka-0.10",
@@ -260,8 +254,10 @@ impl Library for Models {
         };
         let story = Story {
             name: name.clone(),
-            title: klog_show::sequence::title(trace),
+            title: Finding::of(trace)?.title,
             compare_with: compare_with.to_owned(),
+            violated: Violated::in_header(trace, &rules),
+            notice,
             rules,
             path: StepCode::path(&trace.steps),
             captions: Vec::new(),
@@ -276,9 +272,30 @@ impl Library for Models {
         if imports.len() == MAX_IMPORTS {
             imports.remove(0);
         }
-        let Header { scenario, bounds, .. } = trace.header.clone();
-        imports.push(Import { story: Arc::new(story), scenario, bounds });
+        let scenario = trace.header.scenario.clone();
+        imports.push(Import { story: Arc::new(story), scenario, scope });
         Ok(name)
+    }
+
+    fn scope(&self, scenario: &str) -> Result<Scope, String> {
+        if let Some(bounds) = scenario.strip_prefix(within::PREFIX) {
+            return within::decode(bounds);
+        }
+        if let Some(scope) = self.scopes.get(scenario) {
+            return Ok(scope.clone());
+        }
+        if let Some((settings, failures)) = config::scenario(scenario) {
+            return Ok(failures.bounds(settings).into());
+        }
+        if let Some(scope) = self.imported(scenario, |import| import.scope.clone()) {
+            return Ok(scope);
+        }
+
+        if scenario.starts_with(IMPORT_PREFIX) {
+            Err(format!("`{scenario}` is no longer loaded; open its file again"))
+        } else {
+            Err(format!("unknown scenario `{scenario}`; see `check list scenarios`"))
+        }
     }
 
     fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String> {

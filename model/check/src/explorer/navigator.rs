@@ -11,11 +11,12 @@ use klog_search::system::budgets::Budgets;
 use klog_search::system::scope::Scope;
 use klog_show::history::History;
 use klog_show::incident::Incident;
+use klog_show::lanes::lanes_text;
 use klog_show::narrator::Narration;
 use klog_show::scene::Scene;
 use klog_trace::bounds::Bounds;
 use klog_trace::property::{Property, Reason, violations};
-use klog_trace::trace::Start;
+use klog_trace::trace::{Start, verdict};
 use klog_trace::witness::{Transition, Witness};
 use klog_trace::{Action, ClusterView, Connection, Envelope, RuleSet, Step, Trace, World as _};
 
@@ -71,6 +72,11 @@ pub trait Side: Send + Sync {
     /// Returns the messages in flight, oldest first on each connection.
     fn in_flight(&self, state: &Self::State) -> Vec<(Connection, Envelope)>;
 
+    /// Returns a violation that only the rules can tell, such as one in what consumers may read.
+    fn violation(&self, _state: &Self::State) -> Option<(&'static str, Reason)> {
+        None
+    }
+
     /// Records the path as a trace, with this property and verdict in its header.
     fn record(&self, path: &[Action], property: &str, verdict: &str) -> Trace;
 }
@@ -80,17 +86,29 @@ pub trait Navigator: Send + Sync {
     /// See [`Side::name`].
     fn name(&self) -> &str;
 
-    /// See [`Side::bounds`].
-    fn bounds(&self) -> &Bounds;
+    /// See [`Side::system`].
+    fn system(&self) -> &System;
+
+    fn bounds(&self) -> &Bounds {
+        &self.system().bounds
+    }
 
     /// The bounds, with the limit on all failures together.
-    fn scope(&self) -> Scope;
+    fn scope(&self) -> Scope {
+        self.system().scope()
+    }
 
     /// The rules that are in force.
-    fn rule_set(&self) -> RuleSet;
+    fn rule_set(&self) -> RuleSet {
+        self.system().rule_set()
+    }
 
-    /// The protocol of [`Side::system`].
-    fn protocol(&self) -> &Protocol;
+    fn protocol(&self) -> &Protocol {
+        &self.system().protocol
+    }
+
+    /// Returns the actions of the path, without the skipped ones.
+    fn actions(&self, path: &[StepCode]) -> Vec<Action>;
 
     /// Returns what the rules read in the last step of the path.
     fn readings(&self, path: &[StepCode]) -> Readings;
@@ -135,8 +153,9 @@ pub trait Navigator: Send + Sync {
         key: &dyn Fn(&ClusterView) -> Vec<String>,
     ) -> StateMap;
 
-    /// Records the path as a trace.
-    fn record(&self, path: &[StepCode]) -> Trace;
+    /// Records the path as a trace. Its header names `violated`, or else an invariant that one of
+    /// the states violates.
+    fn record(&self, path: &[StepCode], violated: Option<&str>) -> Trace;
 }
 
 /// The state at the end of a path, with the last steps that led to it.
@@ -153,6 +172,16 @@ pub struct Position {
     pub first_skipped: Option<usize>,
     /// How much of each budget is left after the path.
     pub left: Budgets,
+    /// The violation in the last state of the path that has one.
+    pub violation: Option<Violation>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Violation {
+    /// The number of the step after which the invariant is false.
+    pub step: usize,
+    pub property: Property,
+    pub reason: Reason,
 }
 
 impl Position {
@@ -207,6 +236,7 @@ struct PathNode<T> {
     depth: usize,
     first_skipped: Option<usize>,
     left: Budgets,
+    violation: Option<Violation>,
     /// The witnesses seen along the path.
     witnesses: BTreeSet<Witness>,
     history: History,
@@ -284,6 +314,7 @@ impl<S: Side> CachingNavigator<S> {
             depth: 0,
             first_skipped: None,
             left: Budgets::within(&self.scope()),
+            violation: None,
             witnesses: BTreeSet::new(),
             history: History::default(),
             blames: Mutex::default(),
@@ -316,12 +347,19 @@ impl<S: Side> CachingNavigator<S> {
         witnesses.extend(witnessed(&before.view, &view, &step));
         let history = before.history.after(&before.view, &step, &view);
 
+        let violated = self.side.violation(&state).or_else(|| violations(&view).next());
+        let violation = violated.map(|(id, reason)| {
+            let property = Property::by_id(id).expect("the id of an invariant");
+            Violation { step: depth, property, reason }
+        });
+
         PathNode {
             state,
             view,
             depth,
             first_skipped: before.first_skipped,
             left,
+            violation: violation.or(before.violation),
             witnesses,
             history,
             blames: Mutex::default(),
@@ -331,12 +369,18 @@ impl<S: Side> CachingNavigator<S> {
 
     fn skip(before: Arc<PathNode<S::State>>, code: StepCode) -> PathNode<S::State> {
         let depth = before.depth + 1;
+        // The state stays, and so does what it violates.
+        let violation = before.violation.map(|violation| match violation.step {
+            step if step == before.depth => Violation { step: depth, ..violation },
+            _ => violation,
+        });
         PathNode {
             state: before.state.clone(),
             view: before.view.clone(),
             depth,
             first_skipped: before.first_skipped.or(Some(depth)),
             left: before.left,
+            violation,
             witnesses: before.witnesses.clone(),
             history: before.history.clone(),
             blames: Mutex::default(),
@@ -350,20 +394,12 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         self.side.name()
     }
 
-    fn bounds(&self) -> &Bounds {
-        self.side.bounds()
+    fn system(&self) -> &System {
+        self.side.system()
     }
 
-    fn scope(&self) -> Scope {
-        self.side.system().scope()
-    }
-
-    fn rule_set(&self) -> RuleSet {
-        self.side.system().rule_set()
-    }
-
-    fn protocol(&self) -> &Protocol {
-        &self.side.system().protocol
+    fn actions(&self, path: &[StepCode]) -> Vec<Action> {
+        self.node(path).actions()
     }
 
     fn readings(&self, path: &[StepCode]) -> Readings {
@@ -393,6 +429,7 @@ impl<S: Side> Navigator for CachingNavigator<S> {
             before: first.view.clone(),
             first_skipped: node.first_skipped,
             left: node.left,
+            violation: node.violation,
         }
     }
 
@@ -498,12 +535,20 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         map(&self.side, (&node.state, &node.view), max_states, key)
     }
 
-    fn record(&self, path: &[StepCode]) -> Trace {
+    fn record(&self, path: &[StepCode], violated: Option<&str>) -> Trace {
         let node = self.node(path);
         let actions = node.actions();
-        match violations(&node.view).next() {
-            Some((id, _)) => self.side.record(&actions, id, "violated"),
-            None => self.side.record(&actions, Property::CommittedSurvives.id(), "holds"),
+        if let Some(property) = violated {
+            return self.side.record(&actions, property, "violated");
+        }
+
+        // A header is checked against the recorded states, which lack what only the rules can tell.
+        let holding = self.side.record(&actions, Property::CommittedSurvives.id(), "holds");
+        let last = node.violation.map(|violation| violation.property);
+        let mut candidates = last.into_iter().chain([Property::CommittedSurvives]);
+        match candidates.find(|property| verdict(&holding, *property) == "violated") {
+            Some(property) => self.side.record(&actions, property.id(), "violated"),
+            None => holding,
         }
     }
 }
@@ -524,6 +569,27 @@ fn witnessed(
 pub fn new_violations(before: &ClusterView, after: &ClusterView) -> Vec<(&'static str, Reason)> {
     let known: Vec<&str> = violations(before).map(|(id, _)| id).collect();
     violations(after).filter(|(id, _)| !known.contains(id)).collect()
+}
+
+/// Says in which step the navigator first does something else than a trace has recorded.
+pub fn departure(navigator: &dyn Navigator, trace: &Trace) -> Option<String> {
+    let name = navigator.name();
+    let path = StepCode::path(&trace.steps);
+    // The traces of earlier releases lack some newer fields, so compare what a page shows.
+    let is_same = |(recorded, replayed): (Scene, ClusterView)| {
+        lanes_text(&recorded.view) == lanes_text(&replayed)
+    };
+    let differing =
+        Scene::along(trace).zip(navigator.states(&path)).position(|pair| !is_same(pair));
+
+    let skipped = navigator.follow(&path, 0).first_skipped;
+    match [differing, skipped].into_iter().flatten().min()? {
+        0 => Some(format!("the start is not that of {name} within the trace's bounds")),
+        step if skipped == Some(step) => {
+            Some(format!("step {step} is not possible under {name} within the trace's bounds"))
+        }
+        step => Some(format!("step {step} has another outcome under {name} than the recorded one")),
+    }
 }
 
 /// Says in one sentence after which step the partition cannot recover, or why that is unknown.

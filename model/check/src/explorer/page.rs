@@ -13,6 +13,7 @@ mod next;
 mod outcome;
 pub mod question;
 mod rule;
+pub mod saved;
 pub mod searched;
 mod sides;
 mod tools;
@@ -30,6 +31,7 @@ use klog_show::workbench::{self, Player};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::CODE;
+use super::comparison::Comparison;
 use super::library::Library;
 use super::navigator::{Position, Successor};
 use super::query::{PageState, Query, percent_encode};
@@ -92,7 +94,10 @@ pub fn fragment(page: &PageState) -> Markup {
     let narration = page.navigator.narration(&page.path[..listed], LISTED_STEPS);
 
     let picture = brokers::picture(page, &here, &next);
-    let sides = page.with.as_ref().map(|with| sides::sides(page, with.as_ref(), &picture));
+    let sides = page.with.as_deref().map(|other| {
+        let comparison = Comparison::of([page.navigator.as_ref(), other], page.here());
+        sides::sides(page, other, &comparison, page.at, &picture)
+    });
     let player = Player {
         at: page.at,
         steps: page.path.len(),
@@ -101,7 +106,8 @@ pub fn fragment(page: &PageState) -> Markup {
     };
 
     html! {
-        main data-address=(page.address()) data-title=(page.title()) data-play[page.plays] {
+        main data-address=(page.address()) data-title=(page.title()) data-heading=(page.heading)
+            data-play[page.plays] {
             form.bench.compared[page.with.is_some()] action="/" {
                 // Pressing Enter in a text field triggers the form's first button.
                 button hidden {}
@@ -118,7 +124,14 @@ pub fn fragment(page: &PageState) -> Markup {
                     div.panel {
                         (notices(page, &here))
                         div { @if page.is_free_play() { (free::controls(page, &here, &next)) } }
-                        div { @if let Some(sides) = &sides { (sides.explanation) } }
+                        div {
+                            @if let Some(sides) = &sides {
+                                p.divergence {
+                                    (sides.explanation)
+                                    button.link name="compare" value="off" { "Stop comparing" }
+                                }
+                            }
+                        }
                         div { (outcome::outcome(page, &here.scene)) }
                         (rule::editor(page))
                         div { (rule::other_changes(page)) }
@@ -141,12 +154,6 @@ fn caption_area(
     next: &[Successor],
     narration: &Narration,
 ) -> Markup {
-    let sentence = narration.step(page.at).map(|narrated| &narrated.sentence);
-    let text = match sentence {
-        Some(sentence) => sentence.complete(),
-        None if page.at == 0 => workbench::opening(&here.scene.view),
-        None => "This step is not possible under these rules, and is skipped.".to_owned(),
-    };
     let note = page.followed_story().and_then(|story| story.note(page.at));
     let offers_comparison = !page.path.is_empty() && page.with.is_none() && !page.is_free_play();
 
@@ -157,7 +164,7 @@ fn caption_area(
                 " · under " b { (page.rules) }
                 @if offers_comparison { " " (compare_button(&page.compare_with)) }
             }
-            (workbench::caption(&text, sentence.and_then(|sentence| sentence.turn), note))
+            (workbench::caption_of(narration, page.at, note))
             (rule::replayed(page))
             @if page.is_free_play() { (free::hint(page, here, next)) }
         }
@@ -180,7 +187,9 @@ fn compare_button(other: &str) -> Markup {
 
 /// A phone has room for the account of a loss only if it shows nothing but the logs above it.
 fn logs_beside_account(page: &PageState, scene: &Scene) -> Markup {
-    if page.with.is_some() || page.is_free_play() || page.incidents(scene).is_empty() {
+    let is_finished = page.follows_whole_story() || page.violated.is_some();
+    let has_account = !scene.history.incidents().is_empty() || page.has_ended() && is_finished;
+    if page.with.is_some() || page.is_free_play() || !has_account {
         return html! {};
     }
     let options =
@@ -207,7 +216,7 @@ fn main_button(page: &PageState, end: &History) -> Markup {
     let steps = page.path.len();
     let has_ended = page.followed_story().is_some_and(|story| story.path.len() == page.at);
     let incident = end.incidents().first().map(|(_, incident)| *incident);
-    let follows_story = page.story.as_ref().is_some_and(|story| story.path == page.path);
+    let follows_story = page.follows_whole_story() || page.violated.is_some();
 
     html! {
         @if page.is_free_play() {
@@ -239,6 +248,7 @@ fn notices(page: &PageState, here: &Position) -> Markup {
 
     html! {
         div.notices {
+            @if let Some(notice) = page.notice() { p.warning { (with_code(&notice)) } }
             @if let Some(note) = &page.note { pre.warning { (note) } }
             @if page.is_exhausted && !is_correct {
                 p {

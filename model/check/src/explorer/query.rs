@@ -4,18 +4,18 @@
 //! `take` or `find`. [`PageState::resolve`] opens the protocols and applies the commands.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use klog_model::{KLOG, PLAIN};
+use klog_search::system::scope::Scope;
 use klog_search::text::{self, thousands};
-use klog_show::incident::Incident;
 use klog_show::predicate::{Predicate, Watch};
 use klog_show::scene::Scene;
+use klog_show::text::capitalized;
 use klog_trace::World as _;
 use klog_trace::action::Node;
 use klog_trace::bounds::Interleaving;
 use klog_trace::property::Property::CommittedSurvives;
-use klog_trace::property::violations;
 use klog_trace::usage::spelled;
 use levelwise::panic_message;
 use maud::{Markup, html};
@@ -30,10 +30,10 @@ use super::navigator::Navigator;
 use super::search::{SearchResult, cancellation};
 use super::verdict::{Progress, Verdict, judge};
 use super::{CODE, PLAIN_CODE, edit, within};
+use crate::account::conclusion::{Conclusion, Violated};
 use crate::rule::Mistake;
 use crate::rule::forms::Form;
 use crate::rule::reductions::{may_hide_states, reads_hidden_field};
-use crate::stories::Gap;
 use crate::sweep::DEFAULT_SCENARIO;
 use crate::{config, given, names, refusal};
 
@@ -89,6 +89,9 @@ pub struct Query {
     /// The rest of the path, as step codes.
     #[serde(rename = "way")]
     pub path: Option<String>,
+    /// What a search has found this path to violate, and under which protocol if not `rules`.
+    pub violates: Option<String>,
+    pub under: Option<String>,
     /// The current position on the path, in steps.
     pub at: Option<usize>,
     /// The slider's position; overrides `at`.
@@ -135,6 +138,10 @@ pub struct Query {
 pub struct PageState {
     /// The scenario, story or imported trace.
     pub of: String,
+    /// What `of` allows.
+    pub scope: Scope,
+    /// Describes the story, the trace, the scenario or the configuration.
+    pub heading: String,
     pub story: Option<Arc<Story>>,
     pub next_story: Option<Arc<Story>>,
     pub rules: String,
@@ -150,6 +157,8 @@ pub struct PageState {
     /// The protocol that the compare button offers.
     pub compare_with: String,
     pub path: Vec<StepCode>,
+    pub violated: Option<Violated>,
+    conclusion: OnceLock<Conclusion>,
     /// The current position on the path, in steps.
     pub at: usize,
     pub obstacles: Obstacles,
@@ -312,9 +321,10 @@ impl PageState {
             library,
             &Query {
                 of: Some(found.scenario),
-                within: Some(within::encode(&found.scope)),
+                within: Some(within::encode(&within::portable(found.scope, &start.rules))),
                 rules: Some(start.rules),
                 path: Some(StepCode::encode(&found.path)),
+                violates: found.violated,
                 at: Some(found.path.len()),
                 play: query.play.filter(|_| is_loss),
                 ..Query::default()
@@ -350,10 +360,16 @@ impl PageState {
         };
 
         // A leader of klog begins with a step of its own, which only a path of klog has. So if the
-        // story or the other side has another protocol, replay under `plain-isr` instead.
-        let sources = [Some(rules), with, story.as_ref().map(|story| story.rules.as_str())];
+        // story or the other side has another protocol, replay under `plain-isr` instead, unless
+        // that would change what the path shows.
+        let of_story = story.as_ref().map(|story| story.rules.as_str());
+        let sources = [Some(rules), with, of_story];
         let is_klog = sources.into_iter().flatten().all(|rules| [KLOG, CODE].contains(&rules));
-        let rules = if is_klog { rules } else { made_plain(rules) };
+        let follows = |rules| {
+            library.open(of, rules).is_ok_and(|side| side.follow(&path, 0).first_skipped.is_none())
+        };
+        let stays = is_klog || of_story == Some(rules) || follows(rules) && !follows(PLAIN);
+        let rules = if stays { rules } else { made_plain(rules) };
 
         let unedited = library.open(of, rules)?;
         // The protocol before an earlier edit, which the link carries along.
@@ -361,6 +377,7 @@ impl PageState {
         // The rule that this request replaces, if it replaces one.
         let edit = Edit::of(query);
         let edited = edit.as_ref().map(|edit| edit.open(library, of, rules, &path));
+        let violated = violated(query, story.as_deref(), &path, unedited.name());
         // An edit that changes the protocol makes the unedited one the page's `was`.
         let (navigator, was, refused) = match edited {
             Some(Ok(edited)) if edited.name() != unedited.name() => (edited, Some(unedited), None),
@@ -389,6 +406,8 @@ impl PageState {
         let mut later_stories = library.stories().iter().skip_while(|story| story.name != *of);
         let mut page = Self {
             of: of.clone(),
+            scope: library.scope(of)?,
+            heading: String::new(),
             story,
             next_story: later_stories.nth(1).cloned(),
             rules,
@@ -400,6 +419,8 @@ impl PageState {
             compare_with,
             at: query.to.or(query.at).unwrap_or(0).min(path.len()),
             path,
+            violated,
+            conclusion: OnceLock::new(),
             obstacles: Obstacles::default(),
             search_text: String::new(),
             refused,
@@ -413,10 +434,12 @@ impl PageState {
             is_stale_link: false,
         };
         page.apply(query)?;
+        page.heading = page.describe(library);
         Ok(page)
     }
 
     fn apply(&mut self, query: &Query) -> Result<(), String> {
+        let given = self.violated.is_some().then(|| self.path.clone());
         self.take(query)?;
         self.run(query);
         // If the custom rule was rejected, a search without it would be misleading.
@@ -425,6 +448,9 @@ impl PageState {
         }
         self.find(query);
         self.watch(query);
+        if given.is_some_and(|given| given != self.path) {
+            self.violated = None;
+        }
 
         self.plays = query.play.is_some() && self.note.is_none() && !self.path.is_empty();
         if self.plays {
@@ -500,8 +526,12 @@ impl PageState {
         match non_empty(query.go.as_ref()) {
             None => {}
             Some("failing") => {
-                let states = self.navigator.states(&self.path);
-                match states.iter().position(|view| violations(view).next().is_some()) {
+                let has_failed =
+                    |at: &usize| self.navigator.follow(&self.path[..*at], 0).violation.is_some();
+                let positions: Vec<usize> = (0..=self.path.len()).collect();
+                let first = positions.get(positions.partition_point(|at| !has_failed(at)));
+                let at_the_end = || self.conclusion_of(self.navigator.as_ref()).confirmed;
+                match first.copied().or_else(|| at_the_end().map(|_| self.path.len())) {
                     Some(failing) => self.at = failing,
                     None => self.note = Some("no property is violated on this path".to_owned()),
                 }
@@ -680,30 +710,45 @@ impl PageState {
         (story.rules == self.rules && story.path.starts_with(self.here())).then_some(story)
     }
 
-    /// Returns the losses and divergences of the current state, most severe first. At the end of a
-    /// story about a stalled commit, the list includes that stall.
-    pub fn incidents(&self, scene: &Scene) -> Vec<(usize, Incident)> {
-        let ended = self.followed_story().filter(|story| story.path.len() == self.at);
-        let stalls = ended.and_then(|story| story.gap.as_ref()).is_some_and(Gap::is_stall);
-        let mut incidents = scene.history.incidents();
-        if stalls {
-            for record in scene.history.records() {
-                if record.committed.is_none() {
-                    incidents.push((self.at, Incident::Stalled { value: record.value }));
-                }
-            }
-        }
-        incidents
+    /// Says how the whole path ends.
+    pub fn conclusion(&self) -> &Conclusion {
+        self.conclusion.get_or_init(|| self.conclusion_of(self.navigator.as_ref()))
     }
 
-    /// Describes the open story, scenario or configuration.
-    pub fn heading(&self, library: &dyn Library) -> String {
+    /// Says how the whole path ends under some protocol.
+    pub fn conclusion_of(&self, navigator: &dyn Navigator) -> Conclusion {
+        Conclusion::of(navigator, &self.path, self.violated.as_ref())
+    }
+
+    /// Whether the page is at the end of a story or of some steps. Free play has no end.
+    pub fn has_ended(&self) -> bool {
+        let has_steps = self.at > 0 || self.follows_whole_story();
+        has_steps && self.at == self.path.len() && !self.is_free_play()
+    }
+
+    /// Whether the path is exactly that of the story or the imported trace.
+    pub fn follows_whole_story(&self) -> bool {
+        self.story.as_ref().is_some_and(|story| story.path == self.path)
+    }
+
+    /// Says why the imported trace is not to be trusted, if there is a reason.
+    pub fn notice(&self) -> Option<String> {
+        Some(capitalized(self.story.as_ref()?.notice.as_ref()?) + ".")
+    }
+
+    fn describe(&self, library: &dyn Library) -> String {
+        // The title of a trace says how it ends, which other steps or rules need not bear out.
+        let story = self.story.as_ref().filter(|story| {
+            !story.captions.is_empty() || story.rules == self.rules && story.path == self.path
+        });
+        // Flags can give a scenario other bounds than its name stands for.
         let scenario = library.scenarios().iter().find(|item| item.name == self.of);
-        match (&self.story, scenario, config::scenario(&self.of)) {
+        let bounds = text::scope(&self.scope);
+        match (story, scenario.filter(|item| item.sentence != bounds), config::scenario(&self.of)) {
             (Some(story), ..) => story.title.clone(),
             (_, Some(item), _) => format!("{}: {}", item.name, item.sentence),
             (_, _, Some((settings, set))) => format!("{set}, with {settings}"),
-            _ => text::scope(&self.navigator.scope()),
+            _ => bounds,
         }
     }
 
@@ -737,8 +782,11 @@ impl PageState {
             || [config::PREFIX, within::PREFIX].iter().any(|prefix| self.of.starts_with(prefix));
 
         let Obstacles { paused, cut } = &self.obstacles;
+        let violated = self.violated.clone();
         let optional = [
-            ("within", (!has_own_bounds).then(|| within::encode(&self.navigator.scope()))),
+            ("within", (!has_own_bounds).then(|| within::encode(&self.scope))),
+            ("violates", violated.as_ref().map(|violated| violated.property.clone())),
+            ("under", violated.map(|violated| violated.rules).filter(|rules| *rules != self.rules)),
             ("own", (from_story > 0).then(|| from_story.to_string())),
             ("with", self.with.as_ref().map(|with| with.name().to_owned())),
             ("was", self.was.as_ref().map(|was| was.name().to_owned())),
@@ -776,13 +824,26 @@ fn scenario(library: &dyn Library, query: &Query) -> Result<String, String> {
     let named = respelled(library, non_empty(query.of.as_ref()).unwrap_or(DEFAULT_STORY));
     let Some(bounds) = non_empty(query.within.as_ref()) else { return named.map(str::to_owned) };
 
-    let has_those_bounds = |of: &&str| {
-        library.open(of, PLAIN).is_ok_and(|opened| within::encode(&opened.scope()) == bounds)
-    };
+    let has_those_bounds =
+        |of: &&str| library.scope(of).is_ok_and(|scope| within::encode(&scope) == bounds);
     match named.ok().filter(has_those_bounds) {
         Some(name) => Ok(name.to_owned()),
         None => Ok(format!("{}{bounds}", within::PREFIX)),
     }
+}
+
+/// Returns what the query's path is known to violate. `rules` is the protocol before any edit.
+fn violated(
+    query: &Query,
+    story: Option<&Story>,
+    path: &[StepCode],
+    rules: &str,
+) -> Option<Violated> {
+    let in_link = non_empty(query.violates.as_ref()).map(|property| Violated {
+        property: property.to_owned(),
+        rules: non_empty(query.under.as_ref()).unwrap_or(rules).to_owned(),
+    });
+    in_link.or_else(|| story.filter(|story| story.path == path)?.violated.clone())
 }
 
 /// Returns the pauses and cuts of free play, after the one that the query toggles.
@@ -841,6 +902,25 @@ fn path(query: &Query, story: Option<&Story>) -> Result<Vec<StepCode>, String> {
     let from_story =
         story.get(..from_story).ok_or("the link is for a longer trace; open its file")?;
     Ok([from_story, &StepCode::parse(path)?].concat())
+}
+
+/// Returns the address, for any Explorer, of a path that a search has found.
+pub fn address_of_path(
+    scenario: &str,
+    rules: &str,
+    scope: Scope,
+    path: &[StepCode],
+    violated: Option<&str>,
+) -> String {
+    let violates = violated.map(|property| format!("&violates={}", percent_encode(property)));
+    format!(
+        "/?of={}&rules={}&within={}&way={}{}",
+        percent_encode(scenario),
+        percent_encode(rules),
+        within::encode(&within::portable(scope, rules)),
+        StepCode::encode(path),
+        violates.unwrap_or_default()
+    )
 }
 
 /// Encodes a value for a link.

@@ -13,9 +13,8 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use klog_show::export::html::report;
 use klog_show::workbench;
-use klog_trace::{Trace, searched};
+use klog_trace::searched;
 use levelwise::panic_message;
 use serde::Deserialize;
 use tokio::net::TcpListener;
@@ -24,14 +23,13 @@ use super::library::Library;
 use super::loss::without_and_with_epochs;
 use super::page::config::form::Fields;
 use super::page::home::home;
-use super::page::{self, document, fragment};
+use super::page::{self, document, fragment, saved};
 use super::query::{PageState, Query};
 use super::recordings::Recordings;
 use super::search::with_cancellation;
 use super::verdict::Judge;
 use super::{free, within};
 use crate::cli::traces::AnyTrace;
-use crate::report::annotate;
 use crate::sweep::Stage;
 use crate::{given, names, refusal};
 
@@ -210,11 +208,11 @@ async fn view(library: SharedLibrary, QueryParams(query): QueryParams<Query>) ->
     run_blocking(library, render).await
 }
 
-/// Serves the current path as a trace file for `check show` and `conform replay`.
+/// Serves the whole path as a trace file for `check show` and `conform replay`.
 async fn trace(library: SharedLibrary, QueryParams(query): QueryParams<Query>) -> Response {
     let record = move |library: &dyn Library| {
         let page = PageState::resolve(library, &query)?;
-        let text = page.navigator.record(page.here()).to_text();
+        let text = saved::trace(&page).to_text();
         let name = HeaderValue::from_static("attachment; filename=\"trace.jsonl\"");
         let content_type = HeaderValue::from_static("application/jsonl");
         Ok(([(header::CONTENT_TYPE, content_type), (header::CONTENT_DISPOSITION, name)], text)
@@ -227,11 +225,7 @@ async fn trace(library: SharedLibrary, QueryParams(query): QueryParams<Query>) -
 async fn save(library: SharedLibrary, QueryParams(query): QueryParams<Query>) -> Response {
     let write = move |library: &dyn Library| {
         let page = PageState::resolve(library, &query)?;
-        let trace = page.navigator.record(&page.path);
-        let link =
-            format!("Run `check explore`, and open `http://127.0.0.1:3000{}`.", page.address());
-        let text = report(&[annotate(&trace, vec![("Go on", link)], Some(page.focus))]);
-
+        let text = saved::html(&page);
         let name = HeaderValue::from_static("attachment; filename=\"kaen-log.html\"");
         Ok(([(header::CONTENT_DISPOSITION, name)], html(text)).into_response())
     };
@@ -285,8 +279,7 @@ async fn open(
         return (StatusCode::PAYLOAD_TOO_LARGE, message).into_response();
     };
     let import = move |library: &dyn Library| {
-        let of_model = |bytes: &[u8]| Trace::from_bytes(bytes).map_err(|e| e.to_string());
-        let page = match AnyTrace::parse(&text, of_model)? {
+        let page = match AnyTrace::parse(&text)? {
             AnyTrace::Model(trace) => format!("?of={}", library.import(&trace)?),
             AnyTrace::Searched(trace) => recordings.keep(trace),
         };
@@ -295,11 +288,11 @@ async fn open(
     run_blocking(library, import).await
 }
 
-/// Serves the current path as a sequence diagram.
+/// Serves the whole path as a sequence diagram.
 async fn sequence(library: SharedLibrary, QueryParams(query): QueryParams<Query>) -> Response {
     let draw = move |library: &dyn Library| {
         let page = PageState::resolve(library, &query)?;
-        let text = klog_show::sequence::sequence(&page.navigator.record(page.here()));
+        let text = saved::sequence(&page);
         Ok(([(header::CONTENT_TYPE, "image/svg+xml")], text).into_response())
     };
     run_blocking(library, draw).await

@@ -8,11 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use klog_model::Protocol;
-use klog_search::record::{Purpose, record};
 use klog_search::report::walks;
-use klog_search::report::{Report, run};
+use klog_search::report::{Outcome, Report, run};
 use klog_search::scenario::by_name;
-use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::text::thousands;
 use klog_search::{Checks, Files, Limits, Observer};
@@ -20,7 +18,10 @@ use klog_trace::property::Property::CommittedSurvives;
 use levelwise::panic_message;
 
 use super::link::StepCode;
-use crate::account::{self, Account};
+use super::models::ModelSide;
+use super::navigator::{CachingNavigator, Navigator as _};
+use crate::account::Account;
+use crate::account::conclusion::{Conclusion, Violated};
 use crate::parallel::threads;
 use crate::screen::{counted, listed};
 use crate::sweep::{self, Stage, Sweep};
@@ -49,8 +50,10 @@ pub struct Counterexample {
     pub scope: Scope,
     pub path: Vec<StepCode>,
     pub account: Option<Account>,
-    /// The property that the path violates.
+    /// The property that the search has found the path for.
     pub property: &'static str,
+    /// The same property, unless the path only loses a record outside the guarantee.
+    pub violated: Option<String>,
 }
 
 /// How far the searches have come.
@@ -135,15 +138,19 @@ fn counterexample(protocol: &Protocol, report: &Report) -> Option<Counterexample
     let actions = row.path.as_ref()?;
 
     let scope = report.scope();
-    let system = System::new(protocol.clone(), scope.clone());
-    let purpose = Purpose { scenario: &report.scenario, property: row.id, verdict: "violated" };
-    let account = account::of_trace(&system, &record(&system, actions, &purpose));
+    let navigator =
+        CachingNavigator::new(ModelSide::of(protocol.clone(), &report.scenario, scope.clone()));
+    let path: Vec<StepCode> = actions.iter().copied().map(StepCode::of).collect();
+    let violated = (row.result == Outcome::Violated)
+        .then(|| Violated { property: row.id.to_owned(), rules: navigator.name().to_owned() });
+    let ending = Conclusion::of(&navigator, &path, violated.as_ref()).ending;
 
     Some(Counterexample {
         scenario: report.scenario.clone(),
         scope,
-        path: actions.iter().copied().map(StepCode::of).collect(),
-        account: account.map(|(account, _)| account),
+        path,
+        account: ending.account().cloned(),
+        violated: violated.map(|violated| violated.property),
         property: row.id,
     })
 }

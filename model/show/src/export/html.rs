@@ -5,22 +5,31 @@
 use klog_trace::Trace;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use crate::account::{Account, with_code};
+use crate::account::with_code;
+use crate::ending::Ending;
 use crate::frames::{decisive_steps, sentence};
 use crate::lanes::legend::legend;
 use crate::lanes::svg::{self, Drawing, Options};
-use crate::lanes::without_copy;
 use crate::narrator::Narration;
 use crate::scene::Scene;
 use crate::sequence::title;
-use crate::text::capitalized;
 use crate::workbench::{self, MOTION, PLAYER, Player, Rule, SAVED, WITHOUT_SCRIPT};
 
 /// A trace with what only the model can tell about it.
 pub struct AnnotatedTrace<'a> {
     pub trace: &'a Trace,
     pub title: String,
-    pub account: Option<Account>,
+    /// The steps to show. A replay leaves out those that it has skipped.
+    pub narration: Narration,
+    /// The number of steps, with the skipped ones.
+    pub length: usize,
+    /// The step at which the page opens.
+    pub opens_at: usize,
+    pub ending: Ending,
+    /// Why the trace is not to be trusted, if there is a reason.
+    pub notice: Option<String>,
+    /// A second protocol beside the first, at the start and after each step. It may be empty.
+    pub compared: Vec<Sides>,
     /// Where the trace comes from, and how to repeat it, as labelled rows.
     pub source: Vec<(&'static str, String)>,
     /// What a story says before the first step, and about each. Empty unless the trace is a story.
@@ -33,6 +42,12 @@ pub struct AnnotatedTrace<'a> {
     pub links: Vec<Link>,
 }
 
+/// The two parts of a comparison, which have different places on the page.
+pub struct Sides {
+    pub pictures: Markup,
+    pub explanation: Markup,
+}
+
 pub struct Link {
     pub file: String,
     pub text: String,
@@ -40,13 +55,15 @@ pub struct Link {
 
 impl<'a> From<&'a Trace> for AnnotatedTrace<'a> {
     fn from(trace: &'a Trace) -> Self {
-        let end = Scene::along(trace).last().expect("a trace has a start");
-        // The losses and divergences are listed with the most severe first.
-        let incident = end.history.incidents().into_iter().next();
         Self {
             trace,
             title: title(trace),
-            account: incident.map(|incident| Account::of(&end.view, &end.history, incident)),
+            narration: Narration::of(trace),
+            length: trace.steps.len(),
+            opens_at: 0,
+            ending: Ending::as_recorded(trace),
+            notice: None,
+            compared: Vec::new(),
             source: Vec::new(),
             notes: Vec::new(),
             moral: None,
@@ -110,10 +127,10 @@ fn anchor(number: usize) -> String {
 
 /// Renders the trace with this number on its page, counted from 1.
 fn article(number: usize, annotated: &AnnotatedTrace<'_>) -> Markup {
-    let narration = Narration::of(annotated.trace);
-    let steps = narration.steps.len();
+    let AnnotatedTrace { narration, length, opens_at, .. } = annotated;
     let milestones = narration.end().history.milestones();
-    let player = Player { at: 0, steps, milestones: &milestones, is_endless: false };
+    let player =
+        Player { at: *opens_at, steps: *length, milestones: &milestones, is_endless: false };
 
     html! {
         article data-anchor=(anchor(number)) {
@@ -122,69 +139,56 @@ fn article(number: usize, annotated: &AnnotatedTrace<'_>) -> Markup {
                 h1 { (annotated.title) }
                 @for Link { file, text } in &annotated.links { a href=(file) { (text) } }
             }
-            div.bench {
-                @for step in 0..=steps { (frame(annotated, &narration, step)) }
-                (workbench::steps(&narration, 0))
+            div.bench.compared[!annotated.compared.is_empty()] {
+                @for step in 0..=*length { (frame(annotated, step)) }
+                (workbench::steps(narration, *opens_at))
                 (player.html(&workbench::play_from_the_start()))
             }
-            (appendix(annotated, &narration, number == 1))
+            (appendix(annotated, number == 1))
         }
     }
 }
 
+/// Draws the cluster after a step, and highlights what that step has changed.
+pub fn picture(annotated: &AnnotatedTrace<'_>, step: usize) -> Markup {
+    let narration = &annotated.narration;
+    let before = step.checked_sub(1).map(|previous| &narration.scene_after(previous).view);
+    // The run's bounds decide whether the logs are drawn whole, or only their ends.
+    let options = Options::of_step(before, &annotated.trace.header.bounds);
+    let drawing = Drawing::of(narration.scene_after(step), options);
+    html! { div.picture style={ "--shape:" (drawing.shape) } { (PreEscaped(drawing.svg)) } }
+}
+
 /// Renders what changes from step to step.
-fn frame(annotated: &AnnotatedTrace<'_>, narration: &Narration, step: usize) -> Markup {
-    // Step 0 is the start, which has no sentence and no scene before it.
-    let previous = step.checked_sub(1);
-    let narrated = previous.map(|index| &narration.steps[index]);
-    let before = previous.and_then(|index| narration.scenes().nth(index)).map(|scene| &scene.view);
-    let (scene, sentence) = match narrated {
-        Some(narrated) => (&narrated.scene, narrated.sentence.complete()),
-        None => (&narration.start, workbench::opening(&narration.start.view)),
-    };
-
-    // A step that acknowledges, truncates or loses a record gets a coloured caption.
-    let turning_point = narrated.and_then(|narrated| narrated.sentence.turn);
+fn frame(annotated: &AnnotatedTrace<'_>, step: usize) -> Markup {
+    let AnnotatedTrace { narration, ending, .. } = annotated;
     let note = annotated.notes.get(step).and_then(Option::as_deref);
-    // The picture highlights what differs from `before`. The run's bounds decide whether the logs
-    // are drawn whole, or only their ends.
-    let drawing = Drawing::of(scene, Options::of_step(before, &annotated.trace.header.bounds));
+    let caption = workbench::caption_of(narration, step, note);
 
-    let steps = narration.steps.len();
-    let caption = workbench::caption(&sentence, turning_point, note);
+    let sides = annotated.compared.get(step);
     let cluster = html! {
-        div.picture style={ "--shape:" (drawing.shape) } { (PreEscaped(drawing.svg)) }
+        @if let Some(sides) = sides { (sides.pictures) } @else { (picture(annotated, step)) }
         a.link href="#legend" { "What do the labels mean?" }
     };
-    // The panel shows the ending in the last frame, and announces a loss or divergence in the
-    // first. Below that is the protocol's rule that matters most in this step.
+    // The panel shows the ending in the last frame, and announces a bad one in the first. Below
+    // that is the protocol's rule that matters most in this step.
     let panel = html! {
-        @if step == steps { (ending(annotated, scene)) }
-        @else if let Some(account) = annotated.account.as_ref().filter(|_| step == 0) {
+        @if let Some(notice) = &annotated.notice { p.warning { (with_code(notice)) } }
+        @if let Some(sides) = sides { p.divergence { (sides.explanation) } }
+        @if step == annotated.length {
+            (ending.html(&narration.end().history, annotated.moral.as_deref()))
+        } @else if let Some(account) = ending.account().filter(|_| step == 0) {
             p.violated { "In these steps: " (with_code(&account.summary)) }
         }
         @if let Some(rule) = annotated.rules.get(step) {
             div.rule { (rule.heading()) pre { (rule.line) } (rule.values()) }
         }
     };
-    workbench::frame(step, steps, &caption, &cluster, &panel)
+    workbench::frame(step, annotated.length, &caption, &cluster, &panel)
 }
 
-/// Says how the trace ends: with a loss or divergence, with a committed record of which no copy is
-/// left, with another violation, or well.
-fn ending(annotated: &AnnotatedTrace<'_>, end: &Scene) -> Markup {
-    match (&annotated.account, without_copy(&end.view)) {
-        (Some(account), _) => account.html(&html! {}),
-        (None, Some(alarm)) => html! { p.violated { "✗ " (capitalized(&alarm)) "." } },
-        (None, None) if annotated.trace.header.verdict == "violated" => {
-            html! { p.violated { "✗ These steps violate " (annotated.trace.header.property) "." } }
-        }
-        (None, None) => workbench::good_ending(&end.history, annotated.moral.as_deref()),
-    }
-}
-
-fn appendix(annotated: &AnnotatedTrace<'_>, narration: &Narration, is_first: bool) -> Markup {
-    let scenes: Vec<Scene> = narration.scenes().cloned().collect();
+fn appendix(annotated: &AnnotatedTrace<'_>, is_first: bool) -> Markup {
+    let scenes: Vec<Scene> = annotated.narration.scenes().cloned().collect();
     html! {
         div.appendix {
             @if !annotated.source.is_empty() {

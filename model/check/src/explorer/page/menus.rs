@@ -10,7 +10,7 @@ pub fn header(library: &dyn Library, page: Option<&PageState>) -> Markup {
         header {
             (brand())
             @if let Some(page) = page {
-                h1 { (page.heading(library)) }
+                h1 { (page.heading) }
                 button type="button" data-key="copy" { "Copy link" }
                 a.button.save href=(page.address().replacen("/?", "/save?", 1))
                     title="One HTML file that plays these steps without a server" { "Save page" }

@@ -1,6 +1,7 @@
 //! The rule beside the picture: its line, what it reads in this step, and what an edit has changed.
 
 use klog_show::account::with_code;
+use klog_show::ending::Ending;
 use klog_show::predicate::any_of;
 use klog_show::text::capitalized;
 use maud::{Markup, html};
@@ -172,9 +173,10 @@ pub fn replayed(page: &PageState) -> Markup {
                 "From " (link(step)) " on, what is no longer possible is skipped. "
             }
             b { "At the end: " }
-            @match end.scene.history.incidents().first() {
-                Some((_, incident)) => span.harm { (incident) "." },
-                None => span.good { (end.scene.history.outcome()) },
+            @match &page.conclusion().ending {
+                Ending::Bad(account) => span.harm { (account.headline) "." },
+                Ending::Open(_) => "No verdict.",
+                Ending::Good => span.good { (end.scene.history.outcome()) },
             }
         }
     }

@@ -3,6 +3,8 @@
 //! Side 0 is the page's own protocol, and side 1 the one to compare it with.
 
 use klog_show::account::{Account, LOST};
+use klog_show::ending::Ending;
+use klog_show::export::html::Sides;
 use klog_show::incident::Incident;
 use klog_show::lanes::svg::{Drawing, Options};
 use maud::{Markup, PreEscaped, html};
@@ -43,24 +45,29 @@ impl<'a> Label<'a> {
     }
 }
 
-/// The two parts of a comparison, which have different places on the page.
-pub struct Sides {
-    pub pictures: Markup,
-    pub explanation: Markup,
-}
-
-/// Renders the comparison. `picture` is the drawing of the page's main protocol.
-pub fn sides(page: &PageState, other: &dyn Navigator, picture: &Markup) -> Sides {
-    let comparison = Comparison::of([page.navigator.as_ref(), other], page.here());
-    let labels = Label::of([page.navigator.name(), other.name()]);
+/// Renders the comparison after `at` steps. `picture` is the drawing of the page's main protocol.
+pub fn sides(
+    page: &PageState,
+    other: &dyn Navigator,
+    comparison: &Comparison,
+    at: usize,
+    picture: &Markup,
+) -> Sides {
+    let navigators = [page.navigator.as_ref(), other];
+    let labels = Label::of(navigators.map(Navigator::name));
     let other_ending = &comparison.sides[1];
-    let stall = match page.incidents(&comparison.sides[0].scene).first() {
-        Some((_, Incident::Stalled { value })) => Some(*value),
-        _ => None,
+    let has_ended = at == page.path.len() && !page.is_free_play();
+    let heading = |side: usize| {
+        let ending = has_ended.then(|| page.conclusion_of(navigators[side]).ending);
+        let stall = match has_ended.then(|| page.conclusion().incident).flatten() {
+            Some(Incident::Stalled { value }) => Some(value),
+            _ => None,
+        };
+        html! { h2 { (labels[side].heading()) (outcome(comparison, side, ending, stall)) } }
     };
 
-    let before = other.follow(page.here(), 1).before;
-    let options = Options::of_step((page.at > 0).then_some(&before), other.bounds());
+    let before = other.follow(&page.path[..at], 1).before;
+    let options = Options::of_step((at > 0).then_some(&before), other.bounds());
     let theirs = Drawing::of(&other_ending.scene, options);
     // A phone has room for both only if it shows nothing but the logs.
     let logs = |side: usize| {
@@ -69,9 +76,9 @@ pub fn sides(page: &PageState, other: &dyn Navigator, picture: &Markup) -> Sides
     };
     let pictures = html! {
         div.sides {
-            div { (outcome(&comparison, 0, labels[0].heading(), stall)) (picture) (logs(0)) }
+            div { (heading(0)) (picture) (logs(0)) }
             div {
-                (outcome(&comparison, 1, labels[1].heading(), stall))
+                (heading(1))
                 div.picture style={ "--shape:" (theirs.shape) } { (PreEscaped(theirs.svg)) }
                 (logs(1))
             }
@@ -79,46 +86,55 @@ pub fn sides(page: &PageState, other: &dyn Navigator, picture: &Markup) -> Sides
     };
 
     let explanation = html! {
-        p.divergence {
-            (difference(&comparison.difference, &labels))
-            (shared_losses(&comparison, &labels[1]))
-            @if let Some(step) = other_ending.first_skipped { (skipped(page, step, other.name())) }
-            button.link name="compare" value="off" { "Stop comparing" }
-        }
+        (difference(&comparison.difference, &labels))
+        (shared_losses(comparison, &labels[1]))
+        @if let Some(step) = other_ending.first_skipped { (skipped(page, step, other.name())) }
     };
     Sides { pictures, explanation }
 }
 
-/// `stall` is the value whose commit stalls, if that is how the page's story ends.
-fn outcome(comparison: &Comparison, side: usize, name: &str, stall: Option<u8>) -> Markup {
-    let ending = &comparison.sides[side];
-    let is_committed = |value: &u8| ending.scene.view.ghost.committed.contains(&Some(*value));
-    // `spared` is the good news: the records that this side still has, or the commit that stalls on
-    // the other. `alarm` describes a violation that has not led to a loss yet.
+/// Says how one side stands. `ending` is given after the last step. `stall` is the value whose
+/// commit stalls, if that is how the page's own protocol ends.
+fn outcome(
+    comparison: &Comparison,
+    side: usize,
+    ending: Option<Ending>,
+    stall: Option<u8>,
+) -> Markup {
+    let state = &comparison.sides[side];
+    let is_committed = |value: &u8| state.scene.view.ghost.committed.contains(&Some(*value));
+    let stalled =
+        stall.filter(|value| !is_committed(value)).map(|value| Incident::Stalled { value });
+
+    // `alarm` describes a violation that has not led to a loss yet.
+    let incidents = state.incidents.iter().map(|(incident, _)| *incident).chain(stalled);
+    let mut harms: Vec<String> = incidents.map(|incident| incident.to_string()).collect();
+    let mut alarm = state.alarm();
+    if harms.is_empty() && alarm.is_none() {
+        alarm = ending.as_ref().and_then(Ending::account).map(|it| it.headline.to_lowercase());
+    }
+
+    // `spared` has the records that this side still has, or the commit that stalls on the other.
     let spared = match stall {
         // The remaining copies are no good news while an invariant is violated.
-        None if ending.alarm().is_some() => Vec::new(),
+        None if alarm.is_some() => Vec::new(),
         None => comparison.spared(side),
         Some(value) if is_committed(&value) => vec![format!("v{value} is committed")],
         Some(_) => Vec::new(),
     };
-    let stalled =
-        stall.filter(|value| !is_committed(value)).map(|value| Incident::Stalled { value });
-    let incidents = ending.incidents.iter().map(|(incident, _)| *incident);
+    harms.extend(alarm);
+    let is_open = state.first_skipped.is_some() || matches!(ending, Some(Ending::Open(_)));
+
     html! {
-        h2 {
-            (name)
-            span.outcome {
-                @for phrase in spared { " " span.good { "✓ " (phrase) } }
-                @for incident in incidents.chain(stalled) {
-                    " " span.violated { "✗ " (incident) }
-                }
-                @if let Some(phrase) = ending.alarm() {
-                    " " span.violated { "✗ " (phrase) }
-                }
-                @if let Some(step) = ending.first_skipped {
-                    " " span.quiet { "(without step " (step) ")" }
-                }
+        span.outcome {
+            @for phrase in spared {
+                " " @if is_open { span { (phrase) } } @else { span.good { "✓ " (phrase) } }
+            }
+            @for harm in harms { " " span.violated { "✗ " (harm) } }
+            @if let Some(step) = state.first_skipped {
+                " " span.quiet { "(without step " (step) ")" }
+            } @else if is_open {
+                " " span.quiet { "(no verdict)" }
             }
         }
     }

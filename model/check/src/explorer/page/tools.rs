@@ -20,6 +20,7 @@ const MAX_MAP_GROUPS: usize = 100;
 
 pub fn tools(page: &PageState, here: &Position, next: &[Successor]) -> Markup {
     let file = |route: &str| page.address().replacen("/?", &format!("/{route}?"), 1);
+    let has_skipped = page.navigator.follow(&page.path, 0).first_skipped.is_some();
     html! {
         div #tools popover {
             div.tool {
@@ -50,8 +51,10 @@ pub fn tools(page: &PageState, here: &Position, next: &[Successor]) -> Markup {
                         "Compare with " (page.compare_with)
                     }
                 }
-                a href=(file("trace")) download="trace.jsonl" { "Save as trace" }
-                a href=(file("sequence.svg")) { "Sequence diagram as SVG" }
+                a href=(file("trace")) download="trace.jsonl" {
+                    "Save as trace" @if has_skipped { ", without the skipped steps" }
+                }
+                a href=(file("sequence.svg")) download="sequence.svg" { "Save as SVG diagram" }
             }
             div { @if page.show_map { (map(page)) } }
             (properties(&here.scene))

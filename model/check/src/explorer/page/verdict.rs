@@ -8,8 +8,7 @@ use klog_search::text::{self, thousands};
 use klog_show::account::with_code;
 use maud::{Markup, html};
 
-use crate::explorer::link::StepCode;
-use crate::explorer::query::{PageState, percent_encode};
+use crate::explorer::query::{PageState, address_of_path, percent_encode};
 use crate::explorer::verdict::{Counterexample, Progress, Trial, Verdict};
 use crate::explorer::within;
 
@@ -25,7 +24,7 @@ pub fn placeholder(page: &PageState) -> Markup {
     // `was` is the protocol before the user's last edit. A parenthesis in the protocol's name shows
     // that it has a one-line rule.
     let is_edited = page.was.is_some() || page.rules.contains('(') && !shows_loss();
-    let bounds = within::encode(&page.navigator.scope());
+    let bounds = within::encode(&page.scope);
 
     html! {
         @if is_edited {
@@ -74,14 +73,8 @@ fn running(progress: &Progress) -> Markup {
 }
 
 fn fails(rules: &str, found: &Counterexample) -> Markup {
-    let Counterexample { scenario, scope, path, account, property } = found;
-    let link = format!(
-        "/?of={}&within={}&rules={}&way={}&play=on",
-        percent_encode(scenario),
-        within::encode(scope),
-        percent_encode(rules),
-        StepCode::encode(path),
-    );
+    let Counterexample { scenario, scope, path, account, property, violated } = found;
+    let address = address_of_path(scenario, rules, scope.clone(), path, violated.as_deref());
 
     html! {
         h2.harm { "✗ Other steps fail under these rules" }
@@ -92,6 +85,6 @@ fn fails(rules: &str, found: &Counterexample) -> Markup {
             }
             small { (text::scope(scope)) }
         }
-        a.button href=(link) { "▶ Watch those " (path.len()) " steps" }
+        a.button href={ (address) "&play=on" } { "▶ Watch those " (path.len()) " steps" }
     }
 }

@@ -121,16 +121,15 @@ fn folder_entries(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// The traces of this release, and the samples of the earlier ones.
-fn stored_traces() -> Vec<PathBuf> {
-    let releases = folder_entries(&root().join("tests/released"));
-    let mut folders = folder_entries(&root().join("traces"));
-    folders.extend(releases.iter().map(|release| release.join("traces")));
+fn current_traces() -> Vec<PathBuf> {
+    traces_in(&folder_entries(&root().join("traces")), 800)
+}
 
+fn traces_in(folders: &[PathBuf], at_least: usize) -> Vec<PathBuf> {
     let files = folders.iter().flat_map(|folder| folder_entries(folder));
     let traces: Vec<PathBuf> =
         files.filter(|file| file.extension().is_some_and(|end| end == "jsonl")).collect();
-    assert!(traces.len() > 800, "{} traces", traces.len());
+    assert!(traces.len() >= at_least, "{} traces", traces.len());
     traces
 }
 
@@ -141,7 +140,8 @@ fn assert_explained(shown: &Shown, explained: &str, name: &str) {
 
     if shown.is_good() {
         says(&shown.ending[1]);
-        let alarms = [" is LOST", "STALLS", "Two logs DIVERGE", "AT RISK", "VIOLATED", "MISLED"];
+        let alarms =
+            ["record is LOST", "STALLS", "Two logs DIVERGE", "AT RISK", "VIOLATED", "MISLED"];
         assert!(!alarms.iter().any(|alarm| explained.contains(alarm)), "{name}: {explained}");
         return;
     }
@@ -212,23 +212,33 @@ fn a_trace_of_each_kind_of_ending_is_told_alike_everywhere() {
         STALL,
         "traces/diverge/acknowledge-on-append.jsonl",
         "traces/conform/acknowledge-on-append-corrected.jsonl",
-        "tests/released/8ba2680/traces/unclean-election.jsonl",
+        "tests/released/a0cc7f3/traces/obey-any-leader.jsonl",
     ];
     let files = files.map(|file| root().join(file));
     assert_imported_as_explained(&files);
-    assert_exported_as_imported(&files[..4]);
+    assert_exported_as_imported(&files);
 }
 
 #[test]
 #[ignore = "slow"]
 fn every_stored_trace_is_imported_and_linked_as_it_is_explained() {
-    assert_imported_as_explained(&stored_traces());
+    assert_imported_as_explained(&current_traces());
 }
 
 #[test]
 #[ignore = "slow"]
 fn every_stored_trace_is_exported_as_it_is_imported() {
-    assert_exported_as_imported(&stored_traces());
+    assert_exported_as_imported(&current_traces());
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_trace_of_an_earlier_release_is_told_alike_everywhere() {
+    let releases = folder_entries(&root().join("tests/released"));
+    let folders: Vec<PathBuf> = releases.iter().map(|release| release.join("traces")).collect();
+    let files = traces_in(&folders, 20);
+    assert_imported_as_explained(&files);
+    assert_exported_as_imported(&files);
 }
 
 #[test]

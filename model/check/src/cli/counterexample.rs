@@ -116,8 +116,8 @@ pub fn next(run: &Report, row: &Row) -> String {
     let scope = run.scope();
     let Repetition { flags, record, file } = Repetition::of(run, row, &scope, path);
 
-    // `explore` has no flag for wrong disks, and by itself finds only what a search finds. So open a
-    // file that is already recorded, or let the Explorer search again, or else record the path.
+    // `explore` has no flag for wrong disks, and by itself finds only what a search finds. So open
+    // a file that is already recorded, or let the Explorer search again, or else record the path.
     let is_searched = run.walks.is_none() && Property::by_id(row.id).is_some();
     let arguments = match (record, run.wrong_disks) {
         (None, _) => format!("explore {file}"),

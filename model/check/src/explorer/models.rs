@@ -331,7 +331,9 @@ pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let is_former =
         version.rule_set().metadata.min(header.rule_set().metadata) < MetadataVersion::V3;
     let former_rules = FORMER_RULES.iter().filter(|_| is_former);
-    let implied = Protocol::implied_by(trace).iter().chain(former_rules);
+    // Versions 3 and 4 each lack a rule about epoch starts.
+    let of_version = if is_former { Vec::new() } else { Protocol::klog_for(trace).faults };
+    let implied = Protocol::implied_by(trace).iter().chain(former_rules).chain(&of_version);
     let mut listed: Vec<String> = header.faults.clone();
     listed.extend(implied.map(|fault| fault.info().name.to_owned()));
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use klog_model::Protocol;
 use klog_search::system::System;
+use klog_search::system::state::State;
 use klog_show::predicate::Value;
 use klog_show::workbench::{self, Reading, Rule};
 use klog_trace::Action;
@@ -98,19 +99,22 @@ impl Tracer {
 
         // A page is still useful without its readings.
         let _ = catch_unwind(AssertUnwindSafe(|| {
-            let before = self.state_after(earlier);
+            let before = self.state_after(earlier)?;
             // A system remembers the steps that it has taken, and asks no rule again.
             let forgetful = self.system.for_thread();
             let before = forgetful.state(&before);
 
-            LOG.set(Some(Vec::new()));
-            forgetful.step(&before, *last);
+            is_enabled(&forgetful, &before, *last).then(|| {
+                LOG.set(Some(Vec::new()));
+                forgetful.step(&before, *last);
+            })
         }));
         LOG.take().unwrap_or_default()
     }
 
-    /// Returns the state at the end of a path, encoded as a list of ids.
-    fn state_after(&mut self, path: &[Action]) -> Vec<u32> {
+    /// Returns the state at the end of a path, encoded as a list of ids. After a wrong disk, the
+    /// traced lines may leave the path.
+    fn state_after(&mut self, path: &[Action]) -> Option<Vec<u32>> {
         let shared =
             self.known.iter().zip(path).take_while(|((known, _), action)| known == *action);
         let shared = shared.count();
@@ -123,12 +127,21 @@ impl Tracer {
             None => self.system.initial().row(),
         };
         for action in &path[shared..] {
-            let next = self.system.step(&self.system.state(&state), *action).row;
-            state = next.row();
+            let before = self.system.state(&state);
+            if !is_enabled(&self.system, &before, *action) {
+                return None;
+            }
+            state = self.system.step(&before, *action).row.row();
             self.known.push((*action, state.clone()));
         }
-        state
+        Some(state)
     }
+}
+
+fn is_enabled(system: &System, state: &State<'_>, action: Action) -> bool {
+    let mut enabled = Vec::new();
+    system.enabled(state, &mut enabled);
+    enabled.contains(&action)
 }
 
 /// Logs one evaluation of a traced line.

@@ -2,13 +2,17 @@
 // Adds playing, dragging, partial page updates, the verdict on a rule, and keyboard shortcuts. Every
 // button submits a form, so stepping and editing also work without this script.
 import { redraw } from "./motion.js";
-import { PLAYER_KEYS, follow, isTaken, stay } from "./player.js";
+import { PLAYER_KEYS, follow, isTaken, isUsable, keepingFocus, stay } from "./player.js";
 
 /** @type {Record<string, string>} */
 const KEYS = { ...PLAYER_KEYS, s: "loss", ".": "failing", n: "recoverable", m: "map", c: "compare", y: "copy" };
 
 const FREE_STEP_MS = 700;
 const POLL_MS = 100;
+const NO_SERVER = "The Explorer does not respond. Start `check explore` again, and then try once more.";
+
+/** Tells the server which tab waits for a verdict. */
+const TAB = Math.random().toString(36).slice(2);
 
 /** @param {string} selector */
 const one = (selector) => /** @type {HTMLInputElement} */ (document.querySelector(selector));
@@ -21,13 +25,37 @@ let pending = new AbortController();
 let timer = 0;
 /** The timer that asks for the verdict on a rule again. */
 let poller = 0;
+/** The last request for a verdict, or null if this tab waits for none. @type {object | null} */
+let asking = null;
+/** The timer that takes away a passing message. */
+let fader = 0;
 /** Whether the user has stopped the playback. If not, a move in free play starts it. */
 let isHeld = false;
 
 /** @param {string} text */
 function say(text) {
+  clearTimeout(fader);
+  // The popover that is opened last lies above every open menu.
+  one("#status").togglePopover(false);
+  one("#status").togglePopover(text !== "");
   one("#status").textContent = text;
 }
+
+/**
+ * Returns the body of a response. Throws an error whose message is for the user.
+ * @param {string} address
+ * @param {RequestInit} [options]
+ */
+async function load(address, options) {
+  const unanswered = () => Promise.reject(new Error(options?.signal?.aborted ? "" : NO_SERVER));
+  const response = await fetch(address, options).catch(unanswered);
+  const text = await response.text().catch(unanswered);
+  if (!response.ok) throw new Error(text);
+  return text;
+}
+
+/** @param {unknown} error */
+const messageOf = (error) => /** @type {Error} */ (error).message;
 
 /** @param {string} html */
 function parse(html) {
@@ -70,16 +98,17 @@ function update(old, now) {
 async function show(query, remember) {
   pending.abort();
   pending = new AbortController();
+  const { signal } = pending;
   const slow = setTimeout(say, 400, "Searching… Press Esc to cancel.");
   try {
-    const response = await fetch(`/view?${query}`, { signal: pending.signal });
-    const text = await response.text();
-    say(response.ok ? "" : text);
-    if (!response.ok) return false;
-    update(one("main"), parse(text));
+    const now = parse(await load(`/view?${query}`, { signal }));
+    say("");
+    keepingFocus(one("main"), () => update(one("main"), now));
   } catch (error) {
-    const isCancelled = error instanceof DOMException && error.name === "AbortError";
-    say(isCancelled ? "" : "The Explorer does not respond; start `check explore` again.");
+    // The slider may have moved ahead. A newer request takes care of it, and of the message.
+    if (signal !== pending.signal) return false;
+    say(messageOf(error));
+    one("[name=to]").value = one("[name=to]").defaultValue;
     return false;
   } finally {
     clearTimeout(slow);
@@ -115,14 +144,33 @@ function begin() {
 async function poll(command) {
   clearTimeout(poller);
   const address = one(command ? ".judged" : ".judged.running")?.dataset.address;
-  if (!address) return;
+  if (!address) return stopWaiting();
 
-  const response = await fetch(command ? `${address}&search=${command}` : address).catch(() => null);
-  const text = await response?.text();
-  if (!response?.ok || !text || one(".judged")?.dataset.address !== address) return;
-  update(one(".judged"), parse(text));
-  clearTimeout(poller);
+  const mine = {};
+  asking = mine;
+  const verdict = await load(`${address}&tab=${TAB}&search=${command ?? ""}`).then(parse, (error) => failed(address, messageOf(error)));
+  if (asking !== mine) return;
+  keepingFocus(one("main"), () => update(one(".judged"), verdict));
   poller = setTimeout(poll, POLL_MS);
+}
+
+/** Lets the server stop a search that no other tab waits for. */
+function stopWaiting() {
+  if (asking) fetch(`/verdict?tab=${TAB}&search=cancel`, { keepalive: true }).catch(() => null);
+  asking = null;
+}
+
+/**
+ * Returns what takes the place of a verdict that could not be fetched.
+ * @param {string} address
+ * @param {string} why
+ */
+function failed(address, why) {
+  const verdict = parse(`<div class="judged failed" role="status"><h2>The search has stopped</h2><p></p>
+    <button type="button" data-search="start">Search again</button></div>`);
+  verdict.setAttribute("data-address", address);
+  verdict.querySelector("p")?.append(why);
+  return verdict;
 }
 
 /** Schedules the next step. A story leaves time to read the current caption. */
@@ -195,7 +243,12 @@ function reveal(element) {
  * @param {Record<string, string>} asked
  */
 function revealResult(asked) {
-  const result = (asked.map && one(".map")) || one(".mistake") || one("pre.warning") || (asked.apply && one(".judged"));
+  // The tools stay open if the result is in them, and otherwise make way for it.
+  const tools = one("#tools:popover-open");
+  if (!asked.map && !asked.watching && !one(".reply")) tools?.hidePopover();
+
+  const note = one(tools ? ".reply" : "pre.warning");
+  const result = (asked.map && one(".map")) || (asked.apply && (one(".mistake") || one(".judged"))) || note;
   if (result) reveal(result);
   else if (asked.play || asked.compare) reveal(one(".told"));
 
@@ -207,15 +260,42 @@ function revealResult(asked) {
 
 async function copyLink() {
   const copied = await navigator.clipboard?.writeText(location.href).then(() => true, () => false);
-  say(copied ? "The link is copied. It opens in any Explorer." : "Copy the link from the address bar.");
-  setTimeout(say, 2500, "");
+  const reach = one("[name=own]") ? "It opens in an Explorer that has this trace's file open." : "It opens in any Explorer.";
+  say(copied ? `The link is copied. ${reach}` : "Copy the link from the address bar.");
+  fader = setTimeout(say, 2500, "");
+}
+
+/**
+ * Saves the file behind a link. A browser would not say why it cannot.
+ * @param {HTMLAnchorElement} link
+ */
+async function save(link) {
+  say("Saving…");
+  try {
+    const href = URL.createObjectURL(new Blob([await load(link.href)]));
+    Object.assign(document.createElement("a"), { href, download: link.download }).click();
+    say("");
+  } catch (error) {
+    say(messageOf(error));
+  }
+}
+
+/** @param {File} file */
+async function openFile(file) {
+  one("#refusal").textContent = "";
+  try {
+    location.assign(await load("/open", { method: "POST", body: file }));
+  } catch (error) {
+    one("#refusal").textContent = `${file.name}: ${messageOf(error)}`;
+    reveal(one("#refusal"));
+  }
 }
 
 addEventListener("submit", async (event) => {
   if (event.target !== bench()) return say("Searching…");
   event.preventDefault();
   const button = /** @type {HTMLButtonElement | null} */ (event.submitter);
-  const goesOn = !isHeld && button?.closest(".free");
+  const goesOn = (!isHeld && button?.closest(".free")) || (button?.name === "run" && one("[data-waits=round]"));
   pause();
   isHeld = !goesOn;
   one(".offers:popover-open")?.hidePopover();
@@ -230,7 +310,8 @@ addEventListener("submit", async (event) => {
   if (button?.dataset.key === "loss") asked.play = "on";
 
   if (!(await show(fields(asked), "pushState"))) return;
-  if (goesOn) play();
+  // The next round begins only when the user asks for it.
+  if (goesOn && !one("[data-waits=round]")) play();
   if (asked.apply) poll("start");
   revealResult(asked);
 });
@@ -241,6 +322,10 @@ addEventListener("click", (event) => {
   if (target.matches(".broker, .rule :is(textarea, select)")) pause();
   if (target.dataset.search) poll(target.dataset.search);
   if (target.dataset.key === "copy") copyLink();
+  if (target instanceof HTMLAnchorElement && target.download) {
+    event.preventDefault();
+    save(target);
+  }
   if (target.dataset.key !== "play" || !bench()) return;
 
   const { value: at, max } = one("[name=to]");
@@ -254,7 +339,7 @@ addEventListener("input", (event) => {
   if (event.target === one("[name=line]")) pause();
 });
 
-addEventListener("change", async (event) => {
+addEventListener("change", (event) => {
   const field = /** @type {HTMLInputElement} */ (event.target);
   if (field.matches(".speed") && timer) play();
   field.closest(".config")?.classList.add("outdated");
@@ -262,9 +347,26 @@ addEventListener("change", async (event) => {
   if (field.matches("[name=pick], #menu select:has([label=stories] :checked)")) field.form?.requestSubmit();
   if (field.id !== "file" || !field.files?.length) return;
 
-  const response = await fetch("/open", { method: "POST", body: field.files[0] });
+  openFile(field.files[0]);
   field.value = "";
-  response.ok ? location.assign(await response.text()) : say(await response.text());
+});
+
+// The focus returns from a panel that closes to the button that opens it.
+addEventListener("beforetoggle", (event) => {
+  const panel = /** @type {HTMLElement} */ (event.target);
+  if (!panel.matches(":popover-open") || !panel.contains(document.activeElement)) return;
+  setTimeout(() => isUsable(document.activeElement) || one(`[popovertarget="${panel.id}"]`)?.focus());
+}, true);
+
+// By itself, a browser scrolls only as far as the caret, and leaves the rest behind the player.
+addEventListener("focusin", ({ target }) => {
+  if (target instanceof HTMLTextAreaElement) target.scrollIntoView({ block: "nearest" });
+});
+
+// A panel closes when Tab leaves it, or it would cover the control that has the focus.
+addEventListener("keydown", ({ key, target }) => {
+  const panel = /** @type {HTMLElement | null} */ (/** @type {Element} */ (target).closest(":popover-open"));
+  if (key === "Tab" && panel) setTimeout(() => panel.contains(document.activeElement) || panel.togglePopover(false));
 });
 
 addEventListener("keydown", (event) => {
@@ -295,7 +397,11 @@ addEventListener("popstate", () => {
   pause();
   if (bench()) show(location.search.slice(1).replace("&play=on", ""), "replaceState");
 });
-addEventListener("pageshow", () => say(""));
+addEventListener("pagehide", stopWaiting);
+addEventListener("pageshow", (event) => {
+  say("");
+  if (event.persisted) poll();
+});
 
 if (bench()) {
   // The address that was typed may depend on this server; the page's own opens on any.

@@ -35,6 +35,9 @@ pub const CAUSE: &str = "Cause";
 pub const FIX: &str = "Fix";
 const ALSO: &str = "Also";
 
+/// How many further incidents an account names. A long run can lose dozens of records at once.
+const MAX_MENTIONED: usize = 4;
+
 /// Describes the first of `incidents`, and mentions the others. `blame` finds the cause of each.
 /// `on_return` says what the brokers that are down would do with a lost record when they return.
 pub fn of_incidents(
@@ -64,14 +67,16 @@ pub fn of_incidents(
     }
     account.rows.extend(rows(&blamed));
 
-    let also = others.iter().map(|&(step, incident)| {
+    let also = others.iter().take(MAX_MENTIONED).map(|&(step, incident)| {
         format!(
             "{} in step {step} ({}).",
             capitalized(&incident.to_string()),
             blame(incident).name()
         )
     });
-    let also = also.collect::<Vec<_>>().join(" ");
+    let unmentioned = others.len().saturating_sub(MAX_MENTIONED);
+    let rest = (unmentioned > 0).then(|| format!("And {unmentioned} more."));
+    let also = also.chain(rest).collect::<Vec<_>>().join(" ");
     if !also.is_empty() {
         account.rows.push((ALSO, also));
     }

@@ -29,6 +29,34 @@ export function follow(bench) {
   else if (row.bottom > view.bottom - margin) list.scrollTop += row.bottom - view.bottom + margin;
 }
 
+/**
+ * Whether an element can have the focus where the user sees it.
+ * @param {Element | null | undefined} element
+ */
+export function isUsable(element) {
+  return !!element?.isConnected && !element.matches(":disabled, body") && element.checkVisibility();
+}
+
+/**
+ * Makes a change to the page. If that takes away the control with the focus, the nearest one gets it.
+ * @param {Element} page
+ * @param {() => void} change
+ */
+export function keepingFocus(page, change) {
+  const focused = /** @type {HTMLElement} */ (document.activeElement);
+  if (!page.contains(focused)) return change();
+
+  const selector = "a[href], button, select, summary, textarea, input, [tabindex]";
+  const controls = /** @type {HTMLElement[]} */ ([...page.querySelectorAll(selector)]);
+  const place = controls.indexOf(focused);
+  const nearest = controls.flatMap((_, distance) => [controls[place - distance], controls[place + distance]]);
+  const play = /** @type {HTMLElement | null | undefined} */ (focused.closest(".player")?.querySelector("[data-key=play]"));
+  const isByKeyboard = focused.matches(":focus-visible");
+
+  change();
+  if (!isUsable(focused)) [play, ...nearest].find(isUsable)?.focus({ preventScroll: !isByKeyboard });
+}
+
 /** @type {Record<string, string>} */
 export const PLAYER_KEYS = {
   ArrowLeft: "back", h: "back", b: "back", ArrowRight: "forward", l: "forward", p: "play", " ": "play",

@@ -1,7 +1,7 @@
 // @ts-check
 // The player of a saved page, which has every step already and shows one at a time.
 import { redraw } from "./motion.js";
-import { PLAYER_KEYS, follow, isTaken, stay } from "./player.js";
+import { PLAYER_KEYS, follow, isTaken, keepingFocus, stay } from "./player.js";
 
 class Player {
   /** @param {HTMLElement} article */
@@ -38,7 +38,7 @@ class Player {
   /** @param {number} step */
   go(step) {
     this.pause();
-    this.show(step);
+    keepingFocus(this.article, () => this.show(step));
     history.replaceState(null, "", `#${this.article.dataset.anchor}${this.at}`);
   }
 

@@ -15,7 +15,7 @@ use klog_trace::{Action, ClusterView, Step, World as _};
 use crate::in_flight::{Unapplied, node_of};
 use crate::incident::Incident;
 use crate::producer::Producer;
-use crate::text::brokers;
+use crate::text::{brokers, values};
 
 /// The facts about earlier steps that a drawing shows in addition to the current state.
 #[derive(Clone, Debug, Default)]
@@ -71,6 +71,28 @@ pub enum Removal {
     WrongDisk,
     /// The log start offset moved past the record.
     Deleted,
+}
+
+/// What has become of a record.
+#[derive(PartialEq, Eq)]
+enum Fate {
+    HeldBy(Vec<Node>),
+    Deleted,
+    WithoutCopy,
+}
+
+impl Fate {
+    /// Returns a predicate about this many records.
+    fn describe(&self, records: usize) -> String {
+        match (self, records) {
+            (Self::HeldBy(holders), 1) => format!("survives on {}", brokers(holders)),
+            (Self::HeldBy(holders), _) => format!("survive on {}", brokers(holders)),
+            (Self::Deleted, 1) => "is deleted".to_owned(),
+            (Self::Deleted, _) => "are deleted".to_owned(),
+            (Self::WithoutCopy, 1) => "has no copy left".to_owned(),
+            (Self::WithoutCopy, _) => "have no copy left".to_owned(),
+        }
+    }
 }
 
 impl History {
@@ -196,19 +218,14 @@ impl History {
     /// Says what has become of the committed records, on a path that has lost none.
     pub fn outcome(&self) -> String {
         let committed = self.records.iter().filter(|record| record.committed.is_some());
-        let clauses = committed.map(|record| {
-            let holders = record.copies.iter().filter(|copy| copy.gone.is_none());
-            let mut holders: Vec<Node> = holders.map(|copy| copy.broker).collect();
-            holders.sort_unstable();
+        let fates: Vec<(u8, Fate)> =
+            committed.map(|record| (record.value, record.fate())).collect();
 
-            let is_deleted = |copy: &Replica| matches!(copy.gone, Some((_, Removal::Deleted)));
-            match (&holders[..], record.value) {
-                ([], value) if record.copies.iter().any(is_deleted) => {
-                    format!("v{value} is deleted")
-                }
-                ([], value) => format!("v{value} has no copy left"),
-                (_, value) => format!("v{value} survives on {}", brokers(&holders)),
-            }
+        // Records with the same fate share a clause.
+        let clauses = fates.chunk_by(|(_, one), (_, next)| one == next).map(|alike| {
+            let records: Vec<u8> = alike.iter().map(|(value, _)| *value).collect();
+            let (_, fate) = &alike[0];
+            format!("{} {}", values(&records), fate.describe(records.len()))
         });
 
         match &clauses.collect::<Vec<_>>()[..] {
@@ -335,6 +352,21 @@ impl RecordHistory {
                 None if has_record => self.copies.push(Replica { broker, gone: None }),
                 None => {}
             }
+        }
+    }
+
+    fn fate(&self) -> Fate {
+        let holders = self.copies.iter().filter(|copy| copy.gone.is_none());
+        let mut holders: Vec<Node> = holders.map(|copy| copy.broker).collect();
+        holders.sort_unstable();
+
+        let is_deleted = |copy: &Replica| matches!(copy.gone, Some((_, Removal::Deleted)));
+        if !holders.is_empty() {
+            Fate::HeldBy(holders)
+        } else if self.copies.iter().any(is_deleted) {
+            Fate::Deleted
+        } else {
+            Fate::WithoutCopy
         }
     }
 

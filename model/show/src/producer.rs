@@ -8,6 +8,7 @@ use klog_trace::action::Node;
 use klog_trace::{Acks, Action, Step};
 
 use crate::in_flight::node_of;
+use crate::text::runs;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
@@ -116,10 +117,5 @@ impl Producer {
 
 /// Lists records, with a range for three or more in a row: `v1–v5, v7`.
 pub fn ranges(values: &[u8]) -> String {
-    let runs = values.chunk_by(|one, next| one.checked_add(1) == Some(*next));
-    let each = runs.flat_map(|run| match run {
-        [first, _, .., last] => vec![format!("v{first}–v{last}")],
-        _ => run.iter().map(|value| format!("v{value}")).collect(),
-    });
-    each.collect::<Vec<_>>().join(", ")
+    runs(values, 3).join(", ")
 }

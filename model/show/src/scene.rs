@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 
 use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::{ClusterView, Connection, Envelope, Trace, World as _};
+use klog_trace::{ClusterView, Connection, Envelope, Message, Trace, World as _};
 
 use crate::history::History;
 use crate::in_flight::InFlight;
@@ -61,6 +61,16 @@ impl Scene {
             let view = before.view.after(step);
             let history = before.history.after(&before.view, step, &view);
             Some(Self { view, in_flight: messages(&network), history })
+        })
+    }
+
+    /// Whether a response is on its way between two nodes. A reset of their connection loses it,
+    /// whereas a request may still arrive.
+    pub fn has_response_between(&self, one: Node, other: Node) -> bool {
+        self.in_flight.iter().any(|(_, Envelope { from, to, message })| {
+            let is_request =
+                matches!(**message, Message::Fetch { .. } | Message::AlterPartition { .. });
+            !is_request && [(one, other), (other, one)].contains(&(*from, *to))
         })
     }
 

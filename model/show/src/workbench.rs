@@ -3,6 +3,8 @@
 //!
 //! Both pages move to a step when a button named `go` is pressed. Step 0 is the start.
 
+use std::ops::RangeInclusive;
+
 use klog_trace::ClusterView;
 use maud::{Markup, PreEscaped, html};
 
@@ -87,6 +89,13 @@ pub fn play_from_the_start() -> Markup {
     html! { button.primary type="button" data-key="start" { "▶ Play from the start" } }
 }
 
+/// The steps of a long path that its list leaves out.
+#[derive(Default)]
+pub struct Beyond {
+    pub earlier: Option<RangeInclusive<usize>>,
+    pub later: Option<RangeInclusive<usize>>,
+}
+
 /// A step in the list of steps.
 pub struct ListedStep {
     pub number: usize,
@@ -95,18 +104,23 @@ pub struct ListedStep {
 }
 
 /// The [`list`] of a narration's steps.
-pub fn steps(narration: &Narration, current: usize) -> Markup {
+pub fn steps(narration: &Narration, current: usize, beyond: &Beyond) -> Markup {
     let listed = |NarratedStep { step, sentence, .. }: &NarratedStep| ListedStep {
         number: step.step,
         sentence: sentence.to_string(),
         turn: sentence.turn,
     };
     let steps: Vec<ListedStep> = narration.steps.iter().map(listed).collect();
-    list(&steps, Diagram::of(narration), current)
+    list(&steps, Diagram::of(narration), current, beyond)
 }
 
 /// Lists the steps, each beside its row of the sequence diagram. `current` is the current step.
-pub fn list(steps: &[ListedStep], Diagram { lanes, rows }: Diagram, current: usize) -> Markup {
+pub fn list(
+    steps: &[ListedStep],
+    Diagram { lanes, rows }: Diagram,
+    current: usize,
+    beyond: &Beyond,
+) -> Markup {
     html! {
         section.steps aria-label="steps" style={ "--lanes:" (lanes.len()) } {
             div.lane-names aria-hidden="true" {
@@ -114,7 +128,26 @@ pub fn list(steps: &[ListedStep], Diagram { lanes, rows }: Diagram, current: usi
                 @for name in &lanes { span { (name) } }
             }
             @if rows.is_empty() { p.quiet { "No step is taken yet." } }
+            (more(beyond.earlier.as_ref(), RangeInclusive::end))
             ol { @for (listed, row) in steps.iter().zip(&rows) { (step(listed, row, current)) } }
+            (more(beyond.later.as_ref(), RangeInclusive::start))
+        }
+    }
+}
+
+/// Renders a button that goes to the `nearest` of some steps that are not listed.
+fn more(
+    steps: Option<&RangeInclusive<usize>>,
+    nearest: fn(&RangeInclusive<usize>) -> &usize,
+) -> Markup {
+    html! {
+        div {
+            @if let Some(steps) = steps {
+                button.more name="go" value=(nearest(steps)) {
+                    @if steps.start() == steps.end() { "Step " (steps.start()) "…" }
+                    @else { "Steps " (steps.start()) " to " (steps.end()) "…" }
+                }
+            }
         }
     }
 }

@@ -228,7 +228,6 @@ fn a_verdict_links_to_its_loss_and_a_long_one_can_be_cancelled() {
 
     assert!(ask("plain-isr").contains("judged running"));
     assert!(ask("plain-isr&search=cancel").contains("judged cancelled"));
-    assert!(ask("plain-isr").contains("judged cancelled"));
 
     let losing = "plain-isr%2B(may_lead:+is_active)";
     eventually("the verdict", || (!ask(losing).contains("judged running")).then_some(()));
@@ -236,6 +235,17 @@ fn a_verdict_links_to_its_loss_and_a_long_one_can_be_cancelled() {
     let link = between(&verdict, "href=\"", "&amp;play=on").replace("&amp;", "&");
     let page = Explorer::start("check").body(&format!("{link}&at=99"));
     assert!(page.contains("The committed v1 is lost") && !page.contains("was skipped"), "{page}");
+}
+
+#[test]
+fn the_verdicts_of_two_tabs_both_finish() {
+    let explorer = Explorer::start("check");
+    let asked = ["left&rules=plain-isr%2B(may_lead:+is_active)", "right&rules=kafka-0.10"];
+    let verdicts = eventually("the verdicts", || {
+        let verdicts = asked.map(|query| explorer.body(&format!("/verdict?within=&tab={query}")));
+        verdicts.iter().all(|verdict| !verdict.contains("judged running")).then_some(verdicts)
+    });
+    assert!(verdicts.iter().all(|verdict| verdict.contains("judged fails")), "{verdicts:?}");
 }
 
 #[test]
@@ -616,6 +626,7 @@ fn a_printed_link_opens_with_its_bounds_in_any_explorer() {
         ("--brokers 3 --records 1 --moves 2 --min-isr 2", 3),
         ("--scenario fast-failover --brokers 3 --records 1", 3),
         ("--failures 2 --records 1", 2),
+        ("--crashes 2 --records 1 --wrong-disks 1", 2),
     ] {
         let line = format!("run --fault truncate-to-hw --verbose {flags}");
         let said = run("check", &line.split(' ').collect::<Vec<_>>()).out;

@@ -154,6 +154,8 @@ impl Chromium {
         let (code, text) = match key {
             "Tab" => (9, ""),
             "Enter" => (13, "\r"),
+            "Escape" => (27, ""),
+            "End" => (35, ""),
             "ArrowRight" => (39, ""),
             "ArrowDown" => (40, ""),
             "." => (190, key),
@@ -170,11 +172,20 @@ impl Chromium {
 
     /// Downloads a URL and returns the file's content.
     pub fn download(&mut self, address: &str) -> String {
+        self.download_after("Page.navigate", &json!({"url": address}))
+    }
+
+    /// Evaluates an expression that saves a file, and returns the file's content.
+    pub fn download_by(&mut self, expression: &str) -> String {
+        self.download_after("Runtime.evaluate", &json!({"expression": expression}))
+    }
+
+    fn download_after(&mut self, method: &str, params: &Value) -> String {
         let folder = self.folder.path().join("downloads");
         let allow = json!({"behavior": "allow", "downloadPath": folder, "eventsEnabled": true});
         self.call("Browser.setDownloadBehavior", &allow);
         let done = |event: &Value| event["params"]["state"] == "completed";
-        self.call_until("Page.navigate", &json!({"url": address}), done);
+        self.call_until(method, params, done);
         let mut files = folder.read_dir().expect("a folder");
         let file = files.next().expect("a file").expect("a name");
         std::fs::read_to_string(file.path()).expect("a text")

@@ -5,6 +5,7 @@
 
 mod brokers;
 mod chromium;
+mod controls;
 mod drawings;
 mod exports;
 mod instructions;

@@ -8,7 +8,7 @@ use crate::{Explorer, STORY, go, screenshot_path};
 
 const SCENARIO: &str = "?of=one-crash&rules=kafka-0.10";
 /// A script that returns the number of the step that is shown.
-const STEP: &str = "document.querySelector('[name=to]').valueAsNumber";
+pub const STEP: &str = "document.querySelector('[name=to]').valueAsNumber";
 
 /// A script that speeds up playback by making the page's timers thirty times shorter.
 pub const HURRY: &str = "{ const wait = setTimeout; \
@@ -70,9 +70,8 @@ fn free_play_runs_by_itself_and_goes_on_after_each_move() {
     shows(&mut chromium, "ISR b1 b3,");
     click(&mut chromium, "[aria-label=\"Cut b1–b2\"]");
     shows(&mut chromium, "ISR b1 b2 b3,");
-    chromium.wait(
-        "(drop => !drop.disabled && !drop.click())(document.querySelector('.links [name=take]'))",
-    );
+    chromium
+        .wait("(drop => !drop.disabled && !drop.click())(document.querySelector('[name=drop]'))");
     chromium.wait("document.querySelector('.steps').innerText.includes('breaks')");
 
     // Each broker fails in another way, until nobody leads.

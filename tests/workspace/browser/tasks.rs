@@ -17,11 +17,11 @@ fn home(explorer: &Explorer) -> Chromium {
 }
 
 /// Waits until an element has this text.
-fn read(chromium: &mut Chromium, selector: &str, text: &str) {
+pub fn read(chromium: &mut Chromium, selector: &str, text: &str) {
     chromium.wait(&format!("document.querySelector('{selector}')?.innerText.includes({text:?})"));
 }
 
-fn type_rule(chromium: &mut Chromium, line: &str) {
+pub fn type_rule(chromium: &mut Chromium, line: &str) {
     chromium.eval("document.querySelector('[name=line]').select()");
     chromium.call("Input.insertText", &json!({"text": line}));
     chromium.press("Enter");
@@ -137,7 +137,7 @@ fn save_the_result_and_open_it_with_the_server_stopped() {
 
     chromium.open(&format!("file://{}", file.display()));
     let shown = ".frame:not([hidden])";
-    go(&mut chromium, "ArrowRight", 1);
+    go(&mut chromium, "ArrowRight", 13);
     click(&mut chromium, ".steps button.harm");
     read(&mut chromium, &format!("{shown} .caption"), "truncates v1");
     read(&mut chromium, &format!("{shown} .rule"), "hw = 0");

@@ -12,7 +12,8 @@ use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::bounds::{Bounds, Budget};
 use klog_trace::{Acks, Action, ClusterView, Message, Step, World as _};
 
-use super::navigator::{Position, Successor};
+use super::link::StepCode;
+use super::navigator::{Navigator, Position, Successor};
 
 pub const SCENARIO: &str = "free-play";
 pub const SENTENCE: &str = "the cluster runs by itself, and you break it";
@@ -22,6 +23,9 @@ pub const SENTENCE: &str = "the cluster runs by itself, and you break it";
 pub const RECORDS: u8 = 99;
 const PLENTY: u8 = 99;
 const LAST_EPOCH: u8 = 200;
+
+/// A running cluster sends a response within this many steps.
+const STEPS_TO_A_RESPONSE: usize = 30;
 
 /// The link between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +45,14 @@ impl Link {
         (1..=brokers).chain([CONTROLLER]).flat_map(from)
     }
 
+    /// As the page names it.
+    pub fn name(self) -> String {
+        match self.low {
+            CONTROLLER => format!("b{}–controller", self.high),
+            low => format!("b{low}–b{}", self.high),
+        }
+    }
+
     /// The link that a step needs.
     fn used_by(action: Action) -> Option<Self> {
         match action {
@@ -50,6 +62,7 @@ impl Link {
             Action::DeliverAlterPartition { from: broker, .. }
             | Action::DeliverAlterPartitionAnswer { to: broker }
             | Action::ApplyMetadata { broker, .. }
+            | Action::Restart { broker }
             | Action::Unfence { broker }
             | Action::Object { broker }
             | Action::ReportRecords { broker }
@@ -74,9 +87,20 @@ pub struct Obstacles {
 }
 
 impl Obstacles {
-    fn prevent(&self, action: Action) -> bool {
-        self.paused.contains(&node_of(action))
-            || Link::used_by(action).is_some_and(|link| self.cut.contains(&link))
+    /// Says why a step cannot happen now. A paused broker can still fail.
+    pub fn against(&self, action: Action) -> Option<String> {
+        // An election by logs needs a report from every broker.
+        let is_needed = |link: &&Link| match action {
+            Action::ElectByLogs => link.low == CONTROLLER,
+            _ => Link::used_by(action) == Some(**link),
+        };
+        if let Some(link) = self.cut.iter().find(is_needed) {
+            return Some(format!("the link {} is cut", link.name()));
+        }
+
+        let node = node_of(action);
+        let is_failure = matches!(action, Action::Crash { .. } | Action::PowerLoss { .. });
+        (self.paused.contains(&node) && !is_failure).then(|| format!("b{node} is paused"))
     }
 }
 
@@ -112,11 +136,39 @@ pub fn automatic(scene: &Scene, next: &[Successor], obstacles: &Obstacles) -> Op
     // `same_as` is set if a step leads back to a recent state, as an idle fetch does. Among the
     // other steps, the least `Urgency` is the most urgent.
     let changing = next.iter().filter(|next| next.same_as.is_none()).map(|next| &next.step);
-    let running = changing.filter(|step| !obstacles.prevent(step.action));
+    let running = changing.filter(|step| obstacles.against(step.action).is_none());
     running
         .filter_map(|step| Some((urgency(scene, step, obstacles)?, step.action)))
         .min()
         .map(|(_, action)| action)
+}
+
+/// Returns a reset that loses a response, if one is on its way.
+pub fn dropping_reset(scene: &Scene, next: &[Successor]) -> Option<Action> {
+    next.iter().map(|next| next.step.action).find(|action| match *action {
+        Action::Reset { one, other } => scene.has_response_between(one, other),
+        _ => false,
+    })
+}
+
+/// Returns the steps that drop the next response: those that the cluster takes until one is on its
+/// way, and then a reset. Returns `None` if the cluster becomes idle first.
+pub fn steps_to_drop(
+    navigator: &dyn Navigator,
+    start: &[StepCode],
+    obstacles: &Obstacles,
+) -> Option<Vec<StepCode>> {
+    let mut path = start.to_vec();
+    for _ in 0..STEPS_TO_A_RESPONSE {
+        let scene = navigator.follow(&path, 0).scene;
+        let next = navigator.next(&path);
+        if let Some(reset) = dropping_reset(&scene, &next) {
+            path.push(StepCode::of(reset));
+            return Some(path.split_off(start.len()));
+        }
+        path.push(StepCode::of(automatic(&scene, &next, obstacles)?));
+    }
+    None
 }
 
 /// Returns the follower that has just truncated an acknowledged record, if it can be elected and

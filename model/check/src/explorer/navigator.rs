@@ -33,9 +33,10 @@ const CACHE_SIZE: usize = 1 << 13;
 /// The number of preceding states that are compared to compute [`Successor::same_as`].
 const CYCLE_WINDOW: usize = 8;
 
-/// A power loss can end a log anywhere. Besides the loss of everything, only this many of the
-/// shortest lost tails are offered.
+/// A power loss can end a log anywhere. If the log is longer than `SHORT_LOG`, [`Navigator::next`]
+/// takes only the loss of everything, and this many of the shortest lost tails.
 const LISTED_TAILS: usize = 4;
+const SHORT_LOG: usize = 12;
 
 /// A state machine that the Explorer can show: a protocol of the model, or the real code. A
 /// comparison has two sides.
@@ -116,7 +117,10 @@ pub trait Navigator: Send + Sync {
     /// Replays the path, and keeps up to `recent` of its last steps.
     fn follow(&self, path: &[StepCode], recent: usize) -> Position;
 
-    /// Returns the steps that are enabled at the end of the path.
+    /// Returns every action that is enabled at the end of the path.
+    fn enabled(&self, path: &[StepCode]) -> Vec<Action>;
+
+    /// Takes each enabled action, except most power losses of a long log.
     fn next(&self, path: &[StepCode]) -> Vec<Successor>;
 
     /// Returns every state along the path, beginning with the initial one.
@@ -433,6 +437,10 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         }
     }
 
+    fn enabled(&self, path: &[StepCode]) -> Vec<Action> {
+        self.side.enabled(&self.node(path).state)
+    }
+
     fn next(&self, path: &[StepCode]) -> Vec<Successor> {
         let node = self.node(path);
         let recent = node.ancestors().take(CYCLE_WINDOW);
@@ -446,7 +454,8 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         // `keep` is the number of records that survive the power loss.
         let is_listed = |action: &Action| match *action {
             Action::PowerLoss { broker, keep } => {
-                keep == 0 || usize::from(keep) + LISTED_TAILS >= node.view.log(broker).len()
+                let length = node.view.log(broker).len();
+                length <= SHORT_LOG || keep == 0 || usize::from(keep) + LISTED_TAILS >= length
             }
             _ => true,
         };

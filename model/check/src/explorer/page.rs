@@ -27,14 +27,17 @@ use klog_show::lanes;
 use klog_show::lanes::svg::{Drawing, Options};
 use klog_show::narrator::Narration;
 use klog_show::scene::Scene;
-use klog_show::workbench::{self, Player};
+use klog_show::workbench::{self, Beyond, Player};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::CODE;
 use super::comparison::Comparison;
+use super::free::is_spent;
 use super::library::Library;
+use super::link::StepCode;
 use super::navigator::{Position, Successor};
 use super::query::{PageState, Query, percent_encode};
+use crate::screen::counted;
 
 /// How many of the last steps the watched values are shown for.
 const WATCHED_STEPS: usize = 8;
@@ -78,7 +81,7 @@ fn shell(title: &str, body: &Markup) -> Markup {
                 link rel="stylesheet" href="/page.css";
                 script type="module" src="/page.js" {}
             }
-            body { (body) p #status role="status" {} }
+            body { (body) p #status role="status" popover="manual" {} }
         }
     }
 }
@@ -92,6 +95,10 @@ pub fn fragment(page: &PageState) -> Markup {
     // The list of steps is a window on the path, which ends here.
     let listed = (page.at + STEPS_AHEAD).max(LISTED_STEPS).min(page.path.len());
     let narration = page.navigator.narration(&page.path[..listed], LISTED_STEPS);
+    let beyond = Beyond {
+        earlier: (listed > LISTED_STEPS).then(|| 1..=listed - LISTED_STEPS),
+        later: (listed < page.path.len()).then(|| listed + 1..=page.path.len()),
+    };
 
     let picture = brokers::picture(page, &here, &next);
     let sides = page.with.as_deref().map(|other| {
@@ -139,8 +146,8 @@ pub fn fragment(page: &PageState) -> Markup {
                         @if !page.is_free_play() { (next::enabled_steps(page, &here, &next)) }
                     }
                 }
-                (workbench::steps(&narration, page.at))
-                (player.html(&main_button(page, &end)))
+                (workbench::steps(&narration, page.at, &beyond))
+                (player.html(&main_button(page, &here, &end)))
                 (tools::tools(page, &here, &next))
             }
         }
@@ -166,7 +173,21 @@ fn caption_area(
             }
             (workbench::caption_of(narration, page.at, note))
             (rule::replayed(page))
+            (replaced_steps(page))
             @if page.is_free_play() { (free::hint(page, here, next)) }
+        }
+    }
+}
+
+/// Says that a search has replaced the user's own steps, and leads back to them.
+fn replaced_steps(page: &PageState) -> Markup {
+    html! {
+        @if !page.replaced.is_empty() {
+            p.note.replaced {
+                "These steps replace the " (counted(page.replaced.len(), "step")) " that you took. "
+                input type="hidden" name="replaced" value=(StepCode::encode(&page.replaced));
+                button.link name="go" value="own" { "Back to your steps" }
+            }
         }
     }
 }
@@ -212,7 +233,7 @@ fn legend(scene: &Scene) -> Markup {
 }
 
 /// Renders what most people want next. `end` is the history of the whole path.
-fn main_button(page: &PageState, end: &History) -> Markup {
+fn main_button(page: &PageState, here: &Position, end: &History) -> Markup {
     let steps = page.path.len();
     let has_ended = page.followed_story().is_some_and(|story| story.path.len() == page.at);
     let incident = end.incidents().first().map(|(_, incident)| *incident);
@@ -220,7 +241,10 @@ fn main_button(page: &PageState, end: &History) -> Markup {
 
     html! {
         @if page.is_free_play() {
-            button.primary name="run" value="on" data-key="run" { "Next step" }
+            button.primary name="run" value="on" data-key="run" {
+                @if page.at == steps && is_spent(here) { "Begin the next round" }
+                @else { "Next step" }
+            }
         } @else if has_ended {
             @match &page.next_story {
                 Some(story) => {

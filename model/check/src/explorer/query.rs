@@ -26,13 +26,14 @@ use super::free::{self, Link, Obstacles};
 use super::library::{Library, Story};
 use super::link::StepCode;
 use super::models::IMPORT_PREFIX;
-use super::navigator::Navigator;
+use super::navigator::{Navigator, ReplayedStep};
 use super::search::{SearchResult, cancellation};
 use super::verdict::{Progress, Verdict, judge};
 use super::{CODE, PLAIN_CODE, edit, within};
 use crate::account::conclusion::{Conclusion, Violated};
 use crate::rule::Mistake;
 use crate::rule::forms::Form;
+use crate::rule::reading::expression;
 use crate::rule::reductions::{may_hide_states, reads_hidden_field};
 use crate::sweep::DEFAULT_SCENARIO;
 use crate::{config, given, names, refusal};
@@ -106,6 +107,10 @@ pub struct Query {
     pub cut: Option<String>,
     /// A link to cut, or to restore if it is cut.
     pub link: Option<String>,
+    /// In free play, if set, drop the next response.
+    pub drop: Option<String>,
+    /// The user's own steps that a search has replaced. With `go=own`, they are the path again.
+    pub replaced: Option<String>,
     /// If set, take the path's next step or, at its end, the step that the cluster takes by itself.
     pub run: Option<String>,
     /// Where to jump: to a step number, to the first violation (`failing`), to the last state from
@@ -165,6 +170,10 @@ pub struct PageState {
     /// The text to leave in the search field.
     pub search_text: String,
     pub refused: Option<Refused>,
+    /// What the user has typed into the editor, and not applied.
+    pub draft: Option<String>,
+    /// The user's own steps that a search has replaced.
+    pub replaced: Vec<StepCode>,
     /// A search result or parse error to show.
     pub note: Option<String>,
     /// Whether this request exhausted the scenario without finding a counterexample.
@@ -241,12 +250,8 @@ impl Edit {
             Ok(navigator)
         };
 
-        let expression =
-            self.form.and(self.line.split_once(':')).map(|(_, rest)| rest.trim_start());
-        open().map_err(|mistake| Refused {
-            text: expression.unwrap_or(&self.line).to_owned(),
-            mistake,
-        })
+        let typed = self.form.and(self.line.split_once(':')).map(|(_, rest)| rest.trim_start());
+        open().map_err(|mistake| Refused { text: typed.unwrap_or(&self.line).to_owned(), mistake })
     }
 }
 
@@ -348,28 +353,8 @@ impl PageState {
         let story = library.story(of);
         let path = path(query, story.as_deref())?;
 
-        // The query's protocol applies, unless the user has just chosen a story, which brings its
-        // own.
-        let default = story.as_ref().map_or(&library.rules()[0].name, |story| &story.rules);
-        let is_new_story = story.is_some() && query.from.as_ref().is_some_and(|from| from != of);
-        let rules = non_empty(query.rules.as_ref()).filter(|_| !is_new_story).unwrap_or(default);
-        let with = match non_empty(query.compare.as_ref()) {
-            Some("off") => None,
-            Some(rules) => Some(rules),
-            None => non_empty(query.with.as_ref()),
-        };
-
-        // A leader of klog begins with a step of its own, which only a path of klog has. So if the
-        // story or the other side has another protocol, replay under `plain-isr` instead, unless
-        // that would change what the path shows.
-        let of_story = story.as_ref().map(|story| story.rules.as_str());
-        let sources = [Some(rules), with, of_story];
-        let is_klog = sources.into_iter().flatten().all(|rules| [KLOG, CODE].contains(&rules));
-        let follows = |rules| {
-            library.open(of, rules).is_ok_and(|side| side.follow(&path, 0).first_skipped.is_none())
-        };
-        let stays = is_klog || of_story == Some(rules) || follows(rules) && !follows(PLAIN);
-        let rules = if stays { rules } else { made_plain(rules) };
+        let (rules, with) = protocols(library, query, of, &path);
+        let (rules, with) = (rules.as_str(), with.as_deref());
 
         let unedited = library.open(of, rules)?;
         // The protocol before an earlier edit, which the link carries along.
@@ -394,9 +379,11 @@ impl PageState {
 
         // Show the rule that the user has edited or chosen, or else the story's, or else the one
         // that matters most on the path.
+        let draft = draft(query, navigator.as_ref()).filter(|_| edit.is_none());
+        let typed_in = draft.as_ref().map(|(form, _)| *form);
         let form_named = |name: &Option<String>| Form::of(non_empty(name.as_ref())?);
         let picked = [&query.show, &query.pick, &query.focus].into_iter().find_map(form_named);
-        let chosen = edit.and_then(|edit| edit.form).or(picked);
+        let chosen = edit.and_then(|edit| edit.form).or(typed_in).or(picked);
         let of_story = story.as_ref().and_then(|story| Form::of(story.focus?));
         // Free play has no fixed path to judge.
         let judged_path = if of == free::SCENARIO { &[][..] } else { &path };
@@ -424,6 +411,8 @@ impl PageState {
             obstacles: Obstacles::default(),
             search_text: String::new(),
             refused,
+            draft: draft.map(|(_, text)| text),
+            replaced: StepCode::parse(query.replaced.as_deref().unwrap_or_default())?,
             note: None,
             show_map: non_empty(query.map.as_ref()).is_some(),
             is_exhausted: false,
@@ -476,8 +465,25 @@ impl PageState {
 
     fn take(&mut self, query: &Query) -> Result<(), String> {
         let Some(take) = non_empty(query.take.as_ref()) else { return Ok(()) };
-        self.advance(&StepCode::parse(take)?);
+        let steps = StepCode::parse(take)?;
+        match self.obstacle_to(&steps, query) {
+            Some(why) => self.note = Some(format!("That cannot happen while {why}.")),
+            None => self.advance(&steps),
+        }
         Ok(())
+    }
+
+    /// In free play, says which pause or cut prevents one of these steps.
+    fn obstacle_to(&self, steps: &[StepCode], query: &Query) -> Option<String> {
+        if !self.is_free_play() {
+            return None;
+        }
+        let obstacles = obstacles(query, &self.navigator.follow(self.here(), 0).scene);
+        let position = self.navigator.follow(&[self.here(), steps].concat(), steps.len());
+        position.recent.iter().find_map(|replayed| match replayed {
+            ReplayedStep::Taken(step) => obstacles.against(step.action),
+            ReplayedStep::Skipped(_) => None,
+        })
     }
 
     pub fn is_free_play(&self) -> bool {
@@ -494,6 +500,12 @@ impl PageState {
         // The later steps were chosen under the old pauses and cuts, so they are dropped.
         if query.pause.is_some() || query.link.is_some() {
             self.path.truncate(self.at);
+        }
+        if query.drop.is_some() {
+            match free::steps_to_drop(self.navigator.as_ref(), self.here(), &self.obstacles) {
+                Some(steps) => self.advance(&steps),
+                None => self.note = Some("No response is left to drop.".to_owned()),
+            }
         }
         if query.run.is_none() {
             return;
@@ -550,6 +562,10 @@ impl PageState {
                 }
             }
             Some("shortest") => self.go_to_shortest(),
+            Some("own") => {
+                self.path = std::mem::take(&mut self.replaced);
+                self.at = self.path.len();
+            }
             Some(number) => {
                 let wrong =
                     |_| "`go` must be a number, `loss`, `shortest`, `failing` or `mendable`";
@@ -565,6 +581,11 @@ impl PageState {
         self.is_exhausted = matches!(found, Ok(SearchResult::Exhausted(_)));
         let note = match found {
             Ok(SearchResult::Path(path)) => {
+                let is_of_story =
+                    self.story.as_ref().is_some_and(|it| it.path.starts_with(&self.path));
+                if !is_of_story && !path.starts_with(&self.path) {
+                    self.replaced = self.path.clone();
+                }
                 self.at = path.len();
                 self.path = path;
                 return;
@@ -625,8 +646,12 @@ impl PageState {
             &query.pick,
             &query.show,
             &query.run,
+            &query.drop,
+            &query.link,
         ];
-        if others.into_iter().any(|other| non_empty(other.as_ref()).is_some()) {
+        if others.into_iter().any(|other| non_empty(other.as_ref()).is_some())
+            || query.pause.is_some()
+        {
             return;
         }
 
@@ -644,7 +669,10 @@ impl PageState {
         };
         if along.is_some_and(|along| along != "any") {
             match next_match_on_path(self) {
-                Some(next) => self.at = next,
+                Some(next) => {
+                    self.at = next;
+                    self.note = Some(format!("{text}: true after step {next}"));
+                }
                 None => self.note = Some(format!("{text}: in no later state of this path")),
             }
             return;
@@ -657,7 +685,8 @@ impl PageState {
             }
             SearchResult::Path(steps) => {
                 self.search_text.clear();
-                return self.advance(&steps);
+                self.advance(&steps);
+                format!("{text}: true after step {}", self.at)
             }
             SearchResult::Exhausted(all) if self.may_hide_a_match(&predicate) => format!(
                 "{text}: false in the {all} states that merged steps reach, but those can hide a \
@@ -830,6 +859,49 @@ fn scenario(library: &dyn Library, query: &Query) -> Result<String, String> {
         Some(name) => Ok(name.to_owned()),
         None => Ok(format!("{}{bounds}", within::PREFIX)),
     }
+}
+
+/// Returns the protocol under which to open `of`, and the one to compare it with.
+fn protocols(
+    library: &dyn Library,
+    query: &Query,
+    of: &str,
+    path: &[StepCode],
+) -> (String, Option<String>) {
+    // The query's protocol applies, unless the user has just chosen a story, which brings its own.
+    let story = library.story(of);
+    let of_story = story.as_ref().map(|story| story.rules.as_str());
+    let default = of_story.unwrap_or(&library.rules()[0].name);
+    let is_new_story = story.is_some() && query.from.as_ref().is_some_and(|from| from != of);
+    let rules = non_empty(query.rules.as_ref()).filter(|_| !is_new_story).unwrap_or(default);
+    let with = match non_empty(query.compare.as_ref()) {
+        Some("off") => None,
+        Some(rules) => Some(rules),
+        None => non_empty(query.with.as_ref()),
+    };
+
+    // A leader of klog begins with a step of its own, which only a path of klog has. So if the
+    // story or the other side has another protocol, replay under `plain-isr` instead, unless that
+    // would change what the path shows.
+    let sources = [Some(rules), with, of_story];
+    let is_klog = sources.into_iter().flatten().all(|rules| [KLOG, CODE].contains(&rules));
+    let follows = |rules| {
+        library.open(of, rules).is_ok_and(|side| side.follow(path, 0).first_skipped.is_none())
+    };
+    let stays = is_klog || of_story == Some(rules) || follows(rules) && !follows(PLAIN);
+    let rules = if stays { rules } else { made_plain(rules) };
+    (rules.to_owned(), with.map(str::to_owned))
+}
+
+/// Returns the rule in the editor with its text, if that is not the line in force and the user has
+/// not turned to another rule.
+fn draft(query: &Query, navigator: &dyn Navigator) -> Option<(&'static Form, String)> {
+    let form = Form::of(query.editing.as_deref()?)?;
+    let typed = query.line.as_deref()?;
+    let in_force = expression(navigator.protocol(), form).unwrap_or_default();
+
+    let turns_away = [&query.show, &query.pick].iter().any(|it| non_empty(it.as_ref()).is_some());
+    (typed.trim() != in_force && !turns_away).then(|| (form, typed.to_owned()))
 }
 
 /// Returns what the query's path is known to violate. `rules` is the protocol before any edit.

@@ -27,7 +27,7 @@ use super::page::{self, document, fragment, saved};
 use super::query::{PageState, Query};
 use super::recordings::Recordings;
 use super::search::with_cancellation;
-use super::verdict::Judge;
+use super::verdict::{Judge, Progress, Trial, Verdict};
 use super::{free, within};
 use crate::cli::traces::AnyTrace;
 use crate::sweep::Stage;
@@ -238,7 +238,9 @@ struct VerdictQuery {
     rules: String,
     /// The bounds of the page, which are searched first.
     within: String,
-    /// `start` repeats a cancelled search, and `cancel` ends a running one.
+    /// Tells the tabs of a browser apart, each of which waits for at most one verdict.
+    tab: String,
+    /// With `cancel`, the tab no longer waits.
     search: String,
 }
 
@@ -246,11 +248,19 @@ struct VerdictQuery {
 async fn verdict(
     library: SharedLibrary,
     Extension(judge): Extension<Arc<Judge>>,
-    QueryParams(VerdictQuery { rules, within, search }): QueryParams<VerdictQuery>,
+    QueryParams(VerdictQuery { rules, within, tab, search }): QueryParams<VerdictQuery>,
 ) -> Response {
     let render = move |_: &dyn Library| {
         let scope = within::decode(&within)?;
         let address = page::verdict::address(&rules, &within::encode(&scope));
+
+        let shown = |verdict: Option<&Verdict>, progress: &Progress| {
+            html(page::verdict::judged(&rules, &address, verdict, progress).into_string())
+        };
+        if search == "cancel" {
+            judge.leave(&tab);
+            return Ok(shown(Some(&Verdict::Cancelled), &Progress::default()));
+        }
 
         let protocol = names::protocol(&rules)?;
         given::require_every_fault(&protocol)?;
@@ -258,12 +268,8 @@ async fn verdict(
         let is_searchable = scope.bounds.records < free::RECORDS;
         let own_stage = is_searchable.then(|| Stage::named(names::CUSTOM, scope));
 
-        let known = judge.known(&rules).filter(|_| search != "start");
-        let trial = known.unwrap_or_else(|| judge.start(&rules, protocol, own_stage));
-        if search == "cancel" {
-            trial.cancel();
-        }
-        Ok(html(page::verdict::judged(&rules, &address, &trial).into_string()))
+        let trial = judge.watch(&address, &tab, || Trial::begin(protocol, own_stage));
+        Ok(shown(trial.verdict.get(), &trial.progress))
     };
     run_blocking(library, render).await
 }

@@ -3,9 +3,10 @@
 //! It takes a moment if the change loses a record, and a minute if it does not. So a [`Judge`]
 //! works in the background, while the page asks how far it has come.
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use klog_model::Protocol;
 use klog_search::report::walks;
@@ -199,47 +200,9 @@ pub struct Trial {
 }
 
 impl Trial {
-    pub fn cancel(&self) {
-        self.progress.is_cancelled.store(true, Relaxed);
-        let _ = self.verdict.set(Verdict::Cancelled);
-    }
-
-    fn is_cancelled(&self) -> bool {
-        matches!(self.verdict.get(), Some(Verdict::Cancelled))
-    }
-}
-
-/// Works on one verdict at a time, and remembers the last ones by the spelling of their protocol.
-#[derive(Default)]
-pub struct Judge(Mutex<Vec<(String, Arc<Trial>)>>);
-
-impl Judge {
-    /// Returns the trial of a protocol, if one has begun.
-    pub fn known(&self, spelling: &str) -> Option<Arc<Trial>> {
-        let trials = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        trials.iter().find(|(known, _)| known == spelling).map(|(_, trial)| Arc::clone(trial))
-    }
-
-    /// Begins a trial, unless one is running or has a verdict. Cancels any other that is running.
-    pub fn start(
-        &self,
-        spelling: &str,
-        protocol: Protocol,
-        first_stage: Option<Stage>,
-    ) -> Arc<Trial> {
-        let mut trials = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        trials.retain(|(known, trial)| known != spelling || !trial.is_cancelled());
-        if let Some((_, trial)) = trials.iter().find(|(known, _)| known == spelling) {
-            return Arc::clone(trial);
-        }
-
-        for (_, other) in trials.iter() {
-            other.cancel();
-        }
-        let trial = Arc::new(Trial::default());
-        trials.insert(0, (spelling.to_owned(), Arc::clone(&trial)));
-        trials.truncate(MAX_TRIALS);
-
+    /// Begins to [`judge`] a protocol in the background.
+    pub fn begin(protocol: Protocol, first_stage: Option<Stage>) -> Arc<Self> {
+        let trial = Arc::new(Self::default());
         let shared = Arc::clone(&trial);
         std::thread::spawn(move || {
             let verdict =
@@ -249,6 +212,68 @@ impl Judge {
         });
         trial
     }
+
+    fn cancel(&self) {
+        self.progress.is_cancelled.store(true, Relaxed);
+        let _ = self.verdict.set(Verdict::Cancelled);
+    }
+}
+
+/// Works on each verdict that a browser's tab waits for, and remembers the last ones.
+#[derive(Default)]
+pub struct Judge(Mutex<Vec<Case>>);
+
+struct Case {
+    /// Names the protocol and the bounds.
+    subject: String,
+    trial: Arc<Trial>,
+    /// The tabs that show this verdict.
+    tabs: BTreeSet<String>,
+}
+
+impl Judge {
+    /// Returns the trial of a subject, which `begin` starts if there is none. The tab no longer
+    /// waits for any other.
+    pub fn watch(
+        &self,
+        subject: &str,
+        tab: &str,
+        begin: impl FnOnce() -> Arc<Trial>,
+    ) -> Arc<Trial> {
+        let mut cases = self.cases();
+        let mut case = match cases.iter().position(|case| case.subject == subject) {
+            Some(index) => cases.remove(index),
+            None => Case { subject: subject.to_owned(), trial: begin(), tabs: BTreeSet::new() },
+        };
+        release(&mut cases, tab);
+
+        case.tabs.insert(tab.to_owned());
+        let trial = Arc::clone(&case.trial);
+        cases.insert(0, case);
+        cases.truncate(MAX_TRIALS);
+        trial
+    }
+
+    /// Notes that a tab no longer waits for any verdict.
+    pub fn leave(&self, tab: &str) {
+        release(&mut self.cases(), tab);
+    }
+
+    fn cases(&self) -> MutexGuard<'_, Vec<Case>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Takes a tab off every case. Stops and forgets the searches that nobody waits for any more.
+fn release(cases: &mut Vec<Case>, tab: &str) {
+    cases.retain_mut(|Case { trial, tabs, .. }| {
+        tabs.remove(tab);
+        let is_abandoned = tabs.is_empty() && trial.verdict.get().is_none();
+        if is_abandoned {
+            trial.cancel();
+        }
+        !is_abandoned
+    });
 }
 
 #[cfg(test)]
@@ -256,6 +281,22 @@ mod tests {
     use klog_search::report::Job;
 
     use super::*;
+
+    #[test]
+    fn a_search_goes_on_for_as_long_as_a_tab_waits_for_it() {
+        let judge = Judge::default();
+        let watch = |subject, tab| judge.watch(subject, tab, Arc::default);
+        let is_cancelled = |trial: &Trial| trial.progress.is_cancelled.load(Relaxed);
+
+        let shared = watch("one", "left");
+        assert!(Arc::ptr_eq(&watch("one", "right"), &shared));
+        let other = watch("two", "left");
+        assert!(!is_cancelled(&shared) && !is_cancelled(&other));
+
+        judge.leave("right");
+        assert!(is_cancelled(&shared) && !is_cancelled(&other));
+        assert!(!is_cancelled(&watch("one", "left")) && is_cancelled(&other));
+    }
 
     /// A whole sweep without a violation takes too long for a test, so this test builds the verdict
     /// from a few small searches.

@@ -13,7 +13,7 @@ use crate::lanes::svg::{self, Drawing, Options};
 use crate::narrator::Narration;
 use crate::scene::Scene;
 use crate::sequence::title;
-use crate::workbench::{self, MOTION, PLAYER, Player, Rule, SAVED, WITHOUT_SCRIPT};
+use crate::workbench::{self, Beyond, MOTION, PLAYER, Player, Rule, SAVED, WITHOUT_SCRIPT};
 
 /// A trace with what only the model can tell about it.
 pub struct AnnotatedTrace<'a> {
@@ -141,7 +141,7 @@ fn article(number: usize, annotated: &AnnotatedTrace<'_>) -> Markup {
             }
             div.bench.compared[!annotated.compared.is_empty()] {
                 @for step in 0..=*length { (frame(annotated, step)) }
-                (workbench::steps(narration, *opens_at))
+                (workbench::steps(narration, *opens_at, &Beyond::default()))
                 (player.html(&workbench::play_from_the_start()))
             }
             (appendix(annotated, number == 1))

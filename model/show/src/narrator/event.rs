@@ -104,17 +104,20 @@ pub fn of(change: &Change<'_>) -> Event {
         Action::StepDown => Event::new("the old controller steps down"),
 
         // The network and the clock.
-        Action::Reset { one: CONTROLLER, other } => {
-            Event::new(format!("b{other}'s connection to the controller breaks"))
-                .linked(format!(", and b{other} "))
-        }
-        Action::Reset { one, other } => {
-            Event::new(format!("the connection between b{one} and b{other} breaks"))
-                .linked(format!(", and b{other} "))
-        }
+        Action::Reset { one, other } => reset(change, one, other),
         Action::ClockJump => Event::new("more than replica.lag.time.max.ms passes"),
         Action::ClockSetback => Event::new("the clock is set back"),
     }
+}
+
+fn reset(change: &Change<'_>, one: Node, other: Node) -> Event {
+    let connection = match one {
+        CONTROLLER => format!("b{other}'s connection to the controller"),
+        _ => format!("the connection between b{one} and b{other}"),
+    };
+    let loss =
+        if change.scene.has_response_between(one, other) { " and drops a response" } else { "" };
+    Event::new(format!("{connection} breaks{loss}")).linked(format!(", and b{other} "))
 }
 
 fn write(change: &Change<'_>, leader: Node, acks: Acks) -> Event {

@@ -59,6 +59,7 @@ fn badge(obstacles: &Obstacles, broker: Node) -> Option<String> {
 fn menu(page: &PageState, here: &Position, next: &[Successor], node: Node) -> Markup {
     let mut steps: Vec<&Successor> =
         next.iter().filter(|successor| concerns(successor.step.action, node)).collect();
+    steps.retain(|successor| page.obstacles.against(successor.step.action).is_none());
     // Crashes, power losses and restarts come first.
     steps.sort_by_key(|successor| label(successor.step.action).is_none());
 
@@ -76,8 +77,32 @@ fn menu(page: &PageState, here: &Position, next: &[Successor], node: Node) -> Ma
                 (warning(next))
             }
         }
+        (other_power_losses(page, next, node))
         @for name in expected.into_iter().filter(|name| !is_offered(name)) {
             small { "No " (name.to_lowercase()) ": " (obstacle(page, here, next, node, name)) "." }
+        }
+    }
+}
+
+/// Offers the power losses of a long log that are too many to narrate.
+fn other_power_losses(page: &PageState, next: &[Successor], node: Node) -> Markup {
+    let unlisted = |action: Action| match action {
+        Action::PowerLoss { broker, keep } if broker == node => {
+            next.iter().all(|listed| listed.step.action != action).then_some((keep, action))
+        }
+        _ => None,
+    };
+    let others: Vec<_> =
+        page.navigator.enabled(page.here()).into_iter().filter_map(unlisted).collect();
+
+    html! {
+        @if !others.is_empty() {
+            details.keeps {
+                summary { "A power loss that keeps only this many records…" }
+                @for (keep, action) in others {
+                    button name="take" value=(StepCode::of(action)) { (keep) }
+                }
+            }
         }
     }
 }
@@ -118,6 +143,11 @@ fn obstacle(
     node: Node,
     label: &str,
 ) -> String {
+    let in_the_way = page.obstacles.against(Action::Restart { broker: node });
+    if let Some(why) = in_the_way.filter(|_| label == RESTART) {
+        return format!("it cannot register while {why}");
+    }
+
     let can_fence =
         next.iter().any(|successor| successor.step.action == Action::Fence { broker: node });
     let budget = match label {

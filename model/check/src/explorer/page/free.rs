@@ -6,11 +6,13 @@ use klog_show::history::History;
 use klog_show::producer::ranges;
 use klog_show::scene::Scene;
 use klog_show::text::capitalized;
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::{Action, ClusterView, Message, World as _};
+use klog_trace::action::Node;
+use klog_trace::{Action, ClusterView, World as _};
 use maud::{Markup, html};
 
-use crate::explorer::free::{Link, SCENARIO, automatic, exposed_follower, is_spent};
+use crate::explorer::free::{
+    Link, RECORDS, SCENARIO, automatic, dropping_reset, exposed_follower, is_spent,
+};
 use crate::explorer::link::StepCode;
 use crate::explorer::models::protocol_spec;
 use crate::explorer::navigator::{Position, Successor};
@@ -38,10 +40,13 @@ fn buttons(page: &PageState, scene: &Scene, next: &[Successor], broker: Node) ->
     let enabled: Vec<Action> = next.iter().map(|next| next.step.action).collect();
 
     let crash = Action::Crash { broker };
+    let unreachable = page.obstacles.against(Action::Restart { broker }).filter(|_| !is_up);
     let kill_or_restart = if is_up {
-        ("Kill", Vec::from_iter(enabled.contains(&crash).then_some(crash)))
+        ("Kill", Vec::from_iter(enabled.contains(&crash).then_some(crash)), "This round is over")
+    } else if unreachable.is_some() {
+        ("Restart", Vec::new(), "It cannot reach the controller")
     } else {
-        ("Restart", restart(scene, &enabled, broker))
+        ("Restart", restart(scene, &enabled, broker), "The controller does not let it register")
     };
     let is_power_loss = |action: &Action| match action {
         Action::PowerLoss { broker: victim, .. } => *victim == broker,
@@ -49,19 +54,25 @@ fn buttons(page: &PageState, scene: &Scene, next: &[Successor], broker: Node) ->
     };
     // The least of these actions keeps the fewest records.
     let power_loss = Vec::from_iter(enabled.iter().copied().filter(is_power_loss).min());
+    let cut_power = ("Cut power", power_loss, "It has no unflushed data left to lose");
 
     let is_paused = page.obstacles.paused.contains(&broker);
     let pause = if is_paused { "Resume" } else { "Pause" };
     html! {
         div.moves {
             b { "b" (broker) }
-            @for (label, actions) in [kill_or_restart, ("Cut power", power_loss)] {
+            @for (label, actions, why_not) in [kill_or_restart, cut_power] {
                 @let codes: Vec<StepCode> = actions.into_iter().map(StepCode::of).collect();
                 button name="take" value=(StepCode::encode(&codes)) disabled[codes.is_empty()]
+                    title=[codes.is_empty().then_some(why_not)]
                     aria-label={ (label) " b" (broker) } { (label) }
             }
             button name="pause" value=(broker) disabled[!is_up] aria-pressed=(is_paused)
+                title=[(!is_up).then_some("It is down")]
                 aria-label={ (pause) " b" (broker) } { (pause) }
+            @if let Some(why) = unreachable {
+                small.wide { "b" (broker) " cannot register while " (why) "." }
+            }
         }
     }
 }
@@ -85,32 +96,21 @@ fn restart(scene: &Scene, enabled: &[Action], broker: Node) -> Vec<Action> {
 }
 
 fn links(page: &PageState, scene: &Scene, next: &[Successor]) -> Markup {
-    // Breaking a connection loses its responses, whereas a request may still arrive.
-    let loses_response = |link: Link| {
-        let mut between =
-            scene.in_flight.iter().filter(|(_, sent)| Link::of(sent.from, sent.to) == link);
-        between.any(|(_, sent)| !matches!(*sent.message, Message::Fetch { .. }))
+    let is_idle = automatic(scene, next, &page.obstacles).is_none();
+    let can_drop = !is_idle || dropping_reset(scene, next).is_some();
+    let title = if can_drop {
+        "Breaks the connection that carries the next response"
+    } else {
+        "The cluster is idle, and no response is on its way"
     };
-    let resets = next.iter().filter_map(|next| match next.step.action {
-        action @ Action::Reset { one, other } => {
-            Some((!loses_response(Link::of(one, other)), action))
-        }
-        _ => None,
-    });
-    // `false` sorts first, so a reset that loses a response is preferred.
-    let reset_code = resets.min().map(|(_, action)| StepCode::of(action));
 
     html! {
         div.links {
             b { "Cut a link" }
-            button name="take" value=[reset_code] disabled[reset_code.is_none()]
-                title="Breaks a connection that has a message in flight" { "Drop a message" }
+            button name="drop" value="on" disabled[!can_drop] title=(title) { "Drop a message" }
             @for link in Link::all(scene.view.brokers()) {
                 @let is_cut = page.obstacles.cut.contains(&link);
-                @let name = match link.low {
-                    CONTROLLER => format!("b{}–controller", link.high),
-                    low => format!("b{low}–b{}", link.high),
-                };
+                @let name = link.name();
                 button name="link" value=(link) aria-pressed=(is_cut)
                     aria-label={ "Cut " (name) } { @if is_cut { "✂ " } (name) }
             }
@@ -138,16 +138,23 @@ fn consumer(history: &History) -> Markup {
 pub fn hint(page: &PageState, here: &Position, next: &[Successor]) -> Markup {
     let scene = &here.scene;
     // The game is live unless the user has stepped back. `automatic` returns the step that the
-    // cluster would take next, and `is_spent` says that a new round is about to begin.
+    // cluster would take next, and `is_spent` says that the round is over.
     let is_live = page.at == page.path.len();
-    let is_idle = is_live && automatic(scene, next, &page.obstacles).is_none() && !is_spent(here);
+    let is_over = is_live && is_spent(here);
+    let is_idle = is_live && !is_over && automatic(scene, next, &page.obstacles).is_none();
     let can_be_lost = is_live && !scene.history.has_grave_incident();
     // This follower has just truncated an acknowledged record, and could be elected without it.
     let exposed = exposed_follower(scene, &page.obstacles).filter(|_| can_be_lost);
+    let leader = scene.view.controller.image.leader;
 
     html! {
         p.note.hint data-idle[is_idle] {
-            @if let Some((follower, leader)) = exposed.zip(scene.view.controller.image.leader) {
+            @if is_over {
+                b data-waits="round" {
+                    "This round is over: the model counts only " (RECORDS) " records, or "
+                    "failures of a kind. The next round begins with empty logs. "
+                }
+            } @else if let Some((follower, leader)) = exposed.zip(leader) {
                 b data-waits {
                     "Time stands still: b" (follower) " has truncated an acknowledged record. "
                     "Kill the leader b" (leader) ", or press play and b" (follower)

@@ -13,6 +13,7 @@ pub fn header(library: &dyn Library, page: Option<&PageState>) -> Markup {
                 h1 { (page.heading) }
                 button type="button" data-key="copy" { "Copy link" }
                 a.button.save href=(page.address().replacen("/?", "/save?", 1))
+                    download="kaen-log.html"
                     title="One HTML file that plays these steps without a server" { "Save page" }
                 button type="button" popovertarget="tools" { "Tools" }
             } @else {
@@ -34,6 +35,7 @@ pub fn open(library: &dyn Library, page: Option<&PageState>) -> Markup {
         div #menu popover {
             (scenario_and_protocol(library, page))
             label { "trace file" input #file type="file" accept=".jsonl"; }
+            p #refusal role="alert" {}
         }
     }
 }

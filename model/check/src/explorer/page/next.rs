@@ -11,27 +11,32 @@ use crate::explorer::link::StepCode;
 use crate::explorer::navigator::{Position, Successor};
 use crate::explorer::query::PageState;
 
-/// Renders a button for each enabled step that changes something.
+/// Renders a button for each enabled step.
 pub fn enabled_steps(page: &PageState, here: &Position, next: &[Successor]) -> Markup {
     let on_path = page.path.get(page.at).copied();
     let is_on_path = |next: &Successor| on_path == Some(StepCode::of(next.step.action));
 
-    let mut listed: Vec<&Successor> = next.iter().collect();
-    listed.retain(|next| next.same_as != Some(page.at) || is_on_path(next));
-    listed.sort_by_key(|next| !is_on_path(next));
+    let (mut changing, idle): (Vec<&Successor>, Vec<&Successor>) =
+        next.iter().partition(|next| next.same_as != Some(page.at) || is_on_path(next));
+    changing.sort_by_key(|next| !is_on_path(next));
 
+    let button = |next: &Successor| {
+        html! {
+            button name="take" value=(StepCode::of(next.step.action))
+                data-on-path[is_on_path(next)] {
+                (narrate(&here.scene, &next.step)) (warning(next))
+            }
+        }
+    };
     html! {
         div.next {
             h2 { "What happens next? You choose" }
-            @if listed.is_empty() { p { "Nothing more can happen within these bounds." } }
-            ul {
-                @for next in listed {
-                    li {
-                        button name="take" value=(StepCode::of(next.step.action))
-                            data-on-path[is_on_path(next)] {
-                            (narrate(&here.scene, &next.step)) (warning(next))
-                        }
-                    }
+            @if changing.is_empty() { p { "Nothing more can change within these bounds." } }
+            ul { @for next in changing { li { (button(next)) } } }
+            @if !idle.is_empty() {
+                details {
+                    summary { "Steps that change nothing" }
+                    @for next in idle { (button(next)) }
                 }
             }
             (budgets(page, here))

@@ -1,6 +1,6 @@
 //! Says how things stand: how the path ends or, before that, what is lost and what is at risk.
 
-use klog_model::PLAIN;
+use klog_model::{KLOG, PLAIN};
 use klog_show::account::with_code;
 use klog_show::ending::Ending;
 use klog_show::lanes::without_copy;
@@ -45,10 +45,11 @@ fn concluded(page: &PageState, scene: &Scene, conclusion: &Conclusion) -> Markup
     };
 
     // Offer a comparison with a protocol that avoids this ending: the story's choice or, if a fault
-    // is to blame, `plain-isr`, which has the correct rules.
+    // is to blame, the correct rules.
     let other = match conclusion.blame {
         _ if page.with.is_some() => None,
         _ if story.is_some() => Some(page.compare_with.as_str()),
+        Some(Blame::Rules(_)) if page.navigator.rule_set().has_safeguards() => Some(KLOG),
         Some(Blame::Rules(_)) => Some(PLAIN),
         _ => None,
     };

@@ -30,7 +30,8 @@ pub fn editor(page: &PageState) -> Markup {
     let readings = page.navigator.readings(page.here());
     let rule = reading::shown(page.navigator.protocol(), form, &readings);
     // A line that was refused stays in the editor, so that the user can correct it.
-    let text = page.refused.as_ref().map_or(&rule.line, |refused| &refused.text);
+    let typed = page.refused.as_ref().map(|refused| &refused.text).or(page.draft.as_ref());
+    let text = typed.unwrap_or(&rule.line);
 
     html! {
         div.rule {
@@ -39,11 +40,16 @@ pub fn editor(page: &PageState) -> Markup {
             textarea name="line" rows="1" spellcheck="false" autocapitalize="off"
                 aria-label="the rule" placeholder={ "For example: " (form.example) }
                 aria-invalid=[page.refused.as_ref().map(|_| "true")] { (text) }
-            div { @if let Some(refused) = &page.refused { (mistake(refused)) } }
+            div {
+                @if let Some(refused) = &page.refused { (mistake(refused)) }
+                @if page.draft.is_some() {
+                    small { "Not applied yet. The steps run under " code { (rule.line) } "." }
+                }
+            }
             div.actions {
                 button.apply name="apply" value="on" { "Replay with this rule" }
                 (menu(&readings))
-                @if text != form.correct {
+                @if text != form.correct || rule.line != form.correct {
                     button name="apply" value="correct" { "Use the correct rule" }
                 }
             }

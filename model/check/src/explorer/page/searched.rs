@@ -8,7 +8,7 @@ use klog_show::narrator::Turn;
 use klog_show::searched::{explanation, headline, sentences};
 use klog_show::sequence::Diagram;
 use klog_show::text::capitalized;
-use klog_show::workbench::{self, ListedStep, Player, WITHOUT_SCRIPT};
+use klog_show::workbench::{self, Beyond, ListedStep, Player, WITHOUT_SCRIPT};
 use klog_trace::searched::{Action, Finding, Sent, Step, Trace, View};
 use maud::{Markup, PreEscaped, html};
 
@@ -40,7 +40,7 @@ pub fn document(library: &dyn Library, trace: &Trace) -> Markup {
             main.bench {
                 (frame(trace, None))
                 @for step in &steps { (frame(trace, Some(step))) }
-                (workbench::list(&steps, Diagram::of_searched(trace), 0))
+                (workbench::list(&steps, Diagram::of_searched(trace), 0, &Beyond::default()))
                 (player.html(&play))
             }
             (legend())

@@ -29,6 +29,8 @@ pub fn tools(page: &PageState, here: &Position, next: &[Successor]) -> Markup {
                 button name="along" value="any" { "Find the nearest" }
                 button name="along" value="way" { "Next on this path" }
             }
+            // The open tools cover the panel, which has the same note.
+            div { @if let Some(note) = &page.note { pre.reply role="status" { (note) } } }
             div.tool {
                 input name="watch" type="search" aria-label="watch values"
                     placeholder=(WATCH_EXAMPLE) value=(page.watched_text());

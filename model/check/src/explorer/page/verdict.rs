@@ -9,7 +9,7 @@ use klog_show::account::with_code;
 use maud::{Markup, html};
 
 use crate::explorer::query::{PageState, address_of_path, percent_encode};
-use crate::explorer::verdict::{Counterexample, Progress, Trial, Verdict};
+use crate::explorer::verdict::{Counterexample, Progress, Verdict};
 use crate::explorer::within;
 
 /// Where the script asks for the verdict on a page's rules.
@@ -37,9 +37,15 @@ pub fn placeholder(page: &PageState) -> Markup {
     }
 }
 
-pub fn judged(rules: &str, address: &str, trial: &Trial) -> Markup {
-    let (class, content) = match trial.verdict.get() {
-        None => ("running", running(&trial.progress)),
+/// Renders a verdict or, if there is none yet, how far its searches have come.
+pub fn judged(
+    rules: &str,
+    address: &str,
+    verdict: Option<&Verdict>,
+    progress: &Progress,
+) -> Markup {
+    let (class, content) = match verdict {
+        None => ("running", running(progress)),
         Some(Verdict::Fails(found)) => ("fails", fails(rules, found)),
         Some(Verdict::Passes(searched)) => {
             ("passes", html! { h2.good { "✓ These rules pass" } p { (with_code(searched)) } })

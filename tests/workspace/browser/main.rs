@@ -1,5 +1,5 @@
 //! The Explorer in a real browser: keyboard, links, accessibility and layout. Needs Debian's
-//! `chromium`.
+//! `chromium` and `firefox-esr`.
 //!
 //! The tests drive the page by running JavaScript in it.
 
@@ -8,11 +8,11 @@ mod chromium;
 mod controls;
 mod drawings;
 mod exports;
+mod firefox;
 mod instructions;
 mod long_path;
 mod packages;
 mod playing;
-#[expect(dead_code, reason = "these tests only start the Explorer")]
 #[path = "../all/process.rs"]
 mod process;
 mod tasks;

@@ -117,5 +117,5 @@ impl Producer {
 
 /// Lists records, with a range for three or more in a row: `v1–v5, v7`.
 pub fn ranges(values: &[u8]) -> String {
-    runs(values, 3).join(", ")
+    runs(values, 3, "–").join(", ")
 }

@@ -139,18 +139,21 @@ pub fn node(id: Node) -> String {
     if id == CONTROLLER { "controller".into() } else { format!("b{id}") }
 }
 
-/// Names records, as in `v1 and v2`. More than three in a row are a range, as in `v1–v9 and v12`.
+/// Names records, as in `v1 and v2`. More than three in a row are a range, as in `v1 to v9`.
 pub fn values(values: &[u8]) -> String {
-    let names = runs(values, 4);
+    let names = runs(values, 4, " to ");
     if names.is_empty() { "nothing".to_owned() } else { listed(&names) }
 }
 
-/// Names each record, except that `shortest` or more in a row become one range.
-pub(crate) fn runs(values: &[u8], shortest: usize) -> Vec<String> {
+/// Names each record, except that `shortest` or more in a row become one range, with `joint`
+/// between its ends.
+pub(crate) fn runs(values: &[u8], shortest: usize, joint: &str) -> Vec<String> {
     let mut names = Vec::new();
     for run in values.chunk_by(|one, next| one.checked_add(1) == Some(*next)) {
         match run {
-            [first, .., last] if run.len() >= shortest => names.push(format!("v{first}–v{last}")),
+            [first, .., last] if run.len() >= shortest => {
+                names.push(format!("v{first}{joint}v{last}"))
+            }
             _ => names.extend(run.iter().map(|value| format!("v{value}"))),
         }
     }

@@ -162,7 +162,7 @@ fn a_round_ends_with_a_notice_and_its_captions_stay_short() {
         assert!(tab.chromium.eval(offered).as_u64() > Some(90));
 
         tab.submit("[aria-label=\"Cut power b2\"]");
-        tab.read(".caption", "v1–v9");
+        tab.read(".caption", "v1 to v9");
         let caption = tab.chromium.text("document.querySelector('.caption').innerText");
         assert!(caption.len() < 100, "{caption}");
 

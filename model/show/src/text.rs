@@ -152,7 +152,7 @@ pub(crate) fn runs(values: &[u8], shortest: usize, joint: &str) -> Vec<String> {
     for run in values.chunk_by(|one, next| one.checked_add(1) == Some(*next)) {
         match run {
             [first, .., last] if run.len() >= shortest => {
-                names.push(format!("v{first}{joint}v{last}"))
+                names.push(format!("v{first}{joint}v{last}"));
             }
             _ => names.extend(run.iter().map(|value| format!("v{value}"))),
         }

@@ -63,7 +63,7 @@ pub fn sides(
             Some(Incident::Stalled { value }) => Some(value),
             _ => None,
         };
-        html! { h2 { (labels[side].heading()) (outcome(comparison, side, ending, stall)) } }
+        html! { h2 { (labels[side].heading()) (outcome(comparison, side, ending.as_ref(), stall)) } }
     };
 
     let before = other.follow(&page.path[..at], 1).before;
@@ -98,7 +98,7 @@ pub fn sides(
 fn outcome(
     comparison: &Comparison,
     side: usize,
-    ending: Option<Ending>,
+    ending: Option<&Ending>,
     stall: Option<u8>,
 ) -> Markup {
     let state = &comparison.sides[side];
@@ -111,7 +111,7 @@ fn outcome(
     let mut harms: Vec<String> = incidents.map(|incident| incident.to_string()).collect();
     let mut alarm = state.alarm();
     if harms.is_empty() && alarm.is_none() {
-        alarm = ending.as_ref().and_then(Ending::account).map(|it| it.headline.to_lowercase());
+        alarm = ending.and_then(Ending::account).map(|it| it.headline.to_lowercase());
     }
 
     // `spared` has the records that this side still has, or the commit that stalls on the other.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use klog_host::{Host, Task, race};
+use klog_host::{Files, Host, Task, race};
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -22,7 +22,7 @@ use crate::storage::data::acknowledged::Acknowledged;
 use crate::storage::data::intact::Intact;
 use crate::storage::data::layout::Identity;
 use crate::storage::data::{LogDirs, Options, Started, Starter};
-use crate::storage::disk::FsDisk;
+use crate::storage::disk::{FsDisk, is_failure_of_disk};
 use crate::storage::log::LogConfig;
 use crate::storage::reserve::Reserves;
 use crate::types::BrokerEpoch;
@@ -86,6 +86,7 @@ async fn start(
     // The first host runs the broker, and the second runs its voter. Find the data folder that has
     // the quorum's files. Then wrap both hosts, so that a write on a full disk can draw on the
     // reserves.
+    check_disks(&settings, &*hosts[0].files())?;
     voter::find_folder(&mut settings, &*hosts[0].files()).map_err(ServerError::Refused)?;
     let (reserves, [host, voter_host]) = room::with_reserves(&settings, hosts);
 
@@ -418,12 +419,27 @@ pub async fn end(shared: &Shared, ports: &Ports) {
     shared.close_connections();
 }
 
+/// Fails if a disk cannot be read. Its folder would otherwise pass for an empty one.
+fn check_disks(settings: &Settings, files: &dyn Files) -> Result<(), ServerError> {
+    for folder in settings.log_dirs.iter().chain([&settings.quorum_dir]) {
+        if let Err(error) = files.list(folder)
+            && is_failure_of_disk(&error)
+        {
+            return Err(ServerError::disk(&format!("cannot list {}: {error}", folder.display())));
+        }
+    }
+    Ok(())
+}
+
 /// Creates the process log, if the settings ask for one.
 fn begin_process_log(settings: &Settings) -> Result<Option<Witness>, ServerError> {
     let Some(folder) = &settings.process_logs else { return Ok(None) };
     let witness = Witness::create(folder, settings.node_id).map_err(|error| {
-        let folder = folder.display();
-        ServerError::Refused(format!("{folder}: {error}; change klog.process.log.dir"))
+        let what = format!("{}: {error}", folder.display());
+        if is_failure_of_disk(&error) {
+            return ServerError::disk(&what);
+        }
+        ServerError::Refused(format!("{what}; change klog.process.log.dir"))
     })?;
     Ok(Some(witness))
 }

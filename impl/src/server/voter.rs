@@ -16,6 +16,7 @@ use super::metadata::{CommandV2, CommandV3, LATEST_VERSION, Metadata, Reply, Ver
 use super::settings::Settings;
 use crate::security::ClientAuth;
 use crate::storage::data::layout::QUORUM_DIRECTORY;
+use crate::storage::disk::is_failure_of_disk;
 use crate::witness::Witness;
 
 /// The first command of the history that begins after most voters were lost.
@@ -61,8 +62,8 @@ pub async fn start(
 ) -> Result<Quorum, ServerError> {
     let machine = Box::new(Applier { published: published.clone(), witness });
     Quorum::start(config, machine, host).await.map_err(|error| match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => ServerError::disk(&error),
         ErrorKind::OutOfMemory => ServerError::Exhausted(error.to_string()),
+        _ if is_failure_of_disk(&error) => ServerError::disk(&error),
         _ => ServerError::Refused(error.to_string()),
     })
 }

@@ -82,6 +82,27 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+/// Whether an error comes from the disk, and so may pass. Any other one says that a path, its
+/// permissions or its content are not what the settings suppose.
+pub(crate) fn is_failure_of_disk(error: &io::Error) -> bool {
+    use io::ErrorKind as Kind;
+
+    // The standard library gives no kind to EIO and its like, so the list has the other errors.
+    let is_about_path = matches!(
+        error.kind(),
+        Kind::NotFound
+            | Kind::AlreadyExists
+            | Kind::NotADirectory
+            | Kind::IsADirectory
+            | Kind::InvalidFilename
+            | Kind::PermissionDenied
+            | Kind::ResourceBusy
+    );
+    let is_about_port = matches!(error.kind(), Kind::AddrInUse | Kind::AddrNotAvailable);
+    let is_refusal = matches!(error.kind(), Kind::InvalidInput | Kind::InvalidData | Kind::Other);
+    !(is_about_path || is_about_port || is_refusal)
+}
+
 /// The files of one flat directory.
 ///
 /// A name is a plain file name, without a path. A file's bytes are durable only after

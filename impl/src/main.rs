@@ -21,6 +21,7 @@ use klog::cli::operator::{
     OperatorError, consume, describe, elect, may_stop, produce, quorum, topic,
 };
 use klog::security::scram;
+use klog::server::console::STANDARD_ERROR;
 use klog::server::{ServerError, command};
 use klog::storage::data::{DataError, LogDirs, Options, Started, layout};
 use klog::storage::disk::{Disk as _, FsDisk, raise_file_limit};
@@ -181,6 +182,11 @@ fn main() -> ExitCode {
         Err(error) => return ExitCode::from(fail(EXIT_USAGE, &error)),
     };
 
+    // A broker must be able to exit while its standard output is blocked, so it takes no lock.
+    if let Command::Serve(broker) = &command {
+        return ExitCode::from(broker_exit_code(&broker.run()));
+    }
+
     let out = &mut BufWriter::with_capacity(1 << 16, io::stdout().lock());
     let flushed = run(command, out).and_then(|code| {
         ignore_broken_pipe(out.flush())?;
@@ -198,8 +204,8 @@ fn main() -> ExitCode {
 /// Runs a command, and returns its exit code. An error means that `out` could not be written.
 fn run(command: Command, out: &mut impl Write) -> io::Result<u8> {
     match command {
-        Command::Cluster(cluster) => Ok(broker_exit_code(cluster.run(out))),
-        Command::Serve(broker) => Ok(broker_exit_code(broker.run(out))),
+        Command::Cluster(cluster) => Ok(broker_exit_code(&cluster.run(out))),
+        Command::Serve(_) => unreachable!("`main` runs it"),
         Command::Topic(arguments) => print_operator_text(arguments.run(), out),
         Command::Describe(arguments) => print_operator_text(arguments.run(), out),
         Command::Produce(arguments) => print_operator_text(arguments.run(io::stdin()), out),
@@ -289,13 +295,19 @@ fn password() -> String {
 }
 
 /// Prints a broker's error, with one line per invalid setting, and returns the exit code.
-fn broker_exit_code(result: Result<(), ServerError>) -> u8 {
-    let Err(error) = result else { return 0 };
-    error.to_string().lines().for_each(print_error);
-    match error {
-        ServerError::Refused(_) => EXIT_USAGE,
-        ServerError::Disk(_) | ServerError::Exhausted(_) => EXIT_IO,
-        ServerError::Bug(_) => EXIT_BUG,
+fn broker_exit_code(result: &Result<(), ServerError>) -> u8 {
+    if let Err(error) = result {
+        for line in error.to_string().lines() {
+            STANDARD_ERROR.say(&format!("klog: {line}"));
+        }
+    }
+    STANDARD_ERROR.flush();
+
+    match result {
+        Ok(()) => 0,
+        Err(ServerError::Refused(_)) => EXIT_USAGE,
+        Err(ServerError::Disk(_) | ServerError::Exhausted(_)) => EXIT_IO,
+        Err(ServerError::Bug(_)) => EXIT_BUG,
     }
 }
 

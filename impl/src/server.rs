@@ -17,6 +17,7 @@
 //! | `command.rs` | `klog serve` and `klog cluster` |
 //! | `broker.rs` | a broker on threads |
 //! | `threads.rs` | the real host: the system's clocks, threads and sockets |
+//! | `console.rs` | writes to standard error, without waiting for its reader |
 //! | `process.rs` | a running broker, and its shutdown |
 //! | `startup.rs` | recovers the logs, and registers |
 //! | `inventory.rs` | compares the logs with the metadata at startup |
@@ -60,6 +61,7 @@ mod adoption;
 mod broker;
 pub mod command;
 mod connection;
+pub mod console;
 mod deleted;
 mod error;
 mod exporter;

@@ -74,8 +74,9 @@ pub trait Host: Send + Sync {
         Box::pin(poll_fn(|_| Poll::Ready(())))
     }
 
-    /// Writes a line to the operator's log. `line` has no trailing newline.
-    fn say(&self, line: &str);
+    /// Writes a line to the operator's log, without waiting for its reader. `line` has no trailing
+    /// newline. Returns false if the line is dropped.
+    fn say(&self, line: &str) -> bool;
 }
 
 impl dyn Host + '_ {

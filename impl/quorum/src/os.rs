@@ -3,7 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "this is the host of a real voter")]
 
 use std::future::poll_fn;
-use std::io::{self, ErrorKind, IoSlice, Write as _};
+use std::io::{self, ErrorKind, IoSlice};
 use std::net::Shutdown;
 use std::net::ToSocketAddrs as _;
 use std::os::fd::AsFd as _;
@@ -101,8 +101,9 @@ impl Host for OsHost {
         OsFiles::shared()
     }
 
-    fn say(&self, line: &str) {
-        let _ = writeln!(io::stderr(), "{line}");
+    /// A voter has no log. It reports to its broker.
+    fn say(&self, _: &str) -> bool {
+        false
     }
 }
 

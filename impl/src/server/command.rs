@@ -21,6 +21,7 @@ use klog_settings::Secret;
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 
 use super::broker::Broker;
+use super::console::STANDARD_ERROR;
 use super::error::ServerError;
 use super::settings::{Entry, Settings, SettingsError, Sources, synonyms};
 use super::threads::pause;
@@ -130,8 +131,9 @@ impl Serve {
         Ok(sources.settings()?)
     }
 
-    /// Serves until a signal or a failure. It prints one line when the broker is active.
-    pub fn run(&self, out: &mut dyn Write) -> Result<(), ServerError> {
+    /// Serves until a signal or a failure. It prints one line when the broker is active. Flush
+    /// [`STANDARD_ERROR`] afterwards.
+    pub fn run(&self) -> Result<(), ServerError> {
         let mut settings = self.settings()?;
         let warnings = privacy::close_folders(&settings);
         settings.wording.notes.extend(warnings);
@@ -152,7 +154,14 @@ impl Serve {
         let ready = format!("broker {} serves {}\n", settings.node_id, addresses.join(","));
         let Some(mut broker) = start(&settings, &stop)? else { return Ok(()) };
         if !stop.load(Ordering::SeqCst) {
-            print_now(out, &ready);
+            // Standard output may be blocked, and this thread must go on watching the broker.
+            let announce = move || {
+                STANDARD_ERROR.flush();
+                print_now(&mut io::stdout(), &ready);
+            };
+            thread::Builder::new().spawn(announce).map_err(|error| {
+                ServerError::Exhausted(format!("cannot start a thread: {error}"))
+            })?;
         }
 
         while !stop.load(Ordering::SeqCst) {

@@ -26,7 +26,8 @@ pub struct Journal<'a> {
 
 impl Journal<'_> {
     /// Logs a line. `facts` is a JSON object with the event's fields, which only a JSON log shows.
-    pub fn say(&self, level: &str, event: &str, mut facts: Value, message: &str) {
+    /// Returns false if the line is dropped.
+    pub fn say(&self, level: &str, event: &str, mut facts: Value, message: &str) -> bool {
         let broker = self.settings.node_id;
         let wall_ms = self.settings.wall_ms(self.host.wall_ms());
         let line = if self.settings.log.is_json {
@@ -43,7 +44,7 @@ impl Journal<'_> {
             let message = message.replace(char::is_control, " ");
             format!("{time} {level} klog: broker {broker}: {message}")
         };
-        self.host.say(&line);
+        self.host.say(&line)
     }
 }
 
@@ -212,8 +213,21 @@ impl Shared {
         }
     }
 
+    /// Logs a line, or counts it if it is dropped. The first line after such a gap is a warning.
     fn say(&self, level: &str, event: &str, facts: Value, message: &str) {
-        Journal { settings: &self.settings, host: &*self.host }.say(level, event, facts, message);
+        let journal = Journal { settings: &self.settings, host: &*self.host };
+        let mut gap = lock(&self.dropped_lines);
+        if *gap > 0 {
+            let warning = format!("has dropped {gap} lines, because its standard error blocked");
+            if journal.say("warn", "lines-dropped", json!({"lines": *gap}), &warning) {
+                *gap = 0;
+            }
+        }
+
+        if !journal.say(level, event, facts, message) {
+            *gap += 1;
+            self.metrics.dropped_log_lines.inc();
+        }
     }
 }
 

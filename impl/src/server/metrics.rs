@@ -20,6 +20,7 @@ pub struct Metrics {
     pub cleanings: Counter,
     pub lost_records: Counter,
     pub set_aside_records: Counter,
+    pub dropped_log_lines: Counter,
     pub connections: Gauge,
     pub damaged_partitions: Gauge,
     pub full_folders: Gauge,
@@ -41,6 +42,7 @@ impl Metrics {
             cleanings: Counter::default(),
             lost_records: Counter::default(),
             set_aside_records: Counter::default(),
+            dropped_log_lines: Counter::default(),
             connections: Gauge::default(),
             damaged_partitions: Gauge::default(),
             full_folders: Gauge::default(),
@@ -64,6 +66,11 @@ impl Metrics {
             ("cleanings", "Compactions of a partition", &self.cleanings),
             ("lost_records", "Committed offsets that a follower has truncated", &self.lost_records),
             ("set_aside_records", "Offsets put into stray directories", &self.set_aside_records),
+            (
+                "dropped_log_lines",
+                "Lines that standard error did not take",
+                &self.dropped_log_lines,
+            ),
         ];
         for (name, help, counter) in counters {
             registry.register(name, help, counter.clone());

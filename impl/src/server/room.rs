@@ -228,7 +228,7 @@ impl Host for WithFiles {
         self.host.settle()
     }
 
-    fn say(&self, line: &str) {
-        self.host.say(line);
+    fn say(&self, line: &str) -> bool {
+        self.host.say(line)
     }
 }

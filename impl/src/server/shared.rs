@@ -104,6 +104,8 @@ pub struct Shared {
     pub unable_to_lead: Mutex<BTreeSet<PartitionId>>,
     /// Thins out the warnings that keep occurring.
     pub repeats: Mutex<Repeats>,
+    /// How many log lines were dropped since the last warning about that.
+    pub dropped_lines: Mutex<u64>,
     /// The idempotent producers that have just sent their first batch to a partition.
     pub first_batches: Mutex<FirstBatches>,
     /// The committed metadata, which this broker's member of the quorum keeps up to date.
@@ -147,6 +149,7 @@ impl Shared {
             lacking_room: Mutex::default(),
             unable_to_lead: Mutex::default(),
             repeats: Mutex::default(),
+            dropped_lines: Mutex::default(),
             first_batches: Mutex::default(),
             published,
             shards,

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
@@ -23,6 +23,7 @@ use std::time::{Duration, Instant, SystemTime};
 use klog_host::os::{self, OsFiles};
 use klog_host::{Files, Host, Listener, Socket, Task};
 
+use super::console::STANDARD_ERROR;
 use super::frames::{FRAME_TIME, invalid};
 use super::settings::Settings;
 use crate::client::{ClientError, Connection};
@@ -66,6 +67,9 @@ impl Threads {
             let options = SocketOptions { tls, read_timeout, write_timeout: FRAME_TIME };
             listeners.insert(listener.bound.to_string(), options);
         }
+
+        // The console's thread must start while the system has threads to spare.
+        LazyLock::force(&STANDARD_ERROR);
 
         let inter_broker = &settings.listeners[0];
         let (credentials, _) = settings.security_of(inter_broker);
@@ -147,9 +151,8 @@ impl Host for Threads {
         self.files.clone()
     }
 
-    /// Uses a single write, so that the lines of several brokers do not interleave.
-    fn say(&self, line: &str) {
-        drop(io::stderr().write_all(format!("{line}\n").as_bytes()));
+    fn say(&self, line: &str) -> bool {
+        STANDARD_ERROR.say(line)
     }
 }
 

@@ -60,8 +60,8 @@ impl Host for SlowDisk {
         self.files.clone()
     }
 
-    fn say(&self, line: &str) {
-        self.host.say(line);
+    fn say(&self, line: &str) -> bool {
+        self.host.say(line)
     }
 }
 

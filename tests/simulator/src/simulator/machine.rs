@@ -143,7 +143,7 @@ impl Host for Machine {
         }))
     }
 
-    fn say(&self, line: &str) {
+    fn say(&self, line: &str) -> bool {
         if !self.life.is_over() {
             let entry = LogEntry {
                 at: self.world.now(),
@@ -152,6 +152,7 @@ impl Host for Machine {
             };
             lock(&self.world.journal).push(entry);
         }
+        true
     }
 }
 

@@ -28,6 +28,8 @@
 //! | `recovery.rs` | reports of logs for partitions without a leader |
 //! | `repair.rs` | repairs damaged logs |
 //! | `room.rs` | watches over full disks |
+//! | `stepping_aside.rs` | has a stuck broker make way for the others |
+//! | `watchdog.rs` | notices the tasks and disks that hang |
 //! | `ports.rs` | listeners and connection limits |
 //! | `obstacles.rs` | waits for names, ports and folders at startup |
 //! | `exporter.rs` | the metrics endpoint |
@@ -43,6 +45,7 @@
 //! | `link.rs` | a shard's connection to a leader |
 //! | `journal.rs` | log lines |
 //! | `shared.rs` | the state that all tasks share |
+//! | `health.rs` | what a broker knows of its own hangs |
 //! | `first_batches.rs` | keeps a producer's second batch from overtaking its first |
 //! | `repeats.rs` | thins out a repeated warning |
 //! | `rescue.rs` | recovers the quorum after most voters were lost |
@@ -69,6 +72,7 @@ mod first_batches;
 mod first_records;
 mod frames;
 mod groups;
+mod health;
 mod inventory;
 mod joining;
 mod journal;
@@ -93,10 +97,12 @@ mod session;
 pub mod settings;
 mod shared;
 mod startup;
+mod stepping_aside;
 #[cfg_attr(not(test), forbid(clippy::disallowed_methods))]
 pub(crate) mod steps;
 mod threads;
 mod voter;
+mod watchdog;
 mod worker;
 
 pub use broker::Broker;

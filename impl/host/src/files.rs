@@ -152,6 +152,10 @@ pub trait Files: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     /// holds. After a failed flush the cache can hold pages that will never reach the disk.
     fn evict(&self, path: &Path) -> io::Result<()>;
 
+    /// Writes a byte to a nameless file in `directory`, and flushes it. That shows whether the disk
+    /// responds, and leaves nothing behind.
+    fn probe(&self, directory: &Path) -> io::Result<()>;
+
     /// Locks a file, creating it if needed. Fails with `WouldBlock` if it is already locked.
     fn lock(&self, path: &Path) -> io::Result<Held>;
 

@@ -7,6 +7,7 @@ mod files;
 pub mod limit;
 mod net;
 pub mod os;
+mod pulse;
 
 use std::future::poll_fn;
 use std::io;
@@ -21,6 +22,7 @@ use pin_project_lite::pin_project;
 pub use files::{Boot, Entry, File, Files, Held, Open, Room, Stamp};
 pub use limit::Limit;
 pub use net::{Listener, Socket};
+pub use pulse::{AtWork, Pulse};
 
 /// A boxed future that runs on a [`Host`].
 pub type Task<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;

@@ -854,4 +854,7 @@ rows! {
         "self.fill_up_to(offset)?;" =>
         "let rolled = self.roll(offset);
         self.fence_on_error(rolled)?;";
+
+    "heartbeat-despite-a-hang" "server/session.rs"
+        "shared.health.may_send_heartbeats()" => "true";
 }

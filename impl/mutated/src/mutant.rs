@@ -27,6 +27,7 @@ pub const FORMER_FAULTS: &[&str] = &[
     "epoch-without-its-last-batch",
     "leader-copies-without-room",
     "log-ends-in-a-gap",
+    "heartbeat-despite-a-hang",
 ];
 
 const WORDS: usize = NAMES.len().div_ceil(64);

@@ -214,7 +214,7 @@ pub async fn hand_over(voter: &Voter) {
 }
 
 /// Like [`hand_over`], but only to a follower that `may_succeed` accepts.
-async fn hand_over_among(voter: &Voter, may_succeed: impl Fn(u64) -> bool) {
+pub async fn hand_over_among(voter: &Voter, may_succeed: impl Fn(u64) -> bool) {
     let metrics = voter.metrics.borrow_watched().clone();
     // Only a leader has these: each follower's last entry, and when it last responded.
     let (Some(matched), Some(answered)) = (metrics.replication, metrics.heartbeat) else {

@@ -2,14 +2,14 @@
 //!
 //! The member runs in tasks of its own. Most methods start such a task or read the member's state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
 use futures_util::future::join_all;
-use klog_host::{Host, Task, race};
+use klog_host::{Host, Pulse, Task, race};
 use tokio::sync::oneshot;
 
 use crate::config::{Config, LONGEST, check};
@@ -53,6 +53,7 @@ pub struct Quorum {
     scope: Owner,
     failure: Failure,
     is_stopping: AtomicBool,
+    pulse: Arc<Pulse>,
 }
 
 impl Quorum {
@@ -70,8 +71,9 @@ impl Quorum {
         let started = scope.0.spawn(run::run(config, machine, failure.clone())).await;
         match started.unwrap_or_else(|_| Err(io::Error::other("the quorum panicked at startup"))) {
             Ok(voter) => {
+                let pulse = voter.writer.pulse.clone();
                 let voter = Arc::downgrade(&voter);
-                Ok(Self { id, voter, scope, failure, is_stopping: AtomicBool::new(false) })
+                Ok(Self { id, voter, scope, failure, is_stopping: AtomicBool::new(false), pulse })
             }
             Err(error) => {
                 scope.0.close();
@@ -238,6 +240,26 @@ impl Quorum {
     /// Returns the fatal error that stopped this voter, such as a disk error.
     pub fn failure(&self) -> Option<String> {
         self.failure.get().cloned()
+    }
+
+    /// Returns the pulse of the task that writes to this member's folder.
+    pub fn pulse(&self) -> Arc<Pulse> {
+        self.pulse.clone()
+    }
+
+    /// If this voter leads, tries to transfer leadership to one of these members. That needs no
+    /// write of its own, provided that the voters among them are a majority.
+    pub async fn hand_over(&self, successors: BTreeSet<u64>) {
+        let Some(voter) = self.running() else { return };
+        let voters = voter.voters();
+        if voters.intersection(&successors).count() * 2 <= voters.len() {
+            return;
+        }
+
+        let transfer = self.scope.0.spawn(async move {
+            election::hand_over_among(&voter, |id| successors.contains(&id)).await;
+        });
+        drop(transfer.await);
     }
 
     /// Transfers leadership if possible, and stops. The port and the folder are free on return.

@@ -4,6 +4,7 @@ use std::io;
 use std::mem;
 use std::sync::{Arc, OnceLock};
 
+use klog_host::Pulse;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::folder::Folder;
@@ -24,20 +25,28 @@ pub enum Write {
 
 /// A handle for submitting writes to the background task.
 #[derive(Clone)]
-pub struct Writer(mpsc::UnboundedSender<(Write, Done)>);
+pub struct Writer {
+    jobs: mpsc::UnboundedSender<(Write, Done)>,
+    /// Shows the progress of the task.
+    pub pulse: Arc<Pulse>,
+}
 
 /// The writes that the task has not begun.
-pub struct Queue(mpsc::UnboundedReceiver<(Write, Done)>);
+pub struct Queue {
+    jobs: mpsc::UnboundedReceiver<(Write, Done)>,
+    pulse: Arc<Pulse>,
+}
 
 impl Writer {
     pub fn new() -> (Self, Queue) {
         let (sender, queue) = mpsc::unbounded_channel();
-        (Self(sender), Queue(queue))
+        let pulse = Arc::<Pulse>::default();
+        (Self { jobs: sender, pulse: pulse.clone() }, Queue { jobs: queue, pulse })
     }
 
     /// Calls `done` when this and every earlier write is durable.
     pub fn submit(&self, write: Write, done: Done) -> io::Result<()> {
-        self.0.send((write, done)).map_err(|_| closed())
+        self.jobs.send((write, done)).map_err(|_| closed())
     }
 
     /// Completes when this and every earlier write is durable.
@@ -51,12 +60,14 @@ impl Writer {
 impl Queue {
     /// Runs the writer task. It makes blocking calls, and keeps the folder locked until dropped.
     pub async fn write_to(mut self, folder: Folder, failure: Failure) {
-        let mut batch = Batch { folder, failure, body: Vec::new(), waiting: Vec::new() };
+        let pulse = self.pulse;
+        pulse.attach();
+        let mut batch = Batch { folder, failure, pulse, body: Vec::new(), waiting: Vec::new() };
         let mut jobs = Vec::new();
 
         // Each round takes all writes that have queued up during the last flush, so that their
         // appends share the next one. The loop ends when every `Writer` has been dropped.
-        while self.0.recv_many(&mut jobs, usize::MAX).await > 0 {
+        while self.jobs.recv_many(&mut jobs, usize::MAX).await > 0 {
             for (write, done) in jobs.drain(..) {
                 match write {
                     Write::Append(bytes) => {
@@ -93,6 +104,7 @@ pub fn closed() -> io::Error {
 struct Batch {
     folder: Folder,
     failure: Failure,
+    pulse: Arc<Pulse>,
     body: Vec<u8>,
     waiting: Vec<Done>,
 }
@@ -114,6 +126,7 @@ impl Batch {
         write: impl FnOnce(&Folder) -> io::Result<()>,
     ) {
         if self.failure.get().is_none() {
+            let _at_work = self.pulse.begin_work();
             let written = write(&self.folder);
             settle().await;
             if let Err(error) = written {

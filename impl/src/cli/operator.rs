@@ -19,7 +19,7 @@ use std::time::Duration;
 use crate::client::{ClientError, Connection};
 use crate::security::Dialer;
 use crate::server::settings::Endpoint;
-use crate::types::BrokerId;
+use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, RequestCodec, ResponseCodec};
 
 /// How long to wait for a connection and its ApiVersions response before trying the next broker.
@@ -28,6 +28,9 @@ const GREETING: Duration = Duration::from_secs(5);
 /// The timeout sent in requests that change the cluster. The client's own timeout is longer by
 /// [`GREETING`].
 const TIMEOUT_MS: i32 = 30_000;
+
+/// How long a broker may take to describe its folders or offsets. It notices a hang sooner.
+const DESCRIPTION: Duration = Duration::from_secs(8);
 
 /// The options that all commands for a running cluster share.
 #[derive(Clone, Debug, clap::Args)]
@@ -79,7 +82,8 @@ fn address(text: &str) -> Result<String, &'static str> {
 }
 
 impl Access {
-    /// Connects to the first bootstrap server that responds. A rejected login ends the search.
+    /// Connects to the first bootstrap server that responds, or to another broker if that one is
+    /// stuck. A rejected login ends the search.
     fn connect(&self) -> Result<Admin, OperatorError> {
         // The dialer has the TLS and SASL settings. The default is plain text without a login.
         let dialer = match &self.command_config {
@@ -96,7 +100,7 @@ impl Access {
         let mut remedy = "start one with `klog cluster`, or name it with --bootstrap-server";
         for address in &self.bootstrap_server {
             match Admin::greet(address, &dialer) {
-                Ok(admin) => return Ok(admin),
+                Ok(admin) => return admin.or_working_broker(),
                 Err(error @ ClientError::Login(_)) => {
                     let remedy = "check the user, password and mechanism of --command-config";
                     return Err(OperatorError::Refused(format!("{address}: {error}; {remedy}")));
@@ -136,8 +140,41 @@ struct Broker {
     id: BrokerId,
     address: String,
     is_fenced: bool,
-    /// The connection, or `None` if the broker is fenced or does not respond.
+    /// What hangs, if the broker says that it is stuck.
+    hang: Option<Hang>,
+    /// The connection, or `None` if the broker is fenced, is stuck or does not respond.
     admin: Option<Admin>,
+}
+
+/// What a stuck broker reports.
+struct Hang {
+    /// The data folders whose disks do not respond.
+    folders: Vec<String>,
+}
+
+impl Broker {
+    /// Connects to the broker, unless it is fenced.
+    fn contact(id: BrokerId, address: String, is_fenced: bool, dialer: &Dialer) -> Self {
+        let mut broker = Self { id, address, is_fenced, hang: None, admin: None };
+        if !is_fenced && let Ok(mut admin) = Admin::greet(&broker.address, dialer) {
+            admin.connection.set_timeout(DESCRIPTION);
+            match admin.hang() {
+                Ok(None) => broker.admin = Some(admin),
+                Ok(hang) => broker.hang = hang,
+                Err(_) => {}
+            }
+        }
+        broker
+    }
+
+    /// Returns a line for the operator if the broker is stuck.
+    fn stuck_note(&self) -> Option<String> {
+        let id = self.id;
+        Some(match &self.hang.as_ref()?.folders[..] {
+            [] => format!("broker {id} is stuck; its log says why"),
+            folders => format!("broker {id} is stuck: the disk of {} hangs", folders.join(" and ")),
+        })
+    }
 }
 
 /// A connection to a broker, with the API versions that the broker supports.
@@ -180,6 +217,32 @@ impl Admin {
         response.map_err(|error| unanswered(address, &self.dialer, &error, OUTCOME_UNKNOWN))
     }
 
+    /// Asks the broker whether it is stuck.
+    fn hang(&mut self) -> Result<Option<Hang>, OperatorError> {
+        let request = wire::DescribeLogDirsRequest { topics: Some(Vec::new()) };
+        let response: wire::DescribeLogDirsResponse<'_> = match self.call(&request) {
+            // The broker does not serve this request.
+            Err(OperatorError::Refused(_)) => return Ok(None),
+            response => response?,
+        };
+
+        let hung = response.folders.iter().filter(|folder| folder.error != ErrorCode::None);
+        let folders = hung.map(|folder| shown(folder.path)).collect();
+        Ok((response.error == ErrorCode::KafkaStorageError).then_some(Hang { folders }))
+    }
+
+    /// Turns to another broker if this one is stuck, because its metadata may then be stale.
+    fn or_working_broker(mut self) -> Result<Self, OperatorError> {
+        if self.hang()?.is_none() {
+            return Ok(self);
+        }
+        let working = self.brokers()?.into_iter().find(|broker| broker.admin.is_some());
+        match working {
+            Some(broker) => Ok(Self::greet(&broker.address, &self.dialer).unwrap_or(self)),
+            None => Ok(self),
+        }
+    }
+
     /// Returns every registered broker, sorted by id.
     fn brokers(&mut self) -> Result<Vec<Broker>, OperatorError> {
         let dialer = self.dialer.clone();
@@ -193,8 +256,7 @@ impl Admin {
         let mut brokers = Vec::new();
         for &wire::DescribedBroker { broker_id, host, port, is_fenced, .. } in &response.brokers {
             let address = Endpoint { host: shown(host), port: port as u16 }.to_string();
-            let admin = if is_fenced { None } else { Self::greet(&address, &dialer).ok() };
-            brokers.push(Broker { id: broker_id, address, is_fenced, admin });
+            brokers.push(Broker::contact(broker_id, address, is_fenced, &dialer));
         }
         brokers.sort_by_key(|broker| broker.id);
         Ok(brokers)

@@ -54,6 +54,15 @@ const ORDINARY_BYTES: usize = 2 << 20;
 /// fit in a frame.
 const MAX_NAME_BYTES: usize = 4 << 20;
 
+/// The requests that a broker serves even while it turns clients away.
+const OPERATORS_QUESTIONS: [ApiId; 5] = [
+    ApiId::ApiVersions,
+    ApiId::DescribeCluster,
+    ApiId::DescribeConfigs,
+    ApiId::DescribeLogDirs,
+    ApiId::DescribeTopicPartitions,
+];
+
 /// The state of the task that reads one connection's requests.
 pub struct Connection<'a> {
     pub shared: &'a Shared,
@@ -130,6 +139,11 @@ impl Connection<'_> {
 
         loop {
             let frame = Arc::new(self.read_frame(&mut reader).await?);
+            if self.is_turned_away(&frame.bytes) {
+                self.responses.close();
+                return Ok(());
+            }
+
             // Any new request completes a follower's parked fetch. The follower relies on this when
             // it has new partitions to fetch.
             self.responses.end_fetch_wait(Fetchers::Followers);
@@ -145,6 +159,14 @@ impl Connection<'_> {
             self.handle(&frame, Arrival { name: "", at, is_exclusive }).await?;
             self.responses.send();
         }
+    }
+
+    /// Whether the client must take this request to another broker. One that is stuck and fenced
+    /// only tells an operator so. Its metadata may be stale, and could keep a client from finding
+    /// the new leaders.
+    fn is_turned_away(&self, frame: &[u8]) -> bool {
+        self.shared.health.turns_clients_away.load(Ordering::Relaxed)
+            && !OPERATORS_QUESTIONS.iter().any(|api| is_request_of(*api, frame))
     }
 
     /// Reads a request. One of more than [`FREE_BYTES`] first waits until there is memory for it.
@@ -411,5 +433,9 @@ fn partition_count(request: &RequestBody<'_>) -> usize {
 }
 
 fn is_produce(frame: &[u8]) -> bool {
-    frame.get(PREFIX_BYTES..API_KEY_END) == Some(&ApiId::Produce.key().to_be_bytes())
+    is_request_of(ApiId::Produce, frame)
+}
+
+fn is_request_of(api: ApiId, frame: &[u8]) -> bool {
+    frame.get(PREFIX_BYTES..API_KEY_END) == Some(&api.key().to_be_bytes())
 }

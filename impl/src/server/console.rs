@@ -17,6 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The standard error of this process.
 pub static STANDARD_ERROR: LazyLock<Console> = LazyLock::new(|| Console::start(io::stderr()));
 
+/// A bounded queue of lines, which a thread writes in order.
 pub struct Console {
     lines: mpsc::Sender<String>,
     /// The size of the lines that have not been written yet.

@@ -22,6 +22,9 @@ use crate::replica::isr::effective_min_isr;
 /// The timeout for reading a scrape request.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a scrape waits for the shards. The series of a late shard's replicas are left out.
+const SHARDS_TIMEOUT: Duration = Duration::from_secs(2);
+
 const MAX_REQUEST_BYTES: usize = 16 << 10;
 const MAX_HEADERS: usize = 100;
 
@@ -30,7 +33,8 @@ pub async fn serve(shared: &Shared, socket: &dyn Socket) -> io::Result<()> {
     let (method, target) = read_request(shared, socket).await?;
     let (status, content_type, body) = match (method.as_str(), target.split('?').next()) {
         ("GET", Some("/metrics")) => {
-            let text = encode_metrics(shared, &shared.reports().await);
+            let reports = shared.reports_until(shared.host.now() + SHARDS_TIMEOUT).await;
+            let text = encode_metrics(shared, &reports);
             ("200 OK", "application/openmetrics-text; version=1.0.0; charset=utf-8", text)
         }
         _ => ("404 Not Found", "text/plain", "GET /metrics\n".to_owned()),

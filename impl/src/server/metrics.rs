@@ -24,6 +24,8 @@ pub struct Metrics {
     pub connections: Gauge,
     pub damaged_partitions: Gauge,
     pub full_folders: Gauge,
+    pub hung_folders: Gauge,
+    pub stuck: Gauge,
 }
 
 impl Metrics {
@@ -46,6 +48,8 @@ impl Metrics {
             connections: Gauge::default(),
             damaged_partitions: Gauge::default(),
             full_folders: Gauge::default(),
+            hung_folders: Gauge::default(),
+            stuck: Gauge::default(),
         }
     }
 
@@ -83,5 +87,9 @@ impl Metrics {
         registry.register("damaged_partitions", help, self.damaged_partitions.clone());
         let help = "Folders of this broker that take no records, because their disks are full";
         registry.register("full_folders", help, self.full_folders.clone());
+        let help = "Folders of this broker whose disks do not respond";
+        registry.register("hung_folders", help, self.hung_folders.clone());
+        let help = "1 while a disk of this broker hangs, or its partitions make no progress";
+        registry.register("stuck", help, self.stuck.clone());
     }
 }

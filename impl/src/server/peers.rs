@@ -94,12 +94,7 @@ pub async fn list_offsets(
         isolation_level: wire::IsolationLevel::ReadUncommitted,
         topics,
     };
-    let mut bytes = Vec::new();
-    wire::encode_request(&mut bytes, CorrelationId(0), None, &request);
-    reader.socket.write_all(&bytes).await?;
-
-    let deadline = shared.host.now() + shared.settings.fetch_timeout;
-    let frame = reader.frame(MAX_FRAME_BYTES, deadline).await?;
+    let frame = call(shared, reader, ApiId::ListOffsets.version(), &request).await?;
     let (_, response): (_, wire::ListOffsetsResponse<'_>) =
         wire::decode_versioned_response(&frame, ApiId::ListOffsets.version()).map_err(invalid)?;
 
@@ -115,4 +110,19 @@ pub async fn list_offsets(
         }
     }
     Ok(offsets)
+}
+
+/// Sends a request to another broker, and returns the frame of its response.
+pub async fn call<'a>(
+    shared: &Shared,
+    reader: &mut Reader,
+    version: i16,
+    request: &(impl wire::RequestCodec<'a> + Sync),
+) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    wire::encode_versioned_request(&mut bytes, version, CorrelationId(0), None, request);
+    reader.socket.write_all(&bytes).await?;
+
+    let deadline = shared.host.now() + shared.settings.fetch_timeout;
+    reader.frame(MAX_FRAME_BYTES, deadline).await
 }

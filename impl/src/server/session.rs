@@ -130,7 +130,7 @@ struct Heartbeat {
 }
 
 /// Sends heartbeats, and asks to be unfenced whenever this broker is fenced against its will
-/// (rule BR4).
+/// (rule BR4). A broker that steps aside does neither.
 pub async fn send_heartbeats(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerError> {
     let broker = shared.settings.node_id;
     let interval = shared.settings.heartbeat_interval;
@@ -149,7 +149,8 @@ pub async fn send_heartbeats(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<
         // Do not wait for the interval if this broker is fenced, or the quorum has a new leader.
         let is_due =
             is_fenced || last_heartbeat.is_none_or(|last| age(last) >= interval) || is_new_leader;
-        let sent = if is_due { Some(shared.quorum.heartbeat(interval).await) } else { None };
+        let sends = is_due && shared.health.may_send_heartbeats();
+        let sent = if sends { Some(shared.quorum.heartbeat(interval).await) } else { None };
 
         if sent == Some(Ok(())) {
             // Log it if this broker has become the quorum's leader. The leader is read again,

@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 use super::error::ServerError;
 use super::first_batches::FirstBatches;
 use super::frames::{Frame, lock};
+use super::health::Health;
 use super::metadata::{Command, CommandV2, Metadata, Refusal, Reply, Topic, Versioned};
 use super::metrics::Metrics;
 use super::repeats::Repeats;
@@ -37,6 +38,9 @@ use crate::witness::{PartitionId, Witness};
 
 /// How often the start of a thread is retried, each time after closing a connection.
 const THREAD_ATTEMPTS: usize = 1000;
+
+/// How often a task that waits for a shard checks whether that shard hangs.
+const HANG_CHECK: Duration = Duration::from_millis(100);
 
 /// A message to a shard's task.
 pub enum Mail {
@@ -91,6 +95,7 @@ pub struct Shared {
     pub host: Arc<dyn Host>,
     pub quorum: Quorum,
     pub metrics: Arc<Metrics>,
+    pub health: Health,
     pub witness: Option<Arc<Witness>>,
     /// The open connections of clients and followers, by number.
     pub connections: Mutex<BTreeMap<u64, Arc<Responses>>>,
@@ -138,6 +143,7 @@ impl Shared {
         let quorum = voter::start(config, voter_host, &published, witness.clone()).await?;
 
         let shared = Self {
+            health: Health::new(settings.shards),
             settings,
             host,
             quorum,
@@ -251,13 +257,33 @@ impl Shared {
         self.shards[shard].send(mail).is_ok()
     }
 
-    /// Returns the status of every replica on this broker, sorted by name.
+    /// Returns the status of every replica on this broker, sorted by name. The replicas of a shard
+    /// that hangs are left out.
     pub async fn reports(&self) -> Vec<Report> {
-        let mut reports = Vec::new();
-        for shard in 0..self.settings.shards {
+        self.reports_until(Duration::MAX).await
+    }
+
+    /// Like [`Self::reports`], but also leaves out the shards that do not reply by `deadline`.
+    pub async fn reports_until(&self, deadline: Duration) -> Vec<Report> {
+        let mut asked = Vec::new();
+        for shard in (0..self.settings.shards).filter(|shard| !self.health.shard_hangs(*shard)) {
             let (reply, replied) = oneshot::channel();
             self.send(shard, Mail::Report(reply));
-            reports.extend(replied.await.unwrap_or_default());
+            asked.push((shard, replied));
+        }
+
+        let mut reports = Vec::new();
+        for (shard, mut replied) in asked {
+            loop {
+                let check_at = deadline.min(self.host.now() + HANG_CHECK);
+                if let Some(reply) = self.host.until(check_at, &mut replied).await {
+                    reports.extend(reply.unwrap_or_default());
+                    break;
+                }
+                if check_at == deadline || self.health.shard_hangs(shard) {
+                    break;
+                }
+            }
         }
         reports.sort_by(|one, other| one.name.cmp(&other.name));
         reports

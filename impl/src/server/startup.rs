@@ -17,7 +17,7 @@ use super::settings::Settings;
 use super::shared::{Inbox, Shared};
 use super::worker::{Common, Damage, Storage, Worker};
 use super::{adoption, first_records, inventory, joining, obstacles, profile};
-use super::{recovery, repair, room, session, voter};
+use super::{recovery, repair, room, session, stepping_aside, voter, watchdog};
 use crate::storage::data::acknowledged::Acknowledged;
 use crate::storage::data::intact::Intact;
 use crate::storage::data::layout::Identity;
@@ -157,6 +157,7 @@ impl Starting {
         let Self { shared, ports, reserves, identity, .. } = self;
         ports.accept(shared)?;
         session::start_leaders_duties(shared)?;
+        watchdog::start(shared)?;
 
         let folders = match folders {
             Some(folders) => folders,
@@ -222,6 +223,7 @@ impl Starting {
         // Start the tasks, and then admit clients.
         running.start_shards(inboxes).await?;
         shared.spawn("heartbeat", session::send_heartbeats(shared.clone(), epoch))?;
+        shared.spawn("step-aside", stepping_aside::run(shared.clone()))?;
         shared.spawn("profile", profile::keep_announced(shared.clone(), profile))?;
         shared.spawn("recovery", recovery::run(shared.clone()))?;
         shared.spawn("room", room::watch(shared.clone(), self.reserves.clone(), epoch))?;

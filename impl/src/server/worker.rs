@@ -232,6 +232,8 @@ impl Worker {
 
     async fn run(mut self, mut inbox: Inbox) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
+        let pulse = &shared.health.pulses[self.number];
+        pulse.attach();
         loop {
             // Work that the last round has left over does not wait for a message or a timer. A
             // deadline of 0 has always passed.
@@ -241,6 +243,7 @@ impl Worker {
             let due = Duration::from_millis(due_ms as u64);
             let first = shared.host.until(due, inbox.recv()).await.flatten();
 
+            let _at_work = pulse.begin_work();
             let mut round = begin_round(&shared);
             match self.round(first, &mut inbox, &mut round).await {
                 Ok(ControlFlow::Continue(())) => {}
@@ -276,7 +279,7 @@ impl Worker {
                 Some(mail) => self.handle(mail, round).await?,
                 None => break,
             }
-            self.common.shared.host.settle().await;
+            self.end_step().await;
 
             round.now_ms = self.common.shared.now_ms();
             let may_continue = handled < ROUND_MESSAGES && round.now_ms < ends_ms;
@@ -301,7 +304,7 @@ impl Worker {
         self.end_round(round).await?;
         self.close_if_due()?;
         self.checkpoint_if_due()?;
-        self.common.shared.host.settle().await;
+        self.end_step().await;
         Ok(ControlFlow::Continue(()))
     }
 
@@ -440,10 +443,18 @@ impl Worker {
         {
             self.shard.fetched(leader, vec![answer], &frame, round);
             self.store_starts()?;
-            self.common.shared.host.settle().await;
+            self.end_step().await;
             round.now_ms = self.common.shared.now_ms();
         }
         Ok(())
+    }
+
+    /// Shows the watchdog that the shard makes progress. In a simulation it first waits out the
+    /// step's disk calls.
+    async fn end_step(&mut self) {
+        let shared = &self.common.shared;
+        shared.host.settle().await;
+        shared.health.pulses[self.number].beat();
     }
 
     fn is_active(&self) -> bool {
@@ -511,12 +522,12 @@ impl Worker {
         // Flush the logs whose topic settings or reassignments require it.
         for (id, flush, path) in self.shard.begin_flushes(round.now_ms) {
             let flushed = shared.host.files().flush(&path);
-            shared.host.settle().await;
+            self.end_step().await;
             let flushed =
                 flushed.map_err(|error| format!("cannot flush {}: {error}", path.display()));
             self.shard.end_flush(id, flush, flushed, round);
         }
-        shared.host.settle().await;
+        self.end_step().await;
         self.check_disks()?;
 
         // Before anything is acknowledged, note the segments that have rolled and any new damage,
@@ -526,7 +537,7 @@ impl Worker {
         self.send_checks(&touched);
         self.ask_for_producers(&touched, round.now_ms)?;
         self.note_acknowledged(&touched)?;
-        shared.host.settle().await;
+        self.end_step().await;
 
         // Respond to the committed produces, and send everything that was held back.
         round.now_ms = shared.now_ms();

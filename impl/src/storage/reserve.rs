@@ -255,6 +255,10 @@ impl Files for Protected {
         self.inner.evict(path)
     }
 
+    fn probe(&self, directory: &Path) -> io::Result<()> {
+        self.inner.probe(directory)
+    }
+
     fn stamp(&self, path: &Path) -> io::Result<Stamp> {
         self.inner.stamp(path)
     }

@@ -7,6 +7,7 @@ mod damage;
 mod defaults;
 mod fleet;
 mod groups;
+mod hangs;
 mod hostile;
 mod intake;
 mod limits;

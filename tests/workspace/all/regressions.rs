@@ -145,6 +145,13 @@ pub const REGRESSIONS: &[Regression] = &[
         likely_seed: None,
         episodes: &["everything"],
     },
+    Regression {
+        fault: "heartbeat-despite-a-hang",
+        script: hang_the_data_disk_of_a_leader,
+        symptom: "not-served",
+        likely_seed: Some(0),
+        episodes: &["everything"],
+    },
 ];
 
 impl Regression {
@@ -336,6 +343,54 @@ fn start_on_slow_disks(seed: usize) -> Result<(), String> {
     header["settings"]["broker.session.timeout.ms"] = json!(9000);
     header["slow_disks"] = json!({"flush_ms": 200, "from_the_start": true});
     simulate(&plan(&[header]))
+}
+
+/// The broker's voter has a healthy disk and keeps up, so only its heartbeats can show the hang.
+fn hang_the_data_disk_of_a_leader(seed: usize) -> Result<(), String> {
+    simulate(&lasting_hang(seed, "leader", "data"))
+}
+
+/// Returns a plan with the default timeouts, in which these folders of these brokers hang.
+fn lasting_hang(seed: usize, who: &str, folders: &str) -> Plan {
+    let mut header = quiet_cluster(seed);
+    header["settings"] = json!({"num.io.threads": 1});
+    let disks = json!({"folders": folders, "is_of_flushes": false});
+    header["lasting_hang"] = json!({"who": who, "disks": disks});
+    plan(&[header])
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_active_controller_whose_disks_hang_hands_over_and_is_fenced() {
+    for seed in 0..CASES {
+        let plan = lasting_hang(seed, "controller", "all");
+        let outcome = simulator::run(&plan, Duration::from_secs(60)).expect("a run");
+        let story = outcome.story();
+        assert!(outcome.report.findings.is_empty(), "{story}");
+
+        let (_, during_hang) = story.split_once("from now on").expect("a hang");
+        let (during_hang, _) = during_hang.split_once("respond again").expect("its end");
+        for words in ["has not responded", "is the active controller", "has fenced broker"] {
+            assert!(during_hang.contains(words), "{words}: {story}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_hang_of_every_broker_changes_no_leader_and_no_isr() {
+    for (seed, folders) in ["all", "data", "metadata"].into_iter().enumerate() {
+        let plan = lasting_hang(seed, "all", folders);
+        let outcome = simulator::run(&plan, Duration::from_secs(60)).expect("a run");
+        let story = outcome.story();
+        assert!(outcome.report.findings.is_empty(), "{story}");
+
+        let (_, since_hang) = story.split_once("from now on").expect("a hang");
+        assert!(since_hang.contains("has not responded"), "{story}");
+        let mut changes = since_hang.lines().filter(|line| line.contains("ISR ["));
+        assert!(changes.all(|line| line.contains("ISR [1, 2, 3]")), "{story}");
+        assert!(!since_hang.contains("has fenced"), "{story}");
+    }
 }
 
 /// Two replicas leave the ISR, while the other brokers keep the quorum. The last is killed, and is

@@ -13,6 +13,7 @@ use rustix::fs::FallocateFlags;
 use super::boot;
 use super::descriptors::{OPEN, patiently};
 use super::lock::Lock;
+use crate::pulse::watched;
 use crate::{Boot, Entry, File, Files, Held, Open, Stamp};
 
 /// The mode of each new file. Other users of the machine get nothing.
@@ -50,13 +51,13 @@ impl Files for OsFiles {
         options.read(true).write(how == Open::InPlace).create_new(how == Open::Create);
         options.append(matches!(how, Open::Append | Open::Create));
         options.mode(PRIVATE_FILE);
-        let file = patiently(|| options.open(path))?;
+        let file = watched(path, || patiently(|| options.open(path)))?;
         OPEN.fetch_add(1, Ordering::Relaxed);
-        Ok(Arc::new(OsFile(file)))
+        Ok(Arc::new(OsFile { file, path: path.to_owned() }))
     }
 
     fn entry(&self, path: &Path) -> io::Result<Option<Entry>> {
-        match path.metadata() {
+        match watched(path, || path.metadata()) {
             Ok(metadata) if metadata.is_dir() => Ok(Some(Entry::Directory)),
             Ok(metadata) => Ok(Some(Entry::File(metadata.len()))),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -68,7 +69,7 @@ impl Files for OsFiles {
     /// files, and names that are not UTF-8.
     fn list(&self, directory: &Path) -> io::Result<Vec<(String, bool)>> {
         let mut names = Vec::new();
-        for entry in patiently(|| fs::read_dir(directory))? {
+        for entry in watched(directory, || patiently(|| fs::read_dir(directory)))? {
             let entry = entry?;
             let kind = entry.file_type()?;
             let is_directory = kind.is_dir() || (kind.is_symlink() && entry.path().is_dir());
@@ -82,42 +83,44 @@ impl Files for OsFiles {
     }
 
     fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
-        path.canonicalize()
+        watched(path, || path.canonicalize())
     }
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
-        fs::DirBuilder::new().recursive(true).mode(PRIVATE_DIRECTORY).create(path)?;
+        watched(path, || {
+            fs::DirBuilder::new().recursive(true).mode(PRIVATE_DIRECTORY).create(path)
+        })?;
         // A temporary file shows that the directory can be written to.
-        patiently(|| tempfile::tempfile_in(path)).map(drop)
+        watched(path, || patiently(|| tempfile::tempfile_in(path))).map(drop)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        watched(to, || fs::rename(from, to))
     }
 
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::hard_link(from, to)
+        watched(to, || fs::hard_link(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        watched(path, || fs::remove_file(path))
     }
 
     fn remove_directory(&self, path: &Path) -> io::Result<()> {
-        patiently(|| fs::remove_dir_all(path))
+        watched(path, || patiently(|| fs::remove_dir_all(path)))
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
-        patiently(|| fs::File::open(path))?.sync_all()
+        watched(path, || patiently(|| fs::File::open(path))?.sync_all())
     }
 
     fn flush(&self, path: &Path) -> io::Result<()> {
-        (self.flush)(path)
+        watched(path, || (self.flush)(path))
     }
 
     #[cfg(target_os = "linux")]
     fn flush_all(&self, directory: &Path) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(patiently(|| fs::File::open(directory))?)?)
+        watched(directory, || Ok(rustix::fs::syncfs(patiently(|| fs::File::open(directory))?)?))
     }
 
     /// Other systems have no call that waits for a whole file system, so each file is flushed.
@@ -147,12 +150,18 @@ impl Files for OsFiles {
         Ok(())
     }
 
+    fn probe(&self, directory: &Path) -> io::Result<()> {
+        let mut file = watched(directory, || tempfile::tempfile_in(directory))?;
+        watched(directory, || file.write_all(&[0]))?;
+        watched(directory, || file.sync_data())
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Held> {
         Ok(Box::new(Lock::take(path)?))
     }
 
     fn stamp(&self, path: &Path) -> io::Result<Stamp> {
-        let metadata = path.metadata()?;
+        let metadata = watched(path, || path.metadata())?;
         let modified = (metadata.mtime(), metadata.mtime_nsec());
         let changed = (metadata.ctime(), metadata.ctime_nsec());
         Ok(Stamp {
@@ -178,7 +187,7 @@ impl Files for OsFiles {
     }
 
     fn space(&self, directory: &Path) -> io::Result<[u64; 2]> {
-        let system = rustix::fs::statvfs(directory)?;
+        let system = watched(directory, || rustix::fs::statvfs(directory))?;
         if system.f_blocks == 0 {
             // The file system has no size, as tmpfs without a limit.
             return Err(ErrorKind::Unsupported.into());
@@ -188,7 +197,10 @@ impl Files for OsFiles {
 }
 
 #[derive(Debug)]
-struct OsFile(fs::File);
+struct OsFile {
+    file: fs::File,
+    path: PathBuf,
+}
 
 impl Drop for OsFile {
     fn drop(&mut self) {
@@ -198,15 +210,15 @@ impl Drop for OsFile {
 
 impl File for OsFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(watched(&self.path, || self.file.metadata())?.len())
     }
 
     fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()> {
-        self.0.read_exact_at(bytes, position)
+        watched(&self.path, || self.file.read_exact_at(bytes, position))
     }
 
     fn append_some(&self, bytes: &[u8]) -> io::Result<usize> {
-        match (&self.0).write(bytes) {
+        match watched(&self.path, || (&self.file).write(bytes)) {
             Err(error) if error.kind() == ErrorKind::Interrupted => self.append_some(bytes),
             Ok(0) => Err(ErrorKind::WriteZero.into()),
             written => written,
@@ -214,7 +226,9 @@ impl File for OsFile {
     }
 
     fn allocate(&self, length: u64) -> io::Result<()> {
-        let allocated = rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, length);
+        let allocated = watched(&self.path, || {
+            rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, length)
+        });
         if allocated.is_ok() {
             return Ok(());
         }
@@ -231,18 +245,18 @@ impl File for OsFile {
     }
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
-        self.0.write_all_at(bytes, position)
+        watched(&self.path, || self.file.write_all_at(bytes, position))
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        self.0.set_len(length)
+        watched(&self.path, || self.file.set_len(length))
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_all()
+        watched(&self.path, || self.file.sync_all())
     }
 
     fn of_os(&self) -> Option<&fs::File> {
-        Some(&self.0)
+        Some(&self.file)
     }
 }

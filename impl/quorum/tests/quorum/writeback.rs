@@ -47,6 +47,10 @@ struct Unreadable {
 }
 
 impl Files for Disk {
+    fn probe(&self, directory: &Path) -> io::Result<()> {
+        self.real.probe(directory)
+    }
+
     fn evict(&self, path: &Path) -> io::Result<()> {
         self.is_evicted.fetch_or(path.ends_with("log"), SeqCst);
         Ok(())

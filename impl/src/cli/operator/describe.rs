@@ -128,7 +128,14 @@ impl Arguments {
         }
 
         if matches!(part, None | Some(Part::Groups { .. })) {
-            let (rows, notes) = GroupRow::all(&mut brokers, &topics, group)?;
+            // A coordinator waits for its followers before it responds, in vain if one is stuck.
+            let (rows, notes) = if part.is_none() && brokers.iter().any(|it| it.hang.is_some()) {
+                let note =
+                    "the groups are left out while a broker is stuck; see `klog describe groups`";
+                (Vec::new(), vec![note.to_owned()])
+            } else {
+                GroupRow::all(&mut brokers, &topics, group)?
+            };
             sections.extend(rows.iter().map(GroupRow::table));
             sections.extend(notes.iter().map(|note| format!("{note}\n")));
             if rows.is_empty() && notes.is_empty() {
@@ -136,6 +143,12 @@ impl Arguments {
             }
             json["groups"] = json!(rows);
             json["notes"] = json!(notes);
+        }
+
+        let stuck: Vec<_> = brokers.iter().filter_map(Broker::stuck_note).collect();
+        if !stuck.is_empty() {
+            sections.push(stuck.join("\n") + "\n");
+            json["stuck"] = json!(stuck);
         }
 
         Ok(self.access.printed(sections.join("\n"), &json))
@@ -161,6 +174,8 @@ impl BrokerRow {
             "active"
         } else if broker.is_fenced {
             "fenced"
+        } else if broker.hang.is_some() {
+            "stuck"
         } else {
             "silent"
         };
@@ -228,7 +243,11 @@ impl Broker {
 
         let response: Option<wire::ListOffsetsResponse<'_>> =
             self.admin.as_mut().and_then(|admin| admin.call(&request).ok());
-        let Some(response) = response else { return Offsets::new() };
+        let Some(response) = response else {
+            // The connection is unusable now, and each further request would wait in vain.
+            self.admin = None;
+            return Offsets::new();
+        };
 
         let mut offsets = Offsets::new();
         for topic in &response.topics {

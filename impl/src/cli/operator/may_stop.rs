@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::topic::{Partition, Topic};
-use super::{Access, Admin, OperatorError, cell};
+use super::{Access, Admin, Broker, OperatorError, cell};
 use crate::replica::isr::effective_min_isr;
 use crate::types::BrokerId;
 use crate::wire;
@@ -62,8 +62,8 @@ impl Arguments {
             let why = format!("there is no broker {id}; see `klog describe brokers`");
             return Err(OperatorError::Refused(why));
         }
-        // These brokers respond now, and would still run. A broker has an `admin` connection only
-        // if it responds.
+        // These brokers work now, and would still run. A broker has an `admin` connection only if
+        // it responds, and is not stuck.
         let staying: BTreeSet<_> = brokers
             .iter()
             .filter(|broker| broker.admin.is_some() && broker.id != id)
@@ -84,6 +84,10 @@ impl Arguments {
             }
             voters = Some(admin.voters(broker.id)?);
         }
+        let stuck: Vec<_> = brokers.iter().filter_map(Broker::stuck_note).collect();
+        if voters.is_none() && !stuck.is_empty() {
+            return Ok(stuck);
+        }
         let unreachable = "no broker responds at the address that it advertises";
         let voters = voters.ok_or_else(|| {
             OperatorError::Unavailable(format!("{unreachable}; see `klog describe brokers`"))
@@ -102,6 +106,9 @@ impl Arguments {
             ));
         }
         obstacles.extend(endangered.into_values());
+        if !obstacles.is_empty() {
+            obstacles.extend(stuck);
+        }
         Ok(obstacles)
     }
 }

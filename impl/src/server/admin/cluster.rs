@@ -288,7 +288,8 @@ pub fn describe_partitions(
     })
 }
 
-/// Handles DescribeLogDirs.
+/// Handles DescribeLogDirs. A stuck broker responds with KAFKA_STORAGE_ERROR, which it also gives
+/// each folder that hangs.
 pub async fn describe_log_dirs(
     shared: &Shared,
     request: &wire::DescribeLogDirsRequest<'_>,
@@ -299,17 +300,37 @@ pub async fn describe_log_dirs(
         asked.extend(topic.partitions.iter().map(|index| (topic.name, *index)));
     }
 
-    let mut reports = shared.reports().await;
+    // A question about the folders alone must not wait for a shard that has just begun to hang.
+    let is_about_replicas = request.topics.is_none() || !asked.is_empty();
+    let mut reports = if is_about_replicas { shared.reports().await } else { Vec::new() };
     reports.retain(|Report { name: (topic, index), .. }| {
         request.topics.is_none() || asked.contains(&(topic, *index))
     });
 
-    let folders = shared.settings.log_dirs.iter().map(|folder| log_dir(shared, folder, &reports));
+    let hangs = shared.health.hangs();
+    let folders = shared.settings.log_dirs.iter().map(|folder| {
+        if hangs.folders.contains(folder) {
+            hung_log_dir(folder)
+        } else {
+            log_dir(shared, folder, &reports)
+        }
+    });
     requester.response(&wire::DescribeLogDirsResponse {
         throttle_time_ms: 0,
-        error: ErrorCode::None,
+        error: if hangs.is_empty() { ErrorCode::None } else { ErrorCode::KafkaStorageError },
         folders: folders.collect(),
     })
+}
+
+/// Describes a data folder without asking its disk.
+fn hung_log_dir(folder: &Path) -> wire::LogDir<'_> {
+    wire::LogDir {
+        error: ErrorCode::KafkaStorageError,
+        path: folder.to_str().unwrap_or_default(),
+        topics: Vec::new(),
+        total_bytes: -1,
+        usable_bytes: -1,
+    }
 }
 
 /// Describes a data folder, with those of `reports` that are about its replicas.

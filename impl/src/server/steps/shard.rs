@@ -328,6 +328,11 @@ impl<D: Disk> Shard<D> {
             return;
         }
 
+        // If this shard has been stuck, its followers have had no chance to keep up.
+        if now_ms - timers.tick_at > config.lag_max_ms / 2 {
+            timers.lag_check_at = now_ms + config.lag_max_ms / 2;
+        }
+
         // As in Kafka, check for lag twice per `replica.lag.time.max.ms` (rule S1).
         let checks_lag = is_due(&mut timers.lag_check_at, config.lag_max_ms / 2, now_ms);
         let checks_retention =

@@ -100,6 +100,7 @@ impl Worker {
             if self.common.shared.shard_of(topic, index) == self.number {
                 let previous = before.and_then(|before| before.partition(index));
                 self.apply_partition(previous, id, topic, round).await?;
+                self.end_step().await;
             }
         }
         Ok(())

@@ -152,6 +152,7 @@ pub fn plan(seed: u64) -> Plan {
         work,
         slow_disks: None,
         lasting_cut: None,
+        lasting_hang: None,
         day: Some(Day { round_trip_ms, flush_ms: rng.between(5, 20) as u8, jobs }),
         limits: BTreeMap::new(),
     };

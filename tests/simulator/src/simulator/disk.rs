@@ -49,6 +49,15 @@ pub struct Slowdown {
     pub until: Nanos,
 }
 
+/// Calls that do not return until the hang ends. Their changes take effect at once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hang {
+    /// The folders in which calls hang.
+    pub folders: Vec<PathBuf>,
+    /// Whether only flushes hang, while the page cache takes the writes.
+    pub is_of_flushes: bool,
+}
+
 /// A lock on a file. It ends when its holder drops it, or when the holder's process ends.
 #[derive(Debug)]
 struct FileLock {
@@ -83,6 +92,7 @@ pub struct Disk {
     pub usual_flush: [Nanos; 2],
     /// The active slowdowns. A flush takes 75 to 100 % of the longest of their durations.
     pub slow_flushes: Vec<Slowdown>,
+    pub hangs: Vec<Hang>,
     pub fuse: Option<Fuse>,
     /// The number of flushes that succeed before one fails.
     pub good_flushes: Option<u32>,
@@ -113,6 +123,7 @@ impl Disk {
             usual_flush: [longest_flush / 4, longest_flush],
             rng,
             slow_flushes: Vec::new(),
+            hangs: Vec::new(),
             fuse: None,
             good_flushes: None,
             drops_pages: false,
@@ -212,10 +223,27 @@ impl Mount {
         if self.life.is_over() { Err(ended()) } else { Ok(lock(&self.disk)) }
     }
 
-    /// Makes a call that changes the disk. If the process crashes during the call, the change may
-    /// not take effect.
-    fn call<T>(&self, call: Call, work: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
+    /// Blocks the calling task if this call hangs. The simulator's own tools are spared.
+    fn suffer_hang(&self, disk: &Disk, call: Call, path: &Path) {
+        let applies = |hang: &Hang| {
+            (call == Call::Flush || !hang.is_of_flushes)
+                && hang.folders.iter().any(|folder| path.starts_with(folder))
+        };
+        if self.life.machine_id != 0 && disk.hangs.iter().any(applies) {
+            self.executor.hang();
+        }
+    }
+
+    /// Makes a call that changes the disk at `path`. If the process crashes during the call, the
+    /// change may not take effect.
+    fn call<T>(
+        &self,
+        call: Call,
+        path: &Path,
+        work: impl FnOnce(&mut Disk) -> io::Result<T>,
+    ) -> io::Result<T> {
         let disk = &mut *self.disk()?;
+        self.suffer_hang(disk, call, path);
         let Some(fuse) = &mut disk.fuse else { return work(disk) };
         if call == Call::Append && fuse.skips_appends {
             return work(disk);
@@ -240,12 +268,12 @@ impl Mount {
         Err(ended())
     }
 
-    fn flush_file(&self, file: usize) -> io::Result<()> {
+    fn flush_file(&self, file: usize, path: &Path) -> io::Result<()> {
         if self.disk().is_ok_and(|disk| disk.fakes_flush_of(file)) {
             return Ok(());
         }
 
-        let flushed = self.flush_by(|store| {
+        let flushed = self.flush_by(path, |store| {
             store.files[file].flush();
             Ok(())
         });
@@ -257,8 +285,12 @@ impl Mount {
     }
 
     /// Charges the time of a flush, and then lets `work` make data durable unless the flush fails.
-    fn flush_by(&self, work: impl FnOnce(&mut Store) -> io::Result<()>) -> io::Result<()> {
-        self.call(Call::Flush, |disk| {
+    fn flush_by(
+        &self,
+        path: &Path,
+        work: impl FnOnce(&mut Store) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.call(Call::Flush, path, |disk| {
             // The simulated clock stands still while a task runs, so add the time of the task's
             // earlier disk calls.
             let begins = self.executor.task_time();
@@ -286,7 +318,7 @@ fn ended() -> io::Error {
 impl Files for Mount {
     fn open(&self, path: &Path, mode: Open) -> io::Result<Arc<dyn File>> {
         let file = match mode {
-            Open::Create => self.call(Call::Change, |disk| {
+            Open::Create => self.call(Call::Change, path, |disk| {
                 disk.require_room(1)?;
                 disk.store.create_file(path)
             })?,
@@ -295,7 +327,7 @@ impl Files for Mount {
         if path.extension().is_some_and(|extension| extension == "log") {
             self.disk()?.segments.insert(file);
         }
-        Ok(Arc::new(Handle { mount: self.clone(), file, mode }))
+        Ok(Arc::new(Handle { mount: self.clone(), file, path: path.to_owned(), mode }))
     }
 
     fn entry(&self, path: &Path) -> io::Result<Option<Entry>> {
@@ -318,18 +350,18 @@ impl Files for Mount {
     }
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
-        self.call(Call::Change, |disk| disk.store.create_directory(path))
+        self.call(Call::Change, path, |disk| disk.store.create_directory(path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.call(Call::Change, |disk| {
+        self.call(Call::Change, to, |disk| {
             disk.free(to);
             disk.store.rename(from, to)
         })
     }
 
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.call(Call::Change, |disk| {
+        self.call(Call::Change, to, |disk| {
             let file = disk.store.file(from)?;
             disk.store.files[file].more_names += 1;
             disk.store.set(to, Some(Node::File(file)))
@@ -337,7 +369,7 @@ impl Files for Mount {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.call(Call::Change, |disk| {
+        self.call(Call::Change, path, |disk| {
             disk.free(path);
             disk.store.file(path)?;
             disk.store.set(path, None)
@@ -354,20 +386,20 @@ impl Files for Mount {
                 self.remove(&inner)?;
             }
         }
-        self.call(Call::Change, |disk| disk.store.set(path, None))
+        self.call(Call::Change, path, |disk| disk.store.set(path, None))
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
-        self.flush_by(|store| store.directory(path).map(store::Directory::flush))
+        self.flush_by(path, |store| store.directory(path).map(store::Directory::flush))
     }
 
     fn flush(&self, path: &Path) -> io::Result<()> {
         let file = self.disk()?.store.file(path)?;
-        self.flush_file(file)
+        self.flush_file(file, path)
     }
 
-    fn flush_all(&self, _directory: &Path) -> io::Result<()> {
-        self.flush_by(|store| {
+    fn flush_all(&self, directory: &Path) -> io::Result<()> {
+        self.flush_by(directory, |store| {
             store.directories.iter_mut().for_each(store::Directory::flush);
             store.files.iter_mut().for_each(store::Content::flush);
             Ok(())
@@ -378,6 +410,14 @@ impl Files for Mount {
         let store = &mut self.disk()?.store;
         let file = store.file(path)?;
         store.files[file].evict();
+        Ok(())
+    }
+
+    /// Takes as long as a flush. It changes nothing, so no other failure waits for it.
+    fn probe(&self, directory: &Path) -> io::Result<()> {
+        let disk = &mut *self.disk()?;
+        self.suffer_hang(disk, Call::Flush, directory);
+        self.executor.charge(disk.flush_duration(self.executor.now(), self.executor.task_time()));
         Ok(())
     }
 
@@ -439,6 +479,8 @@ impl Files for Mount {
 struct Handle {
     mount: Mount,
     file: usize,
+    /// The path at which the file was opened.
+    path: PathBuf,
     mode: Open,
 }
 
@@ -466,7 +508,7 @@ impl File for Handle {
     }
 
     fn append_some(&self, bytes: &[u8]) -> io::Result<usize> {
-        self.writable()?.call(Call::Append, |disk| {
+        self.writable()?.call(Call::Append, &self.path, |disk| {
             disk.require_room(1)?;
             let mut count = disk.room.unwrap_or(u64::MAX).min(bytes.len() as u64);
             // If the process dies in this call, it writes nothing, a part or all.
@@ -486,7 +528,7 @@ impl File for Handle {
 
     /// Stores one byte, and counts the others as taken.
     fn allocate(&self, length: u64) -> io::Result<()> {
-        self.writable()?.call(Call::Append, |disk| {
+        self.writable()?.call(Call::Append, &self.path, |disk| {
             disk.require_room(length)?;
             disk.take_room(length);
             let content = &mut disk.store.files[self.file];
@@ -497,7 +539,7 @@ impl File for Handle {
     }
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
-        self.writable()?.call(Call::Append, |disk| {
+        self.writable()?.call(Call::Append, &self.path, |disk| {
             let length = disk.store.files[self.file].bytes.len() as u64;
             let growth = (position + bytes.len() as u64).saturating_sub(length);
             disk.require_room(growth)?;
@@ -515,7 +557,7 @@ impl File for Handle {
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        self.writable()?.call(Call::Change, |disk| {
+        self.writable()?.call(Call::Change, &self.path, |disk| {
             disk.store.files[self.file].truncate(length as usize);
             disk.store.files[self.file].changed = self.mount.executor.now();
             Ok(())
@@ -523,6 +565,6 @@ impl File for Handle {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.mount.flush_file(self.file)
+        self.mount.flush_file(self.file, &self.path)
     }
 }

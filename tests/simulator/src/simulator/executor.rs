@@ -19,6 +19,9 @@ use crate::rng::SplitMix64;
 /// More polls than this at one instant are reported as a busy loop.
 const MAX_POLLS_AT_ONCE: u32 = 200_000;
 
+/// The time until which a task is blocked if its call hangs. No run gets that far.
+const END_OF_HANG: Nanos = 1 << 62;
+
 /// The id of a machine: 0 for the clients' machine, and otherwise the broker id.
 pub type MachineId = u8;
 
@@ -164,6 +167,24 @@ impl Executor {
         self.busy_until.store(self.task_time() + time, Relaxed);
     }
 
+    /// Blocks the current task's thread until [`Self::end_hang`].
+    pub fn hang(&self) {
+        self.busy_until.store(END_OF_HANG, Relaxed);
+    }
+
+    /// Lets the calls return in which the tasks of this machine hang.
+    pub fn end_hang(&self, machine_id: MachineId) {
+        for (id, slot) in lock(&self.tasks).slots.iter_mut().enumerate() {
+            if let Some(slot) = slot
+                && slot.life.machine_id == machine_id
+                && slot.busy_until >= END_OF_HANG
+            {
+                slot.busy_until = self.now();
+                lock(&self.woken).push(id);
+            }
+        }
+    }
+
     /// Whether the current task has made blocking calls that the clock has not caught up with.
     pub fn is_blocked(&self) -> bool {
         self.busy_until.load(Relaxed) > self.now()
@@ -300,7 +321,7 @@ impl Executor {
         let mut timers = lock(&self.timers);
         let before = self.now();
         let now = match timers.due.first_key_value() {
-            Some((next, _)) if next.at < Nanos::MAX => next.at.max(before),
+            Some((next, _)) if next.at < END_OF_HANG => next.at.max(before),
             _ => return Err("every task waits, and no timer is set".to_owned()),
         };
 

@@ -22,6 +22,7 @@ impl What {
             Self::LoseMajority => "lost-majority",
             Self::MoveVoters => "moved-voters",
             Self::SlowFlushes { .. } => "slow-flush",
+            Self::Hang(_) => "hung-disk",
             Self::Pause => "pause",
             Self::StallThreads { .. } => "slow-threads",
             Self::StepClock { .. } => "clock-step",
@@ -39,6 +40,7 @@ impl What {
             Self::Die { how: Death::Kill, at_call: None } | Self::ShutDown => &["outage"],
             Self::Die { at_call: None, .. } => &["outage", "blackout"],
             Self::Cut(Links { effect: CutEffect::Loss(_), .. }) => &["lossy-network"],
+            Self::Hang(_) => &["hung-disks-everywhere"],
             _ => &[],
         }
     }

@@ -64,6 +64,8 @@ pub(super) struct Stage {
     pub work: Work,
     pub slow_disks: Option<SlowDisks>,
     pub lasting_cut: Option<LastingCut>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lasting_hang: Option<LastingHang>,
     /// Takes the place of all failures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub day: Option<Day>,
@@ -95,6 +97,35 @@ pub(super) struct LastingCut {
     pub links: Links,
     /// The failures that occur right after the cut.
     pub meanwhile: Vec<Failure>,
+}
+
+/// Makes disks hang after the other failures have ended. On a minority of the brokers, it lasts
+/// until the others have shown that they serve clients. On all, it outlasts every timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LastingHang {
+    pub who: Who,
+    pub disks: HungDisks,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct HungDisks {
+    pub folders: HungFolders,
+    /// Whether only flushes hang, while the page cache takes the writes.
+    pub is_of_flushes: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum HungFolders {
+    All,
+    /// The folders of `log.dirs`.
+    Data,
+    /// The last folder of `log.dirs`.
+    LastData,
+    /// The folder that has the quorum's directory.
+    Metadata,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,6 +223,7 @@ pub(super) enum What {
     SlowFlushes {
         ms: u32,
     },
+    Hang(HungDisks),
     Pause,
     /// The broker's threads stall at random, each time for up to `ms`.
     StallThreads {
@@ -411,6 +443,10 @@ impl Stage {
             for failure in &cut.meanwhile {
                 failure.check(self.brokers)?;
             }
+        }
+
+        if let Some(hang) = &self.lasting_hang {
+            hang.who.check(self.brokers)?;
         }
 
         // These two are called only for their errors. The second parses the settings as a broker

@@ -7,6 +7,7 @@
 mod cluster;
 mod day;
 mod failures;
+mod hangs;
 mod operator;
 mod peace;
 mod tampering;
@@ -103,8 +104,10 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     // were changed from outside.
     let altered: Vec<_> =
         cluster.brokers().filter(|broker| cluster.state().slot(*broker).is_altered).collect();
+    let flapping = cluster.flapping();
     let (logs, times) = cluster.take_logs();
     let mut state = cluster.state();
+    state.findings.extend(flapping);
     let mut report = Report { counts: state.counts, findings: std::mem::take(&mut state.findings) };
     match result {
         Ok(Some((counts, findings))) => {
@@ -342,6 +345,9 @@ impl Run {
         clients.set_producing(!is_quiet);
         is_live = is_live && self.recovers("not-healed").await;
         clients.set_producing(true);
+        if is_live && let Some(hang) = stage.lasting_hang {
+            is_live = self.check_lasting_hang(clients, hang).await;
+        }
         if is_live && let Some(cut) = &stage.lasting_cut {
             self.check_lasting_cut(clients, cut).await;
         }
@@ -368,6 +374,7 @@ impl Run {
         for broker in self.cluster.brokers() {
             let slowdown = Slowdown { flush: MS * u64::from(flush_ms), until: Nanos::MAX };
             self.cluster.world.disk(broker).slow_flushes.push(slowdown);
+            self.cluster.note_slow_flushes(broker, flush_ms);
         }
     }
 

@@ -35,6 +35,7 @@ pub fn shrink(failed: &Outcome, patience: Duration) -> Option<Outcome> {
     // Each attempt keeps its change only if the run still fails in the same way. A third of the
     // runs is saved for the steps after the first pass over the failures.
     search.attempt_stage(|stage| stage.lasting_cut = None);
+    search.attempt_stage(|stage| stage.lasting_hang = None);
     search.attempt_stage(|stage| stage.slow_disks = None);
     search.drop_failures(RUNS / 3);
     search.attempt_stage(|stage| {

@@ -13,7 +13,7 @@ use super::day::{self, ORDINARY_DAY};
 use super::executor::MachineId;
 use super::network::{CutEffect, Lane};
 use super::plan::{Call, Cue, Death, Failure, LastingCut, Links, Plan, SlowDisks, Stage};
-use super::plan::{Pick, Stop, Tamper, Way, What, Who};
+use super::plan::{HungDisks, HungFolders, LastingHang, Pick, Stop, Tamper, Way, What, Who};
 use crate::rng::SplitMix64;
 
 /// The length of the period in which failures occur.
@@ -39,6 +39,8 @@ enum Kind {
     SlowDisks,
     /// A [`LastingCut`]. The seed picks one of these sets of connection kinds to cut.
     LastingCut(&'static [&'static [Lane]]),
+    /// See [`LastingHang`].
+    LastingHang,
 }
 
 /// A kind of failure that a run enables.
@@ -54,7 +56,7 @@ const INNER_LANES: &[Lane] = &[Lane::Quorum, Lane::Brokers];
 
 /// Every kind of failure: its name for `--episode`, its relative frequency, and how it is
 /// generated.
-const KINDS: [(&str, u64, Kind); 36] = [
+const KINDS: [(&str, u64, Kind); 39] = [
     ("kill", 3, Kind::Passing(|_| What::Die { how: Death::Kill, at_call: None })),
     ("crash-at-write", 2, Kind::Passing(Dice::crash_at_write)),
     ("power-loss", 3, Kind::Passing(|dice| dice.death(Death::PowerLoss))),
@@ -91,6 +93,9 @@ const KINDS: [(&str, u64, Kind); 36] = [
     ("silent-rollback", 1, Kind::Tampering(|dice| Tamper::RollBack { age_ms: dice.age_ms() })),
     ("false-flush", 1, Kind::Tampering(|dice| Tamper::FakeFlushes { age_ms: dice.age_ms() })),
     ("moved-voters", 1, Kind::Passing(|_| What::MoveVoters)),
+    ("hung-disk", 2, Kind::Passing(|dice| What::Hang(dice.hung_disks()))),
+    ("hung-disks-everywhere", 1, Kind::Total(|dice| What::Hang(dice.hung_disks()))),
+    ("lasting-hang", 0, Kind::LastingHang),
 ];
 
 impl Plan {
@@ -106,6 +111,9 @@ impl Plan {
 
         let kinds = enabled_kinds(seed, names)?;
         let has_slow_disks = kinds.iter().any(|enabled| matches!(enabled.kind, Kind::SlowDisks));
+
+        let has_lasting_hang =
+            kinds.iter().any(|enabled| matches!(enabled.kind, Kind::LastingHang));
 
         // A run has at most one lasting cut. If both kinds are enabled, the later in `KINDS` wins.
         let lanes = kinds.iter().rev().find_map(|enabled| match enabled.kind {
@@ -132,6 +140,7 @@ impl Plan {
             work,
             slow_disks: has_slow_disks.then(|| dice("slow disks").slow_disks()),
             lasting_cut: lanes.map(|lanes| dice("lasting cut").lasting_cut(lanes)),
+            lasting_hang: has_lasting_hang.then(|| dice("lasting hang").lasting_hang()),
             day: None,
             limits: lowered_limits(seed),
         };
@@ -165,12 +174,13 @@ fn enabled_kinds(seed: u64, names: &[String]) -> Result<Vec<Enabled>, String> {
     let mut enabled = Vec::new();
     for (name, weight, kind) in KINDS {
         let mut rng = stream(seed, name, 0);
-        // Slow disks, a lasting cut and a lost majority have fixed odds of their own. Only the
-        // other kinds count as ordinary.
+        // The lasting failures and a lost majority have fixed odds of their own. Only the other
+        // kinds count as ordinary.
         let is_drawn = match kind {
             Kind::SlowDisks | Kind::LastingCut([[Lane::Brokers]]) => rng.ratio(1, 8),
             _ if name == LOST_MAJORITY => rng.ratio(1, 8),
             Kind::LastingCut(_) => rng.ratio(1, 3),
+            Kind::LastingHang => rng.ratio(1, 6),
             _ => rng.ratio(quarters, 4),
         };
         if is_named(name) || (seed_chooses && is_drawn) {
@@ -292,12 +302,16 @@ impl Dice {
                 Kind::Total(what) => (what(self), Who::All),
                 Kind::OutageWithNewDisks => (self.outage(), Who::All),
                 Kind::Tampering(how) => self.tampering(how),
-                Kind::SlowDisks | Kind::LastingCut(_) => continue,
+                Kind::SlowDisks | Kind::LastingCut(_) | Kind::LastingHang => continue,
             };
             // The failure's start waits for the first cue, and its end for the second.
             let cue = self.cue(cued_quarters);
             let last_cue = self.cue(cued_quarters);
-            let for_ms = self.duration_ms();
+            let for_ms = match what {
+                // A broker acts on a hang only after several seconds, whatever its timeouts are.
+                What::Hang(_) if self.rng.ratio(1, 2) => self.spread(5000, 25_000),
+                _ => self.duration_ms(),
+            };
             let failure = Failure { at_ms, cue, what, who, partition, for_ms, last_cue };
 
             failures.extend(self.outage_during(&failure));
@@ -479,6 +493,20 @@ impl Dice {
     fn slow_disks(&mut self) -> SlowDisks {
         let flush_ms = self.rng.between(100, u64::from(self.timeouts.election) * 2 / 5) as u32;
         SlowDisks { flush_ms, from_the_start: self.rng.ratio(1, 2) }
+    }
+
+    fn hung_disks(&mut self) -> HungDisks {
+        use HungFolders::{All, Data, LastData, Metadata};
+
+        let folders = self.rng.one_of(&[All, All, Data, LastData, Metadata]);
+        HungDisks { folders, is_of_flushes: self.rng.ratio(1, 4) }
+    }
+
+    fn lasting_hang(&mut self) -> LastingHang {
+        let broker = self.broker();
+        let victims =
+            [Who::Controller, Who::Leader, Who::Broker(broker), Who::Minority(broker), Who::All];
+        LastingHang { who: self.rng.one_of(&victims), disks: self.hung_disks() }
     }
 
     /// Generates a network fault that isolates a minority of the brokers, and some leader changes

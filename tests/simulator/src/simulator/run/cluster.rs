@@ -94,6 +94,8 @@ pub struct BrokerSlot {
     pub is_altered: bool,
     /// Whether its disk may be faking the flushes of the quorum's log.
     pub fakes_quorum_log: bool,
+    /// Whether a disk has hung, or has had flushes so slow that one step can take many seconds.
+    pub may_have_been_stuck: bool,
     /// The number of this broker's processes that began before it last lost the quorum's log.
     with_former_log: usize,
 }

@@ -335,7 +335,9 @@ impl Injection<'_> {
                 disk.good_flushes = Some(after);
                 disk.drops_pages = drops_pages;
             }
+            What::Hang(disks) => cluster.begin_hang(broker, disks),
             What::SlowFlushes { ms } => {
+                cluster.note_slow_flushes(broker, ms);
                 let until = (world.now() + self.time).as_nanos() as Nanos;
                 world.disk(broker).slow_flushes.push(Slowdown { flush: MS * u64::from(ms), until });
             }
@@ -417,6 +419,10 @@ impl Injection<'_> {
             self.cluster.release(broker);
         }
 
+        if matches!(self.what, What::Hang(_)) {
+            return self.cluster.end_hang(broker);
+        }
+
         let mut disk = world.disk(broker);
         match self.what {
             What::Die { at_call: Some(_), .. } => disk.fuse = None,
@@ -446,6 +452,7 @@ impl Injection<'_> {
                 format!("a flush will fail after {after} good ones{dropping}")
             }
             What::SlowFlushes { ms } => format!("a flush takes up to {ms} ms, for {time}"),
+            What::Hang(disks) => format!("{}, for {time}", disks.words()),
             What::Pause => format!("is paused for {time}"),
             What::StallThreads { ms } => format!("its threads stall for up to {ms} ms, for {time}"),
             What::StepClock { ms } => format!("its wall clock is off by {ms:+} ms for {time}"),

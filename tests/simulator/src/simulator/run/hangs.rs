@@ -1,0 +1,129 @@
+//! Makes disks hang, and judges what the brokers do about it.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::Run;
+use super::cluster::Cluster;
+use super::failures::{Focus, names};
+use crate::chaos::{Finding, Kind};
+use crate::simulator::clients::Clients;
+use crate::simulator::disk::Hang;
+use crate::simulator::executor::MachineId;
+use crate::simulator::lock;
+use crate::simulator::plan::{HungDisks, HungFolders, LastingHang};
+use crate::simulator::world::LogEntry;
+
+/// How long the partitions of a broker whose disk hangs may wait, if sessions are no longer than by
+/// default.
+const FAILOVER: Duration = Duration::from_secs(30);
+const DEFAULT_SESSION: Duration = Duration::from_secs(9);
+
+/// A broker must never step aside for flushes that take up to this long. All flushes of a step
+/// count as one call here, so slower ones can look like a hang.
+const STEADY_FLUSH_MS: u32 = 400;
+
+impl HungDisks {
+    /// Describes the hang for the run's timeline.
+    pub fn words(self) -> String {
+        let calls = if self.is_of_flushes { "flushes" } else { "writes and flushes" };
+        let folders = match self.folders {
+            HungFolders::All => "every folder",
+            HungFolders::Data => "the data folders",
+            HungFolders::LastData => "the last data folder",
+            HungFolders::Metadata => "the metadata's folder",
+        };
+        format!("{calls} hang in {folders}")
+    }
+}
+
+impl Cluster {
+    pub fn begin_hang(&self, broker: MachineId, disks: HungDisks) {
+        let data = self.state().slot(broker).folders.clone();
+        let metadata = self.stage.quorum_folder(&data).parent().map(Path::to_owned);
+        let folders: Vec<PathBuf> = match disks.folders {
+            HungFolders::All => data.into_iter().chain(metadata).collect(),
+            HungFolders::Data => data,
+            HungFolders::LastData => data.last().cloned().into_iter().collect(),
+            HungFolders::Metadata => metadata.into_iter().collect(),
+        };
+
+        self.state().slot(broker).may_have_been_stuck = true;
+        self.world.disk(broker).hangs.push(Hang { folders, is_of_flushes: disks.is_of_flushes });
+    }
+
+    /// Ends the broker's oldest hang. Its blocked calls return once the last has ended.
+    pub fn end_hang(&self, broker: MachineId) {
+        let mut disk = self.world.disk(broker);
+        disk.hangs.remove(0);
+        if disk.hangs.is_empty() {
+            self.world.executor.end_hang(broker);
+        }
+    }
+
+    pub fn note_slow_flushes(&self, broker: MachineId, flush_ms: u32) {
+        self.state().slot(broker).may_have_been_stuck |= flush_ms > STEADY_FLUSH_MS;
+    }
+
+    /// Returns a finding if a broker has stepped aside whose disks were at most steadily slow.
+    pub fn flapping(&self) -> Option<Finding> {
+        let is_excused = |broker| self.state().slot(broker).may_have_been_stuck;
+        let steps = self.steps_aside_since(Duration::ZERO);
+        let LogEntry { at, machine_id, .. } =
+            steps.into_iter().find(|entry| !is_excused(entry.machine_id))?;
+
+        let at = at.as_secs_f64();
+        let text = format!("flapping: at {at:.3} s, b{machine_id} steps aside, but no disk hangs");
+        Some(Finding { kind: Kind::Stalled, text })
+    }
+
+    fn steps_aside_since(&self, since: Duration) -> Vec<LogEntry> {
+        let is_step =
+            |entry: &&LogEntry| entry.at >= since && entry.line.contains("\"steps-aside\"");
+        lock(&self.world.journal).iter().filter(is_step).cloned().collect()
+    }
+}
+
+impl Run {
+    /// Lets disks hang in a healthy cluster. Returns whether it recovers afterwards.
+    pub(super) async fn check_lasting_hang(&self, clients: &Clients, hang: LastingHang) -> bool {
+        let cluster = &self.cluster;
+        let victims = cluster.resolve(hang.who, Focus::default());
+        let healthy: Vec<_> =
+            cluster.brokers().filter(|broker| !victims.contains(broker)).collect();
+        cluster.note(format!("{}: {} from now on", names(&victims), hang.disks.words()));
+        cluster.note_tried("lasting-hang");
+        for broker in &victims {
+            cluster.begin_hang(*broker, hang.disks);
+        }
+
+        // A broker waits for one session before it steps aside, and is fenced after another.
+        let failover = FAILOVER + self.session.saturating_sub(DEFAULT_SESSION) * 2;
+        if healthy.is_empty() {
+            self.check_that_all_stay(failover).await;
+        } else {
+            // A partition may move to another broker that hangs, and then needs a second failover.
+            // The result can be dropped, because the clients record their findings.
+            drop(clients.serves(&healthy, &[], failover * victims.len() as u32).await);
+        }
+
+        for broker in &victims {
+            cluster.end_hang(*broker);
+        }
+        cluster.note("the disks respond again".to_owned());
+        self.recovers("not-returned").await
+    }
+
+    /// Checks that no broker steps aside within `time`, because no other could take over.
+    async fn check_that_all_stay(&self, time: Duration) {
+        let cluster = &self.cluster;
+        let began = cluster.world.now();
+        cluster.host.sleep(time).await;
+
+        if let Some(LogEntry { at, machine_id, .. }) = cluster.steps_aside_since(began).first() {
+            let at = at.as_secs_f64();
+            let text = format!("deserted: at {at:.3} s, b{machine_id} steps aside, but all hang");
+            cluster.state().findings.push(Finding { kind: Kind::Stalled, text });
+        }
+    }
+}

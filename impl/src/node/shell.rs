@@ -99,7 +99,7 @@ impl<D: Disk> Node<D> {
             // segment.
             max_bytes: segment_bytes.min(MAX_RESPONSE_BYTES as u32) as usize,
         };
-        let split = splitter.split(asked, &request, frame);
+        let split = splitter.split(asked, &request, frame, None);
         let (exchange, mut work) =
             split.ok_or(NodeError::Misplaced { peer, api: request.api() })?;
         // `shape` has one entry for each topic. A topic without partitions has not been counted

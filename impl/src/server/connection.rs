@@ -10,8 +10,8 @@
 //! A *charge* is a reservation of request memory.
 
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::frames::{Charge, FRAME_TIME, Frame, Reader, invalid, lock};
@@ -23,6 +23,7 @@ use super::shared::{Mail, Shared};
 use super::steps::exchange::Asked;
 use super::steps::parts::Ticket;
 use super::steps::requests::{Catalog, Named, Route, Split, Splitter};
+use super::steps::sessions::Sessions;
 use super::worker::ProducersRequest;
 use super::{admin, groups, login, salvage};
 use crate::security::{ClientAuth, fingerprint};
@@ -77,6 +78,7 @@ pub struct Connection<'a> {
     /// Set while the connection uses a slot reserved for brokers, and has not identified itself as
     /// a broker.
     pub is_on_trial: &'a AtomicBool,
+    pub sessions: Mutex<Sessions>,
 }
 
 /// The partitions of the cluster, each with its shard on this broker.
@@ -101,6 +103,10 @@ impl Catalog for Cluster<'_> {
             config: &topic.config,
             intake: metadata.intake(topic.id),
         })
+    }
+
+    fn version(&self) -> u64 {
+        self.metadata.index
     }
 
     fn follows_first(&self, topic: &str, index: i32, batch: &BatchHeader) -> bool {
@@ -374,7 +380,7 @@ impl Connection<'_> {
             max_bytes: shared.settings.response_max_bytes,
             memory,
         };
-        splitter.split(asked, request, frame)
+        splitter.split(asked, request, frame, Some(&mut lock(&self.sessions)))
     }
 
     /// Queues an open response, and sends each shard its part of the request.

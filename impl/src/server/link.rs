@@ -1,8 +1,9 @@
 //! A shard's replica fetcher connection to one leader.
 //!
 //! The shard queues one fetch for each partition that it follows. The link's task combines the
-//! queued fetches into one Fetch request, and sends the response back to the shard. A *nudge* is a
-//! second, empty request, which ends the leader's wait for records.
+//! queued fetches into one Fetch request, and sends the response back to the shard. In a fetch
+//! session, those that get no response stay with the leader. A *nudge* is a second, empty request,
+//! which ends the leader's wait for records.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -15,7 +16,7 @@ use tokio::sync::{Notify, oneshot};
 use super::error::ServerError;
 use super::frames::{Reader, invalid, lock};
 use super::shared::{Mail, Shared};
-use super::steps::fetcher::{self, Answer, PartitionFetch};
+use super::steps::fetcher::{self, Answer, PartitionFetch, Session};
 use crate::replica::io::FetchRequest;
 use crate::types::BrokerId;
 use crate::wire::{self, ApiId, CorrelationId, MAX_FRAME_BYTES};
@@ -59,6 +60,7 @@ impl Link {
             leader,
             queue: queue.clone(),
             reader: None,
+            session: Session::default(),
             request_count: 0,
             has_warned: false,
         };
@@ -114,15 +116,16 @@ impl Queue {
         }
     }
 
-    /// Waits for fetches, and takes them all. Returns `None` once the link is dropped.
-    async fn take(&self) -> Option<Vec<PartitionFetch>> {
+    /// Takes all fetches, and waits for one unless `may_be_empty`. Returns `None` once the link is
+    /// dropped.
+    async fn take(&self, may_be_empty: bool) -> Option<Vec<PartitionFetch>> {
         loop {
             {
                 let mut state = lock(&self.state);
                 if state.is_closed {
                     return None;
                 }
-                if !state.waiting.is_empty() {
+                if may_be_empty || !state.waiting.is_empty() {
                     return Some(std::mem::take(&mut state.waiting).into_iter().collect());
                 }
             }
@@ -149,6 +152,8 @@ struct Fetcher {
     queue: Arc<Queue>,
     /// The connection to the leader, which is opened on demand.
     reader: Option<Reader>,
+    /// The session on that connection.
+    session: Session,
     /// The number of requests so far.
     request_count: usize,
     /// Whether the current connection failure has been logged.
@@ -156,22 +161,26 @@ struct Fetcher {
 }
 
 impl Fetcher {
-    /// Sends requests until the link is dropped. If a request fails, each of its fetches is
+    /// Sends requests until the link is dropped. If a request fails, each open fetch is
     /// reported to the shard as lost.
     async fn run(mut self, shard: usize) -> Result<(), ServerError> {
-        while let Some(mut fetches) = self.queue.take().await {
+        while let Some(mut fetches) = self.queue.take(self.session.has_open_fetches()).await {
             // Rotate the order, so that no partition starves when responses are full.
             self.request_count += 1;
-            let first = self.request_count % fetches.len();
+            let first = self.request_count % fetches.len().max(1);
             fetches.rotate_left(first);
 
             let (frame, answers) = self.exchange(&fetches).await.unwrap_or_else(|_| {
                 self.disconnect();
-                (Vec::new(), fetches.into_iter().map(Answer::lost).collect())
+                self.session.add_unsent(&fetches);
+                (Vec::new(), self.session.end())
             });
+            if answers.is_empty() {
+                continue;
+            }
 
             // Wait until the shard has queued its next fetches, so that the next request includes
-            // all partitions again.
+            // these partitions again.
             let (handled, is_handled) = oneshot::channel();
             let mail = Mail::Fetched { leader: self.leader, answers, frame, handled };
             self.queue.shared.send(shard, mail);
@@ -216,7 +225,7 @@ impl Fetcher {
         let id = CorrelationId(self.request_count as i32);
         let client = format!("klog-replica-{}", settings.node_id);
         let wait_ms = settings.fetch_wait.as_millis() as i32;
-        let request = fetcher::request(fetches, id, Some(&client), wait_ms);
+        let request = self.session.request(fetches, id, Some(&client), wait_ms);
         let written = host.within(settings.fetch_timeout, reader.socket.write_all(&request)).await;
         written.ok_or(ErrorKind::TimedOut)??;
 
@@ -234,10 +243,10 @@ impl Fetcher {
 
         let (response_id, response) =
             wire::decode_versioned_response(&frame, ApiId::Fetch.version()).map_err(invalid)?;
-        // `answers` is `None` unless the response has exactly the requested partitions, in order.
-        match fetcher::answers(fetches, &response, &frame) {
-            Some(answers) if response_id == id => Ok((frame, answers)),
-            _ => Err(invalid("a response to another request")),
+        let is_its_own = response_id == id;
+        match is_its_own.then(|| self.session.answers(fetches, &response, &frame)).flatten() {
+            Some(answers) => Ok((frame, answers)),
+            None => Err(invalid("a response to another request")),
         }
     }
 }

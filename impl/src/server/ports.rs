@@ -263,6 +263,7 @@ impl Gate {
                 host: ip_address(&peer),
                 user: None,
                 is_on_trial: &is_on_trial,
+                sessions: Mutex::default(),
             };
 
             // Only a violation of the protocol is worth a warning. A client may leave at any time.

@@ -41,13 +41,20 @@ pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {
     let mut waits = BTreeMap::new();
     let mut pause = MIN_PAUSE;
     let mut retention_paused_at = None;
+    // The index of the last metadata in which no partition has waited for anything.
+    let mut settled_index = None;
     loop {
         let metadata = shared.metadata();
-        report_logs(&shared, &metadata).await;
-        report_flushes(&shared, &metadata).await;
-        force_elections(&shared, &metadata).await;
+        if settled_index == Some(metadata.index) || is_settled(&shared, &metadata) {
+            settled_index = Some(metadata.index);
+            waits.clear();
+        } else {
+            report_logs(&shared, &metadata).await;
+            report_flushes(&shared, &metadata).await;
+            force_elections(&shared, &metadata).await;
+            warn_of_leaderless(&shared, &metadata, &mut waits);
+        }
         resume_retention(&shared, &metadata, &mut retention_paused_at).await;
-        warn_of_leaderless(&shared, &metadata, &mut waits);
 
         let is_newer = |now: &Metadata| now.index != metadata.index;
         let has_changed = shared.await_metadata(pause, is_newer).await;
@@ -56,6 +63,14 @@ pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {
             return Ok(());
         }
     }
+}
+
+/// Whether every partition has a leader, and needs no flush from this broker.
+fn is_settled(shared: &Shared, metadata: &Metadata) -> bool {
+    metadata.controllers().all(|(_, controller)| {
+        controller.partition().leader.is_some()
+            && !controller.awaits_flush_of(shared.settings.node_id)
+    })
 }
 
 /// Ends the wait of retention and compaction that follows a recovery of the quorum. `paused_at` is

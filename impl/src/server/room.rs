@@ -57,6 +57,8 @@ pub async fn watch(
     let mut may_step_back_at = Duration::ZERO;
     // The folders that were full at the last step back.
     let mut full_at_step_back = BTreeSet::new();
+    // The index of the last metadata in which this broker had nothing to return to.
+    let mut settled_index = None;
 
     while shared.runs_after(CHECK_INTERVAL).await {
         update_full_folders(&shared, &reserves, &mut full_folders);
@@ -71,10 +73,14 @@ pub async fn watch(
         // Unfencing only lets the replica catch up and rejoin.
         let has_more_room =
             full_folders.is_empty() || !full_folders.is_superset(&full_at_step_back);
-        let partitions = partitions_to_rejoin(&shared, epoch, has_more_room);
-        if !partitions.is_empty() {
-            let replicas = Replicas { broker, epoch, partitions };
-            shared.propose(&CommandV5::UnfenceReplicas(replicas)).await.ok();
+        let index = shared.metadata().index;
+        if settled_index != Some(index) {
+            let partitions = partitions_to_rejoin(&shared, epoch, has_more_room);
+            settled_index = (has_more_room && partitions.is_empty()).then_some(index);
+            if !partitions.is_empty() {
+                let replicas = Replicas { broker, epoch, partitions };
+                shared.propose(&CommandV5::UnfenceReplicas(replicas)).await.ok();
+            }
         }
 
         // Step back where this broker's disk holds the other replicas up.

@@ -543,6 +543,7 @@ impl Worker {
         round.now_ms = shared.now_ms();
         self.shard.complete(round);
         self.shard.release(round);
+        self.shard.set_alarms(&touched);
         outbox.add_fetch_results(late);
         self.carry_out(std::mem::take(&mut round.out), &mut outbox)?;
         // The next fetches are queued now, so let the fetcher tasks send them.

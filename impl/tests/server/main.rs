@@ -23,6 +23,7 @@ mod records;
 mod released;
 mod restarts;
 mod retention;
+mod sessions;
 mod settings;
 mod starts;
 mod strays;

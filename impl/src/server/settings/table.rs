@@ -356,8 +356,7 @@ pub(super) const SETTINGS: &[(&str, Treatment)] = &[
         "add.partitions.to.txn.* transaction.* transactional.id.expiration.ms group.consumer.* \
          group.share.* group.streams.* share.* errors.deadletterqueue.* delegation.token.* \
          remote.* rlmm.config.* rsm.config.* follower.fetch.last.tiered.offset.enable \
-         max.incremental.fetch.session.cache.slots replica.selector.class telemetry.max.bytes \
-         unstable.*",
+         replica.selector.class telemetry.max.bytes unstable.*",
         Ignored,
     ),
     // Quotas and throttles.
@@ -374,6 +373,7 @@ pub(super) const SETTINGS: &[(&str, Treatment)] = &[
          num.replica.alter.log.dirs.threads num.replica.fetchers queued.max.requests \
          request.timeout.ms socket.connection.setup.* socket.listen.backlog.size \
          socket.receive.buffer.bytes socket.send.buffer.bytes replica.fetch.min.bytes \
+         max.incremental.fetch.session.cache.slots \
          replica.fetch.response.max.bytes replica.socket.receive.buffer.bytes \
          delete.records.purgatory.* fetch.purgatory.* producer.purgatory.* \
          producer.id.expiration.* group.coordinator.* offsets.commit.* offsets.load.buffer.size \

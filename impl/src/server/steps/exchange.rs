@@ -5,9 +5,13 @@
 //! `FetchUpdate` from each shard, and further ones while it waits for records. Results are stored
 //! by the partition's *position* in the request.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use super::parts::{FetchUpdate, Fetched, NO_MEMORY, Outcome, Piece, Wait};
 use crate::types::ErrorCode;
 use crate::wire::{self, ApiId, CorrelationId, EpochEnd, TopicId};
+use crate::witness::PartitionId;
 
 /// Records up to this total size are copied into the response frame.
 pub const SMALL_BYTES: usize = 64 << 10;
@@ -61,12 +65,43 @@ struct Records {
     wait: Wait,
     /// The response's top-level error.
     error: ErrorCode,
+    /// The id of the fetch's session, or 0.
+    session_id: i32,
     /// Each partition's latest result, in request order.
     parts: Vec<Fetched>,
-    /// The total size of the records in `parts`.
+    /// Takes the place of `parts` if the fetch continues a session.
+    increment: Option<Increment>,
+    /// The total size of the records in the results.
     bytes: usize,
     /// Whether to respond without waiting for `wait.min_bytes`.
     is_urgent: bool,
+}
+
+/// The results of a fetch that continues a session. Only the partitions that have news get one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Increment {
+    /// The topics' names, if the fetch's version has names.
+    pub names: Arc<BTreeMap<TopicId, String>>,
+    /// Each partition's latest result, by position.
+    pub results: BTreeMap<usize, (PartitionId, Fetched)>,
+}
+
+impl Increment {
+    fn into_shape_and_parts(self) -> (Shape, Vec<Fetched>) {
+        let mut shape = Shape::new();
+        let mut parts = Vec::new();
+        for ((topic, index), part) in self.results.into_values() {
+            match shape.last_mut() {
+                Some((_, last_topic, indexes)) if *last_topic == topic => indexes.push(index),
+                _ => {
+                    let name = self.names.get(&topic).cloned().unwrap_or_default();
+                    shape.push((name, topic, vec![index]));
+                }
+            }
+            parts.push(part);
+        }
+        (shape, parts)
+    }
 }
 
 /// An encoded response, with its metrics.
@@ -113,8 +148,25 @@ impl Exchange {
         // The result of a shard replaces the placeholder of a partition without a known error.
         let placeholder = ErrorCode::NotLeaderOrFollower;
         let parts = known.iter().map(|error| error.unwrap_or(placeholder).into()).collect();
-        let records = Records { wait, error, parts, bytes: 0, is_urgent: shards == 0 };
+        let records = Records {
+            wait,
+            error,
+            session_id: 0,
+            parts,
+            increment: None,
+            bytes: 0,
+            is_urgent: shards == 0,
+        };
         Self { asked, shape, missing: shards, results: Results::Records(records) }
+    }
+
+    /// Makes this fetch a part of a session. It has an `increment` unless it opens the session.
+    pub fn in_session(mut self, id: i32, increment: Option<Increment>) -> Self {
+        if let Results::Records(fetch) = &mut self.results {
+            fetch.session_id = id;
+            fetch.increment = increment;
+        }
+        self
     }
 
     /// Records the outcome of the partition at this position in the request.
@@ -132,10 +184,15 @@ impl Exchange {
         let Results::Records(fetch) = &mut self.results else {
             unreachable!("only a fetch gets shares")
         };
-        for (position, part) in update.parts {
-            fetch.bytes -= fetch.parts[position].records.len();
+        for (id, position, part) in update.parts {
             fetch.bytes += part.records.len();
-            fetch.parts[position] = part;
+            let replaced = match &mut fetch.increment {
+                Some(increment) => {
+                    increment.results.insert(position, (id, part)).map(|(_, old)| old)
+                }
+                None => Some(std::mem::replace(&mut fetch.parts[position], part)),
+            };
+            fetch.bytes -= replaced.map_or(0, |old| old.records.len());
         }
 
         // A shard's last update ends the wait for more records. Its first one means that one shard
@@ -183,7 +240,7 @@ impl Exchange {
         let Self { asked, shape, results, .. } = self;
         let (kind, outcomes) = match results {
             Results::Outcomes(kind, outcomes) => (kind, outcomes),
-            Results::Records(records) => return records.respond(asked, &shape),
+            Results::Records(records) => return records.respond(asked, shape),
         };
 
         // The exchange is complete, so every partition has its outcome.
@@ -250,14 +307,17 @@ impl Records {
 
     /// Encodes a fetch response. To avoid copying large record sets, the frame is encoded without
     /// them and split where they belong. The pieces and the record sets are then sent in turn.
-    fn respond(mut self, asked: Asked, shape: &Shape) -> Response {
+    fn respond(mut self, asked: Asked, mut shape: Shape) -> Response {
+        if let Some(increment) = self.increment.take() {
+            (shape, self.parts) = increment.into_shape_and_parts();
+        }
         self.fit();
 
         let consumed_bytes = if self.wait.is_followers { 0 } else { self.bytes as u64 };
         // Small records are copied into the frame, unless some are still in a file.
         let is_small = self.bytes <= SMALL_BYTES
             && self.parts.iter().all(|part| part.records.bytes().is_some());
-        let frame = self.encode(asked, shape, is_small);
+        let frame = self.encode(asked, &shape, is_small);
         if is_small {
             return Response { consumed_bytes, ..frame.into() };
         }
@@ -291,7 +351,7 @@ impl Records {
             asked.response(&wire::FetchResponse {
                 throttle_time_ms: 0,
                 error: self.error,
-                session_id: 0,
+                session_id: self.session_id,
                 topics: topics.collect(),
             })
         } else {
@@ -303,7 +363,7 @@ impl Records {
             asked.response(&wire::FetchByNameResponse {
                 throttle_time_ms: 0,
                 error: self.error,
-                session_id: 0,
+                session_id: self.session_id,
                 topics: topics.collect(),
             })
         }

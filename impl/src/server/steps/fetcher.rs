@@ -3,8 +3,13 @@
 //!
 //! An `Answer` does not copy its records, but points into the response's frame.
 
+mod session;
+
+pub use session::Session;
+
 use std::ops::Range;
 
+use super::sessions::{FINAL_EPOCH, NO_SESSION};
 use crate::partition::records::{BatchSpan, Corruption, validate_fetched};
 use crate::replica::io::{FetchRequest, FetchResponse};
 use crate::types::{ErrorCode, Offset};
@@ -30,13 +35,25 @@ pub struct Answer {
     pub corruption: Option<Corruption>,
 }
 
-/// Encodes one Fetch request for all of `fetches`. Consecutive partitions of a topic are grouped.
+/// Encodes one Fetch request for all of `fetches`, without a session.
 pub fn request(
     fetches: &[PartitionFetch],
     id: CorrelationId,
     client: Option<&str>,
     max_wait_ms: i32,
 ) -> Vec<u8> {
+    encode(&message(fetches, max_wait_ms), id, client)
+}
+
+fn encode(request: &wire::FetchRequest<'_>, id: CorrelationId, client: Option<&str>) -> Vec<u8> {
+    let partitions: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let mut bytes = Vec::with_capacity(128 + 40 * partitions);
+    wire::encode_request(&mut bytes, id, client, request);
+    bytes
+}
+
+/// Returns a full fetch without a session. Consecutive partitions of a topic are grouped.
+fn message(fetches: &[PartitionFetch], max_wait_ms: i32) -> wire::FetchRequest<'static> {
     let to_wire = |&((_, partition), fetch): &PartitionFetch| wire::FetchPartition {
         partition,
         current_leader_epoch: fetch.current_epoch,
@@ -59,23 +76,18 @@ pub fn request(
         }
         None => wire::ReplicaState::default(),
     };
-    let request = wire::FetchRequest {
+    wire::FetchRequest {
         max_wait_ms,
         min_bytes: 1,
         max_bytes: MAX_RESPONSE_BYTES,
         isolation_level: wire::IsolationLevel::ReadUncommitted,
-        // These two values ask for a full fetch without a session (KIP-227).
-        session_id: 0,
-        session_epoch: -1,
+        session_id: NO_SESSION,
+        session_epoch: FINAL_EPOCH,
         topics: topics.collect(),
         forgotten_topics: Vec::new(),
         rack_id: "",
         replica_state,
-    };
-
-    let mut bytes = Vec::with_capacity(128 + 40 * fetches.len());
-    wire::encode_request(&mut bytes, id, client, &request);
-    bytes
+    }
 }
 
 /// Splits `response`, which was decoded from `frame`, by partition. Returns `None` unless it has
@@ -91,9 +103,7 @@ pub fn answers(
         return Some(refusals.collect());
     }
 
-    let parts = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|part| ((topic.topic_id, part.partition), part))
-    });
+    let parts = parts_of(response);
     let requested_ids = fetches.iter().map(|(id, _)| *id);
     let answered_ids = parts.clone().map(|(id, _)| id);
     if !answered_ids.eq(requested_ids) {
@@ -102,6 +112,14 @@ pub fn answers(
 
     let pairs = fetches.iter().zip(parts);
     Some(pairs.map(|(wanted, (_, part))| Answer::from_wire(*wanted, part, frame)).collect())
+}
+
+fn parts_of<'a, 'b>(
+    response: &'a wire::FetchResponse<'b>,
+) -> impl Iterator<Item = (PartitionId, &'a wire::FetchedPartition<'b>)> + Clone {
+    response.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|part| ((topic.topic_id, part.partition), part))
+    })
 }
 
 impl Answer {

@@ -28,7 +28,7 @@ mod upkeep;
 pub use deletion::unexplained_start;
 pub use keeping::Keeping;
 pub use producers::{ProducersQuery, ProducersResponse, Queries, Results};
-pub use reads::FetchLimit;
+pub use reads::{FetchLimit, ReadState};
 pub use roll_call::RollCall;
 pub use room::Standing;
 
@@ -538,11 +538,28 @@ impl<D: Disk> Hosted<D> {
     }
 
     /// Returns the time when the fetch backoff ends.
-    pub fn fetches_at(&self) -> Option<i64> {
+    fn fetches_at(&self) -> Option<i64> {
         self.backed_off.map(|backed_off| backed_off.send_at_ms)
     }
 
     // ---- Timers ----
+
+    /// Returns when [`Self::tick`] must run next, apart from the checks for lag. A replica that
+    /// waits for something is looked at in the shard's next tick.
+    pub fn due_ms(&self, next_tick_ms: i64) -> Option<i64> {
+        let waits_as_leader = self.replica().leader().is_some_and(|leader| {
+            !leader.waiting.is_empty()
+                || matches!(leader.isr.membership, Membership::Pending { .. })
+        });
+        let waits = waits_as_leader
+            || self.postponed.is_some()
+            || !self.deletions.is_empty()
+            || self.has_deleted_records();
+
+        let flush_ms = self.config.flush_ms;
+        let flushes_at = self.unflushed_since_ms.and_then(|ms| ms.checked_add_unsigned(flush_ms));
+        [waits.then_some(next_tick_ms), self.fetches_at(), flushes_at].into_iter().flatten().min()
+    }
 
     /// Runs the timers that are due, and returns whether there were any.
     pub fn tick(&mut self, checks_lag: bool, round: &mut Round<'_>) -> bool {

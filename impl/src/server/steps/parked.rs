@@ -2,25 +2,48 @@
 //! (rule F9). A connection has at most one.
 //!
 //! A fetch can involve several shards, and this file tracks only one shard's part of it.
+//!
+//! In a session, a partition stays parked from one fetch to the next. It *rests* once its fetcher
+//! is sure to know all about it, and then costs nothing. It is *stirred* when that may have
+//! changed, and the next fetch reads it again.
+
+mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
-use super::hosted::{FetchLimit, Hosted};
-use super::parts::{FetchUpdate, Fetched, Round, Slot, Ticket, Wait};
+use super::hosted::{FetchLimit, Hosted, ReadState};
+use super::parts::{FetchUpdate, Fetched, Parts, Round, Scope, Ticket, Wait};
 use crate::replica::io::{FetchRequest, RequestId};
 use crate::storage::disk::Disk;
-use crate::types::{Epoch, ErrorCode, Offset};
+use crate::types::{ErrorCode, Offset};
 use crate::witness::PartitionId;
+use sweep::Sweep;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Fetches {
-    by_connection: BTreeMap<u64, Fetch>,
-    /// The waiting fetches by partition. Entries of completed fetches are removed lazily.
-    parked: BTreeMap<PartitionId, Vec<Parked>>,
+    by_connection: BTreeMap<u64, Reader>,
+    /// The parked partitions, each with its connection and its position there.
+    parked: BTreeSet<Watcher>,
     /// The connections whose fetch has new results.
     changed: BTreeSet<u64>,
     /// A lower bound on the earliest deadline.
     due_ms: Option<i64>,
+}
+
+type Watcher = (PartitionId, u64, usize);
+
+/// What one connection reads from this shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Reader {
+    /// The fetch that has not completed. Only a session outlives it.
+    fetch: Option<Fetch>,
+    has_session: bool,
+    /// The partitions, by position.
+    parts: BTreeMap<usize, Part>,
+    /// The positions that the next fetch of the session must read.
+    stirred: BTreeSet<usize>,
+    sweep: Sweep,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -32,26 +55,28 @@ struct Fetch {
     bytes: usize,
     /// The position of the first partition that has records.
     first_with_records: Option<usize>,
-    /// The results that are in no [`FetchUpdate`] yet, each with its partition's position.
-    unsent: Vec<(usize, Fetched)>,
-    /// Whether this fetch has had no [`FetchUpdate`] yet.
+    /// The results that are in no [`FetchUpdate`] yet.
+    unsent: Parts<Fetched>,
+    /// Whether this fetch has had no [`FetchUpdate`] yet. The response waits for the first, but may
+    /// be sent without a later one.
     is_new: bool,
     /// Whether the fetch must complete at once, however few records it has.
     is_urgent: bool,
 }
 
-/// One partition of a fetch.
+/// One partition of a fetch or a session.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Parked {
-    ticket: Ticket,
-    /// The partition's position in the request.
-    position: usize,
-    request: RequestId,
+struct Part {
+    id: PartitionId,
     wanted: FetchRequest,
-    /// The record bytes read for this partition.
+    /// `None` until the replica has seen `wanted` arrive.
+    request: Option<RequestId>,
+    /// The record bytes that the current fetch has read for this partition.
     bytes: usize,
-    /// The leader epoch and the offset that the fetch could read up to, at its last read.
-    read_state: (Option<Epoch>, Offset),
+    /// The partition's state at the last read.
+    read_state: Option<ReadState>,
+    /// The high watermark and the log start that the fetcher is sure to have been told last.
+    told: Option<[Option<Offset>; 2]>,
 }
 
 impl Fetch {
@@ -66,17 +91,13 @@ impl Fetch {
     }
 
     /// Replaces the result at `position`, which had `previous_bytes` of records.
-    fn put(&mut self, position: usize, part: Fetched, previous_bytes: usize) {
+    fn put(&mut self, id: PartitionId, position: usize, part: Fetched, previous_bytes: usize) {
         self.bytes = self.bytes - previous_bytes + part.records.len();
         if part.records.len() > 0 && self.first_with_records.is_none_or(|first| position < first) {
             self.first_with_records = Some(position);
         }
-        // Waiting cannot improve an error, a divergence, or a result that already leaves records
-        // unread.
-        if part.error != ErrorCode::None || part.diverging.is_some() || part.is_full {
-            self.is_urgent = true;
-        }
-        self.unsent.push((position, part));
+        self.is_urgent |= cannot_improve(&part);
+        self.unsent.push((id, position, part));
     }
 
     fn is_over(&self, now_ms: i64) -> bool {
@@ -84,10 +105,86 @@ impl Fetch {
     }
 }
 
+/// Waiting cannot improve an error, a divergence, or a result that already leaves records unread.
+fn cannot_improve(part: &Fetched) -> bool {
+    part.error != ErrorCode::None || part.diverging.is_some() || part.is_full
+}
+
+impl Reader {
+    /// Reads the partition at `position` for the current fetch. `hosted` is `None` if this broker
+    /// has no replica of it.
+    fn read<D: Disk>(
+        &mut self,
+        position: usize,
+        hosted: Option<&mut Hosted<D>>,
+        round: &Round<'_>,
+    ) {
+        let fetch = self.fetch.as_mut().expect("it has begun");
+        let part = self.parts.get_mut(&position).expect("it is a part");
+        let limit = fetch.limit(position, part.bytes);
+
+        let mut result = Fetched::from(ErrorCode::NotLeaderOrFollower);
+        if let Some(hosted) = hosted {
+            if let Some(request) = part.request {
+                result = hosted.reread(request, part.wanted, limit, round);
+            } else {
+                let request;
+                (request, result) =
+                    hosted.fetch(fetch.ticket.connection, part.wanted, limit, round);
+                part.request = Some(request);
+            }
+            part.read_state = Some(hosted.read_state(&part.wanted));
+        }
+
+        // A result is quiet if it has nothing but the two offsets. A session omits it if they are
+        // known, unless the leader wants to hear from this follower again.
+        let is_quiet = result.records.len() == 0 && !cannot_improve(&result);
+        let rests = is_quiet && fetch.is_new;
+        let offsets = rests.then_some([result.hw, result.log_start]);
+        let is_known = rests && std::mem::replace(&mut part.told, offsets) == offsets;
+        let may_rest = part.read_state.is_some_and(|state| state.may_rest);
+        if !(is_known && may_rest) {
+            let previous_bytes = std::mem::replace(&mut part.bytes, result.records.len());
+            fetch.put(part.id, position, result, previous_bytes);
+        }
+
+        if !rests {
+            part.told = None;
+            self.stir(position);
+        }
+    }
+
+    fn stir(&mut self, position: usize) {
+        if self.has_session {
+            self.stirred.insert(position);
+        }
+    }
+}
+
 impl Fetches {
-    /// Registers a new fetch. The caller then passes each partition to [`Self::read_first`].
-    pub fn begin(&mut self, ticket: Ticket, wait: Wait, now_ms: i64) {
-        let fetch = Fetch {
+    /// Registers a new fetch. Returns the partitions that it must read, with their positions. The
+    /// caller passes each to [`Self::read_first`].
+    ///
+    /// A follower gets a response for each partition once in `sweep_ms`, even if it rests.
+    pub fn begin(
+        &mut self,
+        ticket: Ticket,
+        wait: Wait,
+        scope: Scope,
+        parts: Parts<FetchRequest>,
+        sweep_ms: i64,
+        now_ms: i64,
+    ) -> Vec<(PartitionId, usize)> {
+        let connection = ticket.connection;
+        let has_session = scope != Scope::Alone;
+        match scope {
+            Scope::Continues(leaving) => self.drop_parts(connection, &leaving),
+            Scope::Alone | Scope::Opens => self.forget(connection),
+        }
+
+        let reader = self.by_connection.entry(connection).or_default();
+        reader.has_session = has_session;
+        reader.fetch = Some(Fetch {
             ticket,
             wait,
             deadline_ms: now_ms.saturating_add(wait.max_ms.into()),
@@ -96,90 +193,117 @@ impl Fetches {
             unsent: Vec::new(),
             is_new: true,
             is_urgent: false,
-        };
-        self.by_connection.insert(ticket.connection, fetch);
-        self.changed.insert(ticket.connection);
+        });
+        self.changed.insert(connection);
+
+        let mut positions = Vec::from_iter(std::mem::take(&mut reader.stirred));
+        for (id, position, wanted) in parts {
+            let same = reader.parts.get(&position).filter(|earlier| earlier.wanted == wanted);
+            let told = same.and_then(|earlier| earlier.told);
+            let part = Part { id, wanted, request: None, bytes: 0, read_state: None, told };
+            reader.parts.insert(position, part);
+            positions.push(position);
+        }
+
+        // The leader counts a follower as caught up only as of its last fetch. Without these
+        // responses, the first record after a long rest would make it lag (rule C1).
+        if has_session && wait.is_followers {
+            for position in reader.sweep.take_due(reader.parts.keys(), sweep_ms, now_ms) {
+                if let Some(part) = reader.parts.get_mut(&position)
+                    && part.request.is_some()
+                {
+                    part.told = None;
+                    positions.push(position);
+                }
+            }
+        }
+
+        positions.sort_unstable();
+        positions.dedup();
+        positions.into_iter().map(|position| (reader.parts[&position].id, position)).collect()
     }
 
-    /// Does a new fetch's first read of one partition. Unless the fetch is then complete, it is
-    /// parked to wait for more records in that partition.
+    /// Does a new fetch's first read of one partition. Unless the fetch is then complete and has no
+    /// session, it is parked to wait for more records in that partition.
     pub fn read_first<D: Disk>(
         &mut self,
-        (ticket, position): Slot,
-        id: PartitionId,
-        wanted: FetchRequest,
+        connection: u64,
+        position: usize,
         hosted: Option<&mut Hosted<D>>,
         round: &Round<'_>,
     ) {
-        let fetch = self.by_connection.get_mut(&ticket.connection).expect("it has begun");
-        // This broker has no replica of the partition.
-        let Some(hosted) = hosted else {
-            fetch.put(position, ErrorCode::NotLeaderOrFollower.into(), 0);
-            return;
-        };
+        let reader = self.by_connection.get_mut(&connection).expect("it has begun");
+        let part = reader.parts.get_mut(&position).expect("it is a part");
+        part.bytes = 0;
+        let id = part.id;
+        reader.read(position, hosted, round);
 
-        let (request, part) =
-            hosted.fetch(ticket.connection, wanted, fetch.limit(position, 0), round);
-        let bytes = part.records.len();
-        fetch.put(position, part, 0);
-        if fetch.is_over(round.now_ms) {
-            return;
+        let waits = reader.fetch.as_ref().is_some_and(|fetch| !fetch.is_over(round.now_ms));
+        if waits || reader.has_session {
+            self.parked.insert((id, connection, position));
         }
-
-        // Drop the entries of completed fetches only when the vector would otherwise grow.
-        let waiting = self.parked.entry(id).or_default();
-        if waiting.len() == waiting.capacity() {
-            waiting.retain(|parked| pending(&mut self.by_connection, parked.ticket).is_some());
-        }
-        let read_state = hosted.epoch_and_read_limit(&wanted);
-        waiting.push(Parked { ticket, position, request, wanted, bytes, read_state });
     }
 
-    /// Rereads a partition's parked fetches if their epoch or read limit has changed (rule F8).
-    /// Only those that must wait longer stay parked. A roll call ends the wait of the followers.
+    /// Rereads a partition's parked fetches if their epoch or read limit has changed (rule F8). A
+    /// roll call ends the wait of the followers. Any other change is left to the next fetch.
     pub fn reread<D: Disk>(&mut self, id: PartitionId, hosted: &mut Hosted<D>, round: &Round<'_>) {
-        let Some(waiting) = self.parked.get_mut(&id) else { return };
-        waiting.retain_mut(|parked| {
-            let read_state = hosted.epoch_and_read_limit(&parked.wanted);
-            let is_called = hosted.awaits_next_after(&parked.wanted);
-            if parked.read_state == read_state && !is_called {
-                return true;
+        for &(_, connection, position) in self.parked.range(watchers_of(id)) {
+            let reader = self.by_connection.get_mut(&connection).expect("it is parked");
+            let part = &reader.parts[&position];
+            let read_state = hosted.read_state(&part.wanted);
+            let is_called = hosted.awaits_next_after(&part.wanted);
+            if part.read_state == Some(read_state) && !is_called {
+                continue;
             }
-            parked.read_state = read_state;
 
-            // The fetch may have completed through another partition, or by its timeout.
-            let Some(fetch) = pending(&mut self.by_connection, parked.ticket) else { return false };
             // Do not reread a fetch that must complete at once. Other partitions may have been cut
             // short to make room for this partition's records, and a second read could replace
             // those records with an error.
-            if fetch.is_urgent {
-                return false;
+            let waits = reader.fetch.as_ref().is_some_and(|fetch| !fetch.is_urgent);
+            let has_news = part.read_state.is_none_or(|last| last.reach != read_state.reach);
+            if !(waits && (has_news || is_called)) {
+                reader.stir(position);
+                continue;
             }
 
-            let limit = fetch.limit(parked.position, parked.bytes);
-            let part = hosted.reread(parked.request, parked.wanted, limit, round);
-            let previous_bytes = std::mem::replace(&mut parked.bytes, part.records.len());
-            fetch.put(parked.position, part, previous_bytes);
-            fetch.is_urgent |= is_called;
-            self.changed.insert(parked.ticket.connection);
-            !fetch.is_over(round.now_ms)
-        });
+            reader.read(position, Some(&mut *hosted), round);
+            if let Some(fetch) = &mut reader.fetch {
+                fetch.is_urgent |= is_called;
+            }
+            self.changed.insert(connection);
+        }
     }
 
     /// Completes the fetches that wait for a partition that has left this shard.
     pub fn release(&mut self, id: PartitionId) {
-        for parked in self.parked.remove(&id).unwrap_or_default() {
-            if let Some(fetch) = pending(&mut self.by_connection, parked.ticket) {
+        for &(_, connection, position) in self.parked.range(watchers_of(id)) {
+            let reader = self.by_connection.get_mut(&connection).expect("it is parked");
+            reader.stir(position);
+            if let Some(fetch) = &mut reader.fetch {
                 fetch.is_urgent = true;
-                self.changed.insert(parked.ticket.connection);
+                self.changed.insert(connection);
             }
         }
     }
 
-    /// Drops the fetch of a closed connection.
+    /// Drops a connection's fetch and its session.
     pub fn forget(&mut self, connection: u64) {
-        self.by_connection.remove(&connection);
         self.changed.remove(&connection);
+        let Some(reader) = self.by_connection.remove(&connection) else { return };
+        for (position, part) in reader.parts {
+            self.parked.remove(&(part.id, connection, position));
+        }
+    }
+
+    /// Takes the partitions at these positions out of a session.
+    fn drop_parts(&mut self, connection: u64, positions: &[usize]) {
+        let Some(reader) = self.by_connection.get_mut(&connection) else { return };
+        for position in positions {
+            reader.stirred.remove(position);
+            if let Some(part) = reader.parts.remove(position) {
+                self.parked.remove(&(part.id, connection, *position));
+            }
+        }
     }
 
     /// Returns the earliest time at which [`Self::fetch_updates`] may time out a fetch.
@@ -199,7 +323,8 @@ impl Fetches {
     /// Marks the fetches that are past their deadline as changed, and finds the next deadline.
     fn time_out(&mut self, now_ms: i64) {
         self.due_ms = None;
-        for (connection, fetch) in &self.by_connection {
+        for (connection, reader) in &self.by_connection {
+            let Some(fetch) = &reader.fetch else { continue };
             if fetch.deadline_ms <= now_ms {
                 self.changed.insert(*connection);
             } else if self.due_ms.is_none_or(|due_ms| fetch.deadline_ms < due_ms) {
@@ -210,7 +335,8 @@ impl Fetches {
 
     /// Takes the new results of a connection's fetch, and removes the fetch if it is complete.
     fn take_update(&mut self, connection: u64, now_ms: i64) -> FetchUpdate {
-        let fetch = self.by_connection.get_mut(&connection).expect("it has changed");
+        let reader = self.by_connection.get_mut(&connection).expect("it has changed");
+        let fetch = reader.fetch.as_mut().expect("it has changed");
         let update = FetchUpdate {
             ticket: fetch.ticket,
             is_followers: fetch.wait.is_followers,
@@ -219,18 +345,21 @@ impl Fetches {
             is_last: fetch.is_over(now_ms),
         };
 
-        if update.is_last {
-            self.by_connection.remove(&connection);
-        } else if self.due_ms.is_none_or(|due_ms| fetch.deadline_ms < due_ms) {
-            self.due_ms = Some(fetch.deadline_ms);
+        if !update.is_last {
+            if self.due_ms.is_none_or(|due_ms| fetch.deadline_ms < due_ms) {
+                self.due_ms = Some(fetch.deadline_ms);
+            }
+        } else if reader.has_session {
+            reader.fetch = None;
+        } else {
+            self.forget(connection);
         }
         update
     }
 }
 
-/// Returns the fetch with this ticket, unless it has completed.
-fn pending(by_connection: &mut BTreeMap<u64, Fetch>, ticket: Ticket) -> Option<&mut Fetch> {
-    by_connection.get_mut(&ticket.connection).filter(|fetch| fetch.ticket == ticket)
+fn watchers_of(id: PartitionId) -> RangeInclusive<Watcher> {
+    (id, 0, 0)..=(id, u64::MAX, usize::MAX)
 }
 
 #[cfg(test)]
@@ -242,7 +371,7 @@ mod tests {
         let wait = Wait { is_followers: false, min_bytes: 1, max_bytes: 1, max_ms: 100 };
         let mut fetches = Fetches::default();
         for connection in 0..2 {
-            fetches.begin(Ticket { connection, request: 0 }, wait, 0);
+            fetches.begin(Ticket { connection, request: 0 }, wait, Scope::Alone, Vec::new(), 0, 0);
         }
         assert!(fetches.fetch_updates(0).iter().all(|update| update.is_first && !update.is_last));
 

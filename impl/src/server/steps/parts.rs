@@ -37,13 +37,14 @@ pub type Slot = (Ticket, usize);
 // ---- Inputs ----
 
 /// Some partitions of a request. Each entry has a partition, its position in the request and the
-/// response, and what is asked of it.
+/// response, and what is asked of it or is its result. In a fetch session, positions only give the
+/// order.
 pub type Parts<T> = Vec<(PartitionId, usize, T)>;
 
 /// One shard's part of a request.
 pub enum Work {
     Produce(ProduceOptions, Parts<Incoming>),
-    Fetch(Wait, Parts<FetchRequest>),
+    Fetch(Wait, Scope, Parts<FetchRequest>),
     LookUp(Parts<Lookup>),
 }
 
@@ -80,6 +81,18 @@ pub struct Wait {
     pub min_bytes: usize,
     pub max_bytes: usize,
     pub max_ms: i32,
+}
+
+/// How a fetch relates to the earlier ones of its connection (KIP-227).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// It has no session, and ends any earlier one.
+    Alone,
+    /// It opens a session, which replaces any earlier one.
+    Opens,
+    /// It adds its partitions to the session, or updates them. The positions that it lists leave
+    /// the session, and all others are fetched as before.
+    Continues(Vec<usize>),
 }
 
 /// A request whose result is an offset. Each `Option<Epoch>` is the request's current leader epoch.
@@ -222,8 +235,7 @@ impl From<Rejection> for Outcome {
 pub struct FetchUpdate {
     pub ticket: Ticket,
     pub is_followers: bool,
-    /// Each result, with its partition's position in the request.
-    pub parts: Vec<(usize, Fetched)>,
+    pub parts: Parts<Fetched>,
     /// Whether these are the shard's first results for the fetch. The response needs results from
     /// every shard involved.
     pub is_first: bool,

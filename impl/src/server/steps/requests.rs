@@ -3,20 +3,22 @@
 //!
 //! A partition that fails here has its error in the exchange at once.
 
+mod fetch;
+
 use std::collections::BTreeMap;
 
 use super::exchange::{Asked, Exchange, Kind, Shape};
 use super::intake::Inspector;
-use super::parts::{
-    Batch, Incoming, Lookup, OFFSETS_TOPIC, Outcome, Parts, ProduceOptions, Wait, Work,
-};
+use super::parts::{Batch, Incoming, Lookup, OFFSETS_TOPIC, Outcome, Parts, ProduceOptions, Work};
+use super::sessions::Sessions;
 use crate::partition::records::Rejection;
-use crate::replica::io::{FetchRequest, OffsetSpec};
+use crate::replica::io::OffsetSpec;
 use crate::server::settings::{Cleanup, Intake, TopicConfig};
 use crate::storage::log::batch::BatchHeader;
 use crate::types::{BrokerId, Epoch, ErrorCode, PartitionEpoch};
-use crate::wire::{self, ReplicaState, RequestBody, TopicId};
+use crate::wire::{self, RequestBody, TopicId};
 use crate::witness::PartitionId;
+use fetch::CommonFetch;
 
 /// The ListOffsets timestamp that asks for the log start without tiered storage (KIP-405).
 const EARLIEST_LOCAL_TIMESTAMP: i64 = -4;
@@ -53,6 +55,11 @@ pub trait Catalog {
     /// Returns the partition's route, or the error code for the client.
     fn find(&self, topic: Named<'_>, index: i32) -> Result<Route<'_>, ErrorCode>;
 
+    /// Returns a number that changes whenever the topics do.
+    fn version(&self) -> u64 {
+        0
+    }
+
     /// Whether this idempotent producer is known to have sent its first batch here.
     fn follows_first(&self, _topic: &str, _index: i32, _batch: &BatchHeader) -> bool {
         false
@@ -80,31 +87,23 @@ pub type Split = (Exchange, Vec<(usize, Work)>);
 /// The parts of a request, by shard.
 type ByShard<T> = BTreeMap<usize, Parts<T>>;
 
-/// The fields common to fetches by topic id and by topic name.
-struct CommonFetch<'a> {
-    replica: ReplicaState,
-    max_wait_ms: i32,
-    min_bytes: i32,
-    max_bytes: i32,
-    session_id: i32,
-    topics: Vec<FetchTopic<'a>>,
-}
-
-struct FetchTopic<'a> {
-    /// `None` if the request names the topic by its id.
-    name: Option<&'a str>,
-    id: TopicId,
-    partitions: &'a [wire::FetchPartition],
-}
-
 impl Splitter<'_> {
     /// Splits `request`, which was decoded from `frame`. Returns `None` if it is not about records.
-    pub fn split(&self, asked: Asked, request: &RequestBody<'_>, frame: &[u8]) -> Option<Split> {
+    /// Without the `sessions` of a connection, no fetch gets a session.
+    pub fn split(
+        &self,
+        asked: Asked,
+        request: &RequestBody<'_>,
+        frame: &[u8],
+        sessions: Option<&mut Sessions>,
+    ) -> Option<Split> {
         Some(match request {
             RequestBody::Produce(request) => self.produce(asked, request, frame),
-            RequestBody::Fetch(request) => self.fetch(asked, CommonFetch::by_id(request)),
+            RequestBody::Fetch(request) => {
+                self.fetch(asked, &CommonFetch::by_id(request), sessions)
+            }
             RequestBody::FetchByName(request) => {
-                self.fetch(asked, CommonFetch::by_name(asked, request))
+                self.fetch(asked, &CommonFetch::by_name(asked, request), sessions)
             }
             RequestBody::ListOffsets(request) => self.list_offsets(asked, request),
             RequestBody::OffsetForLeaderEpoch(request) => self.end_offsets(asked, request),
@@ -177,58 +176,6 @@ impl Splitter<'_> {
             Inspector { config: route.config, intake: route.intake, wall_ms: self.wall_ms };
         let batch = inspector.admit(partition.records.unwrap_or_default(), frame, memory)?;
         Ok((route, batch))
-    }
-
-    // ---- Fetch ----
-
-    fn fetch(&self, asked: Asked, mut wanted: CommonFetch<'_>) -> Split {
-        // As in Kafka, a fetch by the debugging consumer (replica id -2) reads only committed
-        // records.
-        if wanted.replica.replica_id == Some(BrokerId::DEBUGGER) {
-            wanted.replica.replica_id = None;
-        }
-
-        // This broker never creates a fetch session.
-        let mut error = ErrorCode::None;
-        if wanted.session_id != 0 {
-            error = ErrorCode::FetchSessionIdNotFound;
-            wanted.topics.clear();
-        }
-
-        let mut parts = ByShard::new();
-        let mut errors = Vec::new();
-        let mut shape = Shape::new();
-        for FetchTopic { name, id, partitions } in wanted.topics {
-            let topic = match name {
-                Some(name) => Named::Name(name),
-                None => Named::Id(id),
-            };
-            for partition in partitions {
-                let position = errors.len();
-                match self.catalog.find(topic, partition.partition) {
-                    Err(error) => errors.push(Some(error)),
-                    Ok(route) => {
-                        let fetch = core_fetch(wanted.replica, partition);
-                        parts.entry(route.shard).or_default().push((route.id, position, fetch));
-                        errors.push(None);
-                    }
-                }
-            }
-            let indexes = partitions.iter().map(|partition| partition.partition).collect();
-            shape.push((name.unwrap_or_default().to_owned(), id, indexes));
-        }
-
-        let capped = |bytes: i32| (bytes.max(0) as usize).min(self.max_bytes);
-        // A fetch with an error in any partition does not wait for records.
-        let has_errors = errors.iter().any(Option::is_some);
-        let wait = Wait {
-            is_followers: wanted.replica.replica_id.is_some(),
-            min_bytes: capped(wanted.min_bytes),
-            max_bytes: capped(wanted.max_bytes),
-            max_ms: if has_errors { 0 } else { wanted.max_wait_ms.clamp(0, self.max_wait_ms) },
-        };
-        let exchange = Exchange::of_records(asked, wait, parts.len(), shape, error, &errors);
-        (exchange, work_by_shard(parts, |parts| Work::Fetch(wait, parts)))
     }
 
     // ---- Lookups ----
@@ -305,32 +252,6 @@ impl Splitter<'_> {
     }
 }
 
-impl<'a> CommonFetch<'a> {
-    fn by_id(request: &'a wire::FetchRequest<'_>) -> Self {
-        let wire::FetchRequest { max_wait_ms, min_bytes, max_bytes, session_id, .. } = *request;
-        let topics = request.topics.iter().map(|topic| FetchTopic {
-            name: None,
-            id: topic.topic_id,
-            partitions: &topic.partitions,
-        });
-        let replica = request.replica_state;
-        Self { replica, max_wait_ms, min_bytes, max_bytes, session_id, topics: topics.collect() }
-    }
-
-    fn by_name(asked: Asked, request: &'a wire::FetchByNameRequest<'_>) -> Self {
-        let wire::FetchByNameRequest { max_wait_ms, min_bytes, max_bytes, session_id, .. } =
-            *request;
-        // From version 13 on, a fetch names its topics by id.
-        let topics = request.topics.iter().map(|topic| FetchTopic {
-            name: (asked.version < 13).then_some(topic.name),
-            id: topic.topic_id,
-            partitions: &topic.partitions,
-        });
-        let replica = ReplicaState { replica_id: request.replica_id, replica_epoch: None };
-        Self { replica, max_wait_ms, min_bytes, max_bytes, session_id, topics: topics.collect() }
-    }
-}
-
 /// Returns what a ListOffsets asks of one partition, or `None` if that is invalid. `replica_id` is
 /// `None` for a consumer.
 fn offset_lookup(partition: &wire::ListPartition, replica_id: Option<BrokerId>) -> Option<Lookup> {
@@ -356,17 +277,4 @@ fn offset_lookup(partition: &wire::ListPartition, replica_id: Option<BrokerId>) 
 
 fn work_by_shard<T>(parts: ByShard<T>, to_work: impl Fn(Parts<T>) -> Work) -> Vec<(usize, Work)> {
     parts.into_iter().map(|(shard, parts)| (shard, to_work(parts))).collect()
-}
-
-/// Converts one partition of a fetch into the replica state machine's request.
-fn core_fetch(replica: ReplicaState, partition: &wire::FetchPartition) -> FetchRequest {
-    FetchRequest {
-        replica_id: replica.replica_id,
-        broker_epoch: replica.replica_epoch,
-        current_epoch: partition.current_leader_epoch,
-        offset: partition.fetch_offset,
-        last_fetched_epoch: partition.last_fetched_epoch,
-        log_start: partition.log_start_offset.unwrap_or_default(),
-        max_bytes: partition.partition_max_bytes.max(0).unsigned_abs(),
-    }
 }

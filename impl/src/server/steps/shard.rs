@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use super::alarms::Alarms;
 use super::coordinator::{Coordinator, Loader, Question};
 use super::fetcher::Answer;
 use super::hosted::{Hosted, Producer};
@@ -50,6 +51,11 @@ pub struct Config {
 }
 
 impl Config {
+    /// How often a follower hears of a partition in which nothing happens.
+    fn sweep_ms(&self) -> i64 {
+        self.lag_max_ms / 4
+    }
+
     fn producers_check_ms(&self) -> i64 {
         (self.producer_expiration_ms / 4).clamp(TICK_MS, PRODUCERS_CHECK_MS)
     }
@@ -74,6 +80,8 @@ pub struct Shard<D> {
 struct Timers {
     /// When the timers next run. This and the other times are monotonic milliseconds.
     tick_at: i64,
+    /// The partitions that have timers of their own.
+    alarms: Alarms,
     lag_check_at: i64,
     retention_at: i64,
     producers_at: i64,
@@ -134,6 +142,7 @@ impl<D: Disk> Shard<D> {
             coordinator.resign(round);
         }
         self.fetches.release(id);
+        self.timers.alarms.cancel(id);
         Some(*hosted)
     }
 
@@ -170,12 +179,13 @@ impl<D: Disk> Shard<D> {
     pub fn take(&mut self, ticket: Ticket, work: Work, frame: &[u8], round: &mut Round<'_>) {
         match work {
             Work::Produce(options, parts) => self.produce(ticket, options, parts, frame, round),
-            Work::Fetch(wait, parts) => {
-                self.fetches.begin(ticket, wait, round.now_ms);
-                for (id, position, wanted) in parts {
+            Work::Fetch(wait, scope, parts) => {
+                let sweep_ms = self.config.sweep_ms();
+                let unread = self.fetches.begin(ticket, wait, scope, parts, sweep_ms, round.now_ms);
+                for (id, position) in unread {
                     self.touch(id);
                     let hosted = self.hosted.get_mut(&id).map(Box::as_mut);
-                    self.fetches.read_first((ticket, position), id, wanted, hosted, round);
+                    self.fetches.read_first(ticket.connection, position, hosted, round);
                 }
             }
             Work::LookUp(parts) => {
@@ -242,7 +252,7 @@ impl<D: Disk> Shard<D> {
             .any(|hosted| hosted.log().has_unstored_start())
     }
 
-    /// Drops the parked fetch of a closed connection.
+    /// Drops the parked fetch and the session of a closed connection.
     pub fn forget(&mut self, connection: u64) {
         self.fetches.forget(connection);
     }
@@ -316,17 +326,39 @@ impl<D: Disk> Shard<D> {
 
     /// Returns the time when the next round is due, even if no work arrives.
     pub fn due_ms(&self) -> i64 {
-        self.timers.tick_at.min(self.fetches.due_ms().unwrap_or(i64::MAX))
+        let others = [self.fetches.due_ms(), self.timers.alarms.due_ms()];
+        others.into_iter().flatten().fold(self.timers.tick_at, i64::min)
+    }
+
+    /// Notes when these partitions need their timers next. Call it for those that a round has
+    /// touched, once it has released their messages.
+    pub fn set_alarms(&mut self, ids: &[PartitionId]) {
+        for id in ids {
+            if let Some(at_ms) = self.get(*id).and_then(|hosted| hosted.due_ms(self.timers.tick_at))
+            {
+                self.timers.alarms.set(*id, at_ms);
+            }
+        }
     }
 
     /// Runs the timers that are due: those of the partitions, retention, idle producers, the
     /// cleaner's backoff and those of the consumer groups.
     pub fn run_timers(&mut self, metadata: &Metadata, round: &mut Round<'_>) {
+        for id in self.timers.alarms.take_due(round.now_ms) {
+            if let Some(hosted) = self.touch(id) {
+                let checks_lag = false;
+                hosted.tick(checks_lag, round);
+            }
+        }
+        if round.now_ms >= self.timers.tick_at {
+            self.tick(metadata, round);
+        }
+    }
+
+    /// Runs the timers that all partitions share.
+    fn tick(&mut self, metadata: &Metadata, round: &mut Round<'_>) {
         let now_ms = round.now_ms;
         let Self { timers, config, .. } = self;
-        if now_ms < timers.tick_at {
-            return;
-        }
 
         // If this shard has been stuck, its followers have had no chance to keep up.
         if now_ms - timers.tick_at > config.lag_max_ms / 2 {
@@ -339,19 +371,20 @@ impl<D: Disk> Shard<D> {
             is_due(&mut timers.retention_at, config.retention_interval_ms, now_ms);
         timers.tick_at = timers.lag_check_at.min(now_ms + TICK_MS);
 
-        // A partition is touched if one of its timers was due. Otherwise the next tick must not
-        // come after the end of its fetch backoff.
-        for (id, hosted) in &mut self.hosted {
-            if hosted.tick(checks_lag, round) || checks_retention {
-                self.touched.insert(*id);
-            } else if let Some(at) = hosted.fetches_at() {
-                timers.tick_at = timers.tick_at.min(at);
+        if checks_lag {
+            for (id, hosted) in &mut self.hosted {
+                if hosted.tick(checks_lag, round) {
+                    self.touched.insert(*id);
+                }
             }
+        }
 
-            // Retention pauses after a part of the metadata was lost, because the settings of the
-            // topics may then be outdated.
-            if checks_retention && !metadata.keeps_everything() {
-                hosted.apply_retention(round);
+        // Retention pauses after a part of the metadata was lost, because the settings of the
+        // topics may then be outdated.
+        if checks_retention {
+            self.touched.extend(self.hosted.keys());
+            if !metadata.keeps_everything() {
+                self.hosted.values_mut().for_each(|hosted| hosted.apply_retention(round));
             }
         }
 
@@ -466,9 +499,6 @@ impl<D: Disk> Shard<D> {
         for id in std::mem::take(&mut self.touched) {
             let Some(hosted) = self.hosted.get_mut(&id) else { continue };
             hosted.release(round);
-            if let Some(at) = hosted.fetches_at() {
-                self.timers.tick_at = self.timers.tick_at.min(at);
-            }
 
             // Pass the outcomes of its own writes to the group coordinator. After a failed write
             // its state may differ from the log, so it is dropped and loaded again.

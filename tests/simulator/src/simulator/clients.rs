@@ -7,6 +7,7 @@
 //! | `scene.rs`, `client.rs` | shared state, and each client's connections |
 //! | `producer.rs`, `records.rs` | producers, and their batches |
 //! | `consumer.rs`, `reads.rs` | consumers, and their requests |
+//! | `session.rs` | a consumer's fetch session |
 //! | `member.rs` | the members of groups |
 //! | `operator.rs`, `admin.rs` | the operator, and its requests |
 //! | `guest.rs` | the requests of an ordinary day's jobs |
@@ -25,6 +26,7 @@ mod producer;
 mod reads;
 mod records;
 mod scene;
+mod session;
 mod work;
 
 pub use guest::{Ending, Guest};

@@ -25,6 +25,17 @@ pub struct FetchLimit {
     pub is_first: bool,
 }
 
+/// What the result of a parked fetch depends on. It needs another read only when this changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ReadState {
+    /// The leader epoch, and the offset that the fetch may read up to.
+    pub reach: (Option<Epoch>, Offset),
+    hw: Offset,
+    log_start: Offset,
+    /// Whether the leader can do without a further fetch from the sender for now.
+    pub may_rest: bool,
+}
+
 /// The records that were read for a fetch.
 struct Records {
     piece: Piece,
@@ -83,12 +94,26 @@ impl<D: Disk> Hosted<D> {
         is_refused.then(|| ErrorCode::NotLeaderOrFollower.into())
     }
 
-    /// Returns the leader epoch and the offset that `fetch` may read up to. A parked fetch needs
-    /// another read only when one of them changes.
-    pub fn epoch_and_read_limit(&self, fetch: &FetchRequest) -> (Option<Epoch>, Offset) {
+    pub fn read_state(&self, fetch: &FetchRequest) -> ReadState {
         let replica = self.replica();
+        let epoch = replica.registration().map(|partition| partition.leader_epoch);
         let upto = if fetch.replica_id.is_some() { replica.leo() } else { replica.hw() };
-        (replica.registration().map(|partition| partition.leader_epoch), upto)
+        ReadState {
+            reach: (epoch, upto),
+            hw: replica.hw(),
+            log_start: replica.log().start,
+            may_rest: !self.needs_next_after(fetch),
+        }
+    }
+
+    /// Whether this leader needs the follower's next fetch even if no record arrives. Only a fetch
+    /// lets it join the ISR (rule E1), reports its log start, and answers a roll call.
+    fn needs_next_after(&self, fetch: &FetchRequest) -> bool {
+        let Some(follower) = fetch.replica_id else { return false };
+        let Some(leader) = self.replica().leader() else { return true };
+        !leader.isr.membership.committed().contains(&follower)
+            || fetch.log_start < self.replica().log().start
+            || self.awaits_next_after(fetch)
     }
 
     /// Takes the replica state machine's response to a fetch, and reads the records that it names.

@@ -8,6 +8,7 @@ use klog::types::{BrokerId, ErrorCode};
 use klog::wire::{self, CorrelationId, RequestCodec, ResponseCodec, TopicId};
 use klog_host::Socket;
 
+use super::session::Session;
 use super::work::Habits;
 use super::{Place, Scene};
 use crate::rng::SplitMix64;
@@ -63,6 +64,7 @@ struct Connection {
     incarnations: BTreeMap<usize, usize>,
     /// When that metadata arrived.
     metadata_at: Duration,
+    session: Session,
 }
 
 struct InFlight {
@@ -305,6 +307,7 @@ impl Client {
             in_flight: VecDeque::new(),
             incarnations: BTreeMap::new(),
             metadata_at: Duration::ZERO,
+            session: Session::default(),
         };
         self.connections.insert(broker, connection);
         Some(())
@@ -371,6 +374,11 @@ impl Client {
             None => {}
         }
         self.hang_up(broker)
+    }
+
+    /// Returns the state of the fetch session with this broker, unless there is no connection.
+    pub fn session(&mut self, broker: u8) -> Option<&mut Session> {
+        Some(&mut self.connections.get_mut(&broker)?.session)
     }
 
     /// Decodes a response, or reports it as garbled.

@@ -15,13 +15,15 @@ use crate::simulator::chance::Chance as _;
 pub struct Consumer {
     client: Client,
     plan: work::Consumer,
+    uses_sessions: bool,
     /// The next offset to fetch, keyed by partition and topic incarnation.
     positions: BTreeMap<(Place, usize), u64>,
 }
 
 impl Consumer {
-    pub async fn run(client: Client, plan: work::Consumer) {
-        let mut consumer = Self { client, plan, positions: BTreeMap::new() };
+    pub async fn run(mut client: Client, plan: work::Consumer) {
+        let uses_sessions = client.rng.ratio(1, 2);
+        let mut consumer = Self { client, plan, uses_sessions, positions: BTreeMap::new() };
         while consumer.client.pause().await {
             consumer.round().await;
         }
@@ -36,7 +38,13 @@ impl Consumer {
             self.look_up(broker, place).await?;
         }
 
-        let fetch = self.plan_fetch(place);
+        let mut fetch = self.plan_fetch(place);
+        if self.uses_sessions {
+            // A session usually keeps its version. Version 7 is the first that has sessions.
+            let version = self.client.session(broker).and_then(|session| session.version());
+            let keeps_version = self.client.rng.ratio(15, 16);
+            fetch.version = version.filter(|_| keeps_version).unwrap_or(fetch.version.max(7));
+        }
         let results = self.client.fetch(broker, &fetch).await?;
         for (Wanted { place, layout, offset, .. }, fetched) in fetch.parts.iter().zip(results) {
             // A position that is out of range may have been deleted, so ask for the log start.
@@ -103,6 +111,7 @@ impl Consumer {
         let versions = *ApiId::FetchByName.versions().start()..=*ApiId::Fetch.versions().end();
         Fetch {
             parts,
+            uses_session: self.uses_sessions,
             max_bytes: choose_limit(),
             version: rng.version(versions),
             max_wait_ms: rng.one_of(&[0, 50, 300, 500]),

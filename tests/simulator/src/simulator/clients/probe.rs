@@ -212,6 +212,7 @@ impl Probe {
             min_bytes: 0,
             max_bytes,
             parts: vec![Wanted { place: self.place, layout: layout.clone(), offset, max_bytes }],
+            uses_session: false,
         };
         let mut results = self.client.fetch(leader, &fetch).await.unwrap_or_default();
         let fetched = results.pop().ok_or_else(no_response(leader))?;

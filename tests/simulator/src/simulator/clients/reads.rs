@@ -10,6 +10,7 @@ use super::client::{Client, Layout, Reply, Request};
 use super::judge::FetchedPartition;
 use super::records::{self, Polled};
 use super::scene::group_by_topic;
+use super::session::Difference;
 use crate::simulator::chance::Chance as _;
 
 /// A consumer's fetch, which can be encoded in any version.
@@ -19,6 +20,7 @@ pub struct Fetch {
     pub min_bytes: usize,
     pub max_bytes: usize,
     pub parts: Vec<Wanted>,
+    pub uses_session: bool,
 }
 
 /// One partition of a fetch.
@@ -37,10 +39,21 @@ pub struct Fetched {
     pub polled: Polled,
 }
 
+/// A response to a fetch, in any version.
+struct Response<'a> {
+    error: ErrorCode,
+    session_id: i32,
+    /// Each partition's result, with its topic's name or id.
+    parts: Vec<(&'a str, TopicId, wire::FetchedPartition<'a>)>,
+}
+
+/// The result of each partition of a fetch, with that partition's index in [`Fetch::parts`].
+type Results<'a> = Vec<(usize, wire::FetchedPartition<'a>)>;
+
 impl Fetch {
     /// Encodes the fetch. Old versions identify a topic by its name, and new ones by its id.
-    fn request(&self) -> Request {
-        let groups = group_by_topic(self.parts.iter().map(|wanted| {
+    fn request(&self, session_id: i32, session_epoch: i32, difference: &Difference<'_>) -> Request {
+        let groups = group_by_topic(difference.changed.iter().map(|wanted| {
             let partition = wire::FetchPartition {
                 partition: wanted.place.partition,
                 current_leader_epoch: Some(Epoch(wanted.layout.epoch)),
@@ -61,16 +74,27 @@ impl Fetch {
             partitions: group.partitions.clone(),
         });
 
+        let topics: Vec<_> =
+            difference.forgotten.iter().map(|(place, _)| Place::name(place.topic)).collect();
+        let forgotten =
+            difference.forgotten.iter().zip(&topics).map(|((place, topic_id), name)| {
+                wire::NamedForgottenTopic {
+                    name,
+                    topic_id: *topic_id,
+                    partitions: vec![place.partition],
+                }
+            });
+
         let by_name_request = wire::FetchByNameRequest {
             replica_id: None,
             max_wait_ms: self.max_wait_ms as i32,
             min_bytes: self.min_bytes as i32,
             max_bytes: self.max_bytes as i32,
             isolation_level: IsolationLevel::ReadUncommitted,
-            session_id: 0,
-            session_epoch: -1,
+            session_id,
+            session_epoch,
             topics: named.collect(),
-            forgotten_topics: Vec::new(),
+            forgotten_topics: forgotten.collect(),
             rack_id: "",
         };
         if ApiId::FetchByName.versions().contains(&self.version) {
@@ -81,15 +105,23 @@ impl Fetch {
             topic_id: topic.topic_id,
             partitions: topic.partitions,
         };
+        let forgotten_by_id = |topic: wire::NamedForgottenTopic<'_>| wire::ForgottenTopic {
+            topic_id: topic.topic_id,
+            partitions: topic.partitions,
+        };
         let by_id_request = wire::FetchRequest {
             max_wait_ms: by_name_request.max_wait_ms,
             min_bytes: by_name_request.min_bytes,
             max_bytes: by_name_request.max_bytes,
             isolation_level: by_name_request.isolation_level,
-            session_id: 0,
-            session_epoch: -1,
+            session_id,
+            session_epoch,
             topics: by_name_request.topics.into_iter().map(by_id).collect(),
-            forgotten_topics: Vec::new(),
+            forgotten_topics: by_name_request
+                .forgotten_topics
+                .into_iter()
+                .map(forgotten_by_id)
+                .collect(),
             rack_id: "",
             replica_state: wire::ReplicaState::default(),
         };
@@ -100,20 +132,28 @@ impl Fetch {
 impl Client {
     /// Sends a fetch, and returns one result per partition.
     pub async fn fetch(&mut self, broker: u8, fetch: &Fetch) -> Option<Vec<Fetched>> {
-        let reply = self.call(broker, fetch.request().waiting(fetch.max_wait_ms)).await?;
-        let returned: Vec<_> = if ApiId::FetchByName.versions().contains(&fetch.version) {
-            let response: wire::FetchByNameResponse<'_> = self.decode(&reply)?;
-            response.topics.into_iter().flat_map(|topic| topic.partitions).collect()
+        let request = if fetch.uses_session {
+            self.prepare_connection(broker).await?;
+            let session = self.session(broker)?;
+            let difference = session.update(fetch);
+            fetch.request(session.id, session.epoch, &difference)
         } else {
-            let response: wire::FetchResponse<'_> = self.decode(&reply)?;
-            response.topics.into_iter().flat_map(|topic| topic.partitions).collect()
+            let everything =
+                Difference { changed: fetch.parts.iter().collect(), forgotten: vec![] };
+            fetch.request(0, -1, &everything)
         };
-        let places = fetch.parts.iter().map(|wanted| wanted.place);
-        let returned = self.match_partitions(&reply, places, returned, |part| part.partition)?;
+        let reply = self.call(broker, request.waiting(fetch.max_wait_ms)).await?;
+        let response = self.decode_fetch(&reply, fetch.version)?;
+        let returned = if fetch.uses_session {
+            self.results_in_session(broker, &reply, fetch, response)?
+        } else {
+            self.full_results(&reply, fetch, response)?
+        };
 
         let mut results = Vec::new();
         let mut sizes = Vec::new();
-        for (wanted, part) in fetch.parts.iter().zip(returned) {
+        for (index, part) in returned {
+            let wanted = &fetch.parts[index];
             let Wanted { place, offset, max_bytes, .. } = *wanted;
             let polled = match records::read(part.records.unwrap_or_default()) {
                 Ok(polled) => polled,
@@ -143,12 +183,112 @@ impl Client {
 
             let start = part.log_start_offset.map(|offset| offset.0);
             let fetched = Fetched { error: part.error, start, high_watermark, polled };
-            results.push(self.judge_fetched(&reply, fetch.version, wanted, fetched));
+            results.push((index, self.judge_fetched(&reply, fetch.version, wanted, fetched)));
         }
 
         // Only the first batch of the whole response may exceed a size limit (KIP-74).
         self.scene.judge(|judge| judge.verdict.check_fetch_size(broker, fetch.max_bytes, &sizes));
+        results.sort_by_key(|(index, _)| *index);
+        Some(results.into_iter().map(|(_, fetched)| fetched).collect())
+    }
+
+    fn decode_fetch<'a>(&self, reply: &'a Reply, version: i16) -> Option<Response<'a>> {
+        let mut parts = Vec::new();
+        if ApiId::FetchByName.versions().contains(&version) {
+            let wire::FetchByNameResponse { error, session_id, topics, .. } = self.decode(reply)?;
+            for wire::NamedFetchedTopic { name, topic_id, partitions } in topics {
+                parts.extend(partitions.into_iter().map(|part| (name, topic_id, part)));
+            }
+            return Some(Response { error, session_id, parts });
+        }
+
+        let wire::FetchResponse { error, session_id, topics, .. } = self.decode(reply)?;
+        for wire::FetchedTopic { topic_id, partitions } in topics {
+            parts.extend(partitions.into_iter().map(|part| ("", topic_id, part)));
+        }
+        Some(Response { error, session_id, parts })
+    }
+
+    /// Checks that a response has exactly the partitions of the fetch, in their order.
+    fn full_results<'a>(
+        &self,
+        reply: &Reply,
+        fetch: &Fetch,
+        response: Response<'a>,
+    ) -> Option<Results<'a>> {
+        let places = fetch.parts.iter().map(|wanted| wanted.place);
+        let returned = response.parts.into_iter().map(|(_, _, part)| part);
+        let returned = self.match_partitions(reply, places, returned, |part| part.partition)?;
+        Some(returned.into_iter().enumerate().collect())
+    }
+
+    /// Returns the results that a response has, followed by those that it implies.
+    fn results_in_session<'a>(
+        &mut self,
+        broker: u8,
+        reply: &Reply,
+        fetch: &Fetch,
+        response: Response<'a>,
+    ) -> Option<Results<'a>> {
+        let Response { error, session_id, .. } = response;
+        let is_incremental = self.session(broker)?.id != 0;
+        let results = match error {
+            ErrorCode::FetchSessionIdNotFound if is_incremental => {
+                self.scene.note("fetch sessions ended");
+                None
+            }
+            ErrorCode::None if !is_incremental => self.full_results(reply, fetch, response),
+            _ => {
+                let completed = self.complete_increment(broker, fetch, response);
+                completed.inspect_err(|why| self.report_garbled(broker, why)).ok()
+            }
+        };
+
+        let session = self.session(broker)?;
+        let Some(results) = results else {
+            session.end();
+            return None;
+        };
+        for (index, part) in &results {
+            session.note_result(fetch.parts[*index].place, part);
+        }
+        session.continue_as(session_id);
         Some(results)
+    }
+
+    /// Adds the results that an incremental response implies. The error says what is wrong with it.
+    fn complete_increment<'a>(
+        &mut self,
+        broker: u8,
+        fetch: &Fetch,
+        response: Response<'a>,
+    ) -> Result<Results<'a>, String> {
+        let scene = self.scene.clone();
+        let session = self.session(broker).expect("it has just responded");
+        if (response.error, response.session_id) != (ErrorCode::None, session.id) {
+            let Response { error, session_id, .. } = response;
+            return Err(format!("it has {error:?} and session {session_id}, not {}", session.id));
+        }
+
+        let mut omitted: Vec<_> = (0..fetch.parts.len()).collect();
+        let mut results = Vec::new();
+        for (name, topic_id, part) in response.parts {
+            let is_meant = |index: &usize| {
+                let Wanted { place, layout, .. } = &fetch.parts[*index];
+                let is_its_topic = name == Place::name(place.topic) || topic_id == layout.topic_id;
+                is_its_topic && part.partition == place.partition
+            };
+            let Some(position) = omitted.iter().position(is_meant) else {
+                return Err(format!("it has partition {} twice, or unasked", part.partition));
+            };
+            results.push((omitted.remove(position), part));
+        }
+
+        for index in omitted {
+            scene.note("partitions left out of a response");
+            results.push((index, session.implied_result(fetch.parts[index].place)?));
+        }
+        Ok(results)
     }
 
     /// Shows one partition's result to the judge, and returns it. A result that may describe
@@ -220,6 +360,9 @@ impl Client {
         let offset = listed.offset?.0;
         // The request carries the leader epoch from version 4 on.
         let epoch = (version >= 4).then_some(layout.epoch);
+        if let (wire::LATEST_TIMESTAMP, Some(epoch)) = (timestamp, epoch) {
+            self.session(broker)?.note_latest(place, layout.topic_id, epoch, offset);
+        }
         self.scene.judge(|judge| {
             let mut ledger = judge.ledger(place, layout.incarnation);
             match (timestamp, epoch) {

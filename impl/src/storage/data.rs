@@ -333,7 +333,7 @@ impl LogDirs {
             )));
         };
 
-        let mut disk = FsDisk::open_on(folder.root.system(), folder.root.path(&name))?;
+        let mut disk = folder.root.create_directory(&name)?;
         disk.replace(layout::PARTITION_FILE, layout::partition_file(id).as_bytes())?;
         folder.checkpoints.insert(partition.clone(), Checkpoints::default());
         let (log, _) = Log::open(disk, self.config)?;

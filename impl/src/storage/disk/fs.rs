@@ -121,6 +121,14 @@ impl FsDisk {
         Ok(wanted.map(|(name, _)| name).collect())
     }
 
+    /// Durably creates the directory `name` in this one, which must be durable itself.
+    pub(crate) fn create_directory(&mut self, name: &str) -> Result<Self, DiskError> {
+        let path = self.path(name);
+        self.system.create_directory(&path).map_err(self.fail(DiskOp::OpenDirectory, name))?;
+        self.sync_dir()?;
+        Ok(Self::existing_on(&self.system, path))
+    }
+
     /// Removes the directory `name`, if it exists. The directory is first durably renamed to
     /// `aside`, so that a crash cannot leave a partly deleted directory under `name`.
     pub fn remove_directory(&self, name: &str, aside: &str) -> Result<(), DiskError> {

@@ -203,7 +203,7 @@ fn register_waiting(shared: &Shared, registry: &mut Registry) {
     let operator = waiting_for("operator".to_owned());
 
     if is_active_controller {
-        let partitions = metadata.topics().flat_map(|topic| &topic.partitions);
+        let partitions = metadata.controllers().map(|(_, controller)| controller);
         // Only a partition without a leader awaits something: any one eligible replica, a report of
         // the log from each of several replicas, or an operator's decision. It counts once for each
         // broker that it waits for.

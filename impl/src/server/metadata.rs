@@ -250,7 +250,8 @@ pub struct Topic {
     pub id: TopicId,
     pub name: Arc<str>,
     pub config: TopicConfig,
-    pub partitions: Vec<Controller>,
+    /// A controller that a command leaves alone stays the same allocation.
+    pub partitions: Vec<Arc<Controller>>,
     /// Producers up to this id may have written to a deleted topic of the same name, or to this
     /// topic before it was imported from Kafka.
     #[serde(alias = "last_deletion")]
@@ -333,7 +334,8 @@ impl Metadata {
 
     /// Returns every partition's id and controller, sorted by topic name and index.
     pub(super) fn controllers(&self) -> impl Iterator<Item = (PartitionId, &Controller)> {
-        self.topics().flat_map(|topic| topic.partition_ids().zip(&topic.partitions))
+        self.topics()
+            .flat_map(|topic| topic.partition_ids().zip(topic.partitions.iter().map(Arc::as_ref)))
     }
 
     /// Whether this cluster had a topic with this id, and has deleted it.
@@ -555,6 +557,7 @@ impl Metadata {
         let Some(controller) = self.topic_mut(topic)?.partitions.get_mut(partition as usize) else {
             return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
         };
+        let controller = Arc::make_mut(controller);
         // A reassignment can elect a leader. Keep the ISR and the ELR from before it, to tell
         // whether that election was unclean.
         let eligible = eligible(controller);
@@ -620,7 +623,7 @@ impl Metadata {
 
     fn controller_mut(&mut self, (topic, index): PartitionId) -> Option<&mut Controller> {
         let topic = Arc::make_mut(self.topics.get_mut(&topic)?);
-        topic.partitions.get_mut(usize::try_from(index).ok()?)
+        topic.partitions.get_mut(usize::try_from(index).ok()?).map(Arc::make_mut)
     }
 
     /// Records an unclean election if the leader is not in `eligible`, the ISR and ELR from before
@@ -771,7 +774,7 @@ impl Metadata {
             let controller_in = |epoch: &Epoch| {
                 let partition =
                     self.registry.adopted_partition(legacy.broker, config.min_isr, *epoch);
-                partition.with_unclean_election(config.unclean)
+                Arc::new(partition.with_unclean_election(config.unclean))
             };
             let topic = Topic {
                 id,
@@ -824,7 +827,7 @@ impl Metadata {
         config: TopicConfig,
         min_isr: MinIsr,
         witness: Option<&Witness>,
-    ) -> Result<Vec<Controller>, Refusal> {
+    ) -> Result<Vec<Arc<Controller>>, Refusal> {
         let mut partitions = Vec::new();
         for replicas in self.place(placement)? {
             let min_isr = min_isr.with_replicas(replicas.len());
@@ -832,7 +835,7 @@ impl Metadata {
                 let message = "no replica of a partition is on a running broker";
                 return refuse(ErrorCode::InvalidReplicaAssignment, message);
             };
-            partitions.push(controller.with_unclean_election(config.unclean));
+            partitions.push(Arc::new(controller.with_unclean_election(config.unclean)));
         }
 
         if let Some(witness) = witness {
@@ -934,7 +937,7 @@ const FENCED: BrokerState = BrokerState::Fenced;
 impl Topic {
     /// Returns the controller of the partition with this index.
     pub fn partition(&self, index: i32) -> Option<&Controller> {
-        self.partitions.get(usize::try_from(index).ok()?)
+        self.partitions.get(usize::try_from(index).ok()?).map(Arc::as_ref)
     }
 
     /// Returns the ids of the topic's partitions.

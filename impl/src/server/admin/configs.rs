@@ -5,6 +5,7 @@
 //! default. As in Kafka, the value of each source is called a *synonym*.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::json;
 
@@ -129,7 +130,7 @@ pub fn topic_settings(metadata: &Metadata, topic: &Topic) -> Vec<Setting<'static
     let [dynamic_defaults, static_defaults] = metadata.defaults();
     let mut static_defaults = static_defaults.clone();
     let is_min_isr_set = overrides.contains_key(MIN_ISR) || dynamic_defaults.contains_key(MIN_ISR);
-    let needs_copies = |controller: &Controller| controller.partition().min_isr > 1;
+    let needs_copies = |controller: &Arc<Controller>| controller.partition().min_isr > 1;
     if !is_min_isr_set && topic.partitions.iter().any(needs_copies) {
         add_default_min_isr(&mut static_defaults);
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{DEFAULT_MIN_ISR, MIN_ISR, Metadata, MinIsr, Placement, Refusal, Reply, Topic, refuse};
+use crate::controller::Controller;
 use crate::server::settings::{
     Cleanup, Intake, Kind, TopicConfig, TopicSetting, Values, checked, resolve,
 };
@@ -334,7 +335,8 @@ impl Metadata {
         let topic = self.topic_mut(id).expect("it has settings");
         let before = std::mem::replace(&mut topic.config, config);
         for controller in &mut topic.partitions {
-            *controller = controller.clone().with_unclean_election(config.unclean);
+            *controller =
+                Arc::new(Controller::clone(controller).with_unclean_election(config.unclean));
         }
 
         // The process log must say that records may vanish by compaction from now on.

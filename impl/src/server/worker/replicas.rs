@@ -27,8 +27,6 @@ use crate::witness::PartitionId;
 /// about `CREATION_MS` per round.
 pub const CREATIONS: usize = 8;
 const CREATION_MS: i64 = 20;
-/// The number of open logs for which a round gets one more millisecond to create logs.
-const LOGS_PER_EXTRA_MS: i64 = 40;
 
 /// The end of the log line about a replica that a reassignment has removed.
 pub(super) const REMOVED: &str = "is no longer a replica, and has removed its log";
@@ -51,12 +49,17 @@ impl Worker {
             self.drop_missing_topics(&new, round).await?;
         }
         for topic in new.topics() {
-            // A topic that has not changed is still the same allocation.
             let before = old.topic(topic.id);
-            let has_changed = before.is_none_or(|before| !Arc::ptr_eq(before, topic));
-            let is_freed = freed_names.contains(&topic.name.to_lowercase());
-            if has_changed || is_freed {
-                self.apply_topic(before, topic, round).await?;
+            let is_freed =
+                !freed_names.is_empty() && freed_names.contains(&topic.name.to_lowercase());
+            match before {
+                // A topic that has not changed is still the same allocation.
+                Some(before) if !is_freed && Arc::ptr_eq(before, topic) => {}
+                Some(before) if !is_freed && before.config == topic.config => {
+                    let changed = changed_partitions(&old, &new, topic);
+                    self.apply_partitions(Some(before), topic, changed, round).await?;
+                }
+                _ => self.apply_topic(before, topic, round).await?,
             }
         }
         Ok(())
@@ -96,7 +99,18 @@ impl Worker {
         topic: &Topic,
         round: &mut Round<'_>,
     ) -> Result<(), ServerError> {
-        for id @ (_, index) in topic.partition_ids() {
+        self.apply_partitions(before, topic, topic.partition_ids().collect(), round).await
+    }
+
+    /// Like [`Self::apply_topic`], for some of the topic's partitions.
+    async fn apply_partitions(
+        &mut self,
+        before: Option<&Arc<Topic>>,
+        topic: &Topic,
+        ids: Vec<PartitionId>,
+        round: &mut Round<'_>,
+    ) -> Result<(), ServerError> {
+        for id @ (_, index) in ids {
             if self.common.shared.shard_of(topic, index) == self.number {
                 let previous = before.and_then(|before| before.partition(index));
                 self.apply_partition(previous, id, topic, round).await?;
@@ -109,9 +123,7 @@ impl Worker {
     /// Creates some of the pending logs. Each takes several flushes, so the work is spread over
     /// rounds to keep serving the other partitions.
     pub(super) async fn create_more(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
-        // Each iteration of the shard's loop has an overhead that grows with the partition count,
-        // so the time that an iteration may spend on creating logs grows too.
-        let ends_ms = round.now_ms + CREATION_MS + self.slots.len() as i64 / LOGS_PER_EXTRA_MS;
+        let ends_ms = round.now_ms + CREATION_MS;
         let metadata = self.metadata.clone();
         while round.now_ms < ends_ms
             && !self.uncreated.is_empty()
@@ -463,6 +475,18 @@ impl Worker {
         self.shard.host(id, hosted);
         Ok(())
     }
+}
+
+/// Returns the partitions of a topic in `new` that a command has changed since `old`.
+fn changed_partitions(old: &Metadata, new: &Metadata, topic: &Topic) -> Vec<PartitionId> {
+    let before = old.topic(topic.id).map(|before| &before.partitions[..]).unwrap_or_default();
+    let has_changed = |id: &PartitionId| {
+        let (_, index) = *id;
+        let controller = &topic.partitions[index as usize];
+        before.get(index as usize).is_none_or(|before| !Arc::ptr_eq(before, controller))
+            || old.deleted_records(*id) != new.deleted_records(*id)
+    };
+    topic.partition_ids().filter(has_changed).collect()
 }
 
 /// Whether this replica is about to catch up with a leader from which it has not fetched since the

@@ -72,7 +72,8 @@ fn delete() -> Edits {
 fn a_new_partition_has_the_plain_controller() {
     let mut metadata = Metadata::at_version_6();
     let topic = metadata.create("t", 3, Edits::new());
-    assert_eq!(metadata.topics[&topic].partitions, [Controller::new(BROKERS.into(), 2, Elr::On)]);
+    let controller = Controller::new(BROKERS.into(), 2, Elr::On);
+    assert_eq!(metadata.topics[&topic].partitions, [controller.into()]);
 }
 
 #[test]

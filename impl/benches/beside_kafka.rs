@@ -5,6 +5,7 @@
 //! measurements, and prints its method below the table. `-- --help` shows how to run a subset.
 //! `-- --outage` shows what each system keeps when all brokers are killed and one disk is replaced.
 //! `-- --parts expiry` also needs `cc`, for a library that slows flushes down.
+//! `-- --parts throughput,librdkafka` also consumes with `kcat`.
 
 use std::fs;
 use std::path::PathBuf;
@@ -28,7 +29,7 @@ struct Options {
     /// The systems to measure.
     #[arg(long, value_delimiter = ',', value_parser = SYSTEMS, default_values = SYSTEMS)]
     systems: Vec<String>,
-    /// Multiplies the number of records, and the partitions and the window of `expiry`.
+    /// Multiplies the number of records, the partitions of `idle` and `expiry`, and its window.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
     /// The number of rounds that only warm up the JVMs.
@@ -67,7 +68,8 @@ struct Instead {
 }
 
 const MIRROR_MAKER: &str = "4.1.0";
-const PARTS: [&str; 5] = ["throughput", "latency", "failover", "partitions", "expiry"];
+const PARTS: [&str; 7] =
+    ["throughput", "latency", "failover", "partitions", "expiry", "idle", "librdkafka"];
 const SYSTEMS: [&str; 2] = ["klog", "kafka"];
 
 fn main() -> ExitCode {

@@ -1,5 +1,6 @@
 package klog.bench;
 
+import java.lang.ProcessBuilder.Redirect;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -37,6 +38,9 @@ public final class Bench {
    */
   private static final int RATE = 1000;
 
+  /** How often kcat reads a topic, because one pass takes too little of the brokers' time. */
+  private static final int PASSES = 5;
+
   private static final String METHOD =
       """
 
@@ -48,7 +52,8 @@ public final class Bench {
       Memory and CPU are summed over the three brokers.
       Produce rates and latencies come from ProducerPerformance, which counts whole milliseconds.
       Round trips send one record at a time, and use a finer clock.
-      Consume rates come from the fetch time of ConsumerPerformance.
+      Consume rates come from the fetch time of ConsumerPerformance, and those of librdkafka from
+      the whole run time of kcat, which discards the records.
       The start time ends at the first acknowledgement on an automatically created topic. It does
       not include formatting Kafka's storage.
       The time without a leader runs from the signal to the next acknowledgement, for a producer
@@ -89,6 +94,9 @@ public final class Bench {
       System.out.print(METHOD.formatted(rounds, warm, arguments[1]));
       if (arguments[5].contains("expiry")) {
         System.out.print(Expiry.Size.scaled(bench.scale).method());
+      }
+      if (arguments[5].contains("idle")) {
+        System.out.print(Idle.method());
       }
     } catch (Exception e) {
       e.printStackTrace();
@@ -142,9 +150,15 @@ public final class Bench {
     if (parts.contains("failover")) {
       failover();
     }
-    // This comes last, because it changes the brokers' settings.
+    // These come last, because one changes the brokers' settings, and the other ends them.
     if (parts.contains("expiry")) {
       expiry(warm, rounds);
+    }
+    if (parts.contains("idle")) {
+      for (Brokers brokers : systems) {
+        Idle.scaled(brokers, scale).measure(table);
+        brokers.killAll();
+      }
     }
   }
 
@@ -185,6 +199,9 @@ public final class Bench {
     clients.create(new NewTopic(topic, workload.partitions(), (short) 3));
     if (parts.contains("throughput")) {
       throughput(brokers, topic, workload, into);
+      if (parts.contains("librdkafka") && workload.partitions() == 1) {
+        consumeWithKcat(brokers, topic, workload, into);
+      }
     }
     if (parts.contains("latency")) {
       latency(brokers, topic, workload, into);
@@ -210,6 +227,33 @@ public final class Bench {
     into.add(workload + ": CPU per consumed record, µs", brokers, (after - between) * 1e6 / count);
     into.add(workload + ": the consumer's own CPU per record, µs", brokers, client * 1e6 / count);
     into.add(workload + ": memory, MiB", brokers, brokers.memoryMiB());
+  }
+
+  private void consumeWithKcat(Brokers brokers, String topic, Workload workload, Table into)
+      throws Exception {
+    int count = scaled(workload.records());
+    // With its default queue, librdkafka would pause for a second whenever that is full.
+    String command =
+        "kcat -C -q -b %s -t %s -p 0 -o beginning -c %d -f %%R"
+            + " -X queued.min.messages=10000000 -X queued.max.messages.kbytes=2000000";
+    var kcat = new ProcessBuilder(command.formatted(brokers.servers(), topic, count).split(" "));
+    kcat.redirectOutput(Redirect.DISCARD).redirectError(Redirect.INHERIT);
+
+    awaitIdle();
+    double before = brokers.cpuSeconds();
+    long start = System.nanoTime();
+    for (int pass = 0; pass < PASSES; pass++) {
+      if (kcat.start().waitFor() != 0) {
+        throw new IllegalStateException("kcat could not read from " + brokers.name);
+      }
+    }
+    double seconds = (System.nanoTime() - start) / 1e9;
+    double cpu = brokers.cpuSeconds() - before;
+
+    double records = (double) PASSES * count;
+    double gigabytes = records * workload.bytes() / 1e9;
+    into.add(workload + ": librdkafka consumes, records/s", brokers, records / seconds);
+    into.add(workload + ": CPU per GB that librdkafka consumes, s", brokers, cpu / gigabytes);
   }
 
   private static double clientCpuSeconds() {

@@ -39,6 +39,13 @@ record Clients(Brokers brokers) {
     return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
   }
 
+  /** Returns a producer whose buffer has room for a batch of each of many partitions. */
+  Producer<byte[], byte[]> scatteringProducer() {
+    Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", brokers.servers()));
+    settings.putAll(Map.of("batch.size", 1024, "delivery.timeout.ms", 600_000));
+    return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+  }
+
   Producer<byte[], byte[]> bulkProducer() {
     Map<String, Object> settings =
         Map.of(

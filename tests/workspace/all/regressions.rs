@@ -393,6 +393,19 @@ fn a_hang_of_every_broker_changes_no_leader_and_no_isr() {
     }
 }
 
+/// The group has no members, so nothing is written that would show that the follower lags.
+#[test]
+#[ignore = "slow"]
+fn an_idle_coordinator_serves_although_a_follower_is_cut_off() {
+    for broker in 1..=3 {
+        let mut header = quiet_cluster(0);
+        header["work"]["groups"] = json!([{"habits": habits(300), "members": 0, "churns": false}]);
+        let links = json!({"peers": "all", "lanes": ["brokers"], "way": "both", "harm": "drop"});
+        header["lasting_cut"] = json!({"who": {"broker": broker}, "links": links, "meanwhile": []});
+        assert_eq!(simulate(&plan(&[header])), Ok(()));
+    }
+}
+
 /// Two replicas leave the ISR, while the other brokers keep the quorum. The last is killed, and is
 /// the first to return, on a disk that has silently gone back. It must wait for the others.
 fn roll_back_the_last_replica_in_sync(seed: usize) -> Result<(), String> {

@@ -9,6 +9,9 @@
 //! acknowledged write rules that out. The replies of a step that writes nothing wait for a
 //! [`RollCall`] of the ISR instead. Only a heartbeat does not, because it reads no offset and no
 //! assignment, and a member must not lose its session over a slow follower.
+//!
+//! A silent follower stays in the ISR for as long as nothing is written, and would fail every roll
+//! call. So after a failed one, the next step writes a record that changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -22,7 +25,7 @@ use crate::storage::disk::Disk;
 use crate::storage::log::Extent;
 use crate::storage::log::batch::{self, NewRecord};
 use crate::types::{Epoch, ErrorCode, Offset};
-use crate::wire::offsets_log::Entry;
+use crate::wire::offsets_log::{Entry, OffsetKey};
 
 /// Kafka's `offsets.commit.timeout.ms`. A roll call may take as long.
 const TIMEOUT_MS: i32 = 5000;
@@ -68,6 +71,8 @@ pub struct Coordinator {
     steps: VecDeque<Unacknowledged>,
     /// The replies that wait only for their roll calls, oldest first.
     unconfirmed: VecDeque<(Confirmation, RequestId, Outcome)>,
+    /// Whether a roll call has timed out, and nothing has been written since.
+    has_failed_roll_call: bool,
 }
 
 /// Loads the groups from a log incrementally, one part per round.
@@ -151,6 +156,7 @@ impl Loader {
             calls: BTreeSet::new(),
             steps: VecDeque::new(),
             unconfirmed: VecDeque::new(),
+            has_failed_roll_call: false,
         })
     }
 }
@@ -188,10 +194,17 @@ impl Coordinator {
     fn write<D: Disk>(
         &mut self,
         hosted: &mut Hosted<D>,
-        step: Step,
+        mut step: Step,
         must_be_current: bool,
         round: &mut Round<'_>,
     ) {
+        let needs_roll_call =
+            must_be_current && step.records.is_empty() && !step.replies.is_empty();
+        if needs_roll_call && self.has_failed_roll_call {
+            step.records.push(blank_record());
+        }
+        self.has_failed_roll_call &= step.records.is_empty();
+
         let options = ProduceOptions { acks: -1, timeout_ms: TIMEOUT_MS };
         let mut produces = Vec::new();
         let mut records = Vec::new();
@@ -265,6 +278,7 @@ impl Coordinator {
             if hosted.has_led_at(confirmation.roll_call, self.epoch) {
                 self.reply(request, reply, round);
             } else if confirmation.deadline_ms <= round.now_ms {
+                self.has_failed_roll_call = true;
                 self.reply(request, Err(ErrorCode::CoordinatorNotAvailable), round);
             } else {
                 self.unconfirmed.push_front((confirmation, request, reply));
@@ -288,4 +302,9 @@ impl Coordinator {
 
 fn empty_step(round: &Round<'_>) -> Step {
     Step { now_ms: round.now_ms, wall_ms: round.wall_ms, ..Step::default() }
+}
+
+/// Returns the tombstone of an offset that cannot exist, because every topic has a name.
+fn blank_record() -> (Vec<u8>, Option<Vec<u8>>) {
+    Entry::Offset(OffsetKey { group: "", topic: "", partition: 0 }, None).encode()
 }

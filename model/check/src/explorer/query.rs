@@ -984,14 +984,14 @@ pub fn address_of_path(
     path: &[StepCode],
     violated: Option<&str>,
 ) -> String {
-    let violates = violated.map(|property| format!("&violates={}", percent_encode(property)));
+    let parameter = violated.map(|property| format!("&violates={}", percent_encode(property)));
     format!(
         "/?of={}&rules={}&within={}&way={}{}",
         percent_encode(scenario),
         percent_encode(rules),
         within::encode(&within::portable(scope, rules)),
         StepCode::encode(path),
-        violates.unwrap_or_default()
+        parameter.unwrap_or_default()
     )
 }
 

@@ -63,7 +63,8 @@ pub fn sides(
             Some(Incident::Stalled { value }) => Some(value),
             _ => None,
         };
-        html! { h2 { (labels[side].heading()) (outcome(comparison, side, ending.as_ref(), stall)) } }
+        let outcome = outcome(comparison, side, ending.as_ref(), stall);
+        html! { h2 { (labels[side].heading()) (outcome) } }
     };
 
     let before = other.follow(&page.path[..at], 1).before;

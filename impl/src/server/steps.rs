@@ -4,7 +4,6 @@
 //! | file | job |
 //! |---|---|
 //! | `requests.rs` | splits a request into each shard's work |
-//! | `sessions.rs` | a connection's fetch session |
 //! | `intake.rs` | checks a producer's batch |
 //! | `exchange.rs` | gathers the results, and encodes the response |
 //! | `shard.rs` | a round over some partitions: work, timers, flushes, responses |
@@ -13,6 +12,7 @@
 //! | `coordinator.rs` | the groups of a partition of `__consumer_offsets` |
 //! | `hosted.rs` | one partition, with the requests that wait for it |
 //! | `fetcher.rs` | a follower's fetches as a request, and the response as inputs |
+//! | `sessions.rs` | a connection's fetch session |
 //! | `retention.rs` | decides on retention and compaction |
 //! | `times.rs` | a log's time index |
 //! | `parts.rs` | the types that these files exchange |

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::parts::Parts;
-use super::requests::{Catalog, Named};
 use crate::replica::io::FetchRequest;
 use crate::types::Offset;
 use crate::wire::{ReplicaState, TopicId};
@@ -130,14 +129,15 @@ impl Session {
 
     /// Whether each name still means the same topic. The fetcher cannot tell that a topic was
     /// created again, so it may never mention its partitions.
-    pub fn has_current_names(&mut self, catalog: &dyn Catalog) -> bool {
-        let version = Some(catalog.version());
-        if std::mem::replace(&mut self.checked_version, version) == version {
-            return true;
-        }
-        self.names.iter().all(|(topic, name)| {
-            catalog.find(Named::Name(name), 0).is_ok_and(|route| route.id == (*topic, 0))
-        })
+    ///
+    /// `version` is that of the catalog in which `id_of` looks a name up.
+    pub fn has_current_names(
+        &mut self,
+        version: u64,
+        id_of: impl Fn(&str) -> Option<TopicId>,
+    ) -> bool {
+        self.checked_version.replace(version) == Some(version)
+            || self.names.iter().all(|(topic, name)| id_of(name) == Some(*topic))
     }
 
     /// Adds a partition, or updates it. One whose offset has moved goes to the end of the order,

@@ -133,7 +133,8 @@ impl Splitter<'_> {
         session: &mut Session,
     ) -> Result<Split, ErrorCode> {
         let is_same = (session.id, session.fetcher) == (wanted.session_id, wanted.fetcher);
-        if !is_same || !session.has_current_names(self.catalog) {
+        let id_of = |name: &str| Some(self.catalog.find(Named::Name(name), 0).ok()?.id.0);
+        if !is_same || !session.has_current_names(self.catalog.version(), id_of) {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
         if session.epoch != wanted.session_epoch {

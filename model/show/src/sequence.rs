@@ -12,6 +12,7 @@ use std::fmt::Write as _;
 use klog_trace::action::{CONTROLLER, Node};
 use klog_trace::{Action, Envelope, Message, Trace, World as _};
 
+use crate::ending::Ending;
 use crate::in_flight::{delivered, node_of};
 use crate::lanes::svg::wrap;
 use crate::narrator::{NarratedStep, Narration};
@@ -462,8 +463,13 @@ pub fn title(trace: &Trace) -> String {
     // Omit a long list of faults. An old protocol version has many, and its name implies them.
     let faults = if header.faults.len() > 3 { &[][..] } else { &header.faults };
     let faults: String = faults.iter().flat_map(|name| ["+", name]).collect();
+    // A property may hold although a record is lost outside its guarantee.
+    let ending = match (header.verdict == "holds").then(|| Ending::as_recorded(trace)) {
+        Some(Ending::Bad(account)) => format!(". {}", account.headline),
+        _ => String::new(),
+    };
     format!(
-        "{} under {}{faults}: {} {} in {} steps",
+        "{} under {}{faults}: {} {} in {} steps{ending}",
         header.scenario,
         header.protocol_name(),
         header.property,
@@ -500,6 +506,13 @@ mod tests {
                 assert!(row.matches("dy=\"-5\"").count() <= 1 && !row.contains("NaN"), "{context}");
             }
         }
+    }
+
+    #[test]
+    fn a_title_does_not_end_with_holds_if_a_record_is_lost() {
+        let mut trace = read("diverge/without-epochs.jsonl");
+        trace.header.verdict = "holds".into();
+        assert!(title(&trace).ends_with(" is lost"), "{}", title(&trace));
     }
 
     #[test]

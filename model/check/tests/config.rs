@@ -150,7 +150,7 @@ fn an_omitted_file_that_terraform_would_load_is_doubted() {
     let doubts = document["doubts"].as_array().unwrap().iter();
     let message =
         |doubt: &Value| ["cause", "remedy"].map(|part| doubt[part].as_str().unwrap()).join("; ");
-    assert_eq!(Vec::from_iter(doubts.map(message)), expected);
+    assert_eq!(doubts.map(message).collect::<Vec<_>>(), expected);
 }
 
 #[test]

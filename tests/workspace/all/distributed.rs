@@ -50,8 +50,8 @@ impl Process {
     }
 }
 
-/// Parses the JSON output, and clears measurements such as time and memory. Also clears the story of
-/// a loss, because another engine may find another path of the same length.
+/// Parses the JSON output, and clears measurements such as time and memory. Also clears the story
+/// of a loss, because another engine may find another path of the same length.
 fn document(out: &str) -> Value {
     let mut document: Value = serde_json::from_str(out).expect("one JSON document");
     document["answers"] = Value::Null;

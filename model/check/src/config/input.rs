@@ -90,8 +90,8 @@ pub fn read(files: &[File], neighbours: Neighbours<'_>) -> Result<Sources, Strin
 
     let mut sources = Sources::default();
     sources.has_files = files.iter().any(|file| file.name != COMMAND_LINE);
-    let kustomizations = documents().filter(|document| kustomize::is_kustomization(document));
-    if let Some(why) = kustomizations.filter_map(kustomize::need_to_render).next() {
+    let mut kustomizations = documents().filter(|document| kustomize::is_kustomization(document));
+    if let Some(why) = kustomizations.find_map(kustomize::need_to_render) {
         sources.doubt(Fact::Every, why);
         return Ok(sources);
     }

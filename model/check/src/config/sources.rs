@@ -183,6 +183,7 @@ impl Entry {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Sources {
     entries: BTreeMap<Scope, BTreeMap<Key, Entry>>,
     /// Whether there is any input besides the command line.

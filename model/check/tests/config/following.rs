@@ -1,5 +1,7 @@
 //! Follows the advice for generated deployments, as a user would: by its words, in the files.
 
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::ops::Range;
 
 use serde_json::Value;
@@ -28,7 +30,7 @@ fn add_below(lines: &mut Lines, index: usize, opener: &str, added: &str) {
         |line: &&mut String| line.lines().next().is_some_and(|first| first.ends_with(opener));
     let line = lines[index..].iter_mut().find(opens).unwrap();
     assert!(!line.contains(added), "the advice asks twice for {added}");
-    *line += &format!("\n{added}");
+    write!(line, "\n{added}").unwrap();
 }
 
 fn set(lines: &mut Lines, index: Option<usize>, owner: &str, action: &str, format: Format) {
@@ -41,7 +43,7 @@ fn set(lines: &mut Lines, index: Option<usize>, owner: &str, action: &str, forma
     } else if lines[index].lines().next().unwrap().contains(name) {
         replace_value(&mut lines[index], "", name, value);
     } else if rest.contains("in spec.kafka.config") {
-        lines[index] += &format!("\n      {name}: {value}");
+        write!(lines[index], "\n      {name}: {value}").unwrap();
     } else if rest.contains("server_properties") {
         add_below(lines, index, "<<E", &format!("{name}={value}"));
     } else if format == Format::StatefulSet {
@@ -90,8 +92,7 @@ fn follow(lines: &mut Lines, index: Option<usize>, owner: &str, action: &str, ol
 
 fn with_advice(old: &Deployment, changes: &[Value]) -> Files {
     let split = |(name, text): (String, String)| (name, text.lines().map(String::from).collect());
-    let mut files: std::collections::BTreeMap<String, Lines> =
-        old.files().into_iter().map(split).collect();
+    let mut files: BTreeMap<String, Lines> = old.files().into_iter().map(split).collect();
     for change in changes {
         for target in change["targets"].as_array().unwrap_or_else(|| panic!("no place: {change}")) {
             let place = target["place"].as_str().unwrap();
@@ -164,7 +165,7 @@ fn assert_advice_gives_safe(seeds: Range<u64>) {
         };
 
         let second = answer(&files);
-        let texts = Vec::from_iter(files.into_values()).concat();
+        let texts: String = files.into_values().collect();
         assert_eq!(
             second["verdict"], "safe",
             "seed {seed}: {changes:#?}\n{texts}{}",

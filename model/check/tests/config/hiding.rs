@@ -32,7 +32,7 @@ impl Hiding {
 
         let name = dice.pick(&names).to_owned();
         let text = files.get_mut(&name).unwrap();
-        let start = dice.pick(&Vec::from_iter(text.match_indices(&self.old).map(|(at, _)| at)));
+        let start = dice.pick(&text.match_indices(&self.old).map(|(at, _)| at).collect::<Vec<_>>());
         text.replace_range(start..start + self.old.len(), &self.new);
 
         files.extend(self.others.iter().map(|(name, text)| ((*name).to_owned(), text.clone())));
@@ -202,7 +202,7 @@ fn assert_never_safe(seed: u64, one_in: usize) {
         assert_eq!(answer(&files)["verdict"], "safe", "{format:?}");
 
         let ways = ways_to_hide(format);
-        let first = dice.pick(&Vec::from_iter(0..one_in.min(ways.len())));
+        let first = dice.pick(&(0..one_in.min(ways.len())).collect::<Vec<_>>());
         for way in ways.iter().skip(first).step_by(one_in) {
             let hidden = way.applied(files.clone(), &mut dice);
             let (new, others) = (&way.new, &way.others);

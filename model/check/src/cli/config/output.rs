@@ -209,7 +209,7 @@ impl Output<'_> {
                 "answer": judged.answer(self.evidence),
                 "analysis": judged.analysis,
                 "assumed": assumed(judged),
-                "unknown": Vec::from_iter(judged.group.unknown.iter().map(|key| key.name())),
+                "unknown": judged.group.unknown.iter().map(|key| key.name()).collect::<Vec<_>>(),
                 "condition": judged.group.condition,
                 "settings": judged.group.settings,
                 "places": judged.group.places,

@@ -1,6 +1,8 @@
 //! Reads a container's command: the arguments with which it starts Kafka, and the topics that it
 //! creates. Nothing is run or expanded.
 
+use std::path::Path;
+
 use klog_settings::quoting;
 
 use super::tree::{Node, Value};
@@ -100,20 +102,25 @@ pub fn read(
 
 impl Command {
     fn note_files(&mut self, words: &[Word<'_>]) {
-        let scripts = words.iter().filter(|word| word.text.ends_with(".sh") && !is_harmless(word));
+        let scripts = words
+            .iter()
+            .filter(|word| is_shell_script(Path::new(&word.text)) && !is_harmless(word));
         self.scripts.extend(scripts.map(|word| word.text.clone()));
 
         // A new disk and a crash each leave a file that keeps Kafka from starting.
         let is_data = |Word { text, .. }: &&Word<'_>| {
             text.starts_with(['/', '$'])
-                && !text.ends_with("lost+found")
-                && !text.ends_with(".lock")
+                && !["lost+found", ".lock"].iter().any(|name| text.ends_with(name))
         };
         let arguments = words.iter().skip_while(|word| word.text != "rm" && word.text != "/bin/rm");
         for Word { text, node } in arguments.skip(1).filter(is_data) {
             self.removed.push((text.clone(), node.place.to_string()));
         }
     }
+}
+
+pub fn is_shell_script(path: &Path) -> bool {
+    path.extension().is_some_and(|ending| ending == "sh")
 }
 
 /// Returns the program that a command runs.
@@ -139,7 +146,7 @@ fn may_set(word @ Word { text, .. }: &Word<'_>) -> bool {
     images::is_deciding(name)
         || name.starts_with('`')
         || name.starts_with("$(")
-        || (text.ends_with(".sh") && !is_harmless(word))
+        || (is_shell_script(Path::new(text)) && !is_harmless(word))
         || [OVERRIDE, ".properties", ">"].iter().any(|part| text.contains(part))
 }
 

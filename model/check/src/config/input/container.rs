@@ -114,7 +114,7 @@ impl Container<'_> {
                 let stated = stated.clone().written(variable, IN_ENVIRONMENT, &self.name);
                 sources.add_named(&Scope::Producer(self.name.clone()), variable, stated);
             } else if variable == "KAFKA_CREATE_TOPICS" {
-                self.add_topics(sources, stated);
+                add_topics(sources, stated);
             } else if !runs_node || !variable.starts_with("KAFKA_") {
                 unread::pair(sources, variable, stated);
             }
@@ -143,7 +143,7 @@ impl Container<'_> {
     /// A tool or an application may create topics in a script that is mounted for it.
     fn note_scripts(&self, sources: &mut Sources, named: &[String]) {
         let targets = self.mounts.iter().filter_map(|mount| mount.target.as_deref().ok());
-        let mounted = targets.filter(|path| path.extension().is_some_and(|end| end == "sh"));
+        let mounted = targets.filter(|path| command::is_shell_script(path));
         for script in named.iter().map(Path::new).chain(mounted) {
             match mounts::file(self, script) {
                 Lookup::Found { file, text, .. } => unread::text(sources, &file, &text),
@@ -155,23 +155,23 @@ impl Container<'_> {
             }
         }
     }
+}
 
-    /// Adds the topics that wurstmeister's image creates, as in `orders:8:3,audit:1:1:compact`.
-    fn add_topics(&self, sources: &mut Sources, stated: &Stated) {
-        let place = &stated.place;
-        let list = stated.exposed().unwrap_or("?");
-        for item in list.split([',', ' ', '\n']).filter(|item| !item.is_empty()) {
-            let fields: Vec<&str> = item.trim_matches(['"', '\'']).split(':').collect();
-            let ([name, _, replicas] | [name, _, replicas, _]) = fields[..] else {
-                let why = format!("{place}: these topics cannot be read; {RUNNING}");
-                return sources.doubt(Fact::Topics, why);
-            };
+/// Adds the topics that wurstmeister's image creates, as in `orders:8:3,audit:1:1:compact`.
+fn add_topics(sources: &mut Sources, stated: &Stated) {
+    let place = &stated.place;
+    let list = stated.exposed().unwrap_or("?");
+    for item in list.split([',', ' ', '\n']).filter(|item| !item.is_empty()) {
+        let fields: Vec<&str> = item.trim_matches(['"', '\'']).split(':').collect();
+        let ([name, _, replicas] | [name, _, replicas, _]) = fields[..] else {
+            let why = format!("{place}: these topics cannot be read; {RUNNING}");
+            return sources.doubt(Fact::Topics, why);
+        };
 
-            let name = quoting::name(name);
-            let how = "in KAFKA_CREATE_TOPICS for";
-            let replicas = Stated::new(replicas, place).written("replicas", how, &quoted(&name));
-            sources.add(&Scope::Topic(name), Key::Replicas, Rank::FirstName, replicas);
-        }
+        let name = quoting::name(name);
+        let how = "in KAFKA_CREATE_TOPICS for";
+        let replicas = Stated::new(replicas, place).written("replicas", how, &quoted(&name));
+        sources.add(&Scope::Topic(name), Key::Replicas, Rank::FirstName, replicas);
     }
 }
 

@@ -255,7 +255,9 @@ fn config_map(sources: &mut Sources, data: &Node, has_brokers: bool) -> Result<b
 
         let understood_before = sources.understood;
         if has_brokers {
-            others.iter().for_each(|(name, stated)| unread::pair(sources, name, stated));
+            for (name, stated) in &others {
+                unread::pair(sources, name, stated);
+            }
         } else {
             properties::add(sources, file, others)?;
         }

@@ -162,7 +162,7 @@ pub fn add_logged(
     pairs: Vec<(String, Stated)>,
     is_whole: bool,
 ) -> Result<(), String> {
-    Section { pairs, is_whole, ..Section::printed(Scope::All) }.finish(sources, file)
+    Section { is_whole, pairs, ..Section::printed(Scope::All) }.finish(sources, file)
 }
 
 /// Returns the names and values of a properties file that begins in line `first`.

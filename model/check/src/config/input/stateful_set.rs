@@ -337,8 +337,8 @@ impl StatefulSet<'_> {
 
 /// Besides its name, a volume has a field that is named after its kind.
 fn keeps(volume: &Node, mount: &Node) -> Keeps {
-    let fields = volume.map().into_iter().flatten().map(|(field, _)| field.as_str());
-    match fields.filter(|field| *field != "name").next() {
+    let mut fields = volume.map().into_iter().flatten().map(|(field, _)| field.as_str());
+    match fields.find(|field| *field != "name") {
         None
         | Some("emptyDir" | "ephemeral" | "configMap" | "secret" | "projected" | "downwardAPI") => {
             Keeps::Nothing

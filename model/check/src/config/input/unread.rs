@@ -37,7 +37,8 @@ pub fn text(sources: &mut Sources, place: &str, text: &str) {
         }
         Some(name) => {
             let why = format!(
-                "{place}: this may give {name} an unsafe value; give {name} a safe value there, or {RUNNING}"
+                "{place}: this may give {name} an unsafe value; give {name} a safe value there, \
+                 or {RUNNING}"
             );
             sources.doubt(Fact::Topics, why);
         }

@@ -204,7 +204,7 @@ fn options(folder: &Path, documents: &[&Node]) -> String {
     let is_default =
         |file: &&str| MAIN.iter().chain(&OVERRIDES).any(|name| *name == folder_and_name(file).1);
     if !files.iter().all(is_default) {
-        return files.iter().map(|file| format!("-f {} ", as_word(Path::new(file)))).collect();
+        return files.iter().map(|file| ["-f ", &as_word(Path::new(file)), " "].concat()).collect();
     }
     match as_word(folder).as_str() {
         "." => String::new(),

@@ -276,7 +276,8 @@ fn replicas_share_a_zone_if_there_are_too_few() {
     let racks = |zones: &[&str]| {
         let node = |(id, zone)| format!("node.id={id}\nbroker.rack={zone}\n{SAFE}");
         let files: Vec<String> = zones.iter().enumerate().map(node).collect();
-        let plan = planned(&Vec::from_iter(files.iter().map(String::as_str)), &Flags::default());
+        let plan =
+            planned(&files.iter().map(String::as_str).collect::<Vec<_>>(), &Flags::default());
         plan.unwrap().groups[0].settings.racks_value()
     };
     assert_eq!(racks(&["x", "x", "y", "y"]), "a,a,b");

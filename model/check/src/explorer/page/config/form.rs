@@ -174,7 +174,7 @@ pub fn table_button(fields: &Fields) -> Markup {
         @if fields.contains_key(TEXT) {
             button form="pasted" name=(TABLE) value="on" { (label) }
         } @else {
-            @let query = String::from_iter(fields.iter().map(field));
+            @let query = fields.iter().map(field).collect::<String>();
             a.button href={ "/config?" (query) (TABLE) "=on" } { (label) }
         }
     }

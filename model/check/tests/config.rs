@@ -122,6 +122,22 @@ fn a_doubt_fails_every_gate_and_a_warning_only_a_strict_one() {
 }
 
 #[test]
+fn the_weaker_gate_does_not_pass_storage_that_loses_its_data() {
+    let cluster = |brokers, controllers| {
+        let pool = |role, storage| {
+            let spec = format!("roles: [{role}], storage: {{type: {storage}}}");
+            format!("---\nkind: KafkaNodePool\nspec: {{{spec}}}\n")
+        };
+        let config = "config: {default.replication.factor: 3, min.insync.replicas: 2}";
+        let kafka = format!("kind: Kafka\nspec: {{kafka: {{version: 4.1.0, {config}}}}}\n");
+        kafka + &pool("broker", brokers) + &pool("controller", controllers)
+    };
+    let (kept, lost) = ("persistent-claim", "ephemeral");
+    let code = |(brokers, controllers)| exit_code(&cluster(brokers, controllers), "--fail-on loss");
+    assert_eq!([(kept, kept), (lost, kept), (kept, lost)].map(code), [OK, INCOMPLETE, LOSS]);
+}
+
+#[test]
 fn an_omitted_file_that_terraform_would_load_is_doubted() {
     let folder = tempfile::tempdir().unwrap();
     let module = "variable \"n\" {}\nresource \"kafka_topic\" \"a\" { replication_factor = var.n }";

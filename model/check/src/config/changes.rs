@@ -11,7 +11,7 @@ use super::advice::Advice;
 use super::evidence::{Danger, Evidence, Origin, Spot, Step, Target};
 use super::groups::Group;
 use super::outage::{self, Kind, Outage};
-use super::release::WITHOUT_ELR;
+use super::release::{ENABLE_ELR, WITHOUT_ELR};
 use super::settings::{Key, Settings};
 use super::versions::Pin;
 use crate::names::shown;
@@ -144,10 +144,15 @@ pub fn advised(advice: &Advice, context: &Context<'_>) -> Vec<Step> {
     }
 
     for key in Key::all() {
-        if key == Key::Elr && !upgrade.is_empty() {
-            steps.extend_from_slice(upgrade);
-        } else if key != Key::Elr || !group.shows_elr {
+        if key != Key::Elr {
             steps.extend(edits(key, new, context));
+        } else if !upgrade.is_empty() {
+            steps.extend_from_slice(upgrade);
+        } else if new.elr != now.elr && !group.shows_elr {
+            // No file can turn the ELR on.
+            let setting = format!("set {}", new.show(key));
+            let action = if evidence.is_from_files { ENABLE_ELR } else { &setting };
+            steps.push(Step::new(action, WITHOUT_ELR, Target::default()));
         }
     }
 

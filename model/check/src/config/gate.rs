@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::advice::{ENOUGH, Need};
-use super::evidence::{Evidence, left_open};
+use super::evidence::{Danger, Evidence, left_open};
 use super::failures::Failures;
 use super::groups::Condition;
 use super::overview::{self, Judged};
@@ -77,9 +77,12 @@ impl Gate {
         if let Some(why) = groups.iter().find_map(|judged| fail_on.objection(judged)) {
             return Some(fail_on.verdict(Outcome::Fails, &(why + &fail_on.further_topics(groups))));
         }
-        if let Some(hazard) = evidence.hazards.first() {
-            return Some(fail_on.verdict(Outcome::Fails, hazard.danger.finding()));
+        // The search replaces one container with each failure, and never all of them at once.
+        let dangers = || evidence.hazards.iter().map(|hazard| hazard.danger);
+        if let Some(danger) = dangers().find(|danger| *danger != Danger::LostLogs) {
+            return Some(fail_on.verdict(Outcome::Fails, danger.finding()));
         }
+        let unknown = unknown.or(dangers().next().map(|danger| danger.finding().to_owned()));
         if let Some(why) = unknown.or_else(|| groups.iter().find_map(|one| fail_on.doubt(one))) {
             return Some(fail_on.verdict(Outcome::Undecided, &why));
         }

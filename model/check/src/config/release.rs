@@ -13,6 +13,8 @@ use super::versions::{self, Mode, Version, WITH_ELR_BY_DEFAULT, WITH_UNCLEAN_KRA
 use crate::names::{self, shown};
 
 pub const UPGRADE: &str = "upgrade to Kafka 4.1 with the ELR on";
+pub const ENABLE_ELR: &str = "run `kafka-features.sh --bootstrap-server HOST:9092 upgrade \
+                              --feature eligible.leader.replicas.version=1`";
 pub const WITHOUT_ELR: &str = "without it, a broker that lost records can lead";
 
 pub struct Release {

@@ -53,6 +53,15 @@ What to do:
 }
 
 #[test]
+fn the_elr_is_advised_under_the_release_that_has_it_off() {
+    let out = unwrapped(&stdout(GOOD, "--protocol 4.0"));
+    assert!(
+        out.contains("1. Run `kafka-features.sh --bootstrap-server HOST:9092 upgrade"),
+        "{out}"
+    );
+}
+
+#[test]
 fn rejected_writes_come_before_the_verdict() {
     let out = unwrapped(&stdout(&partition("Leader: 1 Isr: 1 Elr: 2"), ""));
     let start = "OUTAGE: Every acks=all write to good (partition 0) is REJECTED: the ISR has 1 \

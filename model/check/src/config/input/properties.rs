@@ -15,13 +15,10 @@ use super::container::Named;
 use super::images::{self, BITNAMI, OFFSETS_REPLICAS};
 use super::{describe, unread};
 use crate::config::evidence::{COMMAND_LINE, Fact, Spot, Target};
+use crate::config::release::ENABLE_ELR;
 use crate::config::settings::{Key, letters};
 use crate::config::sources::{BY_REASSIGNMENT, BY_TOOL, Rank, Scope, Sources, Stated, completed};
 use crate::config::{internal, versions};
-
-/// The way to turn the ELR on in a cluster that has it.
-const ENABLE_ELR: &str = "run `kafka-features.sh --bootstrap-server HOST:9092 upgrade --feature \
-                          eligible.leader.replicas.version=1`";
 
 enum Line {
     /// A heading or a row that one of Kafka's tools has printed.

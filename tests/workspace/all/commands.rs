@@ -103,7 +103,9 @@ fn check_config_calls_the_files_of_klog_cluster_safe() {
     let mut cluster = Process::spawn(&mut command);
     assert!(cluster.lines().any(|line| line.starts_with("bootstrap.servers=")));
 
-    let checked = run_in(folder.path(), "check", &["config", "klog-data", "--protocol", "klog"]);
+    // The test's folder is a temporary one, of which the files cannot say whether it lasts.
+    let arguments = ["config", "klog-data", "--protocol", "klog", "--storage", "persistent"];
+    let checked = run_in(folder.path(), "check", &arguments);
     assert!(checked.out.starts_with("SAFE."), "{}{}", checked.out, checked.err);
 }
 

@@ -29,6 +29,9 @@ pub fn is_log(text: &str) -> bool {
 
 /// Reads a log. Returns the output of Kafka's tools that it has, with all other lines left blank.
 pub fn read(sources: &mut Sources, file: &str, text: &str) -> Result<String, String> {
+    // A log that is copied from a web page has no-break spaces.
+    let text = text.replace('\u{a0}', " ");
+
     let mut by_container = BTreeMap::<&str, Vec<Listing>>::new();
     let mut of_tools = String::new();
     for (number, line) in (1..).zip(text.lines()) {

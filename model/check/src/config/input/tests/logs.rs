@@ -59,6 +59,12 @@ fn the_last_start_of_a_broker_counts() {
 }
 
 #[test]
+fn a_log_with_no_break_spaces_reads_like_the_clean_one() {
+    let copied = start(1, true, "4.1.0").join("\n").replace(" = ", "\u{a0}=\u{a0}");
+    assert_eq!(rows(&plan_of(&copied)), ["3 2 all true 1 none"]);
+}
+
+#[test]
 fn a_log_that_is_cut_off_has_no_defaults() {
     let plan = plan_of(&start(1, true, "4.1.0")[..6].join("\n"));
     assert_eq!(plan.groups[0].unknown, [Key::Unclean].into());

@@ -32,26 +32,30 @@ impl Finding {
     /// Fails if the trace uses rules that are written in Rust, and so cannot be replayed here.
     pub fn of(trace: &Trace) -> Result<Self, String> {
         let navigator = navigator_for(trace)?;
-        if let Some(why) = departure(&navigator, trace) {
-            let ending = match Ending::as_recorded(trace) {
-                Ending::Good => Ending::Open(format!("The model does not bear this out: {why}.")),
-                ending => ending,
-            };
-            return Ok(Self {
-                title: format!("The model does not repeat this trace: {why}"),
-                ending,
-                gap: None,
-            });
-        }
+        Ok(Self::of_departure(&navigator, trace)
+            .unwrap_or_else(|| Self::of_replay(&navigator, trace)))
+    }
 
+    /// Returns the finding of a trace that the model does not repeat, or `None` if it does.
+    fn of_departure(navigator: &dyn Navigator, trace: &Trace) -> Option<Self> {
+        let why = departure(navigator, trace)?;
+        let title = format!("The model does not repeat this trace: {why}");
+        let ending = match Ending::as_recorded(trace) {
+            Ending::Good => Ending::Open(format!("The model does not bear this out: {why}.")),
+            ending => ending,
+        };
+        Some(Self { title, ending, gap: None })
+    }
+
+    fn of_replay(navigator: &dyn Navigator, trace: &Trace) -> Self {
         let path = StepCode::path(&trace.steps);
         let violated = Violated::in_header(trace, navigator.name());
-        let conclusion = Conclusion::of(&navigator, &path, violated.as_ref());
+        let conclusion = Conclusion::of(navigator, &path, violated.as_ref());
         let mut finding = Self::from_conclusion(conclusion, navigator.name(), path.len());
         if finding.ending == Ending::Good && trace.header.verdict != "holds" {
             finding.title = sequence::title(trace);
         }
-        Ok(finding)
+        finding
     }
 
     /// Gives a title to the conclusion of a path with this many steps.
@@ -86,14 +90,14 @@ fn story_of_gap(blame: &Blame) -> Option<StoryFile> {
 pub fn annotate<'a>(trace: &'a Trace, origin: Vec<(&'static str, String)>) -> AnnotatedTrace<'a> {
     let notice = notice(trace).map(|notice| capitalized(&notice) + ".");
     // A trace whose rules exist only in Rust cannot be replayed, so it gets only its source.
-    let (Ok(navigator), Ok(finding)) = (navigator_for(trace), Finding::of(trace)) else {
+    let Ok(navigator) = navigator_for(trace) else {
         return AnnotatedTrace { source: source(trace, None, origin), notice, ..trace.into() };
     };
-    if departure(&navigator, trace).is_some() {
-        let Finding { title, ending, .. } = finding;
+    if let Some(Finding { title, ending, .. }) = Finding::of_departure(&navigator, trace) {
         return AnnotatedTrace { title, ending, notice, source: origin, ..trace.into() };
     }
 
+    let finding = Finding::of_replay(&navigator, trace);
     let path = StepCode::path(&trace.steps);
     let replay = Replay { navigator: &navigator, path: &path, focus: None };
     AnnotatedTrace { notice, ..replay.annotate(trace, finding, origin) }

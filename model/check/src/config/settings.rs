@@ -68,6 +68,11 @@ fn serialize_out_of_sync<S: Serializer>(set: &u8, to: S) -> Result<S::Ok, S::Err
     to.collect_seq(members(*set))
 }
 
+/// Whether a setting or a variable with this name gives a producer's `acks`.
+pub fn is_acks(name: &str) -> bool {
+    Key::of(name).is_some_and(|(key, _)| key == Key::Acks)
+}
+
 /// Numbers the zones of at most [`MAX_REPLICAS`] replicas from 1, by first appearance.
 pub fn numbered<T: PartialEq>(zones: &[T]) -> Racks {
     let mut racks = [0; MAX_REPLICAS as usize];

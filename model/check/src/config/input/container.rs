@@ -15,7 +15,7 @@ use super::tree::{Node, Place};
 use super::{properties, unread};
 use crate::config::evidence::{Fact, RUNNING};
 use crate::config::quoting::quoted;
-use crate::config::settings::Key;
+use crate::config::settings::{Key, is_acks};
 use crate::config::sources::{Rank, Scope, Sources, Stated};
 
 /// Settings that only a broker or a controller has.
@@ -110,7 +110,7 @@ impl Container<'_> {
     pub fn read(&self, sources: &mut Sources) -> Result<Option<Named>, String> {
         let runs_node = self.runs_node();
         for (variable, stated) in &self.variables {
-            if Key::of(variable).is_some_and(|(key, _)| key == Key::Acks) {
+            if is_acks(variable) {
                 let stated = stated.clone().written(variable, IN_ENVIRONMENT, &self.name);
                 sources.add_named(&Scope::Producer(self.name.clone()), variable, stated);
             } else if variable == "KAFKA_CREATE_TOPICS" {

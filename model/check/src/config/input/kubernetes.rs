@@ -9,7 +9,7 @@ use super::tree::Node;
 use super::{command, properties, refusal, unread};
 use crate::config::evidence::{Fact, RUNNING};
 use crate::config::quoting::quoted;
-use crate::config::settings::Key;
+use crate::config::settings::is_acks;
 use crate::config::sources::Sources;
 
 /// What the resources of one file need to know of the other files.
@@ -248,9 +248,8 @@ fn config_map(sources: &mut Sources, data: &Node, has_brokers: bool) -> Result<b
 
     let mut has_settings = false;
     for list in lists {
-        let is_acks =
-            |(name, _): &(String, _)| Key::of(name).is_some_and(|(key, _)| key == Key::Acks);
-        let (acks, others): (Vec<_>, Vec<_>) = list.into_iter().partition(is_acks);
+        let (acks, others): (Vec<_>, Vec<_>) =
+            list.into_iter().partition(|(name, _)| is_acks(name));
         properties::add(sources, file, acks)?;
 
         let understood_before = sources.understood;

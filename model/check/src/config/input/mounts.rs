@@ -58,7 +58,7 @@ pub enum Lookup {
 impl Mount {
     /// Whether it may replace this file or folder, or a part of it.
     pub fn may_change(&self, path: &Path) -> bool {
-        let overlaps = |target: &PathBuf| path.starts_with(target) || target.starts_with(path);
+        let overlaps = |target: &PathBuf| overlap(path, target);
         !matches!(self.content, Content::Empty) && self.target.as_ref().map_or(true, overlaps)
     }
 
@@ -77,6 +77,11 @@ impl Mount {
     fn is_lasting(&self) -> bool {
         !matches!(self.keeps, Keeps::Nothing)
     }
+}
+
+/// Whether one of the paths lies within the other.
+fn overlap(one: &Path, other: &Path) -> bool {
+    one.starts_with(other) || other.starts_with(one)
 }
 
 /// Returns the mount that has this path, with its own path and the rest.
@@ -130,9 +135,7 @@ pub fn note_removals(sources: &mut Sources, mounts: &[Mount], command: &Command)
     for (path, place) in &command.removed {
         let is_reached = |mount: &Mount| {
             let fixed = Path::new(path.split(['*', '$']).next().unwrap_or(path));
-            let overlaps =
-                |target: &PathBuf| fixed.starts_with(target) || target.starts_with(fixed);
-            mount.is_lasting() && mount.target.as_ref().is_ok_and(overlaps)
+            mount.is_lasting() && mount.target.as_ref().is_ok_and(|target| overlap(fixed, target))
         };
         if mounts.iter().any(is_reached) {
             let why = "this removes files from a volume; keep the data between starts";

@@ -12,7 +12,7 @@ use crate::config::input::images::{self, LOG_DIRS, OFFSETS_REPLICAS};
 use crate::config::input::mounts::{self, Lookup, Mount};
 use crate::config::input::properties;
 use crate::config::quoting::quoted;
-use crate::config::settings::Key;
+use crate::config::settings::is_acks;
 use crate::config::sources::{Sources, Stated, completed};
 
 impl Container<'_> {
@@ -178,7 +178,7 @@ impl Container<'_> {
 
             let stated = stated.clone().written(variable, IN_ENVIRONMENT, &self.name);
             match setting {
-                Some((name, _)) if Key::of(&name).is_some_and(|(key, _)| key == Key::Acks) => None,
+                Some((name, _)) if is_acks(&name) => None,
                 Some((name, true)) => by_alias.insert(name, stated),
                 Some((name, false)) => settings.insert(name, stated),
                 None => None,

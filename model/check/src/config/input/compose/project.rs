@@ -110,9 +110,13 @@ impl<'a> Project<'a> {
         let Some(text) = stated.exposed().filter(|text| text.contains('$')) else { return stated };
         let place = &stated.place;
 
-        let has_used_default = self.has_used_default() || decides;
+        // A default that decides nothing is no condition of the verdict.
+        let had_used_default = self.has_used_default();
         let resolved = self.resolve(text);
-        self.has_used_default.set(has_used_default && self.has_used_default());
+        if !decides {
+            self.has_used_default.set(had_used_default);
+        }
+
         match resolved {
             Some(value) => Stated::new(&value, &format!("{place}, a variable's default")),
             None => Stated::unknown(format!("{place}: {IS_VARIABLE}; {}", self.command), place),

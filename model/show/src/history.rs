@@ -222,9 +222,9 @@ impl History {
             committed.map(|record| (record.value, record.fate())).collect();
 
         // Records with the same fate share a clause.
-        let clauses = fates.chunk_by(|(_, one), (_, next)| one == next).map(|alike| {
-            let records: Vec<u8> = alike.iter().map(|(value, _)| *value).collect();
-            let (_, fate) = &alike[0];
+        let clauses = fates.chunk_by(|(_, one), (_, next)| one == next).map(|run| {
+            let records: Vec<u8> = run.iter().map(|(value, _)| *value).collect();
+            let (_, fate) = &run[0];
             format!("{} {}", values(&records), fate.describe(records.len()))
         });
 

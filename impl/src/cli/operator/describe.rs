@@ -129,7 +129,8 @@ impl Arguments {
 
         if matches!(part, None | Some(Part::Groups { .. })) {
             // A coordinator waits for its followers before it responds, in vain if one is stuck.
-            let (rows, notes) = if part.is_none() && brokers.iter().any(|it| it.hang.is_some()) {
+            let is_any_stuck = brokers.iter().any(|broker| broker.hang.is_some());
+            let (rows, notes) = if part.is_none() && is_any_stuck {
                 let note =
                     "the groups are left out while a broker is stuck; see `klog describe groups`";
                 (Vec::new(), vec![note.to_owned()])

@@ -1,4 +1,4 @@
-//! Decides how a path ends, for `check explain`, the exports and the Explorer alike.
+//! Decides how a path ends, in the same way for `check explain`, the exports and the Explorer.
 
 use klog_show::ending::Ending;
 use klog_show::incident::Incident;

@@ -129,7 +129,8 @@ fn some_of(items: impl IntoIterator<Item: ToString, IntoIter: ExactSizeIterator>
 /// Lists the steps that lead to the advised settings, except those that end an outage.
 pub fn advised(advice: &Advice, context: &Context<'_>) -> Vec<Step> {
     let Context { group, evidence, .. } = context;
-    let (now, new) = (group.settings, advice.settings);
+    let now = group.settings;
+    let new = advice.settings;
     let mut steps = Vec::new();
 
     let upgrade = if new.elr == now.elr { &[][..] } else { &evidence.steps_to_elr };

@@ -62,7 +62,8 @@ impl Splitter<'_> {
         };
         continued.unwrap_or_else(|error| {
             let wait = self.wait(wanted, false);
-            let parts: ByShard<_> = sessions.close().into_iter().map(|it| (it, vec![])).collect();
+            let shards = sessions.close();
+            let parts: ByShard<_> = shards.into_iter().map(|shard| (shard, Vec::new())).collect();
             let exchange = Exchange::of_records(asked, wait, parts.len(), Shape::new(), error, &[]);
             (exchange, work_by_shard(parts, |parts| Work::Fetch(wait, Scope::Alone, parts)))
         })

@@ -63,8 +63,9 @@ impl Resolver<'_> {
             let mut values: Vec<_> =
                 cluster.values.into_iter().map(|stated| self.as_released(key, stated)).collect();
             let Values { weakest, unknown, .. } = Values::of(key, &values);
-            let (has_gap, warnings) = (cluster.has_gap, cluster.warnings);
-            self.of_cluster.insert(key, Values { weakest, unknown, has_gap, warnings });
+            let of_cluster =
+                Values { weakest, unknown, has_gap: cluster.has_gap, warnings: cluster.warnings };
+            self.of_cluster.insert(key, of_cluster);
 
             // The advice will be to turn the ELR on, after which other nodes decide.
             if !features.has_elr {

@@ -125,7 +125,8 @@ impl<'a> Service<'a> {
     /// earlier definition with the same name.
     fn merging(&self, other: Option<&Self>) -> Result<Option<String>, String> {
         let Self { node, project, .. } = self;
-        let (place, command) = (&node.place, &project.command);
+        let place = &node.place;
+        let command = &project.command;
         if node.at(&["extends"]).is_some() {
             return Ok(Some(format!("{place}: this service extends another; {command}")));
         }

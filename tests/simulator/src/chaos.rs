@@ -121,6 +121,8 @@ counts! {
     full_disks,
     /// Brokers that exited because a flush failed.
     failed_flushes,
+    /// The times that a simulated broker was stuck, and stepped aside.
+    steps_aside,
     /// Steps that cut a network link, held back its traffic, or slowed it down.
     link_faults,
     min_isr_changes,

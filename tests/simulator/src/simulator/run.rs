@@ -20,10 +20,10 @@ use klog::witness::line::{Ending, Line};
 use klog::witness::{Event, file_name};
 use klog_host::limit::lowered;
 
-use super::chance::{MS, Nanos, stream};
+use super::chance::{Nanos, stream};
 use super::clients::Clients;
 use super::copies::{Loss, Survival};
-use super::disk::{FAILED_FLUSH, NO_SPACE, Slowdown};
+use super::disk::{FAILED_FLUSH, NO_SPACE};
 use super::executor::{Termination, quietly};
 use super::lock;
 use super::network::{Lane, QUORUM_PORT};
@@ -104,10 +104,9 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     // were changed from outside.
     let altered: Vec<_> =
         cluster.brokers().filter(|broker| cluster.state().slot(*broker).is_altered).collect();
-    let flapping = cluster.flapping();
+    cluster.judge_flapping();
     let (logs, times) = cluster.take_logs();
     let mut state = cluster.state();
-    state.findings.extend(flapping);
     let mut report = Report { counts: state.counts, findings: std::mem::take(&mut state.findings) };
     match result {
         Ok(Some((counts, findings))) => {
@@ -372,16 +371,14 @@ impl Run {
         self.cluster.note(format!("from now on every flush takes up to {flush_ms} ms"));
         self.cluster.note_tried("lasting-slow-flush");
         for broker in self.cluster.brokers() {
-            let slowdown = Slowdown { flush: MS * u64::from(flush_ms), until: Nanos::MAX };
-            self.cluster.world.disk(broker).slow_flushes.push(slowdown);
-            self.cluster.note_slow_flushes(broker, flush_ms);
+            self.cluster.begin_slow_flushes(broker, flush_ms, Nanos::MAX);
         }
     }
 
     fn speed_up(&self, SlowDisks { flush_ms, .. }: SlowDisks) {
         self.cluster.note("the disks are fast again".to_owned());
         for broker in self.cluster.brokers() {
-            self.cluster.world.disk(broker).speed_up(MS * u64::from(flush_ms));
+            self.cluster.end_slow_flushes(broker, flush_ms);
         }
     }
 

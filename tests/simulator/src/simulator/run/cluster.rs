@@ -18,6 +18,7 @@ use klog::witness::{Event, PartitionId, Witness};
 use klog_host::{Host, race};
 use tokio::sync::Notify;
 
+use super::hangs::Excuses;
 use crate::chaos::{Counts, Finding, Kind};
 use crate::judge::ProcessLog;
 use crate::reach::Reach;
@@ -94,8 +95,7 @@ pub struct BrokerSlot {
     pub is_altered: bool,
     /// Whether its disk may be faking the flushes of the quorum's log.
     pub fakes_quorum_log: bool,
-    /// Whether a disk has hung, or has had flushes so slow that one step can take many seconds.
-    pub may_have_been_stuck: bool,
+    pub excuses: Excuses,
     /// The number of this broker's processes that began before it last lost the quorum's log.
     with_former_log: usize,
 }

@@ -12,7 +12,7 @@ use klog::server::metadata::Command;
 use super::cluster::{Cluster, Trigger, id};
 use crate::simulator::chance::{MS, Nanos};
 use crate::simulator::clients::Clients;
-use crate::simulator::disk::{Fuse, Slowdown};
+use crate::simulator::disk::Fuse;
 use crate::simulator::executor::{MachineId, Termination};
 use crate::simulator::lock;
 use crate::simulator::network::{CALLED, CALLER, Cut, CutEffect, Lane, Route, Side};
@@ -75,7 +75,7 @@ pub async fn inflict(cluster: &Cluster, clients: &Clients, failure: Failure, sta
     }
 
     // `await_end` does not begin to sleep until it is awaited, after the failure is applied.
-    let injection = Injection { cluster, what, time };
+    let injection = Injection { cluster, what, began: cluster.world.now(), time };
     injection.note_kinds(&brokers);
     let await_end = async {
         host.sleep(time).await;
@@ -231,7 +231,8 @@ impl Cluster {
 
     /// Stops a broker, and keeps it down until [`Self::release`].
     pub fn hold(&self, broker: MachineId, stop: Stop) {
-        Injection { cluster: self, what: stop.into(), time: Duration::ZERO }.strike(broker);
+        let began = self.world.now();
+        Injection { cluster: self, what: stop.into(), began, time: Duration::ZERO }.strike(broker);
     }
 
     pub fn release(&self, broker: MachineId) {
@@ -281,6 +282,7 @@ impl Cluster {
 struct Injection<'a> {
     cluster: &'a Cluster,
     what: What,
+    began: Duration,
     time: Duration,
 }
 
@@ -337,9 +339,8 @@ impl Injection<'_> {
             }
             What::Hang(disks) => cluster.begin_hang(broker, disks),
             What::SlowFlushes { ms } => {
-                cluster.note_slow_flushes(broker, ms);
                 let until = (world.now() + self.time).as_nanos() as Nanos;
-                world.disk(broker).slow_flushes.push(Slowdown { flush: MS * u64::from(ms), until });
+                cluster.begin_slow_flushes(broker, ms, until);
             }
             What::Pause => {
                 if !life.is_over() {
@@ -419,17 +420,16 @@ impl Injection<'_> {
             self.cluster.release(broker);
         }
 
-        if matches!(self.what, What::Hang(_)) {
-            return self.cluster.end_hang(broker);
-        }
-
-        let mut disk = world.disk(broker);
         match self.what {
-            What::Die { at_call: Some(_), .. } => disk.fuse = None,
-            What::FillDisk { .. } => disk.room = None,
-            What::FailFlush { .. } => disk.good_flushes = None,
-            What::SlowFlushes { ms } => disk.speed_up(MS * u64::from(ms)),
-            What::Pause => world.executor.pause(&incarnation.machine.life, false),
+            What::Die { at_call: Some(_), .. } => world.disk(broker).fuse = None,
+            What::FillDisk { .. } => world.disk(broker).room = None,
+            What::FailFlush { .. } => world.disk(broker).good_flushes = None,
+            What::Hang(_) => self.cluster.end_hang(broker),
+            What::SlowFlushes { ms } => self.cluster.end_slow_flushes(broker, ms),
+            What::Pause => {
+                self.cluster.state().slot(broker).excuses.postpone(self.began..world.now());
+                world.executor.pause(&incarnation.machine.life, false);
+            }
             What::StallThreads { .. } => incarnation.machine.life.stall.store(0, Relaxed),
             What::StepClock { .. } => world.clock_errors[usize::from(broker)].store(0, Relaxed),
             _ => {}

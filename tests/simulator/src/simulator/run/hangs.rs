@@ -1,5 +1,6 @@
 //! Makes disks hang, and judges what the brokers do about it.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -7,8 +8,9 @@ use super::Run;
 use super::cluster::Cluster;
 use super::failures::{Focus, names};
 use crate::chaos::{Finding, Kind};
+use crate::simulator::chance::{MS, Nanos};
 use crate::simulator::clients::Clients;
-use crate::simulator::disk::Hang;
+use crate::simulator::disk::{Hang, Slowdown};
 use crate::simulator::executor::MachineId;
 use crate::simulator::lock;
 use crate::simulator::plan::{HungDisks, HungFolders, LastingHang};
@@ -22,6 +24,46 @@ const DEFAULT_SESSION: Duration = Duration::from_secs(9);
 /// A broker must never step aside for flushes that take up to this long. All flushes of a step
 /// count as one call here, so slower ones can look like a hang.
 const STEADY_FLUSH_MS: u32 = 400;
+
+/// A broker may still step aside for this long after its disk has recovered: a last flush has to
+/// return, and then its inquiry among the other brokers.
+const AFTERMATH: Duration = Duration::from_secs(5);
+
+/// The times at which a broker has cause to step aside.
+#[derive(Default)]
+pub struct Excuses {
+    /// The number of hangs and of very slow flushes that affect the broker now.
+    causes: u32,
+    /// When the first of those began.
+    since: Duration,
+    ended: Vec<Range<Duration>>,
+}
+
+impl Excuses {
+    fn begin(&mut self, now: Duration) {
+        if self.causes == 0 {
+            self.since = now;
+        }
+        self.causes += 1;
+    }
+
+    fn end(&mut self, now: Duration) {
+        self.causes -= 1;
+        self.ended.push(self.since..now + AFTERMATH);
+    }
+
+    /// A process that is paused while it is stuck acts on that only when it continues.
+    pub fn postpone(&mut self, pause: Range<Duration>) {
+        if self.cover(pause.start) {
+            self.ended.push(pause.start..pause.end + AFTERMATH);
+        }
+    }
+
+    fn cover(&self, time: Duration) -> bool {
+        let is_ongoing = self.causes > 0 && time >= self.since;
+        is_ongoing || self.ended.iter().any(|times| times.contains(&time))
+    }
+}
 
 impl HungDisks {
     /// Describes the hang for the run's timeline.
@@ -48,12 +90,14 @@ impl Cluster {
             HungFolders::Metadata => metadata.into_iter().collect(),
         };
 
-        self.state().slot(broker).may_have_been_stuck = true;
+        self.state().slot(broker).excuses.begin(self.world.now());
         self.world.disk(broker).hangs.push(Hang { folders, is_of_flushes: disks.is_of_flushes });
     }
 
     /// Ends the broker's oldest hang. Its blocked calls return once the last has ended.
     pub fn end_hang(&self, broker: MachineId) {
+        self.state().slot(broker).excuses.end(self.world.now());
+
         let mut disk = self.world.disk(broker);
         disk.hangs.remove(0);
         if disk.hangs.is_empty() {
@@ -61,20 +105,37 @@ impl Cluster {
         }
     }
 
-    pub fn note_slow_flushes(&self, broker: MachineId, flush_ms: u32) {
-        self.state().slot(broker).may_have_been_stuck |= flush_ms > STEADY_FLUSH_MS;
+    /// Makes a broker's flushes take up to `flush_ms`, at least until that time.
+    pub fn begin_slow_flushes(&self, broker: MachineId, flush_ms: u32, until: Nanos) {
+        let flush = MS * u64::from(flush_ms);
+        self.world.disk(broker).slow_flushes.push(Slowdown { flush, until });
+        if flush_ms > STEADY_FLUSH_MS {
+            self.state().slot(broker).excuses.begin(self.world.now());
+        }
     }
 
-    /// Returns a finding if a broker has stepped aside whose disks were at most steadily slow.
-    pub fn flapping(&self) -> Option<Finding> {
-        let is_excused = |broker| self.state().slot(broker).may_have_been_stuck;
-        let steps = self.steps_aside_since(Duration::ZERO);
-        let LogEntry { at, machine_id, .. } =
-            steps.into_iter().find(|entry| !is_excused(entry.machine_id))?;
+    pub fn end_slow_flushes(&self, broker: MachineId, flush_ms: u32) {
+        self.world.disk(broker).speed_up(MS * u64::from(flush_ms));
+        if flush_ms > STEADY_FLUSH_MS {
+            self.state().slot(broker).excuses.end(self.world.now());
+        }
+    }
 
-        let at = at.as_secs_f64();
-        let text = format!("flapping: at {at:.3} s, b{machine_id} steps aside, but no disk hangs");
-        Some(Finding { kind: Kind::Stalled, text })
+    /// Counts the times that a broker has stepped aside. Each is a finding if its disks were at most
+    /// steadily slow then.
+    pub fn judge_flapping(&self) {
+        let steps = self.steps_aside_since(Duration::ZERO);
+        let mut state = self.state();
+        state.counts.steps_aside = steps.len() as u64;
+
+        for LogEntry { at, machine_id: broker, .. } in steps {
+            if !state.slot(broker).excuses.cover(at) {
+                let at = at.as_secs_f64();
+                let text =
+                    format!("flapping: at {at:.3} s, b{broker} steps aside, but no disk hangs");
+                state.findings.push(Finding { kind: Kind::Stalled, text });
+            }
+        }
     }
 
     fn steps_aside_since(&self, since: Duration) -> Vec<LogEntry> {
@@ -125,5 +186,38 @@ impl Run {
             let text = format!("deserted: at {at:.3} s, b{machine_id} steps aside, but all hang");
             cluster.state().findings.push(Finding { kind: Kind::Stalled, text });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn covered_seconds(excuses: &Excuses) -> Vec<u32> {
+        (0..60).filter(|second| excuses.cover(SECOND * *second)).collect()
+    }
+
+    #[test]
+    fn a_hang_excuses_neither_what_came_before_it_nor_what_comes_well_after() {
+        let mut excuses = Excuses::default();
+        excuses.begin(SECOND * 10);
+        excuses.begin(SECOND * 12);
+        excuses.end(SECOND * 13);
+        assert_eq!(covered_seconds(&excuses), Vec::from_iter(10..60));
+
+        excuses.end(SECOND * 20);
+        assert_eq!(covered_seconds(&excuses), Vec::from_iter(10..25));
+    }
+
+    #[test]
+    fn a_pause_is_an_excuse_only_for_a_broker_that_had_one_when_it_began() {
+        let mut excuses = Excuses::default();
+        excuses.begin(SECOND * 10);
+        excuses.postpone(SECOND * 11..SECOND * 30);
+        excuses.end(SECOND * 12);
+        excuses.postpone(SECOND * 40..SECOND * 50);
+        assert_eq!(covered_seconds(&excuses), Vec::from_iter(10..35));
     }
 }

@@ -334,8 +334,9 @@ impl LogDirs {
         };
 
         let mut disk = folder.root.create_directory(&name)?;
-        disk.replace(layout::PARTITION_FILE, layout::partition_file(id).as_bytes())?;
+        disk.swap_in(layout::PARTITION_FILE, layout::partition_file(id).as_bytes())?;
         folder.checkpoints.insert(partition.clone(), Checkpoints::default());
+        // This flushes the directory, once it has created the first segment.
         let (log, _) = Log::open(disk, self.config)?;
         Ok(log)
     }

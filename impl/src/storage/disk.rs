@@ -167,6 +167,12 @@ pub trait Disk {
     /// Replaces the content of `name` atomically and durably: a crash at any moment leaves the old
     /// file or the new one, and after `Ok` a power loss leaves the new one.
     fn replace(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+        self.swap_in(name, bytes)?;
+        self.sync_dir()
+    }
+
+    /// Like [`Self::replace`], but the new file is durable only after the next [`Self::sync_dir`].
+    fn swap_in(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         let tmp = format!("{name}{TMP_SUFFIX}");
         if self.len(&tmp)?.is_some() {
             self.remove(&tmp)?;
@@ -174,8 +180,7 @@ pub trait Disk {
         self.create(&tmp)?;
         self.append(&tmp, bytes)?;
         self.sync_file(&tmp)?;
-        self.rename(&tmp, name)?;
-        self.sync_dir()
+        self.rename(&tmp, name)
     }
 }
 

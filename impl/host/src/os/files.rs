@@ -88,10 +88,12 @@ impl Files for OsFiles {
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
         watched(path, || {
+            if path.is_dir() {
+                // A temporary file shows that the directory can be written to.
+                return patiently(|| tempfile::tempfile_in(path)).map(drop);
+            }
             fs::DirBuilder::new().recursive(true).mode(PRIVATE_DIRECTORY).create(path)
-        })?;
-        // A temporary file shows that the directory can be written to.
-        watched(path, || patiently(|| tempfile::tempfile_in(path))).map(drop)
+        })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

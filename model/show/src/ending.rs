@@ -37,7 +37,7 @@ impl Ending {
     /// The ending of a path after which no log has a committed record, although no leader has
     /// lacked it yet.
     pub fn without_copy(view: &ClusterView) -> Option<Self> {
-        without_copy(view).map(|alarm| Self::stated(capitalized(&alarm)))
+        without_copy(view, &History::default()).map(|alarm| Self::stated(capitalized(&alarm)))
     }
 
     fn stated(headline: String) -> Self {
@@ -71,10 +71,67 @@ impl Ending {
 }
 
 fn good_news(history: &History) -> &'static str {
-    let committed = history.records().iter().filter(|record| record.committed.is_some());
-    match committed.count() {
-        0 => "Nothing is lost",
-        1 => "The record survives",
-        _ => "The records survive",
+    let committed = || history.records().iter().filter(|record| record.committed.is_some());
+    let is_any_deleted = committed().any(|record| record.is_deleted);
+    match committed().count() {
+        1 if !is_any_deleted => "The record survives",
+        2.. if !is_any_deleted => "The records survive",
+        _ => "Nothing is lost",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::narrator::Narration;
+    use crate::tests::{committed, read};
+
+    /// b1 deletes v1 in step 6. b2 is elected without it, leads from step 19, commits v2 at the
+    /// same offset, and deletes that in step 22.
+    const DELETIONS: &str = "core/klog-062.jsonl";
+
+    #[test]
+    fn a_deleted_record_is_never_lost_and_does_not_survive() {
+        let narration = Narration::of(&read(DELETIONS));
+        for (step, Scene { view, history, .. }) in narration.scenes().enumerate() {
+            assert_eq!(history.incidents(), [], "step {step}");
+            assert_eq!(without_copy(view, history), None, "step {step}");
+            assert_eq!(good_news(history).contains("survive"), (4..6).contains(&step), "{step}");
+        }
+
+        let sentence = |step: usize| narration.steps[step - 1].sentence.stressed();
+        assert_eq!(sentence(19), "b2 leads");
+        assert_eq!(sentence(22), "b2 deletes v2, as retention would");
+    }
+
+    #[test]
+    fn a_record_at_the_offset_of_a_deleted_one_needs_a_copy() {
+        let Scene { mut view, history, .. } = Scene::along(&read(DELETIONS)).nth(20).unwrap();
+        view.brokers[1].log.clear();
+
+        let alarm = without_copy(&view, &history);
+        assert_eq!(alarm.as_deref(), Some("no copy of the committed v2 is left"));
+    }
+
+    #[test]
+    fn an_ending_names_a_loss_that_was_undone() {
+        let trace = read("conform/wrong-disk-raised-start.jsonl");
+        assert_eq!(
+            Scene::along(&trace).last().unwrap().history.outcome(),
+            "The committed v1 survives on b2. A later leader has undone the loss of v1 in step 20."
+        );
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn only_one_stored_trace_ends_well_after_a_loss_or_a_divergence() {
+        let mut good = committed();
+        good.retain(|(_, trace)| Ending::as_recorded(trace) == Ending::Good);
+        assert!(good.len() > 100, "{} traces end well", good.len());
+
+        let has_incident = |scene: Scene| !scene.history.incidents().is_empty();
+        good.retain(|(_, trace)| Scene::along(trace).any(has_incident));
+        let names: Vec<String> = good.into_iter().map(|(name, _)| name).collect();
+        assert_eq!(names, ["conform/wrong-disk-raised-start.jsonl"]);
     }
 }

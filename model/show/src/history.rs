@@ -49,6 +49,10 @@ pub struct RecordHistory {
     /// ignored.
     pub committed: Option<usize>,
     pub acknowledged: Option<usize>,
+    /// The step of the record's latest loss, even if a later leader has it again.
+    pub lost: Option<usize>,
+    /// See [`Loss::deleted`].
+    pub is_deleted: bool,
     /// Whether a reassignment had left fewer replicas than the configured min ISR at the commit.
     pub had_too_few_replicas: bool,
     /// Every broker that has held the record, in the order in which they received it.
@@ -139,6 +143,8 @@ impl History {
             written: step.step,
             committed: None,
             acknowledged: None,
+            lost: None,
+            is_deleted: false,
             had_too_few_replicas: false,
             copies: Vec::new(),
         });
@@ -157,6 +163,10 @@ impl History {
             if record.acknowledged.is_none() && appended.acknowledged {
                 record.acknowledged = Some(step.step);
             }
+            if appended.step > 0 {
+                record.lost = Some(appended.step);
+            }
+            record.is_deleted = appended.deleted;
             record.follow_copies(step, after);
         }
     }
@@ -215,7 +225,7 @@ impl History {
         incidents
     }
 
-    /// Says what has become of the committed records, on a path that has lost none.
+    /// Says what has become of the committed records, on a path that ends without a loss.
     pub fn outcome(&self) -> String {
         let committed = self.records.iter().filter(|record| record.committed.is_some());
         let fates: Vec<(u8, Fate)> =
@@ -228,10 +238,17 @@ impl History {
             format!("{} {}", values(&records), fate.describe(records.len()))
         });
 
-        match &clauses.collect::<Vec<_>>()[..] {
+        let summary = match &clauses.collect::<Vec<_>>()[..] {
             [] => "No record is committed in these steps, so none is lost.".to_owned(),
             clauses => format!("The committed {}.", clauses.join(", and ")),
-        }
+        };
+
+        let regained = self.records.iter().filter_map(|RecordHistory { value, lost, .. }| {
+            lost.map(|step| {
+                format!("A later leader has undone the loss of v{value} in step {step}.")
+            })
+        });
+        std::iter::once(summary).chain(regained).collect::<Vec<_>>().join(" ")
     }
 
     /// Whether logs have diverged, or a committed record is lost.
@@ -360,13 +377,12 @@ impl RecordHistory {
         let mut holders: Vec<Node> = holders.map(|copy| copy.broker).collect();
         holders.sort_unstable();
 
-        let is_deleted = |copy: &Replica| matches!(copy.gone, Some((_, Removal::Deleted)));
-        if !holders.is_empty() {
-            Fate::HeldBy(holders)
-        } else if self.copies.iter().any(is_deleted) {
+        if self.is_deleted {
             Fate::Deleted
-        } else {
+        } else if holders.is_empty() {
             Fate::WithoutCopy
+        } else {
+            Fate::HeldBy(holders)
         }
     }
 

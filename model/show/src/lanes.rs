@@ -13,21 +13,26 @@ use klog_trace::property::violations;
 use klog_trace::view::{FollowerState, Outcome};
 use klog_trace::{BrokerView, ClusterView, Image, ProcessState, Record, Role, World as _};
 
+use crate::history::History;
 use crate::incident::Incident;
 use crate::text::session;
 
 /// Formats every node's state as plain text.
 pub fn lanes_text(cluster: &ClusterView) -> String {
-    text_after(cluster, None)
+    text_after(cluster, &History::default(), None)
 }
 
-/// As [`lanes_text`], for a state that was reached on a path with this incident.
-pub(crate) fn text_after(cluster: &ClusterView, incident: Option<Incident>) -> String {
+/// As [`lanes_text`], for a state that was reached on a path with this history and incident.
+pub(crate) fn text_after(
+    cluster: &ClusterView,
+    history: &History,
+    incident: Option<Incident>,
+) -> String {
     let mut text = String::new();
     for (property, reason) in violations(cluster) {
         let _ = writeln!(text, "✗ {reason} ({property})");
     }
-    if let Some(alarm) = without_copy(cluster) {
+    if let Some(alarm) = without_copy(cluster, history) {
         let _ = writeln!(text, "✗ {alarm}");
     }
     if text.is_empty() {
@@ -88,13 +93,28 @@ fn write_broker(text: &mut String, cluster: &ClusterView, node: Node) {
 }
 
 /// Says so if no log has a committed record any more. That can be steps before a leader lacks it,
-/// and so before any property is violated.
-pub fn without_copy(cluster: &ClusterView) -> Option<String> {
-    let is_gone = |offset: &usize| {
-        cluster.nodes().all(|node| missing_value(cluster, node, *offset).is_some())
+/// and so before any property is violated. A record that was deleted on purpose needs no copy.
+pub fn without_copy(cluster: &ClusterView, history: &History) -> Option<String> {
+    let ghost = &cluster.ghost;
+    let is_deleted = |offset: u8, value: u8| {
+        let mut records = history.records().iter();
+        let record = records.rfind(|record| (record.offset, record.value) == (offset, value));
+        // Without a history, only the offset can tell.
+        record.map_or(offset < ghost.deleted, |record| record.is_deleted)
     };
-    let offset = (0..cluster.ghost.committed.len()).find(is_gone)?;
-    Some(format!("no copy of the committed v{} is left", cluster.ghost.committed[offset]?))
+    let has_copy = |offset: u8, value: u8| {
+        let mut stored =
+            cluster.nodes().filter_map(|node| cluster.log(node).get(usize::from(offset)));
+        stored.any(|record| record.value == value)
+    };
+
+    // After an unclean election, a second record can be committed at an offset.
+    let first = (0..=u8::MAX).zip(&ghost.committed);
+    let first = first.filter_map(|(offset, value)| Some((offset, (*value)?)));
+    let (_, value) = first
+        .chain(ghost.latest_values())
+        .find(|&(offset, value)| !has_copy(offset, value) && !is_deleted(offset, value))?;
+    Some(format!("no copy of the committed v{value} is left"))
 }
 
 /// The headline of a state that violates no property. A record can be lost even so, such as one

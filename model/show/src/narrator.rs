@@ -203,7 +203,8 @@ impl Change<'_> {
     }
 
     fn is_committed(&self, value: u8) -> bool {
-        self.after.ghost.committed.contains(&Some(value))
+        let mut records = self.history.records().iter();
+        records.any(|record| record.value == value && record.committed.is_some())
     }
 
     /// Names a broker, and says so if it still acts as the leader after it was replaced.

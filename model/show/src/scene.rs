@@ -103,7 +103,7 @@ impl Scene {
 
     /// Formats the picture as plain text, with the rest of each node's state.
     pub fn text(&self) -> String {
-        let mut text = text_after(&self.view, self.incident());
+        let mut text = text_after(&self.view, &self.history, self.incident());
         for Underway { from, to, label, is_broken, .. } in self.underway() {
             let from = text::node(from);
             let to = text::node(to);

@@ -24,6 +24,10 @@ use crate::support::{binary, read, root, run, unwrapped};
 
 const LOSS_BY_WRONG_DISK: &str = "traces/diverge/trust-own-disk.jsonl";
 const STALL: &str = "traces/diverge/no-hw-after-revert.jsonl";
+/// A leader is elected without a record that its predecessor has deleted.
+const MISSED_DELETION: &str = "traces/core/klog-062.jsonl";
+/// A leader lacks a record, and is replaced by a follower that has it.
+const UNDONE_LOSS: &str = "traces/conform/wrong-disk-raised-start.jsonl";
 
 /// What a page shows after its last step.
 #[derive(Debug, PartialEq, Eq)]
@@ -140,9 +144,16 @@ fn assert_explained(shown: &Shown, explained: &str, name: &str) {
 
     if shown.is_good() {
         says(&shown.ending[1]);
-        let alarms =
-            ["record is LOST", "STALLS", "Two logs DIVERGE", "AT RISK", "VIOLATED", "MISLED"];
+        let alarms = ["record is LOST", "STALLS", "DIVERGE", "AT RISK", "VIOLATED", "MISLED"];
         assert!(!alarms.iter().any(|alarm| explained.contains(alarm)), "{name}: {explained}");
+
+        // No step tells of a loss either, unless the ending takes it up.
+        let is_undone = name.ends_with(UNDONE_LOSS);
+        assert_eq!(explained.contains("LOST"), is_undone, "{name}: {explained}");
+        assert_eq!(shown.ending[1].contains("has undone the loss"), is_undone, "{name}");
+
+        let is_deleted = shown.ending[1].contains("deleted");
+        assert!(!is_deleted || !shown.ending[0].contains("survive"), "{name}: {:?}", shown.ending);
         return;
     }
 
@@ -210,6 +221,8 @@ fn a_trace_of_each_kind_of_ending_is_told_alike_everywhere() {
     let files = [
         LOSS_BY_WRONG_DISK,
         STALL,
+        MISSED_DELETION,
+        UNDONE_LOSS,
         "traces/diverge/acknowledge-on-append.jsonl",
         "traces/conform/acknowledge-on-append-corrected.jsonl",
         "tests/released/a0cc7f3/traces/obey-any-leader.jsonl",

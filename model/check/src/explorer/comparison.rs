@@ -189,7 +189,7 @@ impl Ending {
     pub fn alarm(&self) -> Option<String> {
         let view = &self.scene.view;
         let violation = violations(view).next().map(|(_, reason)| reason.to_string());
-        let worst = without_copy(view).or(violation);
+        let worst = without_copy(view, &self.scene.history).or(violation);
         worst.filter(|_| !self.scene.history.has_grave_incident())
     }
 }

@@ -150,7 +150,7 @@ impl Drawing {
         let Picture { body, width, height, usual_height, rows } = Picture::of(scene, 400, options);
 
         let violation = violations(&scene.view).next().map(|(_, reason)| reason.to_string());
-        let verdict = match violation.or_else(|| without_copy(&scene.view)) {
+        let verdict = match violation.or_else(|| without_copy(&scene.view, &scene.history)) {
             Some(why) => format!("✗ {why}"),
             None => no_violation(&scene.view, scene.incident()),
         };

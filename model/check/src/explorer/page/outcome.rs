@@ -68,8 +68,8 @@ fn worst_in_free_play(page: &PageState, Scene { view, history, .. }: &Scene) -> 
 }
 
 /// A record without a copy, or else the first violated invariant.
-fn alarm(Scene { view, .. }: &Scene) -> Option<Markup> {
-    if let Some(alarm) = without_copy(view) {
+fn alarm(Scene { view, history, .. }: &Scene) -> Option<Markup> {
+    if let Some(alarm) = without_copy(view, history) {
         return Some(html! { p.violated { strong { "✗ " (capitalized(&alarm)) "." } } });
     }
 

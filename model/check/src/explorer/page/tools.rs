@@ -179,7 +179,7 @@ fn properties(scene: &Scene) -> Markup {
                 @else if let Some(cause) = cause {
                     "No invariant covers this loss (" (cause.name()) ")"
                 }
-                @else if without_copy(view).is_some() {
+                @else if without_copy(view, history).is_some() {
                     "No invariant is violated until a leader lacks the record"
                 }
                 @else if is_outside {

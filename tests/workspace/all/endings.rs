@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use klog_check::explorer::library::Library as _;
 use klog_check::explorer::link::StepCode;
-use klog_check::explorer::models::Models;
+use klog_check::explorer::models::{Models, navigator_for};
+use klog_check::explorer::navigator::Navigator as _;
 use klog_check::explorer::query::address_of_path;
 use klog_check::explorer::within;
 use klog_model::fault::Fault;
@@ -14,7 +15,7 @@ use klog_search::system::scope::Scope;
 use klog_show::lanes::lanes_text;
 use klog_show::scene::Scene;
 use klog_trace::bounds::{Bounds, Budget, Elr, Unclean};
-use klog_trace::{Acks, Elections, Trace};
+use klog_trace::{Acks, Action, Elections, Trace, World as _};
 use levelwise::walks::Random;
 use tempfile::TempDir;
 
@@ -252,6 +253,36 @@ fn every_trace_of_an_earlier_release_is_told_alike_everywhere() {
     let files = traces_in(&folders, 20);
     assert_imported_as_explained(&files);
     assert_exported_as_imported(&files);
+}
+
+/// A running broker checks the leader epoch of each fetch, so such a step always reads a rule.
+fn assert_each_fetch_has_readings(files: &[PathBuf]) {
+    let mut fetches = 0;
+    for file in files {
+        let trace = Trace::parse(&fs::read_to_string(file).unwrap()).unwrap();
+        let navigator = navigator_for(&trace).unwrap();
+        let path = StepCode::path(&trace.steps);
+
+        for (step, before) in trace.steps.iter().zip(Scene::along(&trace)) {
+            if matches!(step.action, Action::DeliverFetch { to, .. } if before.view.is_up(to)) {
+                let readings = navigator.readings(&path[..step.step]);
+                assert!(!readings.is_empty(), "{}, step {}", file.display(), step.step);
+                fetches += 1;
+            }
+        }
+    }
+    assert!(fetches > files.len(), "{fetches} fetches");
+}
+
+#[test]
+fn the_rules_show_what_they_read_under_full_interleaving() {
+    assert_each_fetch_has_readings(&[root().join(UNDONE_LOSS)]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_rules_show_what_they_read_in_every_stored_trace() {
+    assert_each_fetch_has_readings(&current_traces());
 }
 
 #[test]

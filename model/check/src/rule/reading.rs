@@ -85,11 +85,14 @@ impl Tracer {
         };
         let lines: Vec<Arc<Line>> = Form::all().filter_map(traced).collect();
 
-        let protocol = protocol.clone().with_own("traced", move |rules| {
+        let mut protocol = protocol.clone().with_own("traced", move |rules| {
             for line in &lines {
                 (line.form.install)(rules, line);
             }
         });
+        // The lines must not count as changed rules. For those, full interleaving keeps stale
+        // messages that the path has dropped.
+        protocol.inherited.extend(protocol.fault_names().pop());
         Self { system: system.under(protocol), known: Vec::new() }
     }
 
@@ -112,8 +115,8 @@ impl Tracer {
         LOG.take().unwrap_or_default()
     }
 
-    /// Returns the state at the end of a path, encoded as a list of ids. After a wrong disk, the
-    /// traced lines may leave the path.
+    /// Returns the state at the end of a path, encoded as a list of ids, or `None` if the traced
+    /// lines do not allow the path.
     fn state_after(&mut self, path: &[Action]) -> Option<Vec<u32>> {
         let shared =
             self.known.iter().zip(path).take_while(|((known, _), action)| known == *action);

@@ -165,10 +165,11 @@ fn checks(checks: Checks) -> Value {
     })
 }
 
+/// Each variant holds a record, because `itf-py` reads no tuple or big integer there.
 fn grounds(grounds: Grounds) -> Value {
     match grounds {
-        Grounds::Committed(end) => variant("Committed", pair(end.into())),
-        Grounds::LogStart(start) => variant("LogStart", int(start)),
+        Grounds::Committed(end) => variant("Committed", json!({ "end": pair(end.into()) })),
+        Grounds::LogStart(start) => variant("LogStart", json!({ "start": int(start) })),
         Grounds::EmptyLog => variant("EmptyLog", json!({})),
     }
 }

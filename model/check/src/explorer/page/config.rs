@@ -88,7 +88,10 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
                     dl { @for (word, what) in text::words() { dt { (word) } dd { (what) } } }
                 }
             } @else {
-                p { (form::table_button(fields)) " This can take a minute." }
+                p.on-request {
+                    (form::table_button(fields))
+                    span.quiet { "This can take a minute." }
+                }
             }
         }
         @if is_one_topic && !evidence.is_void() {

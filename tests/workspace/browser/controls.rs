@@ -11,7 +11,7 @@ use klog_trace::bounds::Bounds;
 use serde_json::json;
 
 use crate::chromium::Chromium;
-use crate::playing::{HURRY, STEP, click};
+use crate::playing::{HURRY, STEP, click, follow};
 use crate::tasks::{read, type_rule};
 use crate::{Explorer, go, screenshot_path};
 
@@ -72,6 +72,16 @@ impl Tab {
              field.dispatchEvent(new Event('change', {{bubbles: true}})); }}",
             json!(text)
         )
+    }
+
+    /// Replaces the pasted file on the page of a configuration, and waits for the answer.
+    fn paste(&mut self, text: &str) {
+        if self.chromium.eval("document.querySelector('.paste').open") == false {
+            self.click(".paste summary");
+        }
+        self.chromium.eval("document.querySelector('#pasted textarea').select()");
+        self.chromium.call("Input.insertText", &json!({"text": text}));
+        follow(&mut self.chromium, "#pasted button");
     }
 
     fn look(&mut self, name: &str) {
@@ -403,5 +413,74 @@ fn every_step_of_a_long_path_and_every_enabled_step_can_be_reached() {
         tab.see(".next li:last-child button", "");
         tab.submit(".next li:last-child button");
         assert_eq!(tab.chromium.eval(STEP), 10);
+    }
+}
+
+#[test]
+fn the_advice_for_a_pasted_broker_makes_every_topic_safe() {
+    let explorer = Explorer::start();
+    let broker = "node.id=1\nlog.dirs=/data\nmin.insync.replicas=2\n";
+    let advised = "[...document.querySelectorAll('.config ol b')]\
+                   .map(action => action.innerText.match(/\\S+=\\S+/)[0]).join('\\n')";
+
+    for mut tab in Tab::on_each_screen(&explorer, "config?replication.factor=1") {
+        tab.paste(&format!("{broker}offsets.topic.replication.factor=1"));
+        tab.see(".answer h2", "Not safe");
+        tab.look("pasted-broker");
+
+        let settings = tab.chromium.text(advised);
+        assert_eq!(settings, "default.replication.factor=3\noffsets.topic.replication.factor=3");
+
+        tab.paste(&format!("{broker}{settings}"));
+        tab.see(".answer.safe h2", "Safe");
+        tab.look("pasted-advice");
+    }
+}
+
+#[test]
+fn the_form_keeps_the_release_of_a_pasted_file() {
+    let explorer = Explorer::start();
+    let form = "form:not(#pasted)[action=\"/config\"]";
+    let version = format!("{form} [name=protocol]");
+
+    for mut tab in Tab::on_each_screen(&explorer, "config?replication.factor=1") {
+        for release in ["3.9.1", "4.0.0"] {
+            tab.paste(&format!("kind: Kafka\nspec: {{kafka: {{version: {release}}}}}"));
+
+            // The form takes the place of the pasted file.
+            tab.click(".paste summary");
+            tab.scroll_to(&version);
+            tab.see(&version, release);
+            let chosen = format!("document.querySelector('{version}').value");
+            assert_eq!(tab.chromium.text(&chosen), release);
+            tab.look("pasted-release");
+
+            follow(&mut tab.chromium, &format!("{form} button"));
+            tab.see(".config .quiet", &format!("under {release}"));
+        }
+    }
+}
+
+#[test]
+fn a_pasted_file_gets_its_answer_first_and_its_table_on_request() {
+    let explorer = Explorer::start();
+    for mut tab in Tab::on_each_screen(&explorer, "config?replication.factor=1") {
+        tab.paste("replication.factor=2\nmin.insync.replicas=1\nacks=1");
+        tab.see(".answer h2", "Not safe");
+        tab.look("pasted-answer");
+
+        assert_eq!(tab.chromium.eval("document.querySelectorAll('.failures').length"), 0);
+        let text = tab.chromium.text("document.querySelector('.config section').innerText");
+        // Only Kafka's own tool may be named with flags.
+        let text = text.replace("kafka-configs --describe --all --entity-type brokers", "");
+        assert!(!text.contains("--"), "the page names a flag: {text}");
+
+        // A single failure keeps the table's search short.
+        tab.chromium.eval("document.querySelector('#pasted [name=failures]').value = '1'");
+        follow(&mut tab.chromium, "[name=table]");
+        tab.scroll_to(".failures a");
+        tab.see(".failures a", "▶");
+        tab.read(".failures", "LOST");
+        tab.look("pasted-table");
     }
 }

@@ -25,7 +25,7 @@ impl Ending {
         if let Some(worst) = history.incidents().into_iter().next() {
             return Self::Bad(Account::of(&view, &history, worst));
         }
-        if let Some(ending) = Self::without_copy(&view) {
+        if let Some(ending) = Self::without_copy(&view, &history) {
             return ending;
         }
         if trace.header.verdict == "violated" {
@@ -36,8 +36,8 @@ impl Ending {
 
     /// The ending of a path after which no log has a committed record, although no leader has
     /// lacked it yet.
-    pub fn without_copy(view: &ClusterView) -> Option<Self> {
-        without_copy(view, &History::default()).map(|alarm| Self::stated(capitalized(&alarm)))
+    pub fn without_copy(view: &ClusterView, history: &History) -> Option<Self> {
+        without_copy(view, history).map(|alarm| Self::stated(capitalized(&alarm)))
     }
 
     fn stated(headline: String) -> Self {

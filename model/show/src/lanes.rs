@@ -17,12 +17,12 @@ use crate::history::History;
 use crate::incident::Incident;
 use crate::text::session;
 
-/// Formats every node's state as plain text.
-pub fn lanes_text(cluster: &ClusterView) -> String {
-    text_after(cluster, &History::default(), None)
+/// Formats every node's state as plain text. The history tells which records were deleted.
+pub fn lanes_text(cluster: &ClusterView, history: &History) -> String {
+    text_after(cluster, history, None)
 }
 
-/// As [`lanes_text`], for a state that was reached on a path with this history and incident.
+/// As [`lanes_text`], for a state that was reached on a path with this incident.
 pub(crate) fn text_after(
     cluster: &ClusterView,
     history: &History,
@@ -463,7 +463,7 @@ mod tests {
     fn a_lost_record_is_marked_at_its_offset() {
         let trace = read("diverge/kip101-scenario-1.jsonl");
         let states = states(&trace);
-        let plain = lanes_text(&states[states.len() - 1]);
+        let plain = lanes_text(&states[states.len() - 1], &History::default());
         let lost = "b2: leads e1, up\n  0: nothing ✗ no 1, committed here\n  HW 0, LEO 0\n";
         assert!(plain.contains(lost), "{plain}");
         assert!(plain.starts_with("✗ value 1 was committed at offset 0 and the current leader b2"));

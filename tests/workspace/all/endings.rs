@@ -182,7 +182,8 @@ fn assert_imported_as_explained(files: &[PathBuf]) {
         let recorded = Scene::along(&trace).last().unwrap();
 
         let explained = run("check", &["explain", "--verbose", "--max-states=1", name]).out;
-        assert!(explained.contains(&lanes_text(&recorded.view)), "{name}: {explained}");
+        let last_state = lanes_text(&recorded.view, &recorded.history);
+        assert!(explained.contains(&last_state), "{name}: {explained}");
 
         let page = imported(&explorer, &text);
         let steps = trace.steps.len();

@@ -59,7 +59,7 @@ impl Conclusion {
             .and_then(|violated| replay.as_searched(violated))
             .or_else(|| Self::of_incidents(navigator, path, &history.incidents()))
             .or_else(|| replay.violation())
-            .or_else(|| Ending::without_copy(view).map(Self::from))
+            .or_else(|| Ending::without_copy(view, history).map(Self::from))
             .or_else(|| replay.stall_of_gap())
             .unwrap_or_else(|| replay.doubt(violated).map_or(Ending::Good, Ending::Open).into())
     }

@@ -79,7 +79,8 @@ pub fn compare(command: &Compare) -> CommandResult {
 
     if command.verbose {
         for (name, side) in names.iter().zip(&comparison.sides) {
-            let _ = write!(text, "\nat the end under {name}:\n{}", lanes_text(&side.scene.view));
+            let state = lanes_text(&side.scene.view, &side.scene.history);
+            let _ = write!(text, "\nat the end under {name}:\n{state}");
         }
     }
     Ok((exit::OK, text))

@@ -145,7 +145,8 @@ pub fn steps(narration: &Narration, verbose: bool) -> String {
     let mut parts = vec![table(narration, table_width())];
     if verbose {
         parts.push(klog_show::text::steps(narration));
-        parts.push(lanes_text(&narration.end().view));
+        let end = narration.end();
+        parts.push(lanes_text(&end.view, &end.history));
     }
     parts.join("\n")
 }

@@ -586,7 +586,7 @@ pub fn departure(navigator: &dyn Navigator, trace: &Trace) -> Option<String> {
     let path = StepCode::path(&trace.steps);
     // The traces of earlier releases lack some newer fields, so compare what a page shows.
     let is_same = |(recorded, replayed): (Scene, ClusterView)| {
-        lanes_text(&recorded.view) == lanes_text(&replayed)
+        lanes_text(&recorded.view, &recorded.history) == lanes_text(&replayed, &recorded.history)
     };
     let differing =
         Scene::along(trace).zip(navigator.states(&path)).position(|pair| !is_same(pair));

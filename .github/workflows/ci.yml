@@ -17,6 +17,6 @@ jobs:
         with:
           persist-credentials: false
       # A newer clippy has more lints.
-      - run: rustup default 1.95.0
+      - run: rustup default 1.100.1
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run

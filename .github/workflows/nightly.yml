@@ -33,5 +33,5 @@ jobs:
           # The upgrades build earlier releases.
           fetch-depth: 0
           persist-credentials: false
-      - run: rustup default 1.95.0
+      - run: rustup default 1.100.1
       - run: .ci/run ${{ matrix.stages }}

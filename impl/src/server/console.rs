@@ -46,7 +46,7 @@ impl Console {
     pub fn say(&self, line: &str) -> bool {
         let line = format!("{line}\n");
         let add = |queued: usize| (queued < QUEUED_BYTES).then_some(queued + line.len());
-        let has_room = self.queued_bytes.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add);
+        let has_room = self.queued_bytes.try_update(Ordering::SeqCst, Ordering::SeqCst, add);
         has_room.is_ok() && self.lines.send(line).is_ok()
     }
 

@@ -34,7 +34,7 @@ impl Charge {
     /// Reserves `bytes`. Returns `None` if the total would exceed `limit`.
     pub fn take(queued: &Arc<AtomicUsize>, bytes: usize, limit: usize) -> Option<Self> {
         let add = |before: usize| Some(before + bytes).filter(|sum| *sum <= limit);
-        queued.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        queued.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         Some(Self { bytes, queued: queued.clone() })
     }
 }

@@ -404,7 +404,7 @@ pub struct Walk<'a> {
 #[derive(Debug, Default)]
 pub struct WalkOutput<'a> {
     /// Messages newly sent, in order, including those that will never be delivered.
-    pub sent: SmallVec<[&'a Envelope; 4]>,
+    pub sent: SmallVec<&'a Envelope, 4>,
     /// Produce responses to clients.
     pub answers: Vec<ClientResponse>,
 }

@@ -112,7 +112,7 @@ impl<'a> Judge<'a> {
 }
 
 pub fn built_in_finding(world: &World<'_>, state: &State) -> Option<Finding> {
-    let mut views = SmallVec::<[&View; MOST_BROKERS]>::new();
+    let mut views = SmallVec::<&View, MOST_BROKERS>::new();
     for id in world.ids() {
         let broker = world.broker(state, id);
         if let Some(how) = &broker.death {

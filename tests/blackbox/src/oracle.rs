@@ -54,7 +54,7 @@ pub fn shape_of(body: &Value) -> u64 {
 /// An [`Output`] whose messages are the inputs of their receivers.
 #[derive(Default, PartialEq, Hash)]
 pub struct Deeds {
-    pub send: SmallVec<[(Node, u32); 4]>,
+    pub send: SmallVec<(Node, u32), 4>,
     pub ack: Vec<Ack>,
     pub propose: Option<Proposal>,
 }
@@ -85,7 +85,7 @@ pub struct Oracle {
     pub inputs: Interner<Given>,
     pub deeds: Interner<Deeds>,
     /// Number 0 is the empty queue.
-    pub queues: Interner<SmallVec<[u32; 4]>>,
+    pub queues: Interner<SmallVec<u32, 4>>,
     /// Number 0 is the empty set.
     pub acks: Interner<Vec<Ack>>,
     interview: Mutex<Interview>,

@@ -266,7 +266,7 @@ impl<'a> Walker<'a> {
 
 /// Describes each broker and the whole cluster coarsely, without ids and epochs. This only guides
 /// the walks, so leaving something out costs time, and never makes a verdict wrong.
-fn situations(world: &World<'_>, state: &State) -> SmallVec<[u64; MOST_BROKERS + 1]> {
+fn situations(world: &World<'_>, state: &State) -> SmallVec<u64, { MOST_BROKERS + 1 }> {
     let mut hashes = SmallVec::new();
     let mut cluster = 0_u64;
     for id in world.ids() {

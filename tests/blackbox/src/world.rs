@@ -83,7 +83,7 @@ pub struct World<'a> {
     /// If this is set, it collects each question that a step asks, with its answer.
     pub transcript: Option<Vec<(u32, u32, Effect)>>,
     /// Each known input with its effect, ascending, by the number of the broker's state.
-    effects: Vec<SmallVec<[(u32, Effect); 4]>>,
+    effects: Vec<SmallVec<(u32, Effect), 4>>,
     /// A queue with an input added.
     added: FxHashMap<(u32, u32), u32>,
     /// A queue without the inputs from one place to another.

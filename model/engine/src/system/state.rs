@@ -69,10 +69,10 @@ impl<'a, M> MessageRef<'a, M> {
 /// ([`System::words`]) and the messages in flight.
 pub struct State<'a, S: System> {
     store: &'a Store<S>,
-    locals: SmallVec<[&'a Entry<Box<S::Local>>; 8]>,
+    locals: SmallVec<&'a Entry<Box<S::Local>>, 8>,
     world: &'a Entry<S::World>,
-    words: SmallVec<[u32; 6]>,
-    in_flight: SmallVec<[MessageRef<'a, S::Message>; 24]>,
+    words: SmallVec<u32, 6>,
+    in_flight: SmallVec<MessageRef<'a, S::Message>, 24>,
     /// The sum of the components' hashes, from which the fingerprint is derived.
     pub(super) sum: u64,
     /// Whether the state was modified since it was copied.
@@ -83,10 +83,10 @@ impl<S: System> Clone for State<'_, S> {
     fn clone(&self) -> Self {
         Self {
             store: self.store,
-            locals: SmallVec::from_slice(&self.locals),
+            locals: SmallVec::from(self.locals.as_slice()),
             world: self.world,
-            words: SmallVec::from_slice(&self.words),
-            in_flight: SmallVec::from_slice(&self.in_flight),
+            words: SmallVec::from(self.words.as_slice()),
+            in_flight: SmallVec::from(self.in_flight.as_slice()),
             sum: self.sum,
             changed: false,
         }
@@ -98,7 +98,7 @@ impl<S: System> Clone for State<'_, S> {
         self.locals.copy_from_slice(&other.locals);
         self.words.copy_from_slice(&other.words);
         self.in_flight.clear();
-        self.in_flight.extend_from_slice(&other.in_flight);
+        self.in_flight.extend(&other.in_flight);
         self.world = other.world;
         self.sum = other.sum;
         self.changed = false;
@@ -176,7 +176,7 @@ impl<'a, S: System> State<'a, S> {
             store,
             locals: locals.map(|(store, number)| store.get(*number)).collect(),
             world: store.worlds.get(*world),
-            words: SmallVec::from_slice(words),
+            words: SmallVec::from(words),
             in_flight: in_flight
                 .iter()
                 .map(|number| MessageRef(store.messages.get(*number)))

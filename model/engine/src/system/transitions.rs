@@ -610,9 +610,9 @@ pub(super) struct StepRecord {
     /// The index of the removed message.
     pub removed: Option<usize>,
     /// The numbers of messages that were put in flight.
-    pub sends: SmallVec<[u32; 4]>,
+    pub sends: SmallVec<u32, 4>,
     /// The keys passed to [`Step::change_world`].
-    pub worlds: SmallVec<[u64; 4]>,
+    pub worlds: SmallVec<u64, 4>,
     /// Whether the step made a change that cannot be cached as a `Delta`.
     pub uncacheable: bool,
 }

@@ -47,7 +47,7 @@ pub enum Pace {
 }
 
 /// The channels that a walk holds back.
-pub type Held<A> = SmallVec<[A; 8]>;
+pub type Held<A> = SmallVec<A, 8>;
 
 /// A held channel is released once in this many steps, or when nothing else can happen.
 const RELEASE: usize = 14;
@@ -71,7 +71,7 @@ pub struct Chooser<A, F> {
 /// What a stretch of steps is like. Each number says once in how many steps something happens.
 struct Mood<F> {
     /// The kinds of failure that can happen.
-    kinds: SmallVec<[F; 4]>,
+    kinds: SmallVec<F, 4>,
     fails: usize,
     writes: usize,
     /// How seldom a delivery is held back. Other actions are held a third as often.

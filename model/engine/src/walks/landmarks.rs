@@ -99,7 +99,7 @@ impl<L> Landmarks<L> {
     /// Picks one of this many of the cheapest levels, and a landmark there that is little worn.
     pub fn pick_among(&mut self, most: usize, random: &mut Random) -> &L {
         let levels = self.levels.iter().filter(|level| !level.is_empty()).take(most);
-        let level = random.pick(&levels.collect::<SmallVec<[_; 16]>>());
+        let level = random.pick(&levels.collect::<SmallVec<_, 16>>());
 
         let contenders = (0..CONTENDERS).map(|_| random.pick(level));
         let rarest = contenders.min_by_key(|number| self.situations[*number].wear);

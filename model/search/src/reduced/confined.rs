@@ -121,8 +121,8 @@ impl<'a> Confined<'a> {
         word: u32,
         orders: Orders,
         action: Action,
-    ) -> SmallVec<[(u32, Orders); 4]> {
-        let mut next_words = SmallVec::<[(u32, Orders); 4]>::new();
+    ) -> SmallVec<(u32, Orders), 4> {
+        let mut next_words = SmallVec::<(u32, Orders), 4>::new();
         // Asks the automaton under one order, and takes its answer for all orders in `covered`.
         let mut ask = |order: Order, covered: Orders| {
             // The automaton names a broker by its place in the order, so translate to the id.

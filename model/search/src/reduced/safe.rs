@@ -182,7 +182,7 @@ struct EndedEpoch {
 /// The brokers that can still act as leader, once no running leader can be deposed.
 struct Ending {
     /// The epochs of the deposed leaders, newest first.
-    deposed: SmallVec<[EndedEpoch; 4]>,
+    deposed: SmallVec<EndedEpoch, 4>,
     /// The brokers that may win the final election. Only one of them will ever be the current
     /// leader.
     last_leaders: Set,
@@ -197,7 +197,7 @@ impl Ending {
     /// ISRs have in common.
     fn of(state: &State<'_>, keepers: Set, promise: Promise) -> Self {
         let image = &state.controller().image;
-        let mut deposed = SmallVec::<[EndedEpoch; 4]>::new();
+        let mut deposed = SmallVec::<EndedEpoch, 4>::new();
         let mut oldest_epochs = [image.leader_epoch; NODES];
         // Notes an ISR that a leader has or may get. The current epoch is left out.
         let mut note_isr = |leader: Node, epoch: u8, isr: &[Node]| {

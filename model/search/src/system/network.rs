@@ -272,10 +272,10 @@ pub fn take<'a, S: Networked>(
 pub fn take_all<S: Networked>(
     step: &mut Step<'_, '_, S>,
     selected: impl Fn(&State<'_, S>, Flight<'_, S::Message>) -> bool,
-) -> SmallVec<[u32; 4]> {
+) -> SmallVec<u32, 4> {
     let flights = step.state.in_flight().iter().enumerate();
     let chosen = flights.filter(|(_, flight)| selected(step.state, **flight));
-    let indices: SmallVec<[usize; 4]> = chosen.map(|(index, _)| index).collect();
+    let indices: SmallVec<usize, 4> = chosen.map(|(index, _)| index).collect();
 
     // Each removal moves the later items up by one.
     let indices = indices.into_iter().enumerate().map(|(removed, index)| index - removed);
@@ -316,7 +316,7 @@ pub fn replace_all<S: Networked>(
     selected: impl Fn(Flight<'_, S::Message>) -> bool,
     make: impl Fn(&S::Message) -> S::Message,
 ) {
-    let mut taken = SmallVec::<[u32; 8]>::new();
+    let mut taken = SmallVec::<u32, 8>::new();
     step.retain(|flight| {
         let removed = selected(flight);
         if removed {

@@ -124,16 +124,16 @@ impl LocalEvent {
 #[derive(Clone, Debug, Default)]
 pub struct StepOutput {
     /// Messages newly sent, in order.
-    pub sent: SmallVec<[u32; 4]>,
+    pub sent: SmallVec<u32, 4>,
     /// Produce responses to clients.
     pub answers: Vec<ClientResponse>,
     /// Stale messages that were dropped, since no node would act on them.
-    pub discarded: SmallVec<[u32; 4]>,
+    pub discarded: SmallVec<u32, 4>,
     /// The follower whose fetch response was delivered within this step, because the response
     /// caused nothing but the next fetch.
     pub idle: Option<Node>,
     /// The brokers for which the published metadata record was queued.
-    pub published_to: SmallVec<[Node; 4]>,
+    pub published_to: SmallVec<Node, 4>,
     /// The delivered request came over a broken connection.
     pub(super) response_lost: bool,
     /// An actor would have reacted differently under the correct rules.
@@ -875,7 +875,7 @@ impl System for Partition {
             return self.violations_in_step(open, step);
         }
         let envelope = |number: &u32| &step.message(*number).message().expect("sent").envelope;
-        let sent: SmallVec<[&Envelope; 4]> = step.told.sent.iter().map(envelope).collect();
+        let sent: SmallVec<&Envelope, 4> = step.told.sent.iter().map(envelope).collect();
         let views = [&self.view(step.before), &self.view(step.state)];
         let seen = Transition::new(views, &action, &sent, &step.told.answers);
         self.hits(open, |goal| matches!(goal, Goal::Witness(witness) if witness.occurs_in(&seen)))

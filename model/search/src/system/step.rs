@@ -8,7 +8,7 @@ use klog_model::node::{Event, LastImage};
 use klog_trace::action::{CONTROLLER, Connection, Node};
 use klog_trace::message::Kind;
 use klog_trace::{Action, Ghost, Image, World as _};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::budgets::Budgets;
 use super::network::{self, QueueItem};
@@ -70,7 +70,7 @@ impl Partition {
     }
 
     /// The events of an action that carries no message, each with the node that it reaches.
-    pub(crate) fn events(&self, image: &Image, action: Action) -> SmallVec<[(Node, Event); 2]> {
+    pub(crate) fn events(&self, image: &Image, action: Action) -> SmallVec<(Node, Event), 2> {
         let everywhere = |event: Event| (1..=self.bounds.brokers).map(move |n| (n, event.clone()));
         // Only a controller with a history, which the safeguards against wrong disks add, must
         // permit a deletion. `deletable` is the offset up to which it has done so, and `None`
@@ -82,11 +82,11 @@ impl Partition {
             // The controller's permission and the deletion are one step (rule W2). A permission
             // that its leader does not use only excuses more.
             Action::DeleteRecords { to, .. } if !is_deletable(to) => {
-                smallvec![(CONTROLLER, Event::AllowDeletion { below: to }), event_of(action)]
+                SmallVec::from([(CONTROLLER, Event::AllowDeletion { below: to }), event_of(action)])
             }
             // Rule BR1: a rejected registration changes nothing, and the broker retries.
             Action::Restart { broker } if !self.may_restart(image, broker) => SmallVec::new(),
-            _ => smallvec![event_of(action)],
+            _ => SmallVec::from([event_of(action)]),
         }
     }
 

@@ -19,7 +19,7 @@ use crate::system::network;
 use crate::system::state::{State, StateExt as _};
 
 /// Hashes the situation of each broker, and that of the whole cluster.
-pub fn situations(state: &State<'_>, brokers: Node) -> SmallVec<[u64; 6]> {
+pub fn situations(state: &State<'_>, brokers: Node) -> SmallVec<u64, 6> {
     let message_oddities = message_oddities(state);
     let mut hashes = SmallVec::new();
     let mut cluster = u64::from(state.ghost().committed.is_empty());
@@ -222,9 +222,9 @@ enum Oddity {
 }
 
 /// Returns for each node a bit for each [`Oddity`] of its messages.
-fn message_oddities(state: &State<'_>) -> SmallVec<[u16; 8]> {
+fn message_oddities(state: &State<'_>) -> SmallVec<u16, 8> {
     let leader_epoch = state.controller().image.leader_epoch;
-    let mut oddities = SmallVec::from_elem(0, state.actors());
+    let mut oddities = smallvec::from_elem(0, state.actors());
 
     for flight in network::messages(state) {
         let Envelope { from, to, ref message } = flight.envelope;

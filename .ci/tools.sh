@@ -38,7 +38,7 @@ need() {
   for name; do
     has "$name" && continue
     case $name in
-      javac) missing+=(default-jdk-headless) ;;
+      javac) missing+=(openjdk-25-jdk-headless) ;;
       mvn) missing+=(maven) ;;
       ps) missing+=(procps) ;;
       *) missing+=("$name") ;;

@@ -18,5 +18,9 @@ jobs:
           persist-credentials: false
       # A newer clippy has more lints.
       - run: rustup default 1.100.1
+      - uses: actions/setup-python@v6
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run

@@ -34,4 +34,15 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: rustup default 1.100.1
+      - uses: actions/setup-python@v6
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: 3.10.3
       - run: .ci/run ${{ matrix.stages }}

@@ -20,6 +20,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: rustup default 1.100.1
       - run: cargo run --locked --bin check -- site target/site
       - uses: actions/upload-pages-artifact@v5
         with:

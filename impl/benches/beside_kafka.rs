@@ -1,7 +1,7 @@
 //! Benchmarks klog against stock Apache Kafka, with three brokers each:
 //! `cargo bench -p klog --bench beside_kafka`.
 //!
-//! It needs Linux, a JDK 17, Maven and 5 GB of memory. `klog.bench` in `tests/java` takes the
+//! It needs Linux, JDK 25, Maven and 5 GB of memory. `klog.bench` in `tests/java` takes the
 //! measurements, and prints its method below the table. `-- --help` shows how to run a subset.
 //! `-- --outage` shows what each system keeps when all brokers are killed and one disk is replaced.
 //! `-- --parts expiry` also needs `cc`, for a library that slows flushes down.

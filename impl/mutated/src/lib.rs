@@ -15,6 +15,9 @@
     reason = "generated from the sources of `klog`, which are linted there"
 )]
 
+// Only the build script needs this dependency, for the path of its sources.
+use klog as _;
+
 pub mod mutant;
 
 mod klog_core {

@@ -93,7 +93,7 @@ Examples:
   conform kafka lose X1  make stock brokers lose an acknowledged record
   conform kafka replay   replay the committed traces on Kafka's own classes
 
-These need JDK 17 or newer, Maven (which downloads Kafka), and the checkout that this program was
+These need JDK 25, Maven 3.10 (which downloads Kafka), and the checkout that this program was
 built from.
 
 Exit codes:

@@ -181,12 +181,11 @@ public final class Driver {
     produce.addBucketsReq().setBucketId(0).setRecordsBytesView(batch.build());
     gateway(broker, TabletServerGateway.class)
         .produceLog(produce)
-        .thenAccept(
-            response -> {
-              if (!response.getBucketsRespAt(0).hasErrorCode()) {
-                acknowledged.add(value);
-              }
-            });
+        .thenAccept(response -> {
+          if (!response.getBucketsRespAt(0).hasErrorCode()) {
+            acknowledged.add(value);
+          }
+        });
   }
 
   /** A response has the records of one segment, and each record has an offset of its own. */

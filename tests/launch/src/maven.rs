@@ -5,8 +5,7 @@ use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-pub(crate) const INSTALL: &str = "install a JDK, 17 or newer, and Maven \
-                                  (Debian, Ubuntu: apt install default-jdk-headless maven)";
+pub(crate) const INSTALL: &str = "install a JDK, 25 or newer, and Maven 3.10";
 
 /// Creates a folder, and locks it against other runs until the file is dropped.
 pub fn lock(folder: &Path) -> io::Result<File> {

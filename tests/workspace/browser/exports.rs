@@ -50,7 +50,7 @@ fn pipe(command: &mut Command, input: &str) -> String {
 
 #[test]
 fn mermaid_reads_each_step() {
-    let mermaid = from_npm(&target(), "mermaid", "12.4.1", "dist/mermaid.min.js");
+    let mermaid = from_npm(&target(), "mermaid", "13.0.0", "dist/mermaid.min.js");
     let mut chromium = Chromium::start();
     chromium.open("about:blank");
     chromium.eval(&format!("{mermaid};0"));

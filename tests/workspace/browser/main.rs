@@ -217,7 +217,7 @@ fn axe_finds_nothing_serious() {
 
 /// Checks that axe, an accessibility checker, finds no serious flaw in the open page.
 fn assert_accessible(chromium: &mut Chromium, context: &str) {
-    let axe = packages::from_npm(&target(), "axe-core", "4.14.1", "axe.min.js");
+    let axe = packages::from_npm(&target(), "axe-core", "4.14.2", "axe.min.js");
     chromium.eval(&format!("if (!window.axe) {{ {axe} }}; 0"));
 
     let found = chromium.eval(

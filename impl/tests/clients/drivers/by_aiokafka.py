@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Coroutine
 from threading import Thread
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
@@ -14,11 +14,9 @@ from driver import KEYWORDS, Read, Record, encoded, read, serve
 
 LOOP = asyncio.new_event_loop()
 Thread(target=LOOP.run_forever, daemon=True).start()
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
-def blocking(call: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, T]:
+def blocking[**P, T](call: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, T]:
     return lambda *args, **kw: asyncio.run_coroutine_threadsafe(call(*args, **kw), LOOP).result()
 
 
@@ -49,7 +47,7 @@ class Aiokafka:
     async def describe(self, topic: str) -> list[tuple[int, int]]:
         try:
             [found] = await self.admin.describe_topics([topic])
-        except (KafkaConnectionError, NodeNotReadyError):
+        except KafkaConnectionError, NodeNotReadyError:
             # The admin client picks any known broker, even a dead one, and does not retry.
             return []
         return [(it["leader"], len(it["isr"])) for it in found["partitions"]]

@@ -28,11 +28,11 @@ record Idle(Brokers brokers, int partitions, int records) {
 
   static String method() {
     return """
-        The cost of a record, alone or beside idle partitions, is the brokers' CPU time for records
-        that are sent one by one to one partition, after as many that warm up. The time for the new
-        partitions runs from the request that creates their topic to the last acknowledgement, and
-        is cut off after %d s.
-        """
+    The cost of a record, alone or beside idle partitions, is the brokers' CPU time for records
+    that are sent one by one to one partition, after as many that warm up. The time for the new
+    partitions runs from the request that creates their topic to the last acknowledgement, and
+    is cut off after %d s.
+    """
         .formatted(PATIENCE_SECONDS);
   }
 

@@ -16,7 +16,14 @@ record SlowFlushes(Path tally) {
     }
     String library = brokers.sharedFile("slow_flushes.so").toString();
     String[] command = {
-      "cc", "-shared", "-fPIC", "-DDELAY_MS=" + DELAY_MS, "-o", library, source.toString()
+      "cc",
+      "-std=gnu23",
+      "-shared",
+      "-fPIC",
+      "-DDELAY_MS=" + DELAY_MS,
+      "-o",
+      library,
+      source.toString()
     };
     if (new ProcessBuilder(command).inheritIO().start().waitFor() != 0) {
       throw new IOException("cc could not compile " + source);

@@ -39,16 +39,15 @@ final class Table {
     System.out.print("| measure | Kafka | klog | klog is better by |");
     System.out.println(hasBefore ? " before | klog is better by |" : "");
     System.out.println("|---|--:|--:|--:|" + (hasBefore ? "--:|--:|" : ""));
-    rows.forEach(
-        (row, figures) -> {
-          List<Double> kafka = sorted(figures, "Kafka");
-          List<Double> klog = sorted(figures, "klog");
-          List<Double> before = sorted(figures, BEFORE);
-          System.out.printf(
-              "| %s | %s | %s | %s |", row, cell(kafka), cell(klog), betterBy(row, klog, kafka));
-          String more = " %s | %s |".formatted(cell(before), betterBy(row, klog, before));
-          System.out.println(hasBefore ? more : "");
-        });
+    rows.forEach((row, figures) -> {
+      List<Double> kafka = sorted(figures, "Kafka");
+      List<Double> klog = sorted(figures, "klog");
+      List<Double> before = sorted(figures, BEFORE);
+      System.out.printf(
+          "| %s | %s | %s | %s |", row, cell(kafka), cell(klog), betterBy(row, klog, kafka));
+      String more = " %s | %s |".formatted(cell(before), betterBy(row, klog, before));
+      System.out.println(hasBefore ? more : "");
+    });
   }
 
   private static List<Double> sorted(Map<String, List<Double>> figures, String system) {

@@ -17,11 +17,9 @@ final class Defaults {
 
   private static Map<String, String> of(Map<String, ConfigDef.ConfigKey> keys) {
     Map<String, String> all = new TreeMap<>();
-    keys.forEach(
-        (name, it) ->
-            all.put(
-                name,
-                it.hasDefault() ? ConfigDef.convertToString(it.defaultValue, it.type) : null));
+    keys.forEach((name, it) ->
+        all.put(
+            name, it.hasDefault() ? ConfigDef.convertToString(it.defaultValue, it.type) : null));
     return all;
   }
 }

@@ -85,13 +85,12 @@ public final class Node {
     config.put("controller.quorum.voters", controller.id + "@" + quorum);
     config.put("log.dirs", file("-data").toString());
     settings.forEach((name, value) -> config.put(name, value.toString()));
-    janitor.guard(
-        () -> {
-          try (OutputStream out = Files.newOutputStream(file(".properties"))) {
-            config.store(out, null);
-          }
-          return Files.writeString(file(".log"), "");
-        });
+    janitor.guard(() -> {
+      try (OutputStream out = Files.newOutputStream(file(".properties"))) {
+        config.store(out, null);
+      }
+      return Files.writeString(file(".log"), "");
+    });
   }
 
   /** Formats the configured storage, as {@code kafka-storage.sh} does. */

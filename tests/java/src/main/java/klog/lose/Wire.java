@@ -41,11 +41,10 @@ public final class Wire {
       while (true) {
         Link link = new Link(node, relay.accept(), holds);
         links.add(link);
-        inBackground(
-            () -> {
-              link.run(port);
-              links.remove(link);
-            });
+        inBackground(() -> {
+          link.run(port);
+          links.remove(link);
+        });
       }
     } catch (IOException e) {
       System.err.println("error: the relay for " + node + " has failed: " + e);

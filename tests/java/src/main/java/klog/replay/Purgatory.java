@@ -72,12 +72,11 @@ final class Purgatory extends DelayedOperationPurgatory<DelayedProduce> {
   /** Times out the produces that the high watermark has not passed. */
   void expire() {
     long highWatermark = partition.get().localLogOrException().highWatermark();
-    produces.forEach(
-        (produce, waiting) -> {
-          if (waiting.offset() >= highWatermark) {
-            produce.run();
-          }
-        });
+    produces.forEach((produce, waiting) -> {
+      if (waiting.offset() >= highWatermark) {
+        produce.run();
+      }
+    });
   }
 
   List<Waiting> waiting() {

@@ -39,11 +39,10 @@ public final class Replay {
     Path disks = Files.createTempDirectory(Path.of(arguments[0]), "klog-kafka-");
     Runtime.getRuntime()
         .addShutdownHook(
-            new Thread(
-                () -> {
-                  WRITING.lock();
-                  Disk.remove(disks);
-                }));
+            new Thread(() -> {
+              WRITING.lock();
+              Disk.remove(disks);
+            }));
     System.out.println(JSON.writeValueAsString(Map.of("release", AppInfoParser.getVersion())));
     BufferedReader scripts =
         new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));

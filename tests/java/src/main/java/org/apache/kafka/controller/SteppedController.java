@@ -146,15 +146,14 @@ public final class SteppedController {
                 .setName("PLAINTEXT")
                 .setHost("localhost")
                 .setPort(1));
-    FEATURES.forEach(
-        (name, range) ->
-            request
-                .features()
-                .add(
-                    new BrokerRegistrationRequestData.Feature()
-                        .setName(name)
-                        .setMinSupportedVersion(range.min())
-                        .setMaxSupportedVersion(range.max())));
+    FEATURES.forEach((name, range) ->
+        request
+            .features()
+            .add(
+                new BrokerRegistrationRequestData.Feature()
+                    .setName(name)
+                    .setMinSupportedVersion(range.min())
+                    .setMaxSupportedVersion(range.max())));
     return commit(
             cluster.registerBroker(
                 request, epoch, features.finalizedFeatures(Long.MAX_VALUE), true))

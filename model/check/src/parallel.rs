@@ -3,15 +3,22 @@
 use std::num::NonZero;
 use std::thread::available_parallelism;
 
+use klog_search::memory;
 use rayon::ThreadPoolBuilder;
 use rayon::prelude::*;
 
-/// Returns the requested number of threads, or one per core.
+/// Each thread has a stack, a heap and caches of its own. So a limited address space gets one more
+/// thread for this much of a search's allowance.
+const MEMORY_OF_A_THREAD: u64 = 128 << 20;
+
+/// Returns the requested number of threads, or one per core, as far as they fit in memory.
 pub fn threads(requested: Option<u16>) -> usize {
-    match requested {
+    let wanted = match requested {
         Some(count) => usize::from(count),
         None => available_parallelism().map_or(1, NonZero::get),
-    }
+    };
+    let fitting = memory::allowance().map(|bytes| 1 + (bytes / MEMORY_OF_A_THREAD) as usize);
+    wanted.min(fitting.unwrap_or(wanted))
 }
 
 /// Runs `work` on each index, starting them in the given order, on threads called `name`. Returns

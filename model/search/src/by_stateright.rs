@@ -16,6 +16,7 @@ use levelwise::system::System as _;
 use stateright::{Checker, Model, Path};
 
 use super::{Goal, Limits, SearchResult, Statistics, Target, number, safety_goals};
+use crate::memory::rss_bytes;
 use crate::system::System;
 use crate::system::state::{State, StateExt as _};
 
@@ -166,6 +167,13 @@ impl Search {
         path
     }
 
+    /// Whether the search must end at once. Stateright cannot be stopped, and goes through its
+    /// whole queue, so each state in it must then cost next to nothing.
+    fn is_abandoned(&self) -> bool {
+        let bound = self.counters.stopped_by.get();
+        matches!(bound, Some(Bound::Interruption | Bound::Time | Bound::Memory))
+    }
+
     fn count_outside_claim(&self, state: &State<'_>) {
         if state.ghost().outside_claim() {
             self.counters.outside_claim.fetch_add(1, Relaxed);
@@ -219,6 +227,8 @@ impl Limits {
             Some(Bound::States)
         } else if read_clock && self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             Some(Bound::Time)
+        } else if read_clock && self.memory.is_some_and(|limit| rss_bytes() > limit) {
+            Some(Bound::Memory)
         } else {
             None
         }
@@ -234,7 +244,9 @@ impl Model for Search {
     }
 
     fn actions(&self, row: &Row, actions: &mut Vec<Action>) {
-        self.system.enabled(&self.state(row), actions);
+        if !self.is_abandoned() {
+            self.system.enabled(&self.state(row), actions);
+        }
     }
 
     fn next_state(&self, before: &Row, action: Action) -> Option<Row> {
@@ -256,14 +268,19 @@ impl Model for Search {
             None | Some(Goal::Lose(_)) => {
                 // This property never holds, so stateright visits every state and calls it on each.
                 stateright::Property::sometimes("explored", |search, row| {
-                    let row = search.state(row);
-                    search.count_outside_claim(&row);
-                    search.note_hits(&row);
+                    if !search.is_abandoned() {
+                        let row = search.state(row);
+                        search.count_outside_claim(&row);
+                        search.note_hits(&row);
+                    }
                     false
                 })
             }
             Some(Goal::Violate(property)) => {
                 stateright::Property::always(property.id(), |search, row| {
+                    if search.is_abandoned() {
+                        return true;
+                    }
                     let row = search.state(row);
                     search.count_outside_claim(&row);
                     // Stateright takes a function pointer, which cannot capture the property.
@@ -275,6 +292,9 @@ impl Model for Search {
             }
             Some(Goal::Witness(witness)) => {
                 stateright::Property::sometimes(witness.id(), |search, row| {
+                    if search.is_abandoned() {
+                        return false;
+                    }
                     let row = search.state(row);
                     search.count_outside_claim(&row);
                     let Some(Goal::Witness(witness)) = search.goal else {

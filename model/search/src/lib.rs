@@ -145,7 +145,8 @@ pub struct Limits {
     pub states: Option<u64>,
     /// The maximum depth; the initial state is level 1. Ignored by stateright's checker.
     pub depth: Option<u32>,
-    /// Bytes for storing states. Ignored by stateright's checker.
+    /// Bytes for storing states, or for the whole process with stateright's checker. The default is
+    /// the [`memory::allowance`].
     pub memory: Option<u64>,
     pub deadline: Option<Instant>,
     /// Set this to stop the search, as on Ctrl-C.
@@ -164,7 +165,7 @@ impl Default for Limits {
         Self {
             states: None,
             depth: None,
-            memory: None,
+            memory: memory::allowance(),
             deadline: None,
             interrupted: Arc::default(),
             threads: 1,

@@ -3,12 +3,14 @@
 //! A *run* is a set of logs, one for each process of a cluster.
 
 use std::fmt::Write as _;
-use std::fs::{self};
+use std::fs::{self, File};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use klog_check::cli::ticker;
 use klog_model::Protocol;
+use klog_search::memory;
 use klog_search::system::System;
 use klog_sim::chaos::PROCESS_LOGS;
 use klog_sim::judge::{self, Allowed, JudgeError};
@@ -19,6 +21,15 @@ use super::shared::{DIFFERS, Format, USAGE};
 use super::verdict::Verdict;
 use crate::logs_v1::logs::{Log, Run};
 use crate::logs_v1::validator::{Validator, Verdict as Validation};
+
+/// The memory for the logs of a run that cannot be read line by line.
+const MEMORY: u64 = 4 << 30;
+
+/// Decoding and parsing such a log takes about this many times its size.
+const OVERHEAD: u64 = 4;
+
+/// The judge reads a log line by line if its first line ends within this many bytes.
+const FRONT: u64 = 1 << 16;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -67,7 +78,9 @@ pub fn run(args: &Args) -> u8 {
     let started = Instant::now();
     for files in &runs {
         ticker::status(format!("run {}", document.runs + 1));
-        if files.iter().any(|file| judge::is_brokers_log(file)) {
+        if let Err(what) = require_room(files.iter().filter(|file| !is_plain(file))) {
+            report_unreadable(&mut document, files, &what);
+        } else if files.iter().any(|file| judge::is_brokers_log(file)) {
             judge_one(&mut document, files);
         } else {
             validate_one(&mut document, files);
@@ -151,7 +164,33 @@ fn logs_in(folder: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(logs)
 }
 
+/// Whether a file begins with a line of JSON that needs no decoding.
+fn is_plain(file: &Path) -> bool {
+    let mut front = Vec::new();
+    let read = File::open(file).and_then(|file| file.take(FRONT).read_to_end(&mut front));
+    read.is_ok() && front.starts_with(b"{\"") && front.contains(&b'\n')
+}
+
+/// Refuses files that are too large to hold in memory together.
+fn require_room<'a>(files: impl Iterator<Item = &'a PathBuf>) -> Result<(), String> {
+    let room = memory::capped(Some(MEMORY)).unwrap_or(MEMORY) / OVERHEAD;
+    let mut total = 0;
+    for file in files {
+        total += fs::metadata(file).map_or(0, |metadata| metadata.len());
+        if total > room {
+            return Err(format!(
+                "{}: over {} MiB are too large to read whole; name the logs as a broker wrote them",
+                file.display(),
+                room >> 20
+            ));
+        }
+    }
+    Ok(())
+}
+
 fn read_run(files: &[PathBuf]) -> Result<Run, String> {
+    require_room(files.iter())?;
+
     let mut logs = Vec::new();
     for path in files {
         let name = path.display().to_string();

@@ -141,7 +141,7 @@ fn plan(args: &Args) -> Result<Plan, String> {
         limits: Limits {
             states: args.max_states,
             depth: args.max_depth,
-            memory: args.memory_limit,
+            memory: klog_search::memory::capped(args.memory_limit),
             deadline: args.max_seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds)),
             ..Limits::default()
         },

@@ -44,6 +44,7 @@ use crate::protocol_file::{parse_json, read_json};
 use crate::subject;
 use crate::{refusal, sweep};
 use klog_search::failure::Failure;
+use klog_search::memory;
 
 const SCHEMA: &str = "docs/suite.schema.json";
 
@@ -179,9 +180,13 @@ fn run_all(
     let asked =
         invariants::SearchOptions { files: &files, audits: options.audit, ends_early: false };
 
+    // The searches that run side by side share the address space.
+    let share = memory::allowance().map(|all| all / limits.threads as u64);
+    let memory = limits.memory.into_iter().chain(share).min();
+
     let run_one = |(job, invariants): &(Job, Invariants), size| {
         let task = reporter.start(&job.scenario, size);
-        let limits = Limits { threads: 1, watch: task.watch(), ..limits.clone() };
+        let limits = Limits { threads: 1, memory, watch: task.watch(), ..limits.clone() };
         let report = invariants.search(job, &limits, asked, &built_in);
         subject::review(job, report.expect("only files can fail"), &limits)
     };

@@ -9,10 +9,11 @@
 
 use klog_model::fault::Fault;
 use klog_model::{KAFKA, Protocol};
-use klog_search::report::walks::is_fruitless;
+use klog_search::report::walks::{self, is_fruitless};
 use klog_search::report::{Job, Outcome, Report, Row};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
+use klog_search::walks::Walks;
 use klog_search::{Goal, Limits};
 use klog_trace::property::Property::CommittedSurvives;
 use klog_trace::property::{Kind, Property};
@@ -97,7 +98,7 @@ pub fn compare(
         match (&stage.walks, comparison.is_over()) {
             (None, false) => comparison.search(stage, search)?,
             (None, true) => comparison.change.untried.push(stage.name.clone()),
-            (Some(scopes), false) => fruitless = comparison.walk(scopes),
+            (Some(walks), false) => fruitless = comparison.walk(walks),
             (Some(_), true) => {}
         }
     }
@@ -178,10 +179,14 @@ impl Comparison<'_> {
 
     /// Takes walks with every gap closed, because at these sizes they would meet one at once.
     /// Returns their report if they find nothing.
-    fn walk(&mut self, scopes: &[Scope]) -> Option<Report> {
+    fn walk(&mut self, walks: &Walks) -> Option<Report> {
         let gaps: Vec<Fault> = harmful_faults().collect();
-        let sides = [&self.sweep.protocol, &Protocol::kafka()].map(|side| with_closed(side, &gaps));
-        let mut run = self.sweep.walk(scopes, sides, &self.limits);
+        let walks = Walks {
+            protocol: with_closed(&self.sweep.protocol, &gaps),
+            unchanged: Some(with_closed(&Protocol::kafka(), &gaps)),
+            ..walks.clone()
+        };
+        let mut run = walks::run(walks::SCENARIO, &walks, &self.limits);
         if is_fruitless(&run) {
             return Some(run);
         }

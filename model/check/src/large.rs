@@ -8,6 +8,7 @@ use klog_search::report::walks;
 use klog_search::report::{Job, Report};
 use klog_search::system::scope::Scope;
 use klog_search::walks::Walks;
+use klog_search::walks::aim::Aim;
 use klog_search::{Files, Goal, Limits, Observer};
 use klog_trace::bounds::Budget;
 use klog_trace::property::Property::CommittedSurvives;
@@ -138,6 +139,7 @@ pub fn search(
         only,
         seeks_any_loss: false,
         unchanged: None,
+        aim: Aim::default(),
         seed: 0,
         count: if magnitude < SLOW { FEW_WALKS } else { MANY_WALKS },
     };

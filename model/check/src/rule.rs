@@ -6,8 +6,11 @@
 //!
 //! A `Formula` refers to a fact by its index, with the rule's own facts first.
 
+mod branches;
+pub mod difference;
 pub mod facts;
 pub mod forms;
+mod laws;
 pub mod reading;
 pub mod reductions;
 #[cfg(test)]
@@ -21,13 +24,13 @@ use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_model::rules::{BrokerFacts, ControllerFacts, Knowledge};
 use klog_proof::line as proof;
-use klog_show::predicate::formula::{Formula, Scope};
+use klog_show::predicate::formula::Formula;
 use klog_show::predicate::{ParseError, Value, any_of};
 use klog_trace::EpochStart;
 use klog_trace::view::Session;
 
 use crate::names;
-use facts::{ERRORS, Fact, Gives};
+use facts::{Fact, Gives};
 use forms::Form;
 
 /// The remedy for a name that the model does not have.
@@ -61,7 +64,11 @@ pub fn samples() -> Vec<(String, Option<Fault>)> {
     [broken, correct.map(|name| (format!("{name}: {}", form(name).correct), None))].concat()
 }
 
+/// Is told of each evaluation of a line, with the rule's own facts and the answer.
+type Watcher = dyn Fn(&Decision<'_>, &[&dyn Fact], &Value) + Send + Sync;
+
 /// A parsed one-line rule.
+#[derive(Clone)]
 pub struct Line {
     form: &'static Form,
     /// `NAME: EXPRESSION` in lower case with single spaces. Traces, checkpoints and file names
@@ -72,6 +79,7 @@ pub struct Line {
     facts: Vec<&'static str>,
     /// Whether each evaluation is logged; see [`reading`].
     is_traced: bool,
+    watcher: Option<Arc<Watcher>>,
 }
 
 /// Why a text is no line.
@@ -114,19 +122,18 @@ impl Line {
         let name = names::rule_or_alias(name)?;
         let form = Form::of(name).ok_or_else(|| format!("`{name}` {}", forms::ONLY_IN_RUST))?;
 
-        let definitions = form.facts().chain(form.further_facts());
-        let facts: Vec<_> = definitions.map(|(name, gives, _)| (*name, gives.ty())).collect();
-        let scope = Scope { facts: &facts, constants: ERRORS, result: form.gives.ty() };
-        let formula = Formula::parse(expression.trim(), &scope)
+        let formula = form
+            .parse(expression.trim(), form.gives.ty())
             .map_err(|error| Mistake::InExpression(form, error))?;
 
-        let facts = facts.iter().map(|(name, _)| *name).collect();
+        let facts = form.facts().chain(form.further_facts()).map(|(name, ..)| *name).collect();
         Ok(Self {
             form,
             text: format!("{name}: {}", expression.trim()),
             formula,
             facts,
             is_traced: false,
+            watcher: None,
         })
     }
 
@@ -263,6 +270,9 @@ impl Decision<'_> {
         let value = self.line.formula.value(&|index| self.fact(facts, index));
         if self.line.is_traced {
             reading::log(self, facts, &value);
+        }
+        if let Some(watcher) = &self.line.watcher {
+            watcher(self, facts, &value);
         }
         value
     }

@@ -8,7 +8,8 @@
 use klog_model::Protocol;
 use klog_model::rules::Rules;
 use klog_search::failure::Failure;
-use klog_search::report::{self, Job, Outcome, Report};
+use klog_search::report::walks::is_fruitless;
+use klog_search::report::{self, Job, Outcome, Report, Unmet};
 use klog_search::system::scope::Scope;
 use klog_search::text::{self, counted};
 use klog_search::{Engine, Files, Limits, Observer, scenario};
@@ -174,6 +175,37 @@ pub fn require(requested: &[Failure], runs: &mut [Report]) {
     }
 }
 
+/// What the walks of a sweep have not reached if the change could act, and has not.
+pub const CHANGE: &str = "change";
+
+/// Takes the pass from a sweep whose walks have not reached the facts for which the change acts.
+pub fn require_action(runs: &mut [Report]) {
+    let would_pass = |run: &Report| {
+        let is_done = run.exhausted() || is_fruitless(run);
+        is_done && run.unreached.is_empty() && run.violated().next().is_none()
+    };
+    if !runs.iter().all(would_pass) {
+        return;
+    }
+
+    // A rule that no search has asked is vacuous for that reason.
+    let asked: Vec<&str> = runs.iter().flat_map(|run| run.asked.clone()).collect();
+    for run in runs {
+        if required_facts(run).any(|unmet| asked.contains(&unmet.rule)) {
+            run.unreached.push(CHANGE);
+        }
+    }
+}
+
+fn required_facts(run: &Report) -> impl Iterator<Item = &Unmet> {
+    run.walks.iter().flat_map(|figures| &figures.unmet).filter(|unmet| unmet.is_required)
+}
+
+/// Says for which facts a changed rule would act.
+pub fn would_act(Unmet { rule, facts, .. }: &Unmet) -> String {
+    format!("`{rule}` gives another answer than the unchanged rule for {facts}")
+}
+
 /// Requires every kind of failure that the run allows, unless it is one of any N failures.
 pub fn require_all(run: &mut Report) {
     if run.failures.is_none() {
@@ -200,6 +232,10 @@ pub fn vacuity(run: &Report) -> Option<String> {
     }
     for rule in unasked_rules(run) {
         reasons.push(format!("the rule `{rule}` is never asked here"));
+    }
+    if run.unreached.contains(&CHANGE) {
+        let describe = |unmet| format!("{}, but no walk reached such facts", would_act(unmet));
+        reasons.extend(required_facts(run).next().map(describe));
     }
     if run.unreached.contains(&ANY_FAILURE) {
         reasons.push("no failure can happen here".into());

@@ -2,15 +2,15 @@
 //! record is lost.
 //!
 //! `check run` also searches every combination of failures: any one failure before the scenarios,
-//! and any two after them. Among the scenarios it takes random walks in clusters that no search
-//! exhausts. If the user gives sizes or settings, every search and walk has those.
+//! and any two after them. Among the scenarios it takes random walks, which aim at the facts for
+//! which the change acts. If the user gives sizes or settings, every search and walk has those.
 //!
 //! Other violations do not stop the sweep, because a loss is more informative. They are reported if
 //! no scenario loses a record.
 //!
 //! A bad rule can satisfy every property, for example by rejecting all writes. So writes must still
 //! succeed in every scenario. The change must also cause no new loss, even after
-//! failures that the durability guarantee does not cover.
+//! failures that the durability guarantee does not cover. And a change that could act must do so.
 
 use std::cmp::Reverse;
 
@@ -19,6 +19,7 @@ use klog_model::fault::Fault;
 use klog_model::rules::{RuleInfo, Rules};
 use klog_model::{KLOG, PLAIN, Protocol};
 use klog_search::failure::Failure;
+use klog_search::job::Method;
 use klog_search::report::walks;
 use klog_search::report::{self, Job, Outcome, Report, Row};
 use klog_search::scenario::{self, Scenario};
@@ -34,6 +35,7 @@ use klog_trace::property::Property::CommittedSurvives;
 use levelwise::ResumeError;
 
 use crate::account::cause::violation_after;
+use crate::rule::difference;
 use crate::subject;
 use crate::{question, refusal};
 
@@ -52,8 +54,17 @@ const GROWN_STATES: u64 = 10_000_000;
 /// The walks come after this many states, so that a small scenario can give the shortest trace.
 const STATES_BEFORE_WALKS: u64 = 1_000_000;
 
-/// The number of walks, which take a few hundredths of the time of a sweep that passes.
-const WALKS: u64 = 12_000;
+/// The number of walks, which take about a sixth of the time of a sweep that passes.
+const WALKS: u64 = 30_000;
+
+/// The number of walks among the [likely stages](Sweep::likely_stages).
+const FEW_WALKS: u64 = 3_000;
+
+/// The most records, and the highest budget, that the command line accepts.
+const MAX_BOUND: u8 = 20;
+
+/// A search of any two failures starts symbolically if it is expected to have this many states.
+const SYMBOLIC_STATES: u64 = 1_000_000;
 
 /// Runs one search. The caller adds what it needs, such as files or a status line.
 pub type Search<'a> = dyn FnMut(&Job, &Limits) -> Result<Report, ResumeError> + 'a;
@@ -79,8 +90,8 @@ pub struct Stage {
     pub size: u64,
     /// The limit on states, unless the user gives one.
     limit: Option<u64>,
-    /// The clusters of random walks, which then take the place of the search.
-    pub walks: Option<Vec<Scope>>,
+    /// Random walks, which then take the place of the search.
+    pub walks: Option<Walks>,
 }
 
 impl From<Scenario> for Stage {
@@ -132,6 +143,11 @@ fn resized(bounds: &Bounds, resize: &Resize<'_>) -> Bounds {
     let gains_a_broker = resize(bounds.clone()).brokers > bounds.brokers;
     let records = if gains_a_broker { 1 } else { bounds.records };
     resize(Bounds { records, ..bounds.clone() })
+}
+
+/// Returns the largest records and budgets that the user's sizes allow.
+pub fn ceiling(resize: &Resize<'_>) -> Bounds {
+    resize(Bounds { records: MAX_BOUND, ..Bounds::NOTHING }.with_budgets(|_| MAX_BOUND))
 }
 
 /// Returns the searches for any one failure, and for any two in a cluster that is small enough.
@@ -189,7 +205,7 @@ impl Sweep {
             total < STATES_BEFORE_WALKS && !stage.is_large()
         });
         let position = early.count().max(1);
-        if let Some(walks) = self.walks_stage(resize, wrong_disks)
+        if let Some(walks) = self.walks_stage(resize, wrong_disks, WALKS)
             && !stages.is_empty()
         {
             stages.insert(position, walks);
@@ -204,7 +220,7 @@ impl Sweep {
         let mut scenarios = self.scenarios();
         scenarios.retain(|scenario| catching.iter().any(|run| run.scenario == scenario.name));
 
-        let walks = self.walks_stage(&|bounds| bounds, None);
+        let walks = self.walks_stage(&|bounds| bounds, None, FEW_WALKS);
         scenarios.into_iter().map(Stage::from).chain(walks).collect()
     }
 
@@ -223,13 +239,18 @@ impl Sweep {
     }
 
     /// Walks look for violations of invariants only.
-    fn walks_stage(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> Option<Stage> {
+    fn walks_stage(
+        &self,
+        resize: &Resize<'_>,
+        wrong_disks: Option<u8>,
+        count: u64,
+    ) -> Option<Stage> {
         let goal = self.only.and_then(Goal::of);
         if goal.map(Goal::row).is_some_and(|(_, kind)| kind != Kind::Always) {
             return None;
         }
 
-        let mut scopes = Sizes::LARGE.draw(0, resize, &[wrong_disks]);
+        let mut scopes = Sizes::BESIDE_SEARCHES.draw(0, resize, &[wrong_disks]);
         scopes.retain(|scope| subject::missing_flag(self.only, &self.protocol, scope).is_none());
         // Without the ELR, a power loss breaks the guarantee under any rules.
         for scope in scopes.iter_mut().filter(|scope| scope.bounds.elr == Elr::Off) {
@@ -237,32 +258,21 @@ impl Sweep {
         }
 
         let scope = scopes.first()?.clone();
-        Some(Stage {
-            name: walks::SCENARIO.into(),
-            scope,
-            size: 0,
-            limit: None,
-            walks: Some(scopes),
-        })
-    }
-
-    /// Takes the walks of a stage, in which what `unchanged` violates too does not count.
-    pub(crate) fn walk(
-        &self,
-        scopes: &[Scope],
-        [protocol, unchanged]: [Protocol; 2],
-        limits: &Limits,
-    ) -> Report {
+        let unchanged = unchanged(&self.protocol);
+        let aim = difference::aim(&self.protocol, &unchanged, Some(ceiling(resize)));
+        // No search reaches a large case, so the walks are all that it gets.
+        let count = if aim.cases.iter().any(|case| case.is_large) { 2 * count } else { count };
         let walks = Walks {
-            protocol,
-            scopes: scopes.to_vec(),
-            only: self.only.and_then(Goal::of),
+            protocol: self.protocol.clone(),
+            scopes,
+            only: goal,
             seeks_any_loss: false,
+            aim,
             unchanged: Some(unchanged),
             seed: 0,
-            count: WALKS,
+            count,
         };
-        walks::run(walks::SCENARIO, &walks, limits)
+        Some(Stage { size: 0, walks: Some(walks), ..Stage::named(walks::SCENARIO, scope) })
     }
 
     /// Returns the scenarios that [`Self::stages`] has only without the user's sizes and settings.
@@ -389,6 +399,7 @@ impl Sweep {
             }
             runs.push(self.search(&stage, &runs, limits, search)?);
         }
+        subject::require_action(&mut runs);
         Ok(runs)
     }
 
@@ -400,12 +411,16 @@ impl Sweep {
         limits: &Limits,
         search: &mut Search<'_>,
     ) -> Result<Report, ResumeError> {
-        if let Some(scopes) = &stage.walks {
-            let protocols = [self.protocol.clone(), unchanged(&self.protocol)];
-            return Ok(self.walk(scopes, protocols, limits));
+        if let Some(walks) = &stage.walks {
+            return Ok(walks::run(walks::SCENARIO, walks, limits));
         }
 
         let mut job = self.job(stage, earlier);
+        // All other stages have found nothing, so this one is likely to see every state.
+        let is_long = stage.is_large() && stage.size >= SYMBOLIC_STATES;
+        if is_long && job.may_use_sets(limits, &Files::default()) {
+            job = job.method(Method::Symbolic);
+        }
         let mut report = search(&job, limits)?;
         if fails_for_lack_of_elr(&job, &report) {
             job.bounds.power_losses = 0;

@@ -1,7 +1,7 @@
 //! Adapts stateright's [`ActorModel`] to a [`System`] with the same states, steps and counts.
 //!
 //! The system's world is the model's history, and the effects of a reaction are the messages that
-//! it sends. A reaction's `flag` means here that stateright would ignore it as a no-op.
+//! it sends. A reaction's `mark` is 1 here if stateright would ignore it as a no-op.
 
 mod mirror;
 
@@ -161,7 +161,7 @@ where
         };
         let actor = usize::from(envelope.dst);
         let reaction = step.react_to_message(actor, message_ref);
-        let ignored = reaction.flag;
+        let ignored = reaction.mark == 1;
         // On an ordered network the message must go even so, or it would block its queue.
         if ignored && !self.ordered {
             return StepOutcome::Stays;
@@ -208,7 +208,7 @@ where
         event: impl FnOnce(&Local<A>) -> Event<A::Timer, A::Random>,
     ) -> StepOutcome {
         let reaction = step.react_to_own_event(actor.into(), event_id, event);
-        let is_ignored = reaction.flag;
+        let is_ignored = reaction.mark == 1;
         if is_ignored {
             return StepOutcome::Stays;
         }
@@ -325,7 +325,7 @@ where
         }
         // This comes last, so that a handler can set again the timer or choice that was just used.
         apply_commands(&mut next, id, out, effects);
-        LocalUpdate { local: Some(next), flag: is_ignored }
+        LocalUpdate { local: Some(next), mark: is_ignored.into() }
     }
 
     fn choices(&self, state: &State<'_, Self>, each: &mut impl FnMut(Choice)) {

@@ -263,8 +263,8 @@ pub struct Start<S: System> {
 pub struct LocalUpdate<L> {
     /// The actor's new state; `None` if it is unchanged.
     pub local: Option<L>,
-    /// A bit for the system's own use, returned as [`Reaction::flag`].
-    pub flag: bool,
+    /// A word for the system's own use, returned as [`Reaction::mark`].
+    pub mark: u32,
 }
 
 /// The result of [`System::take`].

@@ -160,7 +160,8 @@ pub struct Report {
     pub asked: Vec<&'static str>,
     /// What makes an exhausted search vacuous: `acknowledged` if no write succeeded, each requested
     /// failure that never happened, or `failure` if none did, and each changed rule that was never
-    /// asked. `check` fills this in.
+    /// asked. Walks have `change` if they did not reach the facts for which a changed rule acts.
+    /// `check` fills this in.
     pub unreached: Vec<&'static str>,
     /// How often each guard rejected a request or step; empty if the engine does not count this.
     pub refused: Counts,
@@ -347,9 +348,14 @@ pub struct WalkFigures {
     pub walks: u64,
     /// How many of them ended with a committed record.
     pub committing: u64,
-    /// How many of them were excused the late truncation of a last copy, which all rules without
-    /// epoch starts have.
+    /// In how many of them a deposed leader's response truncated a last copy, as it does under the
+    /// unchanged rules without epoch starts. If the change truncates more, that is a violation.
     pub excused: u64,
+    /// The number of steps in which the change acted. Null if the changed rules equal the unchanged
+    /// ones.
+    pub acted: Option<u64>,
+    /// The facts for which a changed rule would act, and which no walk has reached.
+    pub unmet: Vec<Unmet>,
     /// The most brokers of a cluster.
     pub brokers: u8,
     /// The highest min ISR with which a cluster began.
@@ -362,6 +368,18 @@ pub struct WalkFigures {
     pub leader_epoch: u8,
     /// The properties that were no longer checked once the unchanged rules had violated them too.
     pub shared: Vec<&'static str>,
+}
+
+/// One way in which a changed rule would give another answer than the unchanged one.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct Unmet {
+    /// The name of the rule.
+    pub rule: &'static str,
+    /// The smallest such facts, as in `leo = 30, hw = 0`.
+    pub facts: String,
+    /// Whether a pass requires them. It does if they are large, or if the rule never acted.
+    pub is_required: bool,
 }
 
 /// The comparison of two searches with different fingerprint seeds.

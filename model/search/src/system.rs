@@ -13,6 +13,7 @@
 
 pub mod budgets;
 pub(crate) mod cursor;
+mod deviation;
 pub(crate) mod enabled;
 mod footprint;
 pub mod network;
@@ -41,9 +42,11 @@ use smallvec::SmallVec;
 
 use crate::invariant::Invariant;
 use crate::system::budgets::Budgets;
+use crate::system::deviation::Reference;
 use crate::system::network::InFlight;
 use crate::system::scope::Scope;
 use crate::system::state::{State, StateExt as _, StateView};
+use crate::walks::aim::{Aim, Gauge};
 
 pub use partition::{LocalEvent, Partition, StepOutput};
 pub use symmetry::Renaming;
@@ -159,7 +162,7 @@ impl System {
     }
 
     /// Keeps the stale truncation out of `one-copy-suffices` under any rules without epoch starts.
-    /// A changed rule that truncates a last copy in another way is then excused too.
+    /// Only [`Self::noting_deviations`] tells it from a truncation that a change is to blame for.
     #[must_use]
     pub(crate) fn excusing_stale_truncation(self) -> Self {
         let mut partition = self.space.system().clone();
@@ -175,7 +178,24 @@ impl System {
         }
         let correct = self.under(self.protocol.corrected());
         let mut partition = self.space.system().clone();
-        partition.correct = Some(Box::new(correct.space.system().clone()));
+        let gauge = Arc::new(Gauge::new(&Aim::default(), None));
+        let correct = correct.space.system().clone();
+        partition.reference = Some(Box::new(Reference { correct, gauge }));
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
+    /// Lets the changed rules report their answers to a gauge, if deviations are noted.
+    #[must_use]
+    pub(crate) fn gauged(self, aim: &Aim, gauge: &Arc<Gauge>) -> Self {
+        let mut partition = self.space.system().clone();
+        let (Some(reference), Some(watch)) = (&mut partition.reference, &aim.watch) else {
+            return self;
+        };
+
+        reference.gauge = Arc::clone(gauge);
+        for actor in partition.actors_by_id.iter_mut().chain([&mut partition.actor]) {
+            watch(&mut actor.rules, gauge);
+        }
         Self::of(self.protocol, partition, self.space.seed())
     }
 

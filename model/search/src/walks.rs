@@ -1,32 +1,38 @@
 //! Seeded random walks, which find violations at sizes that no search exhausts.
 //!
-//! Walks are taken in *batches*. A batch depends only on the seed and its own number, and the first
-//! batch with a finding decides, so threads do not affect the result.
+//! Walks are taken in *batches*. A batch depends only on the seed, its own number and the earlier
+//! rounds of batches. The first batch with a finding decides, so threads do not affect the result.
 //!
 //! Walks mostly test a *change*: a protocol with a fault or with a user's rule. A violation is
 //! *shared* if the unchanged rules have it too, and is then no finding. The unchanged rules of
-//! `plain-isr` have the *stale truncation*, in which a late response removes the last copy of a
-//! record. So walks that test a change *excuse* it: they count it, and go on.
+//! `plain-isr` have the *stale truncation*, in which a deposed leader's response removes the last
+//! copy of a record. Walks that test a change count it and go on, unless the change truncated more.
 //!
 //! | file | job |
 //! |---|---|
 //! | `clusters.rs` | draws a cluster for each batch |
-//! | `schedule.rs` | sizes the batches, and runs them on all threads |
+//! | `aim.rs`, `linear.rs` | measure how near a step is to the facts for which the change acts |
+//! | `leads.rs` | grows a cluster towards those facts |
+//! | `schedule.rs` | plans the batches, and runs them on all threads |
 //! | `batch.rs` | decides where each walk starts |
 //! | `chooser.rs` | chooses its steps |
 //! | `situations.rs`, `landmarks.rs` | remember the rare states that it passes |
 //! | `shorten.rs` | shortens a finding |
 
+pub mod aim;
 mod batch;
 mod chooser;
 mod clusters;
 mod landmarks;
+mod leads;
+pub mod linear;
 mod schedule;
 mod shorten;
 mod situations;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klog_model::Protocol;
@@ -40,9 +46,11 @@ use crate::system::System;
 use crate::system::cursor::Cursor;
 use crate::system::scope::Scope;
 use crate::{Goal, Limits, ModelPanic, Observer, number};
+use aim::Aim;
 use batch::{Batch, Find, LONGEST};
 use chooser::{chooser, step};
 use clusters::intricacy;
+use leads::Lead;
 use schedule::limit_reached;
 use shorten::{replayed, shorten};
 
@@ -79,6 +87,8 @@ pub struct Walks {
     pub seeks_any_loss: bool,
     /// A property that these rules violate in the same way is no finding.
     pub unchanged: Option<Protocol>,
+    /// Where the change acts.
+    pub aim: Aim,
     /// The seed of every random choice.
     pub seed: u64,
     /// How many walks to take, unless one of them finds something.
@@ -92,8 +102,12 @@ pub struct Reach {
     pub walks: u64,
     /// How many of them ended with a committed record.
     pub committing: u64,
-    /// How many of them were excused the late truncation of a last copy.
+    /// How many of them had the stale truncation, for which the change is not to blame.
     pub excused: u64,
+    /// The number of steps in which the change acted.
+    pub acted: u64,
+    /// The positions in [`Aim::cases`] of those that occurred.
+    pub met: BTreeSet<usize>,
     /// The number of steps of each kind, by [`Action::kind_index`].
     pub actions: Vec<u64>,
     /// The most steps of one walk.
@@ -111,6 +125,8 @@ impl Default for Reach {
             walks: 0,
             committing: 0,
             excused: 0,
+            acted: 0,
+            met: BTreeSet::new(),
             actions,
             longest: 0,
             failures: 0,
@@ -129,6 +145,8 @@ impl Reach {
         self.walks += other.walks;
         self.committing += other.committing;
         self.excused += other.excused;
+        self.acted += other.acted;
+        self.met.extend(&other.met);
         for (sum, count) in self.actions.iter_mut().zip(&other.actions) {
             *sum += count;
         }
@@ -152,8 +170,9 @@ pub struct Finding {
 pub struct Walked {
     /// What the walks have covered, up to the finding.
     pub reach: Reach,
-    /// How many batches were begun, each in the next of the scopes.
-    pub batches: usize,
+    /// The cluster of each batch that was begun.
+    pub scopes: Vec<Scope>,
+    leads: Vec<Lead>,
     /// The violation or the only goal, or else a loss outside the guarantee.
     pub finding: Option<Finding>,
     /// The properties that were no longer checked once the unchanged rules had violated them.
@@ -181,8 +200,8 @@ impl Walks {
                 }
             };
             // One step may hit several goals. Take the worst, and shorten the path to it.
-            let goal = self.worst_of(goals, scope);
-            let finding = self.simplest(scope, goal, path);
+            let goal = self.worst_of(goals, &scope);
+            let finding = self.simplest(&scope, goal, path);
 
             // A violation that the change is to blame for ends the walks. After any other hit they
             // go on, without that goal.
@@ -337,8 +356,8 @@ pub fn meets_the_change(protocol: &Protocol, scope: &Scope) -> bool {
         chooser.held.clear();
         chooser.change_mood();
         (0..STEPS_TO_MEET).any(|_| {
-            let deviates = step(&mut chooser, &mut cursor, 0).is_some_and(|taken| taken.deviates);
-            deviates || cursor.has_deviating_guard()
+            let taken = step(&mut chooser, &mut cursor, 0);
+            taken.is_some_and(|taken| taken.sighting.acts) || cursor.has_deviating_guard()
         })
     };
     // A rule that panics has been called.

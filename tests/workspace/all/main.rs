@@ -4,6 +4,7 @@
 extern crate klog_mutated as klog;
 
 mod actor_model;
+mod aim;
 mod answers;
 mod cases;
 mod changes;
@@ -39,6 +40,7 @@ mod judge;
 mod kafka;
 mod klog_cli;
 mod layout;
+mod limits;
 mod logs_v1;
 mod long_bounds;
 mod losses;

@@ -149,10 +149,10 @@ fn a_harmless_rule_exhausts_every_scenario() {
     let verdict = format!(
         "Exhausted: {all} scenarios; up to 3 brokers and min ISR 3 with any 1 failure; 2 brokers \
          and 2 records with any 2 failures. Within their bounds hw-in-log holds. Only walked: \
-         12,000 random walks with up to 5 brokers, min ISR 4, 3 records and 8 failures found no \
-         violation."
+         30,000 random walks with up to 5 brokers"
     );
     assert!(unwrapped(&ran.out).contains(&verdict), "{}", ran.out);
+    assert!(unwrapped(&ran.out).contains("never acts, because it equals the"), "{}", ran.out);
 }
 
 /// Only the scenario that should catch a fault is searched in full. The other searches stop after

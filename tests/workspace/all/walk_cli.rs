@@ -164,5 +164,6 @@ fn a_changed_rule_first_meets_the_scenarios_that_call_it_and_its_pass_names_the_
     assert!(named[1]["bounds"]["reassignments"].as_u64() > Some(0), "{}", named[1]["scenario"]);
 
     let walks = &document["walked"]["walks"];
+    assert!(walks["acted"].as_u64() > Some(0), "{walks}");
     assert!(walks["brokers"] == 5 && walks["failures"].as_u64() >= Some(6), "{walks}");
 }

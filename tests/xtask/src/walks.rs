@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 
 use crate::changes;
 use klog_check::cli::exit;
+use klog_check::rule::difference;
+use klog_check::sweep;
 use klog_model::Protocol;
 use klog_model::fault::Fault;
 use klog_search::by_stateright::Search;
@@ -42,6 +44,7 @@ fn of_any_size(protocol: &Protocol, seed: u64, count: u64) -> Walks {
         only: None,
         seeks_any_loss: false,
         unchanged: Some(Protocol::plain()),
+        aim: difference::aim(protocol, &Protocol::plain(), Some(sweep::ceiling(&|bounds| bounds))),
         seed,
         count,
     }

@@ -23,7 +23,7 @@ use crate::account::cause::{Cause, ending};
 use crate::account::{self, Account};
 use crate::rule::simplification;
 use crate::screen::listed;
-use crate::subject::{is_about_metadata, unchecked_invariants, vacuity, with_failures};
+use crate::subject::{is_about_metadata, unchecked_invariants, vacuity, with_failures, would_act};
 use crate::sweep::new_loss;
 use crate::{given, invariants, names};
 
@@ -83,10 +83,13 @@ pub fn answer_among(
             if has_trace {
                 lines.push(NOT_SHORTEST.into());
             }
-            if ignores_other_losses(run) {
+            if !has_trace && !run.added.is_empty() && run.unreached.is_empty() {
+                lines.push(activity(figures));
+            }
+            if ignores_other_losses(run) && run.unreached.is_empty() {
                 lines.push(ONLY_WITHIN.into());
             }
-            lines.extend(left_out(figures));
+            lines.extend(left_out(figures, detail));
         }
     }
     lines.extend(simplified(run));
@@ -156,8 +159,8 @@ fn ignores_other_losses(run: &Report) -> bool {
     run.properties.len() > 1 && run.properties.iter().all(is_unbroken)
 }
 
-/// Says what walks have stopped checking, and what they have excused.
-pub fn left_out(figures: &WalkFigures) -> Vec<String> {
+/// Says what walks have stopped checking and, in full detail, what they have left out.
+pub fn left_out(figures: &WalkFigures, detail: Detail) -> Vec<String> {
     let mut sentences = Vec::new();
     if !figures.shared.is_empty() {
         let names = listed(&figures.shared);
@@ -165,14 +168,29 @@ pub fn left_out(figures: &WalkFigures) -> Vec<String> {
             "The unchanged rules violate {names} too, so the later walks did NOT check that."
         ));
     }
-    if figures.excused > 0 {
+    if figures.excused > 0 && detail == Detail::Full {
         sentences.push(format!(
-            "In {} of the walks a follower truncated a last copy. That was excused, because it can \
-             happen under any rules without epoch starts.",
+            "In {} of the walks a deposed leader's response truncated a last copy, exactly as it \
+             does without the change. klog's epoch starts prevent that.",
             text::thousands(figures.excused)
         ));
     }
     sentences
+}
+
+/// Says how often the change acted in walks that found nothing, and where else it would.
+pub fn activity(figures: &WalkFigures) -> String {
+    let Some(steps) = figures.acted else {
+        return "The change never acts, because it equals the unchanged rule for all facts that can \
+                occur."
+            .to_owned();
+    };
+
+    let acted = format!("The change acted in {} of the walks.", counted(steps, "steps"));
+    match figures.unmet.first() {
+        Some(unmet) => format!("{acted} {}, which none reached.", would_act(unmet)),
+        None => acted,
+    }
 }
 
 /// Says what walks have reached without a violation.

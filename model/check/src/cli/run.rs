@@ -11,8 +11,8 @@ use klog_search::job::Method;
 use klog_search::report::walks::is_fruitless;
 use klog_search::report::{Job, Report, run, run_twice};
 use klog_search::scenario::Scenario;
-use klog_search::text;
 use klog_search::{CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer};
+use klog_search::{memory, text};
 use klog_trace::bounds::Bounds;
 use klog_trace::property::{Kind, Property};
 use klog_trace::usage::print_error;
@@ -108,7 +108,9 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     // This search may end early: after a violation, or if the state space is infinite. For large
     // bounds it tries random walks first.
     let built_in = |job: &Job, limits: &Limits| {
-        let mut job = job.clone().method(method);
+        // A sweep may have chosen the method, if the user has not.
+        let chosen = if method == Method::Automatic { job.method } else { method };
+        let mut job = job.clone().method(chosen);
         job.limits_after = limits_after_a_violation(command);
         let unless_endless = |job: &Job, limits: &Limits| {
             refusal::cut_short(job, limits, &|limits| to_the_end(job, limits))
@@ -208,7 +210,7 @@ fn run_changed(
     let resize = |bounds| command.model.apply(bounds);
     let mut stages = sweep.stages(&resize, command.disks());
     for stage in &mut stages {
-        let walked = stage.walks.iter_mut().flatten();
+        let walked = stage.walks.iter_mut().flat_map(|walks| &mut walks.scopes);
         for scope in walked.chain([&mut stage.scope]) {
             scope.elections = job.elections;
         }
@@ -557,7 +559,7 @@ pub fn limits(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> Limits 
     Limits {
         states: options.max_states,
         depth: options.max_depth,
-        memory: options.memory_limit,
+        memory: memory::capped(options.memory_limit),
         threads: threads(options.threads),
         engine: match options.engine {
             args::Engine::Auto

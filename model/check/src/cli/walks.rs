@@ -12,6 +12,7 @@ use klog_trace::usage::spelled;
 use super::args::{Engine, Run};
 use super::exit::UsageError;
 use super::progress::Counter;
+use crate::rule::difference;
 use crate::{names, refusal, subject, sweep};
 
 /// Rejects the flags that walks have no use for, and theirs for any other engine.
@@ -59,12 +60,9 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
     let usual_count = if limits.deadline.is_some() { u64::MAX } else { USUAL_COUNT };
 
     // `draw` picks random cluster sizes and budgets, and the closure applies the flags to each.
+    let resize = |bounds| command.model.apply(bounds);
     let mut scopes = if allows_any_failure {
-        Sizes::ANY.draw(
-            seed,
-            &|bounds| command.model.apply(bounds),
-            &wrong_disks(command, job.only),
-        )
+        Sizes::ANY.draw(seed, &resize, &wrong_disks(command, job.only))
     } else {
         jobs.iter().map(Job::scope).collect()
     };
@@ -82,6 +80,8 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
 
     // Walks through several clusters are reported under a name of their own.
     let scenario = if scopes.len() > 1 { walks::SCENARIO } else { &job.scenario };
+    // Bounds that the user has named do not grow.
+    let ceiling = allows_any_failure.then(|| sweep::ceiling(&resize));
     let walks = Walks {
         protocol: job.protocol.clone(),
         scopes,
@@ -90,6 +90,7 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
         seeks_any_loss: !allows_any_failure,
         // Walks stop checking a property that these rules violate too.
         unchanged: unchanged(&job.protocol).filter(|_| allows_any_failure),
+        aim: difference::aim(&job.protocol, &sweep::unchanged(&job.protocol), ceiling),
         seed,
         count: command.walks.unwrap_or(usual_count),
     };

@@ -13,14 +13,15 @@ use klog_model::rules::{
     ProposalStatus, REQUEST_TIMED_OUT, Rules, STALE_BROKER_EPOCH, Standing, UNKNOWN_LEADER_EPOCH,
     isr, leader,
 };
-use klog_show::predicate::Value;
+use klog_show::predicate::formula::{Formula, Scope};
+use klog_show::predicate::{ParseError, Type, Value};
 use klog_trace::action::Node;
 use klog_trace::message::Member;
 use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
 use klog_trace::{Acks, EpochStart, Record};
 
 use super::facts::Gives::{self, Error, Number, Optional, Pair, Truth, Word};
-use super::facts::{Definition, FACTS, Fact, UNKNOWN_TOPIC_OR_PARTITION, knowledge};
+use super::facts::{Definition, ERRORS, FACTS, Fact, UNKNOWN_TOPIC_OR_PARTITION, knowledge};
 use super::{Decision, Line};
 use crate::names;
 
@@ -69,6 +70,13 @@ impl Form {
 
     pub fn all() -> impl Iterator<Item = &'static Self> {
         FORMS.iter().chain(SWITCHES)
+    }
+
+    /// Parses an expression of this type, which may read all facts of the rule.
+    pub(super) fn parse(&self, expression: &str, result: Type) -> Result<Formula, ParseError> {
+        let definitions = self.facts().chain(self.further_facts());
+        let facts: Vec<_> = definitions.map(|(name, gives, _)| (*name, gives.ty())).collect();
+        Formula::parse(expression, &Scope { facts: &facts, constants: ERRORS, result })
     }
 
     /// The facts that the correct rule is given, and so is the proof.

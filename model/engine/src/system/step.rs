@@ -44,8 +44,8 @@ pub struct Reaction {
     local: Option<u32>,
     /// The start and the end of its effects in `MemoTables::effects`.
     effects: (u32, u32),
-    /// The [`LocalUpdate::flag`] that the system returned.
-    pub flag: bool,
+    /// The [`LocalUpdate::mark`] that the system returned.
+    pub mark: u32,
 }
 
 impl Reaction {
@@ -313,7 +313,7 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         compute: impl FnOnce(&Self, &mut Effects<S>) -> LocalUpdate<S::Local>,
     ) -> Reaction {
         let mut effects = std::mem::take(&mut self.memos.scratch);
-        let LocalUpdate { local, flag } = compute(self, &mut effects);
+        let LocalUpdate { local, mark } = compute(self, &mut effects);
 
         let store = self.state.store();
         let local = local.map(|local| store.locals[actor].intern(Box::new(local)));
@@ -328,7 +328,7 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         }));
         let end_of_effects = self.memos.effects.len() as u32;
 
-        let reaction = Reaction { local, effects: (first_effect, end_of_effects), flag };
+        let reaction = Reaction { local, effects: (first_effect, end_of_effects), mark };
         self.memos.scratch = effects;
         self.memos.reactions[actor].insert(key, reaction);
         self.memos.stats.computed += 1;

@@ -4,13 +4,14 @@ use std::time::Instant;
 
 use crate::job::{self, Job};
 use crate::system::scope::Scope;
-use crate::walks::{Finding, Walked, Walks, needed_by};
+use crate::walks::aim::{Aim, Case};
+use crate::walks::{Finding, Reach, Walked, Walks, needed_by};
 use crate::{Goal, Limits, Statistics};
 use klog_trace::ActionKind;
 use klog_trace::bounds::Bounds;
 use levelwise::Bound;
 
-use crate::report::{Outcome, Report, Row, WalkFigures};
+use crate::report::{Outcome, Report, Row, Unmet, WalkFigures};
 
 /// The scenario in the report of walks through several clusters.
 pub const SCENARIO: &str = "walks";
@@ -24,8 +25,8 @@ pub const ALL_TAKEN: &str = "walks";
 pub fn run(scenario: &str, walks: &Walks, limits: &Limits) -> Report {
     let started = Instant::now();
     let walked = walks.take(limits);
-    // Batch n runs in scope n, and the list repeats, so the first scopes are those in use.
-    let used_scopes = &walks.scopes[..walked.batches.clamp(1, walks.scopes.len())];
+    // A limit may have ended the walks before their first batch.
+    let used_scopes = if walked.scopes.is_empty() { &walks.scopes[..1] } else { &walked.scopes };
 
     let scope = match (&walks.scopes[..], &walked.finding) {
         ([only], _) => only.clone(),
@@ -104,11 +105,14 @@ fn statistics(Walked { reach, panic, .. }: &Walked) -> Statistics {
 
 fn figures(walks: &Walks, walked: &Walked, used: &[Scope]) -> WalkFigures {
     let most = |size: fn(&Bounds) -> u8| used.iter().map(|scope| size(&scope.bounds)).max();
+    let can_act = !walks.aim.is_complete || !walks.aim.cases.is_empty();
     WalkFigures {
         seed: walks.seed,
         walks: walked.reach.walks,
         committing: walked.reach.committing,
         excused: walked.reach.excused,
+        acted: Some(walked.reach.acted).filter(|steps| can_act || *steps > 0),
+        unmet: unmet(&walks.aim, &walked.reach),
         brokers: most(|bounds| bounds.brokers).unwrap_or(0),
         min_isr: most(Bounds::effective_min_isr).unwrap_or(0),
         records: most(|bounds| bounds.records).unwrap_or(0),
@@ -118,7 +122,24 @@ fn figures(walks: &Walks, walked: &Walked, used: &[Scope]) -> WalkFigures {
     }
 }
 
-/// Whether these are walks that were all taken, and found nothing.
+/// Lists the cases that have not occurred, with the required ones first.
+fn unmet(aim: &Aim, reach: &Reach) -> Vec<Unmet> {
+    let has_acted = |rule| reach.met.iter().any(|number| aim.cases[*number].rule == rule);
+    let describe = |(_, case): (usize, &Case)| Unmet {
+        rule: case.rule,
+        facts: case.example.clone(),
+        is_required: case.is_large || !has_acted(case.rule),
+    };
+
+    let cases = aim.cases.iter().enumerate();
+    let mut unmet: Vec<Unmet> =
+        cases.filter(|(number, _)| !reach.met.contains(number)).map(describe).collect();
+    unmet.sort_by_key(|case| !case.is_required);
+    unmet
+}
+
+/// Whether these are walks that were all taken, found nothing, and are not vacuous.
 pub fn is_fruitless(report: &Report) -> bool {
-    report.bounded_by == Some(ALL_TAKEN) && report.properties.iter().all(|row| row.path.is_none())
+    let has_path = report.properties.iter().any(|row| row.path.is_some());
+    report.bounded_by == Some(ALL_TAKEN) && !has_path && report.unreached.is_empty()
 }

@@ -1,6 +1,4 @@
 //! Takes the steps of a search one at a time, without copying or locking.
-//!
-//! A step *deviates* if an actor would have reacted differently under the correct rules.
 
 use klog_trace::Action;
 use levelwise::Space as _;
@@ -9,6 +7,7 @@ use levelwise::system::{Actors, System as _, Worker};
 use super::state::{State, StateExt as _};
 use super::{Partition, System};
 use crate::failure::Failure;
+use crate::walks::aim::Sighting;
 
 /// A position in the state space of a system.
 pub struct Cursor<'a> {
@@ -27,7 +26,7 @@ pub struct Taken {
     /// False if the step stutters or leaves the bounds.
     pub has_moved: bool,
     /// See [`System::noting_deviations`].
-    pub deviates: bool,
+    pub sighting: Sighting,
     /// The sought goals that the step or its state hits, with a bit for each
     /// [number](Partition::number).
     pub hits: u64,
@@ -67,7 +66,8 @@ impl<'a> Cursor<'a> {
             actions
         };
         let partition = self.space.system();
-        partition.correct.as_ref().is_some_and(|correct| enabled(correct) != enabled(partition))
+        let reference = partition.reference.as_ref();
+        reference.is_some_and(|reference| enabled(&reference.correct) != enabled(partition))
     }
 
     /// Whether the last step, if it has moved, has changed this node.
@@ -103,7 +103,8 @@ impl<'a> Cursor<'a> {
     pub fn take(&mut self, action: Action, sought: u64) -> Taken {
         let partition = self.space.system();
         let is_failure = self.here.budgets().is_spent_by(action);
-        let mut taken = Taken { action, is_failure, has_moved: false, deviates: false, hits: 0 };
+        let sighting = Sighting::default();
+        let mut taken = Taken { action, is_failure, has_moved: false, sighting, hits: 0 };
 
         self.before.clone_from(&self.here);
         let mut step = self.space.step(&mut self.worker, &self.before, &mut self.here);
@@ -115,7 +116,7 @@ impl<'a> Cursor<'a> {
             return taken;
         }
 
-        taken.deviates = step.told.deviates;
+        taken.sighting = step.told.sighting;
         let sought_step_goals = sought & partition.step_goals();
         if sought_step_goals != 0 {
             taken.hits = partition.judge_step(&mut (), action, &step, sought_step_goals);
@@ -130,6 +131,11 @@ impl<'a> Cursor<'a> {
             taken.hits |= self.hits(sought);
         }
         taken.has_moved = changes_a_node || self.here != self.before;
+
+        // Guards and properties ask some rules too, outside any reaction.
+        if let Some(reference) = &partition.reference {
+            taken.sighting = taken.sighting.and(reference.gauge.replace(Sighting::default()));
+        }
         taken
     }
 }

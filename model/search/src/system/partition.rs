@@ -6,7 +6,6 @@
 //! observable output.
 
 use std::borrow::Cow;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use klog_model::Protocol;
@@ -30,6 +29,7 @@ use levelwise::system::{
 use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Out};
 
+use super::deviation::Reference;
 use super::scope::Scope;
 use super::symmetry::{self, Renaming};
 use super::{footprint, unread};
@@ -37,6 +37,7 @@ use crate::invariant::Invariant;
 use crate::system::budgets::Budgets;
 use crate::system::network::{self, InFlight, Networked, QueueItem, Queued as _};
 use crate::system::state::{State, StateExt as _, StateView};
+use crate::walks::aim::Sighting;
 
 /// A partition's brokers, controller and clients under the rules of a protocol.
 #[derive(Clone, Debug)]
@@ -53,9 +54,9 @@ pub struct Partition {
     pub(crate) rule_set: RuleSet,
     pub(crate) actor: NodeActor,
     /// The actor of each broker, if a rule reads the id.
-    actors_by_id: Vec<NodeActor>,
+    pub(super) actors_by_id: Vec<NodeActor>,
     /// See [`super::System::noting_deviations`].
-    pub(super) correct: Option<Box<Self>>,
+    pub(super) reference: Option<Box<Reference>>,
     /// See [`Protocol::policy`].
     pub(super) policy: Policy,
     /// See [`World::always_recovers`](klog_trace::World::always_recovers).
@@ -136,8 +137,8 @@ pub struct StepOutput {
     pub published_to: SmallVec<Node, 4>,
     /// The delivered request came over a broken connection.
     pub(super) response_lost: bool,
-    /// An actor would have reacted differently under the correct rules.
-    pub(super) deviates: bool,
+    /// What the actors' reactions have shown of the changed rules.
+    pub(super) sighting: Sighting,
     /// The order in which an election in this step prefers the brokers.
     pub(super) order: Order,
 }
@@ -245,7 +246,7 @@ impl Partition {
                 "rejection_bumps_epoch",
             ]),
             actors_by_id: ids.map(|n| actor.at_broker(n).into_owned()).collect(),
-            correct: None,
+            reference: None,
             bounds: bounds.clone(),
             failures,
             wrong_disks,
@@ -477,7 +478,8 @@ impl Partition {
 
     /// Returns the view of a state on which properties are evaluated.
     pub fn view<'b, 'a>(&'b self, state: &'b State<'a>) -> StateView<'b, 'a> {
-        StateView { row: state, partition: self }
+        let names_stale_truncation = self.names_stale_truncation;
+        StateView { row: state, partition: self, names_stale_truncation }
     }
 
     /// The number of the tally of states that are [outside the guarantee](Ghost::outside_claim).
@@ -499,7 +501,7 @@ impl Partition {
     }
 
     /// Runs one actor on one input.
-    fn reaction(
+    pub(super) fn reaction(
         &self,
         actor_index: usize,
         local: &NodeState,
@@ -528,7 +530,7 @@ impl Partition {
                 (*peer, event.clone())
             }
             Stimulus::Event(LocalEvent::Rename(by)) => {
-                return LocalUpdate { local: Some(by.node(me, local)), flag: false };
+                return LocalUpdate { local: Some(by.node(me, local)), mark: 0 };
             }
         };
 
@@ -550,7 +552,7 @@ impl Partition {
             Cow::Owned(state) if !keeps_old_state => Some(state),
             _ => None,
         };
-        LocalUpdate { local, flag: false }
+        LocalUpdate { local, mark: 0 }
     }
 
     /// Converts an actor's output into effects: a message, one metadata record per broker, or an
@@ -710,17 +712,10 @@ impl System for Partition {
         stimulus: Stimulus<'_, Self>,
         effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
     ) -> LocalUpdate<NodeState> {
-        let update = self.reaction(actor, local, &stimulus, effects);
-        let Some(correct) = &self.correct else { return update };
-
-        // The correct rules need not cope with a state that only the changed ones reach.
-        let mut correct_effects = Vec::new();
-        let react = || correct.reaction(actor, local, &stimulus, &mut correct_effects);
-        let has_correct_state = catch_unwind(AssertUnwindSafe(react)).is_ok_and(|expected| {
-            update.local.as_ref().unwrap_or(local) == expected.local.as_ref().unwrap_or(local)
-        });
-        let deviates = !has_correct_state || *effects != correct_effects;
-        LocalUpdate { flag: deviates, ..update }
+        match &self.reference {
+            Some(reference) => reference.compare(self, actor, local, &stimulus, effects),
+            None => self.reaction(actor, local, &stimulus, effects),
+        }
     }
 
     fn choices(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {

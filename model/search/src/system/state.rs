@@ -107,6 +107,7 @@ pub(crate) fn newer_than(broker: &BrokerView, epoch: u8) -> Option<u8> {
 pub struct StateView<'b, 'a> {
     pub row: &'b State<'a>,
     pub partition: &'b Partition,
+    pub names_stale_truncation: bool,
 }
 
 impl World for StateView<'_, '_> {
@@ -140,7 +141,7 @@ impl World for StateView<'_, '_> {
         self.partition.drops_after_flush
     }
     fn names_stale_truncation(&self) -> bool {
-        self.partition.names_stale_truncation
+        self.names_stale_truncation
     }
     fn always_recovers(&self) -> bool {
         self.partition.always_recovers

@@ -165,7 +165,10 @@ impl Partition {
     /// Updates the history variables after an action.
     pub(super) fn update_ghost(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
         let before = self.view(step.before);
-        let after = self.view(step.state);
+        let mut after = self.view(step.state);
+        if self.blames_truncation(step, action) {
+            after.names_stale_truncation = false;
+        }
         if !Ghost::is_affected_by(&before, &after, action, &step.told.answers) {
             return;
         }

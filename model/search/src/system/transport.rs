@@ -12,6 +12,7 @@ use levelwise::system::{Effect, Reaction};
 use super::network::{self, QueueItem};
 use super::state::StateExt as _;
 use super::{LocalEvent, Partition, PartitionStep};
+use crate::walks::aim::Sighting;
 
 impl Partition {
     /// Delivers the oldest message of a connection.
@@ -80,9 +81,8 @@ impl Partition {
 
     /// Carries out a reaction's effects: queues its messages, and delivers its events immediately.
     pub(crate) fn send_all(&self, step: &mut PartitionStep<'_, '_>, me: Node, reaction: Reaction) {
-        // The flag says that the correct rules would have reacted differently.
-        if reaction.flag {
-            step.told.deviates = true;
+        if reaction.mark != 0 {
+            step.told.sighting = step.told.sighting.and(Sighting::of_mark(reaction.mark));
         }
         for index in reaction.effects() {
             match step.effect(index) {

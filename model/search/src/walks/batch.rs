@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klog_trace::Action;
 use klog_trace::ActionKind;
+use klog_trace::action::Node;
 use klog_trace::ghost::Exemption;
 use levelwise::panic_message;
 use levelwise::walks::Random;
@@ -21,6 +22,9 @@ use crate::system::state::{State, StateExt as _};
 
 /// No walk is longer, so that no epoch overflows.
 pub const LONGEST: usize = 200;
+
+/// The most steps that [`Batch::repeat`] repeats.
+const LONGEST_REPEATED: usize = 12;
 
 /// The indices in [`Batch::landmarks`].
 const BEFORE_DEVIATION: usize = 0;
@@ -38,6 +42,13 @@ pub enum Find {
     Panic(ModelPanic),
 }
 
+/// The cheapest of the paths that came nearest to the target.
+pub struct Best {
+    pub distance: u32,
+    cost: usize,
+    pub path: Vec<Action>,
+}
+
 /// Ends a walk. It has the goals that were hit, which are none if the walk is merely over.
 type Walking = ControlFlow<u64>;
 
@@ -51,12 +62,16 @@ pub struct Batch<'a> {
     /// The number of random steps for which one mood lasts.
     stretch: usize,
     trail: Trail,
-    /// The landmarks before, at and after a step in which the changed rules made a difference. A
-    /// loss comes after such a step, so each group gets a third of the walks, however small it is.
+    /// The landmarks before, at and after a step that is on the target. A loss comes after such a
+    /// step, so each group gets a third of the walks, however small it is.
     landmarks: [Landmarks<'a>; 3],
     /// The landmarks at which only the controller's memory of the epochs prevents a loss. That
     /// memory fails only after so many elections that walks would seldom get there otherwise.
     at_stake: Landmarks<'a>,
+    /// The landmarks at the least distance from the target, for as long as no step was on it.
+    nearest: Landmarks<'a>,
+    pub best: Option<Best>,
+    brokers: Node,
     pub reach: Reach,
 }
 
@@ -73,6 +88,9 @@ impl<'a> Batch<'a> {
             trail: Trail::default(),
             landmarks: Default::default(),
             at_stake: Landmarks::default(),
+            nearest: Landmarks::default(),
+            best: None,
+            brokers: system.bounds.brokers,
             reach: Reach::default(),
         };
         visit(&mut batch.landmarks[BEFORE_DEVIATION], &batch.start, &batch.trail, &Held::new());
@@ -91,24 +109,27 @@ impl<'a> Batch<'a> {
             );
             Continue(())
         });
-        match along_script.or_else(|| self.run(walks, &|| true))? {
+        match along_script.or_else(|| self.run(&[], walks, &|| true))? {
             Find::Hit { path, .. } => Some(path),
             Find::Panic(_) => None,
         }
     }
 
-    /// Takes up to this many walks, while `goes_on`.
-    pub fn run(&mut self, walks: u64, goes_on: &dyn Fn() -> bool) -> Option<Find> {
+    /// Takes up to this many walks, while `goes_on`. The first follows the script, if there is one.
+    pub fn run(
+        &mut self,
+        script: &[Action],
+        walks: u64,
+        goes_on: &dyn Fn() -> bool,
+    ) -> Option<Find> {
         // The current state may hit a goal already.
         if let goals @ 1.. = self.cursor.hits(self.sought) {
             return Some(Find::Hit { goals, path: self.trail.path.clone() });
         }
-        (0..walks).take_while(|_| goes_on()).find_map(|_| self.attempt(Self::walk))
-    }
-
-    /// Whether the changed rules have made a difference in some step.
-    pub fn has_met_the_change(&self) -> bool {
-        !self.landmarks[AT_DEVIATION].is_empty()
+        (0..walks).take_while(|_| goes_on()).find_map(|walk| match walk {
+            0 if !script.is_empty() => self.attempt(|batch| batch.follow(script)),
+            _ => self.attempt(Self::walk),
+        })
     }
 
     /// Takes one long walk along a script and on from its end, and returns its steps.
@@ -167,16 +188,24 @@ impl<'a> Batch<'a> {
         }
         // At those, a follower is about to truncate a record that another broker could bring back.
         let is_at_stake = !self.at_stake.is_empty() && self.random.one_in(3);
-        let landmarks = if is_at_stake { &mut self.at_stake } else { &mut self.landmarks[group] };
+        // Until a step is on the target, half of the walks try to get nearer to it.
+        let approaches = !self.nearest.is_empty() && self.random.one_in(2);
+        let landmarks = match (approaches, is_at_stake) {
+            (true, _) => &mut self.nearest,
+            (_, true) => &mut self.at_stake,
+            _ => &mut self.landmarks[group],
+        };
         let landmark = landmarks.pick(&mut self.random);
         let held = if self.random.one_in(4) { Held::new() } else { landmark.held.clone() };
 
         // Either go to the landmark, or follow a variation of the path to it.
         if landmark.trail.path.len() > 3 && self.random.one_in(2) {
             let path = landmark.trail.path.clone();
-            let variations = [Self::vary, Self::splice];
-            let variation = self.random.pick(&variations);
-            variation(self, &path)?;
+            match (self.random.one_in(2), approaches) {
+                (true, _) => self.vary(&path)?,
+                (false, true) => self.repeat(&path)?,
+                (false, false) => self.splice(&path)?,
+            }
         } else {
             self.cursor.go_to(&landmark.state);
             self.trail.clone_from(&landmark.trail);
@@ -210,6 +239,18 @@ impl<'a> Batch<'a> {
         let inserted = 1 + self.random.below(5);
         self.roam(inserted)?;
         self.follow(after)
+    }
+
+    /// Takes a path again, with some of its steps several times. That is how logs and epochs grow.
+    fn repeat(&mut self, path: &[Action]) -> Walking {
+        let (before, after) = path.split_at(1 + self.random.below(path.len()));
+        let length = 1 + self.random.below(before.len().min(LONGEST_REPEATED));
+        // Mostly a single step is repeated, such as a write.
+        let length = self.random.pick(&[1, length]);
+        let repeated = before[before.len() - length..].repeat(1 + self.random.below(3));
+
+        self.restart();
+        self.follow(&[before, &repeated, after].concat())
     }
 
     /// Takes a path again, or its end, after another beginning.
@@ -256,6 +297,9 @@ impl<'a> Batch<'a> {
 
     fn count(&mut self, taken: Taken) {
         self.reach.actions[ActionKind::of(taken.action) as usize] += 1;
+        if taken.sighting.acts {
+            self.reach.acted += 1;
+        }
         self.trail.push(taken);
     }
 
@@ -267,7 +311,10 @@ impl<'a> Batch<'a> {
             return Break(taken.hits);
         }
 
-        let group = if taken.deviates {
+        if let Some(distance) = taken.sighting.distance {
+            self.note_distance(distance);
+        }
+        let group = if taken.sighting.is_on_target() {
             AT_DEVIATION
         } else if self.trail.has_deviated {
             AFTER_DEVIATION
@@ -279,5 +326,24 @@ impl<'a> Batch<'a> {
             visit(&mut self.at_stake, self.cursor.here(), &self.trail, &self.chooser.held);
         }
         Continue(())
+    }
+
+    /// Remembers the current state, unless an earlier one was nearer to the target.
+    fn note_distance(&mut self, distance: u32) {
+        let cost = self.trail.cost(self.brokers);
+        let (least_distance, least_cost) = match &self.best {
+            Some(best) => (best.distance, best.cost),
+            None => (u32::MAX, usize::MAX),
+        };
+
+        if (distance, cost) < (least_distance, least_cost) {
+            self.best = Some(Best { distance, cost, path: self.trail.path.clone() });
+        }
+        if distance < least_distance {
+            self.nearest = Landmarks::default();
+        }
+        if (1..=least_distance).contains(&distance) {
+            visit(&mut self.nearest, self.cursor.here(), &self.trail, &self.chooser.held);
+        }
     }
 }

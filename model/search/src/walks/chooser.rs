@@ -58,7 +58,7 @@ fn sequel(chooser: &mut Chooser, taken: Taken) -> Option<Failure> {
 
 /// How likely a kind is. Most losses need a change of leader or ISR, or a destroyed copy. A
 /// cluster has deletions, retries or wrong disks only if it was drawn for them.
-fn weight(kind: Failure) -> usize {
+pub fn weight(kind: Failure) -> usize {
     use Budget::{ClockJumps, Crashes, Deletions, Fences, LagChecks, Moves, PowerLosses, Sends};
     match kind {
         Failure::Budgeted(

@@ -2,13 +2,18 @@
 
 use klog_trace::Acks;
 use klog_trace::action::Node;
-use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
+use klog_trace::bounds::{Bounds, Budget, Clock, Elr, Interleaving, Unclean};
 use levelwise::walks::Random;
 
+use super::chooser::weight;
+use crate::failure::Failure;
 use crate::system::scope::Scope;
 
 /// After this many clusters, the list repeats.
 const DRAWS: usize = 512;
+
+/// The budgets to draw from, for each of the few kinds of failure that a cluster has.
+const BUDGETS: &[u8] = &[1, 2, 2, 3, 4];
 
 /// Gives a wrong disk to a seventh of the clusters.
 pub const SOME_WRONG_DISKS: &[Option<u8>] = &[None, None, None, None, None, None, Some(1)];
@@ -20,6 +25,9 @@ pub struct Sizes {
     clusters: &'static [(Node, u8)],
     records: &'static [u8],
     failures: &'static [u8],
+    /// Whether three clusters in four have only a few kinds of failure. In the others, only the
+    /// total limits a kind.
+    draws_budgets: bool,
 }
 
 impl Sizes {
@@ -47,15 +55,34 @@ impl Sizes {
             (5, 2),
             (5, 3),
         ],
-        records: &[1, 2, 2, 2, 2, 3],
+        records: &[1, 2, 2, 2, 2, 3, 3, 5],
         failures: &[6, 6, 6, 10],
+        draws_budgets: true,
     };
 
-    /// The sizes that no search exhausts.
-    pub const LARGE: Self = Self {
-        clusters: &[(3, 3), (4, 1), (4, 2), (4, 3), (4, 3), (5, 2), (5, 3), (5, 3), (5, 4)],
-        records: &[1, 2, 2, 3],
-        failures: &[6, 6, 8],
+    /// For the walks beside exhaustive searches. Those leave out every large cluster, and the small
+    /// ones with more than two records or failures.
+    pub const BESIDE_SEARCHES: Self = Self {
+        clusters: &[
+            (2, 1),
+            (2, 1),
+            (2, 2),
+            (2, 2),
+            (3, 1),
+            (3, 2),
+            (3, 2),
+            (3, 3),
+            (4, 1),
+            (4, 2),
+            (4, 3),
+            (5, 2),
+            (5, 3),
+            (5, 3),
+            (5, 4),
+        ],
+        records: &[1, 2, 2, 3, 3, 4, 6],
+        failures: &[6, 6, 8, 12],
+        draws_budgets: true,
     };
 
     /// Five brokers and many failures, for single long walks.
@@ -63,6 +90,7 @@ impl Sizes {
         clusters: &[(5, 1), (5, 2), (5, 2), (5, 3), (5, 3), (5, 4)],
         records: &[3, 4, 5],
         failures: &[10, 12, 16],
+        draws_budgets: false,
     };
 
     /// Draws clusters. `resize` applies the sizes and settings that the user has given.
@@ -77,6 +105,7 @@ impl Sizes {
         choices: &[Option<u8>],
     ) -> Vec<Scope> {
         let mut random = Random::new(seed, u64::MAX);
+        let mut of_budgets = Random::new(seed, u64::MAX - 1);
         // The seed decides at which turn the settings begin.
         let first = random.below(1 << 24);
         let mut scopes = Vec::new();
@@ -88,6 +117,9 @@ impl Sizes {
             let mut wrong_disks = choices[turn % choices.len()];
 
             let mut bounds = Scope::each_kind(&resize(drawn.clone()), failures);
+            if self.draws_budgets && !of_budgets.one_in(4) {
+                bounds = with_drawn_budgets(&bounds, &mut of_budgets);
+            }
             // Without the ELR, klog promises nothing about power losses, and has no safeguards. So
             // such a cluster has neither power losses nor wrong disks. If every cluster is to have
             // wrong disks, it gets its ELR back instead.
@@ -144,6 +176,28 @@ impl Sizes {
         }
         cluster
     }
+}
+
+/// Leaves a cluster up to five kinds of failure. Each then happens more often, so that two or three
+/// of one kind are common (swarm testing, Groce et al. 2012).
+fn with_drawn_budgets(most: &Bounds, random: &mut Random) -> Bounds {
+    // Whether a cluster has these two is drawn with its variant.
+    let is_of_variant = |kind| matches!(kind, Budget::Sends | Budget::Deletions);
+    let mut kinds = Vec::new();
+    for kind in Budget::ALL {
+        if !is_of_variant(kind) && most.never_spent().all(|never| never != kind) {
+            kinds.extend(std::iter::repeat_n(kind, weight(Failure::Budgeted(kind))));
+        }
+    }
+
+    let mut drawn = [0; Budget::ALL.len()];
+    for _ in 0..2 + random.below(4) {
+        let budget = random.pick(BUDGETS);
+        drawn[random.pick(&kinds) as usize] += budget;
+    }
+    most.with_budgets(
+        |kind| if is_of_variant(kind) { most.budget(kind) } else { drawn[kind as usize] },
+    )
 }
 
 /// Orders clusters by how much a reader of a trace must know: brokers first, then settings.

@@ -14,7 +14,7 @@ use crate::system::state::State;
 pub struct Trail {
     pub path: Vec<Action>,
     pub failures: u8,
-    /// Whether the changed rules have made a difference in some step.
+    /// Whether some step was on the batch's target.
     pub has_deviated: bool,
 }
 
@@ -30,9 +30,15 @@ impl Trail {
         if taken.is_failure {
             self.failures += 1;
         }
-        if taken.deviates {
+        if taken.sighting.is_on_target() {
             self.has_deviated = true;
         }
+    }
+
+    /// Everything takes more steps in a large cluster, so a step costs less there.
+    pub fn cost(&self, brokers: Node) -> usize {
+        let step_cost = if brokers > 3 { 2 } else { 4 };
+        step_cost * self.path.len() + FAILURE_COST * usize::from(self.failures)
     }
 }
 
@@ -49,10 +55,6 @@ pub type Landmarks<'a> = walks::Landmarks<Landmark<'a>>;
 pub fn visit<'a>(landmarks: &mut Landmarks<'a>, state: &State<'a>, trail: &Trail, held: &Held) {
     // The other two actors are the controller and the client.
     let brokers = (state.actors() - 2) as Node;
-    // Everything takes more steps in a large cluster.
-    let step_cost = if brokers > 3 { 2 } else { 4 };
-    let cost = step_cost * trail.path.len() + FAILURE_COST * usize::from(trail.failures);
-
     let landmark = || Landmark { state: state.clone(), trail: trail.clone(), held: held.clone() };
-    landmarks.visit(&situations(state, brokers), cost, landmark);
+    landmarks.visit(&situations(state, brokers), trail.cost(brokers), landmark);
 }

@@ -1,16 +1,20 @@
-//! Gives each batch its cluster and its number of walks, and runs the batches on all threads.
+//! Gives each batch its cluster, its target and its number of walks, and runs the batches on all
+//! threads.
 //!
-//! A walk *meets* the change in a step that the correct rules would take differently.
+//! Batches run in *rounds*. A batch can follow the leads of all earlier rounds.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use klog_trace::Action;
 use levelwise::walks::Random;
 use levelwise::{Bound, Progress};
 
+use super::aim::Gauge;
 use super::batch::{Batch, Find, LONGEST};
+use super::leads::{self, Lead};
 use super::{Reach, Walked, Walks};
 use crate::system::scope::Scope;
 use crate::{Goal, Limits, number};
@@ -18,140 +22,179 @@ use crate::{Goal, Limits, number};
 /// The number of walks in the first batches. It doubles every ten batches, seven times.
 const SMALLEST: u64 = 128;
 
-/// Only a batch with at least this many walks may leave its cluster.
-const LARGE_BATCH: u64 = 512;
+/// The number of batches in a round. The correct rules leave no leads, and so have long rounds.
+const ROUND: usize = 8;
+const ROUND_WITHOUT_A_CHANGE: usize = 256;
 
-/// How many clusters a batch may leave, each after an eighth of its walks.
-const PROBES: usize = 4;
+/// What a batch is to do.
+struct Plan {
+    batch: usize,
+    scope: Scope,
+    target: Option<usize>,
+    /// The steps of its first walk, if it follows a lead.
+    script: Vec<Action>,
+    walks: u64,
+}
 
-/// What has ended a batch early, and in which cluster.
-type Found<'a> = Option<(&'a Scope, Find)>;
+/// What a batch has done.
+struct Done {
+    reach: Reach,
+    lead: Option<Lead>,
+    find: Option<Find>,
+}
 
 impl Walks {
-    /// Runs the remaining batches on all threads, up to the first that finds something.
-    #[expect(clippy::disallowed_methods, reason = "the results are taken in order")]
+    /// Runs the remaining batches, up to the first that finds something. Returns its cluster too.
     pub(super) fn first_find(
         &self,
         settled: &[Goal],
         limits: &Limits,
         walked: &mut Walked,
-    ) -> Found<'_> {
-        let next_batch = AtomicU64::new(walked.batches as u64);
-        // The earliest batch with a find so far. Later ones stop, and earlier ones go on.
-        let last_batch = AtomicU64::new(u64::MAX);
-        let walks_done = AtomicU64::new(walked.reach.walks);
-        let results = Mutex::new(BTreeMap::new());
+    ) -> Option<(Scope, Find)> {
+        while walked.reach.walks < self.count && limit_reached(limits).is_none() {
+            let plans = self.next_round(walked);
+            let results = self.run_round(&plans, settled, limits, walked.reach.walks);
 
-        let work = || {
-            loop {
-                let batch = next_batch.fetch_add(1, Relaxed);
-                let goes_on =
-                    || batch <= last_batch.load(Relaxed) && limit_reached(limits).is_none();
-                if self.walks_of(batch as usize) == 0 || !goes_on() {
-                    return;
+            // Count the batches in their order, and none after the first find.
+            for (index, Done { reach, lead, find }) in results {
+                let scope = &plans[index].scope;
+                walked.reach.add(&reach);
+                walked.scopes.push(scope.clone());
+                walked.leads.extend(lead);
+                if let Some(find) = find {
+                    return Some((scope.clone(), find));
                 }
-
-                // `reach` counts what the batch has covered, such as its walks and their steps.
-                let (reach, find) = self.run(batch as usize, settled, limits, &goes_on);
-                if find.is_some() {
-                    last_batch.fetch_min(batch, Relaxed);
-                }
-                let done_before = walks_done.fetch_add(reach.walks, Relaxed);
-                report_progress(limits, done_before + reach.walks);
-                results.lock().expect("no holder panics").insert(batch, (reach, find));
-            }
-        };
-        std::thread::scope(|threads| {
-            for _ in 1..limits.threads {
-                threads.spawn(work);
-            }
-            work();
-        });
-
-        // Count the batches in their order, and none after the first find.
-        for (batch, (reach, find)) in results.into_inner().expect("no holder panics") {
-            walked.reach.add(&reach);
-            walked.batches = batch as usize + 1;
-            if find.is_some() {
-                return find;
             }
         }
         None
     }
 
-    /// Runs one batch. A large one leaves a cluster in which it does not soon meet the change.
+    fn next_round(&self, walked: &Walked) -> Vec<Plan> {
+        let batches = if self.protocol.is_correct() { ROUND_WITHOUT_A_CHANGE } else { ROUND };
+        let mut remaining = self.count - walked.reach.walks;
+
+        let mut plans = Vec::new();
+        while plans.len() < batches && remaining > 0 {
+            let plan = self.plan(walked.scopes.len() + plans.len(), &walked.leads);
+            let walks = plan.walks.min(remaining);
+            remaining -= walks;
+            plans.push(Plan { walks, ..plan });
+        }
+        plans
+    }
+
+    /// A quarter of the batches start from nothing, since a lead may be a dead end. Another quarter
+    /// try a lead in the cluster that was drawn for them, and the rest in the lead's own.
+    fn plan(&self, batch: usize, leads: &[Lead]) -> Plan {
+        let mut random = Random::new(self.seed, (batch << 8 | 1) as u64);
+        let drawn = &self.scopes[batch % self.scopes.len()];
+        let target = self.aim.target(batch);
+
+        let lead = leads::pick(leads, target, drawn.bounds.brokers, &mut random);
+        let Some(lead) = lead.filter(|_| !random.one_in(4)) else {
+            let walks = self.walks_of(batch, drawn);
+            return Plan { batch, scope: drawn.clone(), target, script: Vec::new(), walks };
+        };
+
+        let cluster = if random.one_in(3) { drawn } else { &lead.scope };
+        let scope = match &self.aim.ceiling {
+            Some(ceiling) => {
+                let mut scope = lead.room_in(cluster, drawn, ceiling, &mut random);
+                // The min ISR decides which losses the guarantee covers, but seldom whether a path
+                // can be taken. So a lead must not impose its own on all later batches.
+                if random.one_in(2) {
+                    scope.bounds.min_isr = drawn.bounds.min_isr.min(scope.bounds.brokers);
+                }
+                scope
+            }
+            None => cluster.clone(),
+        };
+        let walks = self.walks_of(batch, &scope);
+        Plan { batch, scope, target, script: lead.path.clone(), walks }
+    }
+
+    /// The number of walks in a batch. Small batches try many clusters soon, and large ones learn
+    /// more. A larger cluster gets fewer walks, so that it takes no more of the time.
+    fn walks_of(&self, batch: usize, scope: &Scope) -> u64 {
+        let fewest = self.scopes.iter().map(|scope| scope.bounds.brokers).min().unwrap_or(0);
+        let cost = match scope.bounds.brokers - fewest {
+            0 => 1,
+            1 => 4,
+            _ => 8,
+        };
+        let grown = SMALLEST << (batch / 10).min(7);
+        SMALLEST.max(grown / cost)
+    }
+
+    /// Runs batches on all threads. Returns the results by their positions in `plans`.
+    #[expect(clippy::disallowed_methods, reason = "the results are taken in order")]
+    fn run_round(
+        &self,
+        plans: &[Plan],
+        settled: &[Goal],
+        limits: &Limits,
+        earlier_walks: u64,
+    ) -> BTreeMap<usize, Done> {
+        let next = AtomicUsize::new(0);
+        // The earliest batch with a find so far. Later ones stop, and earlier ones go on.
+        let last = AtomicUsize::new(plans.len() - 1);
+        let walks_done = AtomicU64::new(earlier_walks);
+        let results = Mutex::new(BTreeMap::new());
+
+        let work = || {
+            loop {
+                let index = next.fetch_add(1, Relaxed);
+                let goes_on = || index <= last.load(Relaxed) && limit_reached(limits).is_none();
+                if !goes_on() {
+                    return;
+                }
+
+                let done = self.run(&plans[index], settled, limits, &goes_on);
+                if done.find.is_some() {
+                    last.fetch_min(index, Relaxed);
+                }
+                let done_before = walks_done.fetch_add(done.reach.walks, Relaxed);
+                report_progress(limits, done_before + done.reach.walks);
+                results.lock().expect("no holder panics").insert(index, done);
+            }
+        };
+        std::thread::scope(|threads| {
+            for _ in 1..limits.threads.min(plans.len()) {
+                threads.spawn(work);
+            }
+            work();
+        });
+        results.into_inner().expect("no holder panics")
+    }
+
     fn run(
         &self,
-        batch: usize,
+        plan: &Plan,
         settled: &[Goal],
         limits: &Limits,
         goes_on: &dyn Fn() -> bool,
-    ) -> (Reach, Found<'_>) {
-        let quota = self.walks_of(batch);
-        // For example, a changed rule about deletions never runs in a cluster without any. More
-        // walks there would be wasted.
-        let may_change_cluster =
-            quota >= LARGE_BATCH && self.scopes.len() > 1 && !self.protocol.is_correct();
+    ) -> Done {
+        let gauge = Arc::new(Gauge::new(&self.aim, plan.target));
+        let system = self.system(&self.protocol, &plan.scope).gauged(&self.aim, &gauge);
+        let open_goals = self.goals(&system).into_iter().filter(|goal| !settled.contains(goal));
+        let sought = open_goals.map(|goal| 1 << number(&system, goal)).sum();
         // The initial state has depth 1.
         let longest = match limits.depth {
             Some(depth) => LONGEST.min(depth as usize - 1),
             None => LONGEST,
         };
-        let mut reach = Reach::default();
 
-        for probe in 0..=PROBES {
-            let scope = self.probed_by(batch, probe);
-            let system = self.system(&self.protocol, scope);
-            let open_goals = self.goals(&system).into_iter().filter(|goal| !settled.contains(goal));
-            let sought = open_goals.map(|goal| 1 << number(&system, goal)).sum();
+        let random = Random::new(self.seed, (plan.batch << 8) as u64);
+        let mut batch = Batch::new(&system, sought, longest, random);
+        let find = batch.run(&plan.script, plan.walks, goes_on);
 
-            // Each probe of each batch has its own stream of random numbers.
-            let random = Random::new(self.seed, (batch << 8 | probe) as u64);
-
-            let mut walks = Batch::new(&system, sought, longest, random);
-            // Take an eighth of the walks as a probe, and the others only if the batch stays.
-            let mut find = walks.run(quota / 8, goes_on);
-            let stays = !may_change_cluster || probe == PROBES || walks.has_met_the_change();
-            if stays && find.is_none() {
-                find = walks.run(quota - reach.walks - walks.reach.walks, goes_on);
-            }
-
-            reach.add(&walks.reach);
-            if stays || find.is_some() {
-                return (reach, find.map(|find| (scope, find)));
-            }
-        }
-        unreachable!("a batch stays in its last cluster")
-    }
-
-    fn scope_of(&self, batch: usize) -> &Scope {
-        &self.scopes[batch % self.scopes.len()]
-    }
-
-    /// The clusters that a batch tries have the same number of brokers.
-    fn probed_by(&self, batch: usize, probe: usize) -> &Scope {
-        let brokers = self.scope_of(batch).bounds.brokers;
-        // Each probe looks at a distant part of the list of clusters.
-        let mut later = (batch + 101 * probe..).map(|turn| self.scope_of(turn));
-        later.find(|scope| scope.bounds.brokers == brokers).expect("the clusters repeat")
-    }
-
-    /// The number of walks in a batch. Small batches try many clusters soon, and large ones learn
-    /// more. A larger cluster gets fewer walks, so that it takes no more of the time.
-    fn walks_of(&self, batch: usize) -> u64 {
-        let fewest = self.scopes.iter().map(|scope| scope.bounds.brokers).min().unwrap_or(0);
-        let size_of_batch = |batch: usize| {
-            let cost = match self.scope_of(batch).bounds.brokers - fewest {
-                0 => 1,
-                1 => 4,
-                _ => 8,
-            };
-            let grown = SMALLEST << (batch / 10).min(7);
-            SMALLEST.max(grown / cost)
-        };
-
-        let earlier_walks: u64 = (0..batch).map(size_of_batch).sum();
-        size_of_batch(batch).min(self.count.saturating_sub(earlier_walks))
+        let lead = batch.best.map(|best| Lead {
+            target: plan.target,
+            distance: best.distance,
+            scope: plan.scope.clone(),
+            path: best.path,
+        });
+        Done { reach: Reach { met: gauge.met().into_iter().collect(), ..batch.reach }, lead, find }
     }
 }
 

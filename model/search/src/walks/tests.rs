@@ -16,6 +16,7 @@ fn walks(protocol: Protocol, count: u64) -> Walks {
         only: None,
         seeks_any_loss: false,
         unchanged: None,
+        aim: Aim::default(),
         seed: 0,
         count,
     }
@@ -80,27 +81,25 @@ fn what_the_unchanged_rules_violate_too_is_no_finding() {
 
 /// `one-copy-suffices` forbids the protocol to destroy the last copy of a committed record. Even
 /// the unchanged `plain()` rules can do that, when a late fetch response makes a follower truncate.
-/// So walks do not blame such a truncation on the change.
+/// So walks blame such a truncation on the change only if that has truncated more.
 #[test]
-fn only_a_response_is_excused_the_truncation_of_a_last_copy_and_that_is_counted() {
+fn only_the_truncation_that_the_unchanged_rules_have_is_excused_and_that_is_counted() {
     const ONE_COPY: Goal = Goal::Violate(Property::OneCopySuffices);
     let of_change = |protocol| {
-        let walks = walks(protocol, 4_000);
+        let walks = walks(protocol, 6_000);
         on_threads(&Walks { only: Some(ONE_COPY), unchanged: Some(Protocol::plain()), ..walks }, 2)
     };
 
-    // This rule truncates the whole log whenever a response reports a divergence, which is excused.
-    let by_a_response = of_change(Protocol::plain().with_own("deep", |rules| {
-        rules.truncation_on_diverging = std::sync::Arc::new(|_, _, _, _| 0);
-    }));
-    assert!(by_a_response.reach.excused > 0, "{by_a_response:?}");
+    let harmless = of_change(Protocol::klog_with(&[Fault::FollowerHwFalls]));
+    assert!(harmless.reach.excused > 0 && harmless.reach.acted > 0, "{:?}", harmless.reach);
+    assert_eq!((harmless.finding, harmless.shared), (None, Vec::new()));
 
-    // This rule truncates to the high watermark whenever the metadata names no leader. No response
-    // is involved, so that is a finding.
-    let by_metadata = of_change(Protocol::plain().with_own("eager", |rules| {
-        rules.truncation_without_leader = std::sync::Arc::new(|_, hw, _| hw);
-    }));
-    assert!(by_metadata.finding.is_some() && by_metadata.shared.is_empty());
+    // This rule truncates the whole log whenever a response reports a divergence.
+    let deep = Protocol::plain().with_own("deep", |rules| {
+        rules.truncation_on_diverging = std::sync::Arc::new(|_, _, _, _| 0);
+    });
+    let by_a_response = of_change(deep);
+    assert!(by_a_response.finding.is_some() && by_a_response.shared.is_empty());
 }
 
 #[test]
@@ -138,6 +137,15 @@ fn the_first_clusters_have_every_setting_with_any_seed() {
         assert!(has(|scope| scope.bounds.sends > 0));
         assert!(has(|scope| scope.wrong_disks == Some(1)));
     }
+}
+
+#[test]
+fn some_clusters_have_few_kinds_of_failure_and_several_of_each() {
+    let scopes = Sizes::BESIDE_SEARCHES.draw(0, &|bounds| bounds, &[None]);
+    let is_focused = |scope: &&Scope| {
+        crate::failure::Failure::allowed_in(scope).len() <= 8 && scope.bounds.moves >= 2
+    };
+    assert!(scopes.iter().filter(is_focused).count() > scopes.len() / 20);
 }
 
 #[test]

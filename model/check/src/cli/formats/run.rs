@@ -14,7 +14,7 @@ use super::Results;
 use super::suite::table;
 use crate::account::GUARANTEE;
 use crate::cli::answer::{
-    Detail, adds_no_loss, answer_among, asks_for_one_property, blame, causes, exempt,
+    Detail, activity, adds_no_loss, answer_among, asks_for_one_property, blame, causes, exempt,
     guarantee_holds, invariants_that_hold, known_losses, left_out, needs_full_interleaving,
     simplified, unchecked, violated, worst_violation,
 };
@@ -308,12 +308,12 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
     text + &sentences.iter().map(|sentence| wrap("", sentence)).collect::<String>()
 }
 
-/// Names the sizes that a sweep has not exhausted, but has taken walks in.
+/// Names the sizes that a sweep has only taken walks in, and says how often the change acted.
 pub fn only_walked(results: &Results<'_>) -> Option<String> {
     let figures = results.walked?.walks.as_ref()?;
     let sentence = format!("Only walked: {} found no violation.", text::walked(figures));
-    let mut sentences = vec![sentence];
-    sentences.extend(left_out(figures));
+    let mut sentences = vec![sentence, activity(figures)];
+    sentences.extend(left_out(figures, Detail::of(results.verbose)));
     if results.runs[0].properties.iter().any(|row| row.expression.is_some()) {
         sentences.push("The walks did NOT check your invariants.".to_owned());
     }

@@ -1,0 +1,117 @@
+//! The walks of a sweep aim at the facts for which a changed rule acts, and a pass requires them.
+
+use std::sync::Arc;
+
+use klog_check::explorer::verdict::{Verdict, judge};
+use klog_check::sweep::{DEFAULT_SCENARIO, Stage, Sweep, hits};
+use klog_check::{names, subject};
+use klog_search::report::{self, Report, WalkFigures};
+use klog_search::{Checks, Files, Limits};
+
+use crate::support::{exit, run, unwrapped};
+
+const BEYOND_REACH: &str = "truncation_on_following: if leo > 4000 then hw else leo";
+
+/// Returns the walks of a sweep that has only one other stage.
+fn walked(rule: &str, threads: usize) -> Report {
+    let protocol = names::protocol(&format!("klog+({rule})")).expect(rule);
+    let sweep = Sweep { protocol, only: None, checks: Checks::Safety, symmetry: true };
+    let mut stages: Vec<Stage> = sweep.stages(&|bounds| bounds, None);
+    let default = klog_search::scenario::by_name(DEFAULT_SCENARIO).unwrap();
+    stages.retain(|stage| stage.walks.is_some());
+    stages.insert(0, default.into());
+
+    let limits = Limits { threads, ..Limits::default() };
+    let runs = sweep
+        .run_in(stages, &limits, &mut |job, limits| report::run(job, limits, &Files::default()));
+    runs.unwrap().into_iter().find(|run| run.walks.is_some()).expect(rule)
+}
+
+fn figures(run: &Report) -> &WalkFigures {
+    run.walks.as_ref().unwrap()
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rule_that_is_unsafe_only_above_a_threshold_loses_a_record() {
+    for rule in [
+        "truncation_on_following: min(leo, hw + 3)",
+        "truncation_on_following: min(leo, hw + 12)",
+        "reached_log_start: follower_start + 1 >= leader_start and \
+         (follower_start > 0 or leader_start = 0)",
+        "flushed: if upto > 4 then upto else uncut",
+        "is_clean: marker = registered or registered > 3",
+        "version_is_current: made >= mine or mine > 8",
+        // This one acts harmlessly in short logs.
+        "joins: eligible and (leo >= log_end or log_end > 7)",
+    ] {
+        assert!(hits(&walked(rule, 2), "committed-survives"), "{rule}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn threads_do_not_affect_where_the_leads_go() {
+    let [one, five] = [1, 5].map(|threads| {
+        let run = walked("truncation_on_following: min(leo, hw + 8)", threads);
+        let paths: Vec<_> = run.properties.iter().map(|row| row.path.clone()).collect();
+        (run.generated, run.bounds, paths)
+    });
+    assert_eq!(one, five);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_large_case_that_no_walk_reaches_is_vacuous_even_if_another_acts() {
+    let run = walked("follower_hw: if leo > 99 then 0 else min(answered, leo)", 2);
+    assert!(figures(&run).acted > Some(0));
+    let reason = subject::vacuity(&run).unwrap();
+    assert!(reason.contains("leo = 100, but no walk reached such facts"), "{reason}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_correct_rule_is_neither_violated_nor_vacuous() {
+    for (rule, acts) in [
+        ("joins: leo >= log_end and eligible", true),
+        ("is_retry: sequence < next", true),
+        ("counts_for_hw: in_maximal", true),
+        ("readable: min(hw, leo)", false),
+    ] {
+        let run = walked(rule, 2);
+        assert!(report::walks::is_fruitless(&run), "{rule}: {run:?}");
+        let WalkFigures { acted, unmet, shared, .. } = figures(&run);
+        assert!(unmet.is_empty() && shared.is_empty(), "{rule}: {unmet:?} {shared:?}");
+        assert_eq!(acted.map(|steps| steps > 0), acts.then_some(true), "{rule}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_change_that_never_acts_passes_neither_in_check_run_nor_in_the_explorer() {
+    let ran = run("check", &["run", "--rule", BEYOND_REACH, "--property", "hw-in-log"]);
+    let out = unwrapped(&ran.out);
+    assert_eq!(ran.code, Some(exit::VACUOUS), "{out}");
+    assert!(out.contains("VACUOUS: `truncation_on_following` gives another answer"), "{out}");
+    assert!(out.contains("for leo = 4001, hw = 0"), "{out}");
+
+    let protocol = names::protocol(&format!("klog+({BEYOND_REACH})")).unwrap();
+    assert!(matches!(judge(&protocol, None, &Arc::default()), Verdict::Undecided(_)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_explorer_finds_a_loss_above_a_threshold() {
+    let protocol = names::protocol("klog+(truncation_on_following: min(leo, hw + 3))").unwrap();
+    assert!(matches!(judge(&protocol, None, &Arc::default()), Verdict::Fails(_)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_walks_do_not_outgrow_a_size_that_is_given() {
+    let rule = "--rule=truncation_on_following: min(leo, hw + 3)";
+    let ran = run("check", &["run", "--engine=walks", "--walks=5000", "--records=2", rule]);
+    let out = unwrapped(&ran.out);
+    assert_eq!(ran.code, Some(exit::INCOMPLETE), "{out}");
+    assert!(out.contains("acted in 0 steps") && out.contains("for leo = 4, hw = 0"), "{out}");
+}

@@ -28,6 +28,7 @@ pub mod any_failures;
 mod changes;
 pub mod cross_check;
 pub mod rule_mutants;
+pub mod thresholds;
 pub mod twin;
 
 // Measurements.

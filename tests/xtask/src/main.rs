@@ -10,7 +10,7 @@ use klog_check::cli::ticker::during;
 use klog_harness::cli::shared::{complain, exit_after_output, print_text};
 use xtask::{
     any_failures, bench, core_set, corrupt, cover, crash_points, cross_check, kafka_traces, record,
-    results, rule_mutants, spill_cost, twin, walks,
+    results, rule_mutants, spill_cost, thresholds, twin, walks,
 };
 
 #[global_allocator]
@@ -49,6 +49,8 @@ enum Task {
         /// `faults`, `mutants`, or names of either [default: all, which takes hours].
         names: Vec<String>,
     },
+    /// Look for false passes among changes that act only above a threshold.
+    Thresholds(thresholds::Args),
     /// Compare the verdicts of stateright's checker with ours, fault by fault.
     CrossCheck {
         /// The faults [default: all].
@@ -91,6 +93,7 @@ fn main() -> ExitCode {
             print(rule_mutants::command::run(&args, &interrupted))
         }
         Task::AnyFailures { names } => any_failures::run(&names),
+        Task::Thresholds(args) => thresholds::run(&args),
         Task::CrossCheck { faults } => cross_check::run(&faults),
         Task::Twin(args) => print(twin::command::run(&args)),
 

@@ -1,0 +1,204 @@
+//! `cargo xtask thresholds`: tests `check run --rule` on changes that act only above a threshold.
+//!
+//! Each change is `if FACT > N then WRONG else CORRECT`. `WRONG` is the line of a known fault, or
+//! the rule's example, so some changes are harmless. One that passes is then searched for longer,
+//! with other seeds and large bounds. If that finds a violation, the pass was false.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use klog_check::cli::exit;
+use klog_check::rule::facts::Gives;
+use klog_check::rule::forms::Form;
+use klog_check::sweep::{self, Sweep};
+use klog_check::{given, names, refusal, subject};
+use klog_model::Protocol;
+use klog_model::fault::Fault;
+use klog_search::report::{self, Job, Report, walks};
+use klog_search::walks::{Sizes, Walks};
+use klog_search::{Checks, Files, Limits};
+use klog_trace::bounds::Bounds;
+use levelwise::walks::Random;
+
+/// The number of changes.
+const CHANGES: usize = 200;
+
+/// The facts that count brokers. A cluster has at most five.
+const OF_BROKERS: &[&str] =
+    &["isr", "elr", "maximal", "min_isr", "replicas", "target", "voters", "votes"];
+
+/// The facts that are numbers, but no sizes.
+const NO_SIZES: &[&str] = &["acks", "error", "id", "last", "now", "replica", "was"];
+
+/// The records of half of the walks in the longer search.
+const MANY_RECORDS: u8 = 12;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Try only the first N changes. The rules take turns.
+    #[arg(long, value_name = "N", default_value_t = CHANGES)]
+    first: usize,
+    /// How long to search each change that has passed.
+    #[arg(long, value_name = "N", default_value_t = 60)]
+    seconds: u64,
+    /// Leave out the exhaustive searches, which take most of the time and could only catch more.
+    #[arg(long)]
+    only_walks: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    Caught,
+    Vacuous,
+    /// A search was bounded, or the rule made the model panic.
+    Undecided,
+    Passed,
+    /// It passed, and the longer search found a violation.
+    FalsePass,
+}
+
+pub fn run(args: &Args) -> u8 {
+    let mut counts = BTreeMap::new();
+    for (line, protocol) in changes().into_iter().take(args.first) {
+        let judged = refusal::guard(|| judge(&protocol, args));
+        let (outcome, reason) = judged.unwrap_or((Outcome::Undecided, "a panic".into()));
+        println!("{outcome:?} ({reason}): {line}");
+        *counts.entry(outcome).or_insert(0) += 1;
+    }
+
+    let count = |outcome| counts.get(&outcome).copied().unwrap_or(0);
+    let false_passes = count(Outcome::FalsePass);
+    println!(
+        "\nOf {} changes, {} are caught, {} are vacuous, {} are undecided and {} pass. A search of \
+         {} s more finds a violation in {false_passes} of those that pass.",
+        counts.values().sum::<usize>(),
+        count(Outcome::Caught),
+        count(Outcome::Vacuous),
+        count(Outcome::Undecided),
+        count(Outcome::Passed) + false_passes,
+        args.seconds,
+    );
+    if false_passes == 0 { exit::OK } else { exit::UNEXPECTED }
+}
+
+/// Draws the changes, each with its protocol. Every rule that reads a size takes its turn.
+fn changes() -> Vec<(String, Protocol)> {
+    let mut random = Random::new(0, 0);
+    let mut changes: Vec<(String, Protocol)> = Vec::new();
+    for form in Form::all().collect::<Vec<_>>().into_iter().cycle() {
+        let Some(line) = draw(form, &mut random) else { continue };
+        // The search refuses some lines, such as a fence that accepts a request only later.
+        if let Ok(protocol) = names::protocol(&format!("klog+({line})"))
+            && changes.iter().all(|(known, _)| *known != line)
+        {
+            changes.push((line, protocol));
+        }
+        if changes.len() == CHANGES {
+            break;
+        }
+    }
+    changes
+}
+
+/// Returns `None` if the rule reads no size.
+fn draw(form: &Form, random: &mut Random) -> Option<String> {
+    let facts = form.facts().chain(form.further_facts());
+    let numbers = facts.filter(|(_, gives, _)| matches!(gives, Gives::Number | Gives::Optional));
+    let sizes: Vec<&str> =
+        numbers.map(|(name, ..)| *name).filter(|name| !NO_SIZES.contains(name)).collect();
+    let fact = random.pick_any(&sizes)?;
+    let threshold = 2 + random.below(if OF_BROKERS.contains(&fact) { 2 } else { 5 });
+
+    let of_faults = Fault::ALL.iter().flat_map(|fault| fault.info().lines);
+    let of_rule = of_faults.filter(|(rule, line)| *rule == form.name && !line.is_empty());
+    let wrong: Vec<&str> = of_rule.map(|(_, line)| *line).chain([form.example]).collect();
+
+    let Form { name, correct, .. } = form;
+    Some(format!("{name}: if {fact} > {threshold} then ({}) else ({correct})", random.pick(&wrong)))
+}
+
+/// Runs the sweep of `check run`, and the longer search if that passes.
+fn judge(protocol: &Protocol, args: &Args) -> (Outcome, String) {
+    let sweep =
+        Sweep { protocol: protocol.clone(), only: None, checks: Checks::Progress, symmetry: true };
+    let mut stages = sweep.stages(&|bounds| bounds, None);
+    let walks = stages.iter().find_map(|stage| stage.walks.clone()).expect("a sweep has walks");
+    if args.only_walks {
+        stages.retain(|stage| stage.walks.is_some());
+    }
+
+    let mut search = |job: &Job, limits: &Limits| {
+        refusal::cut_short(job, limits, &|limits| report::run(job, limits, &Files::default()))
+    };
+    let runs = sweep.run_in(stages, &Limits::default(), &mut search).expect("only files can fail");
+    if let Some(id) = runs.iter().find_map(finding) {
+        return (Outcome::Caught, id.into());
+    }
+
+    let figures = runs.iter().find_map(|run| run.walks.as_ref());
+    if let Some(unmet) = figures.and_then(|figures| figures.unmet.first())
+        && unmet.is_required
+    {
+        return (Outcome::Vacuous, unmet.facts.clone());
+    }
+    if let Some(reason) = runs.iter().find_map(subject::vacuity) {
+        return (Outcome::Vacuous, reason);
+    }
+    if let Some(run) = runs.iter().find(|run| !run.exhausted() && !walks::is_fruitless(run)) {
+        return (Outcome::Undecided, run.scenario.clone());
+    }
+
+    match search_longer(&walks, Duration::from_secs(args.seconds)) {
+        Some(id) => (Outcome::FalsePass, id.into()),
+        None if given::needs_full_interleaving(protocol).is_some() => {
+            (Outcome::Undecided, given::MERGED_STEPS.into())
+        }
+        None => {
+            let acted = figures.and_then(|figures| figures.acted).unwrap_or(0);
+            (Outcome::Passed, format!("acted in {acted} steps"))
+        }
+    }
+}
+
+/// The id of a violated property, or of a loss that only the change has.
+fn finding(run: &Report) -> Option<&'static str> {
+    run.violated().next().or(sweep::new_loss(run)).map(|row| row.id)
+}
+
+/// Walks for half of the time with other seeds and sizes, and for the other half with many records.
+fn search_longer(usual: &Walks, time: Duration) -> Option<&'static str> {
+    let with_many_records = |bounds| Bounds { records: MANY_RECORDS, ..bounds };
+    let halves = [
+        (1, Sizes::ANY.draw(1, &|bounds| bounds, &[None])),
+        (2, Sizes::BESIDE_SEARCHES.draw(2, &with_many_records, &[None])),
+    ];
+
+    halves.into_iter().find_map(|(seed, scopes)| {
+        let walks = Walks { scopes, seed, count: u64::MAX, ..usual.clone() };
+        let limits = Limits { deadline: Some(Instant::now() + time / 2), ..Limits::default() };
+        finding(&walks::run(walks::SCENARIO, &walks, &limits))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn every_rule_that_reads_a_size_gets_a_change() {
+        let changes = changes();
+        let changed: BTreeSet<&str> =
+            changes.iter().flat_map(|(_, protocol)| protocol.changed_rules()).collect();
+        let mut missing: Vec<&str> = Form::all()
+            .filter(|form| draw(form, &mut Random::new(0, 0)).is_some())
+            .map(|form| form.name)
+            .collect();
+        missing.retain(|rule| !changed.contains(rule));
+
+        // The search refuses most thresholds in the rules that fence by epoch.
+        missing.retain(|rule| *rule != "fence" && !rule.ends_with("_is_current"));
+        assert_eq!((changes.len(), missing), (CHANGES, Vec::new()));
+    }
+}

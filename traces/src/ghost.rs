@@ -724,7 +724,7 @@ mod tests {
         let mut world = healthy();
         world.ghost.committed = vec![Some(1)];
         lose_power(&mut world, 1, 1);
-        assert!(world.ghost.lost.is_empty());
+        assert_eq!(world.ghost.lost, [0; 0]);
         lose_power(&mut world, 1, 0);
         lose_power(&mut world, 1, 0);
         assert_eq!(world.ghost.lost, [0b1]);

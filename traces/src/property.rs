@@ -844,7 +844,7 @@ mod tests {
 
     #[test]
     fn each_log_property_detects_only_its_own_violation() {
-        assert!(violated(|_| ()).is_empty());
+        assert_eq!(violated(|_| ()), [""; 0]);
 
         // A leader reports its high watermark as the latest offset, but only once that has reached
         // the start of its epoch.

@@ -8,7 +8,7 @@ use crate::stream::Tls;
 
 /// The bounds of the election timeout. The upper bound also caps the timeout of every call.
 const SHORTEST: Duration = Duration::from_millis(20);
-pub const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+pub const LONGEST: Duration = Duration::from_hours(24);
 
 /// One voter's settings.
 #[derive(Clone, Debug)]

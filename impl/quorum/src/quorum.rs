@@ -132,7 +132,7 @@ impl Quorum {
     /// Returns the voters in this member's log, each with its `host:port`. The map is empty once
     /// the member has stopped.
     pub fn voters(&self) -> BTreeMap<u64, String> {
-        let nodes = self.running().map(|voter| voter.voting_nodes()).unwrap_or_default();
+        let nodes = self.running().map_or_default(|voter| voter.voting_nodes());
         nodes.into_iter().map(|(id, node)| (id, node.address)).collect()
     }
 
@@ -190,7 +190,7 @@ impl Quorum {
 
     /// Returns one line for each file that was damaged at startup, with what was done about it.
     pub fn damage(&self) -> Vec<String> {
-        self.running().map(|voter| voter.warnings.clone()).unwrap_or_default()
+        self.running().map_or_default(|voter| voter.warnings.clone())
     }
 
     /// Whether this member's folder has turned out to be a copy, or to have been rolled back. Other

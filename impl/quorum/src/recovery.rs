@@ -93,7 +93,7 @@ fn describe(voter: &Voter, survey: &Survey) -> Result<Recovery, String> {
             Some(Some(Doubt::Empty)) => State::Empty,
             Some(Some(Doubt::Restored)) => State::Restored,
         };
-        let position = report.map(|report| report.position).unwrap_or_default();
+        let position = report.map_or_default(|report| report.position);
         let last = position.last.filter(|last| last.index > 0);
         (id, Holding { is_voter: survey.voters.contains_key(&id), state, last })
     };

@@ -420,7 +420,7 @@ mod tests {
             follower.append(&header(7, 0, 2, 2), Offset(0));
             let found = [7, 8, 9].map(|id| check(&follower, id, 0, 0));
             assert_eq!(found, [DOUBTED, DOUBTED, Ok(None)]);
-            assert!(follower.snapshot_with_notes(Offset(4)).is_empty());
+            assert_eq!(follower.snapshot_with_notes(Offset(4)), [[0; 8]; 0]);
 
             follower.learn(&leader.knowledge_below(Offset(2)));
             let found = [7, 8].map(|id| check(&follower, id, 0, 0));

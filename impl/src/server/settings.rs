@@ -373,7 +373,7 @@ impl Draft {
 
         // The quorum's folder is in `metadata.log.dir`, or else in the first data folder.
         let parent = self.metadata_dir.as_ref().or(settings.log_dirs.first());
-        settings.quorum_dir = parent.map(|dir| dir.join(QUORUM_DIRECTORY)).unwrap_or_default();
+        settings.quorum_dir = parent.map_or_default(|dir| dir.join(QUORUM_DIRECTORY));
         self.conflicts()
     }
 

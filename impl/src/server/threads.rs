@@ -256,7 +256,7 @@ impl Socket for Stream {
     }
 
     fn peer(&self) -> String {
-        self.socket.peer_addr().map(|address| address.to_string()).unwrap_or_default()
+        self.socket.peer_addr().map_or_default(|address| address.to_string())
     }
 }
 

@@ -24,7 +24,7 @@ fn a_directory_is_filled_once_and_never_overwritten() {
     assert_eq!((code, &*out), (0, GOLDEN));
     let segment = root.path().join("new/logs/broker-2/orders-0").join(FIRST_LOG);
     let before = fs::read(&segment).unwrap();
-    assert!(!before.is_empty());
+    assert_ne!(before, b"");
     let second = klog(root.path(), "replica-demo --dir new/logs --rounds 1");
     let expected = "\
         klog: --dir new/logs: the directory is not empty; name one that is empty or does not \

@@ -36,7 +36,7 @@ pub fn predict(drill: &Drill, protocol: &Protocol) -> Prediction {
     let script = Script { operations: &drill.operations(), at_once: &at_once };
     let forecast = follow(protocol, Backlog::of(protocol), script, &drill.recovery(), is_on_course);
 
-    let endings = forecast.map(|forecast| forecast.endings).unwrap_or_default();
+    let endings = forecast.map_or_default(|forecast| forecast.endings);
     let predictions = endings.into_iter().map(|ending| match ending {
         Ending::Kept => Prediction::Kept,
         Ending::Lost(_) => Prediction::Lost,

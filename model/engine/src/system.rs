@@ -568,7 +568,7 @@ impl<S: System> Space for Actors<S> {
     }
 
     fn memo(&self, worker: &Worker<S>) -> MemoStats {
-        let steps = worker.steps.as_ref().map(|steps| steps.stats()).unwrap_or_default();
+        let steps = worker.steps.as_ref().map_or_default(|steps| steps.stats());
         worker.memos.stats().plus(worker.expander.stats()).plus(steps)
     }
 }

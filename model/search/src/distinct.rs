@@ -265,7 +265,7 @@ mod tests {
             }
             last
         };
-        assert!(paths.iter().map(last_changes).collect::<BTreeSet<_>>() == all_changes);
+        assert_eq!(paths.iter().map(last_changes).collect::<BTreeSet<_>>(), all_changes);
 
         // The figures count only the system's own states and transitions.
         assert_eq!(
@@ -275,6 +275,6 @@ mod tests {
 
         // There are fewer than half as many distinct steps, and threads do not affect them.
         assert!(paths.len() as u64 * 2 < transitions, "{} of {transitions}", paths.len());
-        assert!(search_on(3).paths == paths);
+        assert_eq!(search_on(3).paths, paths);
     }
 }

@@ -84,7 +84,7 @@ pub fn sentences(trace: &Trace) -> Vec<String> {
 
 /// What the world does. `records` counts the writes so far.
 fn cause(trace: &Trace, step: &Step, records: usize) -> String {
-    let message = step.message.as_ref().map(message).unwrap_or_default();
+    let message = step.message.as_ref().map_or_default(message);
     let election = |elects: Option<Node>| match elects {
         Some(leader) => format!(" (the controller elects b{leader})"),
         None => String::new(),
@@ -93,7 +93,7 @@ fn cause(trace: &Trace, step: &Step, records: usize) -> String {
     match step.action {
         Action::Metadata { broker, behind } => {
             let when = if behind > 0 { " late" } else { "" };
-            let news = step.metadata.as_ref().map(metadata).unwrap_or_default();
+            let news = step.metadata.as_ref().map_or_default(metadata);
             format!("b{broker} learns{when} that {news}")
         }
         Action::Deliver { from, to, .. } => format!("b{to} gets {message} from b{from}"),
@@ -191,7 +191,7 @@ fn unquoted(value: &Value) -> String {
             let kind = ["kind", "type"].into_iter().find_map(|name| fields.remove(name));
             let field = |(name, value)| format!("{name}={}", unquoted(value));
             let fields: Vec<String> = fields.iter().map(field).collect();
-            format!("{}({})", kind.as_ref().map(unquoted).unwrap_or_default(), fields.join(" "))
+            format!("{}({})", kind.as_ref().map_or_default(unquoted), fields.join(" "))
         }
         _ => value.to_string(),
     }

@@ -210,7 +210,7 @@ pub(crate) fn session(state: Session) -> &'static str {
 pub fn message(message: &Message) -> String {
     match message {
         Message::Fetch { epoch, offset, last_epoch, .. } => {
-            let last = last_epoch.map(|last| format!(", after e{last}")).unwrap_or_default();
+            let last = last_epoch.map_or_default(|last| format!(", after e{last}"));
             format!("fetch from offset {offset} in e{epoch}{last}")
         }
         // Error code 0 is success. `diverging` is the leader's end of the last epoch that both logs

@@ -229,7 +229,7 @@ fn deadlocks_are_the_states_without_actions() {
             let all: Vec<u32> = (0..states.len() as u32).filter(ended).collect();
             assert_eq!(graph.deadlocks().collect::<Vec<_>>(), all);
             match graph.deadlock_free() {
-                Answer::Holds => assert!(all.is_empty()),
+                Answer::Holds => assert_eq!(all, [0; 0]),
                 Answer::Violated(stuck) => {
                     assert_eq!((stuck.first, stuck.count), (all[0], all.len() as u64));
                 }
@@ -273,7 +273,7 @@ fn can_reach_is_what_the_closure_says() {
                 let kinds = by.as_ref().map(|by| by.iter().copied().collect::<Kinds>());
                 match graph.can_reach(RED, kinds.as_ref()) {
                     Answer::Holds => {
-                        assert!(unable.is_empty());
+                        assert_eq!(unable, [0; 0]);
                         seen.holds += 1;
                     }
                     Answer::Violated(found) => {

@@ -186,7 +186,7 @@ fn a_depth_bound_stops_both_searches_at_the_same_state() {
         assert_eq!(stateright_counts(grid.clone(), Some(depth)), summary.counts);
         // Properties are also checked in the states at the depth limit.
         let at_end = summary.firsts.get("the first counter is not at its end");
-        assert_eq!(at_end, Some(&10).filter(|_| depth == 10));
+        assert_eq!(at_end, (depth == 10).then_some(&10));
     }
 }
 

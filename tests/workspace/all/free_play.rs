@@ -97,7 +97,7 @@ fn any_broker_can_fail_at_any_moment_and_the_writes_go_on() {
         for failure in
             [None, Some(Action::Crash { broker }), Some(Action::PowerLoss { broker, keep: 0 })]
         {
-            game.path.truncate(0);
+            game.path.clear();
             game.run(|game| game.path.len() == steps);
             game.take(failure.as_slice());
             if failure.is_none() {

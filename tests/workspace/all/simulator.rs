@@ -73,7 +73,7 @@ fn the_plans_of_earlier_releases_are_read_and_pass() {
     let out = tempfile::tempdir().expect("a folder");
     let mut plans = files(".jsonl");
     plans.retain(|path| path.starts_with("tests/workspace/seeds/"));
-    assert!(!plans.is_empty());
+    assert_ne!(plans, [""; 0]);
 
     for plan in plans {
         let out = out.path().to_str().expect("UTF-8");

@@ -96,7 +96,7 @@ fn update(args: &Args) -> Result<u8, String> {
         // The note below a figure says at which commit it was measured. `--check` must measure
         // again, so it uses no output of an earlier run.
         let commit = Commit::checked_out(&args.page);
-        let note = commit.as_ref().map(|commit| commit.note(figure)).unwrap_or_default();
+        let note = commit.as_ref().map_or_default(|commit| commit.note(figure));
         let finished = match commit {
             Some(commit) if !args.check => commit.finished(figure),
             _ => None,

@@ -189,13 +189,13 @@ mod tests {
     #[test]
     fn every_rule_that_reads_a_size_gets_a_change() {
         let changes = changes();
-        let changed: BTreeSet<&str> =
+        let covered: BTreeSet<&str> =
             changes.iter().flat_map(|(_, protocol)| protocol.changed_rules()).collect();
         let mut missing: Vec<&str> = Form::all()
             .filter(|form| draw(form, &mut Random::new(0, 0)).is_some())
             .map(|form| form.name)
             .collect();
-        missing.retain(|rule| !changed.contains(rule));
+        missing.retain(|rule| !covered.contains(rule));
 
         // The search refuses most thresholds in the rules that fence by epoch.
         missing.retain(|rule| *rule != "fence" && !rule.ends_with("_is_current"));

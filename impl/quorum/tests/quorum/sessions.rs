@@ -19,7 +19,7 @@ fn only_the_leader_hears_and_a_heartbeat_ends_the_silence_of_its_sender() {
         assert!(heard[&id].silence < heard[&silent].silence, "{heard:?}");
     }
     assert_eq!(cluster.voter(follower).heard(), None);
-    assert!(cluster.commands(leader).is_empty());
+    assert_eq!(cluster.commands(leader), [""; 0]);
 }
 
 #[test]

@@ -164,7 +164,7 @@ fn an_error_of_the_disk_or_the_machine_stops_the_voter() {
         let why = voter.propose(command.into(), LONG).unwrap_err().0;
         assert!(why.contains(expected), "{why}");
         assert_eq!((voter.failure(), voter.heard()), (Some(why), None));
-        assert!(cluster.commands(1).is_empty());
+        assert_eq!(cluster.commands(1), [""; 0]);
         // The stopped voter has freed its port.
         until("its port", || std::net::TcpListener::bind(&cluster.configs[&1].listen).ok());
     }

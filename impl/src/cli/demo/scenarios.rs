@@ -415,7 +415,7 @@ impl Kip101Run<'_> {
         self.cluster.fetch(TWO, ONE, Delivery::Arrives)?;
         let (leo, _) = self.cluster.position(TWO);
         self.claims.check("the restarted follower keeps both records", &leo, &Offset(2))?;
-        Ok(end.map(pair).unwrap_or_default())
+        Ok(end.map_or_default(pair))
     }
 
     /// The leader dies, the follower leads, and the old leader comes back and follows.

@@ -114,7 +114,7 @@ fn neither_a_batch_nor_the_answer_to_a_fetch_is_larger_than_a_segment() {
 /// Builds the response that a Kafka leader sends to this fetch. `start` is the leader's log start.
 /// If the response has an error, its offsets are undefined.
 fn fetched(fetch: &[u8], error: ErrorCode, start: u64, records: &[u8]) -> Vec<u8> {
-    let offset = |offset| Some(Offset(offset)).filter(|_| error == ErrorCode::None);
+    let offset = |offset| (error == ErrorCode::None).then_some(Offset(offset));
     let partitions = vec![wire::FetchedPartition {
         partition: 0,
         error,

@@ -215,7 +215,7 @@ impl Sources {
                 _ => check_alone(name, value, *swallowed),
             };
             if let Err(why) = alone {
-                let name = quoted.map(|name| name + ": ").unwrap_or_default();
+                let name = quoted.map_or_default(|name| name + ": ");
                 errors.push(format!("{place}: {name}{why}"));
                 continue;
             }

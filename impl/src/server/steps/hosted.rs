@@ -349,7 +349,7 @@ impl<D: Disk> Hosted<D> {
         let log = self.log();
         Report {
             name: self.name.clone(),
-            folder: log.disk().path("").parent().map(Into::into).unwrap_or_default(),
+            folder: log.disk().path("").parent().map_or_default(Into::into),
             start: log.start(),
             hw: self.replica().hw(),
             leo: log.leo(),

@@ -106,7 +106,7 @@ impl Sessions {
 
     /// Ends the current session. Returns the shards that must hear of that.
     pub fn close(&mut self) -> BTreeSet<usize> {
-        self.current.take().map(|session| session.shards).unwrap_or_default()
+        self.current.take().map_or_default(|session| session.shards)
     }
 }
 

@@ -479,7 +479,7 @@ impl Worker {
 
 /// Returns the partitions of a topic in `new` that a command has changed since `old`.
 fn changed_partitions(old: &Metadata, new: &Metadata, topic: &Topic) -> Vec<PartitionId> {
-    let before = old.topic(topic.id).map(|before| &before.partitions[..]).unwrap_or_default();
+    let before = old.topic(topic.id).map_or_default(|before| &before.partitions[..]);
     let has_changed = |id: &PartitionId| {
         let (_, index) = *id;
         let controller = &topic.partitions[index as usize];

@@ -250,7 +250,7 @@ impl Identity {
             return Err(malformed(root, META_FILE, line, "`node.id=` and a number"));
         };
         let cluster = properties.get("cluster.id");
-        let cluster_id = cluster.map(|cluster| cluster.value.clone()).unwrap_or_default();
+        let cluster_id = cluster.map_or_default(|cluster| cluster.value.clone());
 
         verify(root, META_FILE, &properties, &format!("{cluster_id} {node_id}"))?;
         Ok(Some(Self { cluster_id, node_id }))

@@ -18,7 +18,7 @@ pub(crate) fn contents<D: Disk>(disk: &D) -> BTreeMap<String, Vec<u8>> {
 
 /// Checks every operation of an empty disk.
 fn contract<D: Disk>(mut disk: D) {
-    assert!(disk.list().unwrap().is_empty());
+    assert_eq!(disk.list().unwrap(), [""; 0]);
     assert_eq!(disk.len("a").unwrap(), None);
     assert!(disk.read_file("a").unwrap().is_none());
 
@@ -60,7 +60,7 @@ fn contract<D: Disk>(mut disk: D) {
     assert_eq!(contents(&disk), BTreeMap::from([("a".to_owned(), b"third++".to_vec())]));
 
     disk.remove("a").unwrap();
-    assert!(disk.list().unwrap().is_empty());
+    assert_eq!(disk.list().unwrap(), [""; 0]);
     missing_files_are_named(&mut disk);
 }
 

@@ -69,7 +69,7 @@ fn in_bounds(frame: &[u8], decode: Decode) -> Result<(), DecodeError> {
     assert!(reserved <= frame.len() * MEMORY_PER_BYTE, "{reserved} of {}", frame.len());
     if let Err(error) = result {
         assert!(error.position <= frame.len(), "{error}");
-        assert!(!error.field.is_empty());
+        assert_ne!(error.field, "");
     }
     result
 }

@@ -130,7 +130,7 @@ fn processes_with_different_settings_reject_each_other() {
     let (hosts, _reservations) = hosts(2);
     let connect_error = |n, workers, question: &'static str| {
         let config = ClusterConfig { workers, question, ..config(&hosts, n) };
-        Cluster::connect(&config).err().map(|error| error.to_string()).unwrap_or_default()
+        Cluster::connect(&config).err().map_or_default(|error| error.to_string())
     };
     // Process 0 has the usual settings, and process 1 the given ones.
     let errors_of_both = |workers, question: &'static str| {

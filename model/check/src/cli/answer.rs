@@ -315,7 +315,7 @@ fn violation(run: &Report, row: &Row, detail: Detail) -> Vec<String> {
     }
 
     // `run.added` names the faults and rules that the user has added to the protocol.
-    let culprits = blame.map(|blame| blame.needed()).unwrap_or_default();
+    let culprits = blame.map_or_default(|blame| blame.needed());
     let is_by_change = run.added.iter().any(|name| culprits.contains(name));
     if !run.added.is_empty() && !culprits.is_empty() && !is_by_change {
         let release = &run.protocol;

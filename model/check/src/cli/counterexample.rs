@@ -33,7 +33,7 @@ pub fn counterexample(run: &Report, row: &Row) -> String {
         Some(Replay { navigator, path }) => {
             table(&navigator.narration(&path, usize::MAX), table_width())
         }
-        None => row.told.as_deref().map(text::path).unwrap_or_default(),
+        None => row.told.as_deref().map_or_default(text::path),
     }
 }
 

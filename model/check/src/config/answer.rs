@@ -110,8 +110,7 @@ impl<'a> Answer<'a> {
         };
         // The limits qualify good news. They are left out while there is something more urgent.
         let is_good_news = verdict != Verdict::Unsafe && is_certain && outages.is_empty();
-        let limits =
-            worst.analysis.as_ref().filter(|_| is_good_news).map(limits).unwrap_or_default();
+        let limits = worst.analysis.as_ref().filter(|_| is_good_news).map_or_default(limits);
 
         Self {
             outages: outage::sentences(&outages),

@@ -210,7 +210,7 @@ impl Judged {
     }
 
     fn ordinary_losses(&self) -> Vec<&Row> {
-        self.analysis.as_ref().map(Analysis::ordinary_losses).unwrap_or_default()
+        self.analysis.as_ref().map_or_default(Analysis::ordinary_losses)
     }
 
     pub fn loses_ordinarily(&self, failures: usize) -> bool {

@@ -30,7 +30,7 @@ pub fn stories(analysis: &Analysis) -> String {
             let steps = klog_show::table::table(&narration, table_width());
 
             let account = account::of_path(&system, &path.actions);
-            let account = account.as_ref().map(account::text).unwrap_or_default();
+            let account = account.as_ref().map_or_default(account::text);
             let count = path.actions.len();
             let _ = writeln!(text, "{}, {count} steps{note}:\n{steps}{account}", row.failures);
         }
@@ -144,7 +144,7 @@ pub fn cells(row: &Row) -> [String; 6] {
         Finding { states, .. } => format!("bounded, {}", thousands(*states)),
     };
 
-    let klog = row.klog.as_ref().map(|finding| cell(finding, "lost too")).unwrap_or_default();
+    let klog = row.klog.as_ref().map_or_default(|finding| cell(finding, "lost too"));
     let lost = cell(&row.lost, &loss_label);
     let vanishes = cell(&row.vanishes, "LOST");
     [row.failures.to_string(), lost, vanishes, producers.to_owned(), klog, search]

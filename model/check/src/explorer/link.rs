@@ -109,8 +109,8 @@ impl StepCode {
                 .to_owned());
         }
 
-        let codes = link.as_bytes().chunks_exact(WIDTH);
-        Ok(codes.map(|code| Self(code.try_into().expect("chunks are exact"))).collect())
+        let (codes, _) = link.as_bytes().as_chunks::<WIDTH>();
+        Ok(codes.iter().copied().map(Self).collect())
     }
 }
 

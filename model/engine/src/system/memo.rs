@@ -304,7 +304,7 @@ fn deposit_bits(mut bits: u16, positions: u32) -> u64 {
     let mut deposited = 0;
     let mut positions = u64::from(positions);
     while bits != 0 {
-        let lowest_position = positions & positions.wrapping_neg();
+        let lowest_position = positions.isolate_lowest_one();
         // This is all ones or all zeros, so that it takes the place of a branch.
         let mask_if_set = u64::from(bits & 1).wrapping_neg();
         deposited |= lowest_position & mask_if_set;

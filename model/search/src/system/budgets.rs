@@ -200,8 +200,8 @@ impl Budgets {
     /// Packs the budgets into the words of a state.
     pub fn words(self) -> [u32; Self::WORDS] {
         let mut words = [0; Self::WORDS];
-        for (word, bytes) in words.iter_mut().zip(self.0.chunks_exact(4)) {
-            *word = u32::from_le_bytes(bytes.try_into().expect("a chunk of four"));
+        for (word, bytes) in words.iter_mut().zip(self.0.as_chunks().0) {
+            *word = u32::from_le_bytes(*bytes);
         }
         words
     }
@@ -210,8 +210,8 @@ impl Budgets {
     #[inline]
     pub fn of_words(words: impl Fn(usize) -> u32) -> Self {
         let mut left = [0; Self::BYTES];
-        for (n, bytes) in left.chunks_exact_mut(4).enumerate() {
-            bytes.copy_from_slice(&words(n).to_le_bytes());
+        for (n, bytes) in left.as_chunks_mut::<4>().0.iter_mut().enumerate() {
+            *bytes = words(n).to_le_bytes();
         }
         Self(left)
     }

@@ -95,5 +95,5 @@ fn a_report_after_its_senders_death_is_like_one_before_it() {
 
     // The comparison can fail: leaving out timely reports too does change the outcomes.
     let silent = explore(&system, |_, action| !matches!(action, Action::BeginEpoch { .. }));
-    assert!(silent.outcomes != all.outcomes);
+    assert_ne!(silent.outcomes, all.outcomes);
 }

@@ -175,7 +175,7 @@ impl<'a> Resolver<'a> {
     fn comparison(&mut self, operator: Operator, [left, right]: &[Syntax<'_>; 2]) -> Resolved {
         // In `life = up`, only the type of `life` shows that `up` is a variant.
         let left_alone = self.resolve(left, &[]);
-        let variants = left_alone.as_ref().map(|(_, ty)| ty.words()).unwrap_or_default();
+        let variants = left_alone.as_ref().map_or_default(|(_, ty)| ty.words());
         let right_side = self.resolve(right, variants);
         let (left_term, left_type) = match &right_side {
             // The variant may be on the left, as in `up = life`.

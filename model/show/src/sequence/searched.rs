@@ -142,7 +142,7 @@ fn label(trace: &Trace, step: &Step) -> String {
 
     match step.action {
         Action::Deliver { .. } | Action::Duplicate { .. } => {
-            let text = step.message.as_ref().map(message).unwrap_or_default();
+            let text = step.message.as_ref().map_or_default(message);
             let kind = text.split('(').next().unwrap_or_default();
             short(kind)
         }

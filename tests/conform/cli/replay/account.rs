@@ -94,7 +94,7 @@ pub fn divergence(trace: &Trace, step: usize) -> Vec<String> {
     // Replay the trace once more, for the fields that differ in that step. The responses to clients
     // are listed under node 0 as the controller's fields are, but a replica sends them.
     let replayed = replay_with_differences::<MemDisk>(trace, StaleCheck::Once);
-    let mut differences = replayed.map(|(_, differences)| differences).unwrap_or_default();
+    let mut differences = replayed.map_or_default(|(_, differences)| differences);
     let is_controller = differences.first().is_some_and(|first| {
         first.node == CONTROLLER && !first.difference.field.starts_with("answers")
     });

@@ -79,7 +79,7 @@ impl Run {
             }
         }
 
-        let so_far = self.clients.as_ref().map(Clients::counts).unwrap_or_default();
+        let so_far = self.clients.as_ref().map_or_default(Clients::counts);
         self.reach.has_acknowledged = so_far.records_acknowledged > 0;
         self.recover()?;
         let (counts, findings) = match &self.clients {

@@ -171,7 +171,7 @@ fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
         report,
         simulated,
         digest,
-        tally: clients.get().map(Clients::tally).unwrap_or_default(),
+        tally: clients.get().map_or_default(Clients::tally),
         survival,
         limits_reached: BTreeMap::new(),
         reach,

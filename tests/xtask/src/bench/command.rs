@@ -280,7 +280,7 @@ fn load() -> Option<f64> {
 fn table(document: &Document, runs: u8) -> String {
     let mut text = format!("median of {runs} runs, each in a separate process\n\n");
     for (bench, load) in document.benches.iter().zip(&document.load) {
-        let load = load.map(|load| format!("  (load {load})")).unwrap_or_default();
+        let load = load.map_or_default(|load| format!("  (load {load})"));
         let _ = writeln!(text, "{}{load}", bench.name);
 
         let mut line = |label: &str, run: &Figures| {
@@ -292,7 +292,7 @@ fn table(document: &Document, runs: u8) -> String {
                 run.seconds,
                 run.unique_per_second / 1e6,
                 run.generated_per_second / 1e6,
-                run.bytes_per_state.map(|n| format!("  {n:>7.1} bytes/state")).unwrap_or_default(),
+                run.bytes_per_state.map_or_default(|n| format!("  {n:>7.1} bytes/state")),
             );
         };
         line("ours", &bench.ours);

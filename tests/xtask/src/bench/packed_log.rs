@@ -56,7 +56,7 @@ impl Replica {
 
     fn end(self) -> u64 {
         // No entry is 0, so the highest set bit belongs to the last one.
-        let used_bits = u64::BITS - self.log().leading_zeros();
+        let used_bits = self.log().bit_width();
         u64::from(used_bits).div_ceil(2)
     }
 

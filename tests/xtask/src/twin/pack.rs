@@ -112,7 +112,7 @@ fn low(number: u64, width: u32) -> u64 {
 
 /// The bit width of the numbers from 0 to `max`.
 pub(super) fn width(max: u8) -> u32 {
-    u8::BITS - max.leading_zeros()
+    max.bit_width()
 }
 
 /// How many words these bits need.

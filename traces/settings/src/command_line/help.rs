@@ -42,7 +42,7 @@ fn list_only(command: &Command, common: &[&str]) -> Command {
 
 /// Hides these subcommands, and puts the list above the examples.
 fn replace_subcommands(command: Command, names: &[&str], list: &str) -> Command {
-    let examples = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let examples = command.get_after_help().map_or_default(ToString::to_string);
     let hide = |subcommand: Command| {
         if names.contains(&subcommand.get_name()) { subcommand.hide(true) } else { subcommand }
     };

@@ -44,7 +44,7 @@ impl RollCalls {
 
         let previous = self.followers.get(&follower);
         let previous = previous.filter(|last| (last.connection, last.epoch) == (connection, epoch));
-        let sent_after = previous.map(|last| last.arrived_after).unwrap_or_default();
+        let sent_after = previous.map_or_default(|last| last.arrived_after);
         let fetch = LastFetch { connection, epoch, arrived_after: self.latest, sent_after };
         self.followers.insert(follower, fetch);
     }
@@ -52,7 +52,7 @@ impl RollCalls {
     /// Returns the latest roll call after which this replica has followed the leader of `epoch`.
     fn answered_by(&self, follower: BrokerId, epoch: Option<Epoch>) -> RollCall {
         let last = self.followers.get(&follower).filter(|last| last.epoch == epoch);
-        last.map(|last| last.sent_after).unwrap_or_default()
+        last.map_or_default(|last| last.sent_after)
     }
 }
 

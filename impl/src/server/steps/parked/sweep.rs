@@ -39,7 +39,7 @@ mod tests {
     fn each_position_has_one_turn_in_a_period_and_few_have_theirs_at_once() {
         let positions: Vec<_> = (0..100).collect();
         let mut sweep = Sweep::default();
-        assert!(sweep.take_due(positions.iter(), 1000, 0).is_empty());
+        assert_eq!(sweep.take_due(positions.iter(), 1000, 0), [0; 0]);
 
         let mut visited = Vec::new();
         for now_ms in (50..=1000).step_by(50) {

@@ -49,7 +49,7 @@ fn a_new_log_is_empty_and_creates_its_files<D: TestDisk>() {
     assert_eq!(recovery, Recovery::default());
     let zero = Offset(0);
     assert_eq!((log.start(), log.leo(), log.flushed()), (zero, zero, zero));
-    assert!(log.read(zero, zero, 100).unwrap().is_empty());
+    assert_eq!(log.read(zero, zero, 100).unwrap(), b"");
     assert_eq!(log.flush().unwrap(), zero);
     assert_eq!(log.disk().list().unwrap(), [FIRST_INDEX, FIRST_LOG]);
     let (log, recovery) = open(log.into_disk(), LogConfig::default());
@@ -224,7 +224,7 @@ fn a_full_truncation_restarts_the_log_at_the_given_offset<D: TestDisk>() {
         let check = |log: &Log<D>| {
             let offset = Offset(start);
             assert_eq!((log.start(), log.leo(), log.flushed()), (offset, offset, offset));
-            assert!(log.epochs().is_empty());
+            assert_eq!(log.epochs(), []);
         };
         check(&log);
         let (mut log, recovery) = open(log.into_disk(), SMALL);
@@ -363,7 +363,7 @@ fn a_log_that_ends_below_its_start_is_recovered_empty<D: TestDisk>() {
 
     let (log, _) = open(disk, SMALL);
     assert_eq!((log.start(), log.leo()), (Offset(2), Offset(2)));
-    assert!(log.epochs().is_empty());
+    assert_eq!(log.epochs(), []);
     assert_eq!(open(log.into_disk(), SMALL).1, Recovery::default());
 }
 
@@ -417,7 +417,7 @@ fn segments_and_indexes_have_kafkas_format<D: TestDisk>() {
     // relative to the segment, and its byte position.
     let first = batch::verify(&bytes).unwrap().bytes as u8;
     assert_eq!(files[&name(0, "index")], [0, 0, 0, 2, 0, 0, 0, first]);
-    assert!(files[&name(3, "index")].is_empty());
+    assert_eq!(files[&name(3, "index")], b"");
     assert_eq!(files[&name(6, "index")], [0, 0, 0, 1, 0, 0, 0, first]);
     assert_eq!(files["leader-epoch-checkpoint"].trim_ascii_end(), b"0\n2\n0 0\n2 3");
 }

@@ -71,7 +71,7 @@ impl Output<'_> {
     fn stories(&self) -> Vec<String> {
         let mut parts = Vec::new();
         for judged in self.groups {
-            let stories = judged.analysis.as_ref().map(text::stories).unwrap_or_default();
+            let stories = judged.analysis.as_ref().map_or_default(text::stories);
             if self.groups.len() > 1 && !stories.is_empty() {
                 parts.push(wrap("", &format!("With {}:", judged.group.settings)));
             }

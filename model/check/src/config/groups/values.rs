@@ -166,7 +166,7 @@ impl Resolver<'_> {
         topic: Option<&str>,
         partition: Option<&Partition>,
     ) -> Vec<Stated> {
-        let of_topic = topic.map(|topic| self.sources.of_topic(topic, key)).unwrap_or_default();
+        let of_topic = topic.map_or_default(|topic| self.sources.of_topic(topic, key));
         // This comes first so that its warnings are given even if a flag wins.
         let imposed = self.imposed(key, &of_topic);
         if let Some(value) = self.flags.values.get(&key) {

@@ -154,7 +154,7 @@ fn may_set(word @ Word { text, .. }: &Word<'_>) -> bool {
 fn read_start<'a>(words: &[Word<'a>], owner: &str, command: &mut Command) -> Option<&'a Node> {
     let mut unread = None;
     let mut remaining = words.iter().skip(1).filter(|word| word.text != "-daemon");
-    command.file = Some(remaining.next().map(|word| word.text.clone()).unwrap_or_default());
+    command.file = Some(remaining.next().map_or_default(|word| word.text.clone()));
 
     while let Some(word) = remaining.next() {
         let (text, node) = match word.text.strip_prefix("--override=") {

@@ -67,7 +67,7 @@ impl<'a> Project<'a> {
             *users.entry(source.split(':').next().unwrap_or(source)).or_default() += 1;
         }
 
-        let options = folder.map(|folder| options(folder, documents)).unwrap_or_default();
+        let options = folder.map_or_default(|folder| options(folder, documents));
         Self {
             document,
             documents,

@@ -173,7 +173,7 @@ fn used_configuration<'a>(
         block.has_ident("configuration_info") || block.has_labels(&["configuration_info"])
     };
     let reference = cluster.body.blocks().find(is_reference);
-    let text = reference.map(|block| block.body.to_string()).unwrap_or_default();
+    let text = reference.map_or_default(|block| block.body.to_string());
     let is_named = |(_, block): &&Instance<'_>| {
         let address = format!("{CONFIGURATION}.{}", label(block, 1));
         let names_it = |word: &str| {

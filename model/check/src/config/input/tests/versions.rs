@@ -112,5 +112,5 @@ fn only_the_feature_turns_the_elr_on() {
 #[test]
 fn only_kraft_has_the_broker_epochs_of_kip_903() {
     assert_eq!(faults(&under("3.9", &[ZOOKEEPER])), ["stale-broker-epoch-rejoins"]);
-    assert!(faults(&under("3.9", &[KRAFT])).is_empty());
+    assert_eq!(faults(&under("3.9", &[KRAFT])), [""; 0]);
 }

@@ -272,13 +272,6 @@ pub struct Case {
     oracle: fn(&[u8], i16) -> Option<String>,
 }
 
-impl Case {
-    /// Kafka 4.2 added ListOffsets version 11, with the fields of version 10.
-    fn is_unknown_to_oracle(&self) -> bool {
-        (self.api, self.version) == (ApiId::ListOffsets, 11)
-    }
-}
-
 /// Generates the function `cases_from`. Each row names an API, its request and its response:
 ///
 /// ```text
@@ -428,8 +421,7 @@ fn every_message_agrees_with_the_oracle_in_every_version() {
 
         // The oracle reproduces the same bytes, and has each of our values under the same name.
         let theirs = (case.oracle)(&case.frame, version);
-        assert_eq!(theirs.is_none(), case.is_unknown_to_oracle(), "{api:?} {version}");
-        let Some(theirs) = theirs else { continue };
+        let theirs = theirs.unwrap_or_else(|| panic!("{api:?} {version}"));
         let mut differing = &case.read - &oracle_leaves(&theirs);
         if version < *api.versions().end() || api == ApiId::FindCoordinator {
             // For a field that a version lacks, the oracle may have another default than null.

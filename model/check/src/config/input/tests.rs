@@ -116,8 +116,8 @@ fn properties_are_read_as_java_reads_them() {
         let text = klog_settings::decode(format!("{SAFE}{lines}").as_bytes());
         assert_eq!(settings(&text, None, &[]).unwrap().unclean, is_unclean, "{lines:?}");
 
-        // The same lines in a Kubernetes resource.
-        let block = text.replace('\n', "\n    ");
+        // The same lines in a Kubernetes resource. YAML allows no form feed.
+        let block = text.replace('\n', "\n    ").replace('\x0c', " ");
         let text = format!("kind: ConfigMap\ndata:\n  server.properties: |\n    {block}");
         assert_eq!(settings(&text, None, &[]).unwrap().unclean, is_unclean, "{lines:?}");
     }
@@ -325,6 +325,7 @@ fn a_syntax_error_gets_a_remedy_and_none_of_the_parsers_words() {
         ("spec:\n  a: *b", "not valid YAML or JSON; define each *name"),
         ("spec:\n  a: 1\n   b: 2", "not valid YAML or JSON; check the indentation"),
         ("spec:\n  a:\n\tb: 2", "not valid YAML or JSON; indent with spaces"),
+        ("spec:\n  a: |\n    b\x0c2", "not valid YAML or JSON; remove the control character"),
         ("```yaml\nspec:\n  a: 1\n```", "not valid YAML or JSON; remove the lines of ```"),
         ("spec:\n  a:\u{a0}1\n  b: 2", "not valid YAML or JSON; replace each no-break space"),
         ("locals {\n  a = 1 2\n}", "line 2: not valid Terraform (at column 9)"),

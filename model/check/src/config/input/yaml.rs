@@ -125,6 +125,7 @@ fn remedy(text: &str, complaint: &str) -> &'static str {
     }
 
     let remedies = [
+        ("unprintable", "remove the control character from this line"),
         ("tab", "indent with spaces, not tabs"),
         ("escape", "double each backslash between double quotes"),
         ("quoted", "check the quotes on this line and above, and the commas after them"),

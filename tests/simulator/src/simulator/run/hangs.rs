@@ -121,8 +121,8 @@ impl Cluster {
         }
     }
 
-    /// Counts the times that a broker has stepped aside. Each is a finding if its disks were at most
-    /// steadily slow then.
+    /// Counts the times that a broker has stepped aside. Each is a finding if its disks were at
+    /// most steadily slow then.
     pub fn judge_flapping(&self) {
         let steps = self.steps_aside_since(Duration::ZERO);
         let mut state = self.state();

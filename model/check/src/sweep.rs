@@ -418,7 +418,8 @@ impl Sweep {
         let mut job = self.job(stage, earlier);
         // All other stages have found nothing, so this one is likely to see every state.
         let is_long = stage.is_large() && stage.size >= SYMBOLIC_STATES;
-        if is_long && job.may_use_sets(limits, &Files::default()) {
+        let automatic = job.clone().method(Method::Automatic);
+        if is_long && automatic.may_use_sets(limits, &Files::default()) {
             job = job.method(Method::Symbolic);
         }
         let mut report = search(&job, limits)?;

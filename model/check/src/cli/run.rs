@@ -108,8 +108,11 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     // This search may end early: after a violation, or if the state space is infinite. For large
     // bounds it tries random walks first.
     let built_in = |job: &Job, limits: &Limits| {
-        // A sweep may have chosen the method, if the user has not.
-        let chosen = if method == Method::Automatic { job.method } else { method };
+        // A sweep may ask for sets, unless the user has chosen the method.
+        let chosen = match (method, job.method) {
+            (Method::Automatic, Method::Symbolic) => Method::Symbolic,
+            _ => method,
+        };
         let mut job = job.clone().method(chosen);
         job.limits_after = limits_after_a_violation(command);
         let unless_endless = |job: &Job, limits: &Limits| {

@@ -404,15 +404,20 @@ pub const FIGURES: &[Figure] = &[
     },
     Figure {
         name: "beside_kafka",
-        commands: &["cargo bench -p klog --bench beside_kafka -- --parts throughput --rounds 5"],
+        commands: &["cargo bench -p klog --bench beside_kafka -- --rounds 5 \
+                     --parts throughput,librdkafka,idle"],
         kind: Kind::Clusters,
-        reader: Reader::Text(reading::throughput),
+        reader: Reader::Text(reading::beside_kafka),
         sentence: "Beside {/machine}",
-        total: "With {/workloads/0/name}, klog produces {/workloads/0/produce} and consumes \
-                {/workloads/0/consume} as fast as {/machine}",
+        total: "In `{/rows/0/0}`, klog is better by {/rows/0/3} than {/machine}",
         table: Some(Table {
-            list: "/workloads",
-            columns: &[("records", "/name"), ("produce", "/produce"), ("consume", "/consume")],
+            list: "/rows",
+            columns: &[
+                ("measure", "/0"),
+                ("Kafka", "/1"),
+                ("klog", "/2"),
+                ("klog is better by", "/3"),
+            ],
             sums: false,
         }),
         ..COUNT

@@ -105,33 +105,41 @@ pub fn kafka_replay(text: &str) -> Result<Value, String> {
     Ok(json!({"release": verbatim(release), "stored": stored, "again": numbers(again, TOTALS)?}))
 }
 
-/// The ratios of each workload in the table of the benchmark `beside_kafka`, and its last line, the
-/// machine. A row looks like `| 100 B: produce, records/s | 100 | 412 (400 to 420) | 4.12× |`.
-pub fn throughput(text: &str) -> Result<Value, String> {
-    let ratio = |workload: &str, client: &str| {
-        let head = format!("| {workload}: {client}, records/s |");
-        let row = text.lines().find(|line| line.starts_with(&head));
-        let cell = row.and_then(|row| row.strip_suffix("× |")?.rsplit(' ').next());
-        let ratio = cell.and_then(|cell| cell.parse::<f64>().ok());
-        let shown = ratio.map(|ratio| verbatim(&format!("{ratio:.1}×")));
-        shown.ok_or_else(|| format!("the row `{head}` has no ratio"))
-    };
+/// The ends of the measures of the benchmark `beside_kafka` that the manual shows, in its order.
+const MEASURES: [&str; 8] = [
+    ": produce, records/s",
+    ": consume, records/s",
+    ": librdkafka consumes, records/s",
+    "1 partition: CPU per consumed record, µs",
+    "CPU per GB that librdkafka consumes, s",
+    "CPU per record alone, ms",
+    "idle partitions, ms",
+    "new partitions: time, s",
+];
 
-    let heads = text.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(": produce,"));
-    let mut workloads = Vec::new();
-    for (workload, _) in heads {
-        workloads.push(json!({
-            "name": verbatim(workload),
-            "produce": ratio(workload, "produce")?,
-            "consume": ratio(workload, "consume")?,
-        }));
+/// The medians in some rows of that benchmark's table, and its last line, the machine. A row looks
+/// like `| 100 B: produce, records/s | 100 | 412 (400 to 420) | 4.12× |`.
+pub fn beside_kafka(text: &str) -> Result<Value, String> {
+    let median = |cell: &str| verbatim(cell.split(' ').next().unwrap_or(cell));
+    let mut rows = Vec::new();
+    for wanted in MEASURES {
+        let earlier = rows.len();
+        for line in text.lines() {
+            let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+            if let ["", measure, kafka, klog, ratio, ""] = cells[..]
+                && measure.ends_with(wanted)
+                && ratio.ends_with('×')
+            {
+                rows.push([verbatim(measure), median(kafka), median(klog), verbatim(ratio)]);
+            }
+        }
+        if rows.len() == earlier {
+            return Err(format!("no row that ends in `{wanted}` has a ratio"));
+        }
     }
 
-    if workloads.is_empty() {
-        return Err("the output has no workload".into());
-    }
     let machine = text.lines().last().unwrap_or_default();
-    Ok(json!({"workloads": workloads, "machine": verbatim(machine)}))
+    Ok(json!({"rows": rows, "machine": verbatim(machine)}))
 }
 
 #[cfg(test)]
@@ -167,12 +175,12 @@ mod tests {
     }
 
     #[test]
-    fn a_workload_needs_both_ratios() {
-        let produce = "| 100 B: produce, records/s | 100 | 412 (400 to 420) | 4.12× |\n";
-        let consume = "| 100 B: consume, records/s | 100 | 78 | 0.78× |\n";
-        let values = throughput(&[produce, consume].concat()).unwrap();
-        assert_eq!(values["workloads"][0]["produce"], verbatim("4.1×"));
-        assert_eq!(values["workloads"][0]["consume"], verbatim("0.8×"));
-        assert!(throughput(produce).is_err() && throughput("").is_err());
+    fn each_measure_beside_kafka_needs_a_ratio() {
+        let row = |measure| format!("| B{measure} | 100 | 412 (400 to 420) | 4.12× |\n");
+        let table = MEASURES.map(row).concat();
+        let values = beside_kafka(&table).unwrap();
+        let expected = ["B: consume, records/s", "100", "412", "4.12×"].map(verbatim);
+        assert_eq!(values["rows"][1], json!(expected));
+        assert!(beside_kafka(&table.replacen("4.12×", "", 1)).is_err());
     }
 }

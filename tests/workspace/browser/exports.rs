@@ -56,19 +56,18 @@ fn mermaid_reads_each_step() {
     chromium.eval(&format!("{mermaid};0"));
     let mut read = |text: &str| {
         chromium.eval(&format!(
-            "mermaid.parse({text}).then(() => mermaid.mermaidAPI.getDiagramFromText({text}))\
-             .then(it => [it.type, it.db.getMessages().length], why => String(why))",
+            "mermaid.render('diagram', {text}).then(({{diagramType, svg}}) => [diagramType, \
+               svg.match(/<g class=\"(note-|message\")/g)?.length ?? 0], why => String(why))",
             text = json!(text)
         ))
     };
     for (name, trace, text) in exports("mermaid") {
-        // The red box around a violation adds three diagram elements: its start, its text, and its
-        // end.
-        let frame = if trace.header.verdict == "violated" { 3 } else { 0 };
+        // The red box around a violation has a note of its own.
+        let frame = usize::from(trace.header.verdict == "violated");
         assert_eq!(read(&text), json!(["sequence", trace.steps.len() + frame]), "{name}\n{text}");
     }
     let invalid = read("sequenceDiagram\n    Note ovr b1: x\n");
-    assert!(invalid.as_str().is_some_and(|why| why.contains("Parse error")), "{invalid}");
+    assert!(invalid.as_str().is_some_and(|why| why.contains("Error at line 2")), "{invalid}");
 }
 
 #[test]

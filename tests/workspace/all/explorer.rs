@@ -282,7 +282,7 @@ fn a_path_downloads_as_a_trace_that_replays() {
 fn the_real_code_can_be_compared_with_the_model() {
     let explorer = Explorer::start("conform");
     let page = explorer.body("/view?of=one-crash&rules=klog&with=replica.rs");
-    assert!(page.contains("Both sides agree in every state so far."), "{page}");
+    assert!(page.contains("So far, every node has the same state on both sides."), "{page}");
     let diverging = "/view?of=kip101-scenario-1&with=replica.rs&go=failing";
     let page = explorer.body(diverging);
     assert!(page.contains("Their logs differ from step 14"), "{page}");
@@ -485,6 +485,14 @@ fn the_loss_to_watch_is_that_of_the_partition_that_decides_the_verdict() {
     let encoded = text.replace('=', "%3D").replace(' ', "+").replace('\n', "%0A");
     let page = Explorer::start("check").body(&format!("/config?text={encoded}"));
     assert!(page.contains("Watch the smallest loss"), "{page}");
+}
+
+#[test]
+fn the_loss_to_watch_has_the_failure_that_the_answer_names() {
+    let page = Explorer::start("check").body("/config?replication.factor=3&acks=1");
+    assert!(page.contains("with 1 failure: a shutdown"), "{page}");
+    let scenario = between(&page, "<a class=\"button\" href=\"/?of=", "&");
+    assert!(scenario.contains("shutdown"), "{scenario}");
 }
 
 #[test]

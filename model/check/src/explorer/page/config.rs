@@ -70,7 +70,7 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
         }
         @if let Some(analysis) = worst.analysis.as_ref().filter(|_| is_one_topic) {
             @if answer.verdict == Verdict::Unsafe {
-                @if let Some(link) = analysis.rows.iter().find_map(|row| link(analysis, row)) {
+                @if let Some(link) = link_of_smallest_loss(analysis) {
                     p { a.button href=(link) { "▶ Watch the smallest loss" } }
                 }
             }
@@ -231,6 +231,12 @@ fn link(analysis: &Analysis, row: &Row) -> Option<String> {
     let rules = percent_encode(&analysis.protocol);
     let way = StepCode::encode(&path);
     Some(format!("/?of={scenario}&rules={rules}&way={way}&play=on"))
+}
+
+/// The answer names the first of the ordinary losses, if there is one.
+fn link_of_smallest_loss(analysis: &Analysis) -> Option<String> {
+    let mut rows = analysis.ordinary_losses().into_iter().chain(&analysis.rows);
+    rows.find_map(|row| link(analysis, row))
 }
 
 fn table(analysis: &Analysis) -> Markup {

@@ -155,7 +155,7 @@ fn skipped(page: &PageState, number: usize, name: &str) -> Markup {
 fn difference(difference: &Difference, labels: &[Label<'_>; 2]) -> Markup {
     html! {
         @match difference {
-            Difference::None => "Both sides agree in every state so far. ",
+            Difference::None => "So far, every node has the same state on both sides. ",
             Difference::Internal { step, lines } => {
                 "They differ from step " (step) " on, but so far in nothing that affects a "
                 "record. Each arrow leads from " (labels[0].protocol)

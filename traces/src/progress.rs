@@ -221,7 +221,8 @@ fn has_no_valid_record<W: World>(world: &W, broker: Node) -> bool {
     last.is_none_or(|record| fresh_start.is_some_and(|start| record.epoch < start.epoch))
 }
 
-fn is_settled<W: World>(world: &W) -> bool {
+/// Whether every replica is running, in the ISR and fully caught up, and nothing is pending.
+pub fn is_settled<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
     let Some(leader) = image.leader else { return false };
     let leader_view = world.broker(leader);

@@ -4,7 +4,7 @@ use klog_trace::{ClusterView, Trace};
 use maud::{Markup, html};
 
 use crate::account::{Account, with_code};
-use crate::history::History;
+use crate::history::{History, RecordHistory};
 use crate::lanes::without_copy;
 use crate::scene::Scene;
 use crate::text::capitalized;
@@ -34,10 +34,19 @@ impl Ending {
         Self::Good
     }
 
-    /// The ending of a path after which no log has a committed record, although no leader has
-    /// lacked it yet.
+    /// The ending of a path after which no log has a committed or acknowledged record, although no
+    /// leader has lacked it yet.
     pub fn without_copy(view: &ClusterView, history: &History) -> Option<Self> {
-        without_copy(view, history).map(|alarm| Self::stated(capitalized(&alarm)))
+        let is_gone = |record: &&RecordHistory| {
+            let has_copy = record.copies.iter().any(|copy| copy.gone.is_none());
+            record.acknowledged.is_some() && record.committed.is_none() && !has_copy
+        };
+        let of_acknowledged = || {
+            let RecordHistory { value, .. } = history.records().iter().find(is_gone)?;
+            Some(format!("no copy of the acknowledged v{value} is left"))
+        };
+        let alarm = without_copy(view, history).or_else(of_acknowledged)?;
+        Some(Self::stated(capitalized(&alarm)))
     }
 
     fn stated(headline: String) -> Self {

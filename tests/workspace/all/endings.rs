@@ -303,6 +303,9 @@ fn an_altered_trace_gets_the_notice_of_the_command_and_is_refused_if_its_steps_d
     let page = imported(&explorer, &denied);
     assert!(page.contains(&notice_of(&denied).replace('`', "<code>")[..80]), "{page}");
     assert!(!Shown::of(&page).is_good());
+    assert!(page.contains("Save as trace: not for an altered file"), "{page}");
+    let diagram = texts(&saved(&explorer, &address(&page), "sequence.svg")).join(" ");
+    assert!(unwrapped(&diagram).contains(&notice_of(&denied)[..30]), "{diagram}");
 
     // Without its budget, the step of the wrong disk is not possible.
     let impossible = original.replacen("\"wrong_disks\":1,", "", 1);
@@ -332,6 +335,43 @@ fn a_stall_ends_as_a_stall_and_has_no_verdict_under_other_rules() {
     let compared = Shown::of(&last_page(&explorer, &format!("{link}&with=plain-isr")));
     assert!(compared.sides[0].contains("✗ the partition stalls"), "{:?}", compared.sides);
     assert!(!compared.sides.concat().contains('✓'), "{:?}", compared.sides);
+}
+
+#[test]
+fn a_stall_is_found_where_no_header_names_one() {
+    let explorer = explorer();
+    let ending = |page: &str| Shown::of(page).ending[0].clone();
+    let leaderless = imported(&explorer, &read("traces/kafka/no-leader.jsonl"));
+    assert_eq!(ending(&leaderless), "No verdict");
+    assert!(leaderless.contains("cannot get back in sync by themselves"), "{leaderless}");
+
+    // One more write does not end a stall. The steps before the point of no return have none.
+    let text = read("traces/diverge/keep-trailing-entry.jsonl");
+    let link = address(&imported(&explorer, &text));
+    let mut path = StepCode::path(&Trace::parse(&text).unwrap().steps);
+    let recorded = StepCode::encode(&path);
+    assert!(link.contains(&recorded), "{link}");
+    let ending_of = |path: &[StepCode]| {
+        let link = link.replace(&recorded, &StepCode::encode(path));
+        ending(&last_page(&explorer, &link.replace("&violates=can-settle", "")))
+    };
+    path.push(StepCode::of(Action::Produce { broker: 1, acks: Acks::All }));
+    assert_eq!(ending_of(&path), "✗ The partition stalls");
+    assert_eq!(ending_of(&path[..2]), "✓ Nothing is lost");
+}
+
+#[test]
+fn an_acknowledged_record_without_a_copy_is_no_good_news() {
+    let page = imported(&explorer(), &read("traces/conform/klog-records-lost.jsonl"));
+    assert_eq!(Shown::of(&page).ending[0], "✗ No copy of the acknowledged v1 is left");
+}
+
+#[test]
+fn an_undone_loss_has_the_same_ending_when_it_is_saved() {
+    let explorer = explorer();
+    let page = imported(&explorer, &read(UNDONE_LOSS));
+    let saved_trace = saved(&explorer, &address(&page), "trace");
+    assert_eq!(Shown::of(&imported(&explorer, &saved_trace)), Shown::of(&page));
 }
 
 #[test]

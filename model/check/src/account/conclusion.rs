@@ -61,6 +61,7 @@ impl Conclusion {
             .or_else(|| replay.violation())
             .or_else(|| Ending::without_copy(view, history).map(Self::from))
             .or_else(|| replay.stall_of_gap())
+            .or_else(|| replay.stall())
             .unwrap_or_else(|| replay.doubt(violated).map_or(Ending::Good, Ending::Open).into())
     }
 
@@ -101,9 +102,7 @@ impl Replay<'_> {
             if rules != self.navigator.name() || self.end.first_skipped.is_some() {
                 return None;
             }
-            let blame = Blame::of_stall(&system.protocol);
-            let account = of_stall(progress, actions.len(), None, blame.as_ref());
-            Conclusion::bad(account, blame.unwrap_or_else(|| Blame::of_protocol(&system.protocol)))
+            self.stalled(progress)
         } else if let Some(account) = of_invariant(system, &actions, property) {
             Conclusion::bad(account, Blame::of_protocol(&system.protocol))
         } else {
@@ -157,6 +156,29 @@ impl Replay<'_> {
         Conclusion::of_incidents(self.navigator, self.path, &stalls)
     }
 
+    /// Describes a stall for which no search has vouched, such as one after further steps.
+    fn stall(&self) -> Option<Conclusion> {
+        if !self.navigator.is_stalled(self.path) {
+            return None;
+        }
+
+        // After some failures, the protocol does not promise to recover.
+        let Scene { view, history, .. } = &self.end.scene;
+        if Progress::CanSettle.is_done(view) {
+            let but = "But the replicas cannot get back in sync by themselves.";
+            return Some(Ending::Open(format!("{} {but}", history.outcome())).into());
+        }
+        Some(self.stalled(Progress::CanSettle))
+    }
+
+    fn stalled(&self, progress: Progress) -> Conclusion {
+        let protocol = self.navigator.protocol();
+        let steps = self.navigator.actions(self.path).len();
+        let blame = Blame::of_stall(protocol);
+        let account = of_stall(progress, steps, None, blame.as_ref());
+        Conclusion::bad(account, blame.unwrap_or_else(|| Blame::of_protocol(protocol)))
+    }
+
     /// Says why it means little that nothing has gone wrong, if there is a reason.
     fn doubt(&self, violated: Option<&Violated>) -> Option<String> {
         let name = self.navigator.name();
@@ -168,6 +190,13 @@ impl Replay<'_> {
         }
 
         let Violated { property, rules } = violated?;
+        // The header also counts a loss that the guarantee excuses, and that a later leader undid.
+        let mut records = self.end.scene.history.records().iter();
+        if *property == Property::CommittedSurvives.id()
+            && records.any(|record| record.lost.is_some())
+        {
+            return None;
+        }
         if rules == name {
             return Some(format!(
                 "These steps are said to violate `{property}`, but their replay does not show it."

@@ -15,7 +15,8 @@ pub fn trace(page: &PageState) -> Trace {
 }
 
 pub fn sequence(page: &PageState) -> String {
-    titled(&page.navigator.narration(&page.path, usize::MAX), &finding(page).title)
+    let title: Vec<String> = [finding(page).title].into_iter().chain(page.notice()).collect();
+    titled(&page.navigator.narration(&page.path, usize::MAX), &title.join(". "))
 }
 
 pub fn html(page: &PageState) -> String {

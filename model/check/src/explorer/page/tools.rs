@@ -53,8 +53,13 @@ pub fn tools(page: &PageState, here: &Position, next: &[Successor]) -> Markup {
                         "Compare with " (page.compare_with)
                     }
                 }
-                a href=(file("trace")) download="trace.jsonl" {
-                    "Save as trace" @if has_skipped { ", without the skipped steps" }
+                // A saved trace has a new fingerprint, which would hide that the file was altered.
+                @if page.notice().is_some() && page.follows_whole_story() {
+                    button disabled { "Save as trace: not for an altered file" }
+                } @else {
+                    a href=(file("trace")) download="trace.jsonl" {
+                        "Save as trace" @if has_skipped { ", without the skipped steps" }
+                    }
                 }
                 a href=(file("sequence.svg")) download="sequence.svg" { "Save as SVG diagram" }
             }

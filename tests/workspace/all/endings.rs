@@ -158,6 +158,12 @@ fn assert_explained(shown: &Shown, explained: &str, name: &str) {
         return;
     }
 
+    // A stored trace lacks a verdict only if its partition waits for an operator.
+    if shown.ending[0] == "No verdict" {
+        assert!(shown.ending[1].ends_with("back in sync by themselves."), "{name}: {shown:?}");
+        return says(&shown.ending[1]);
+    }
+
     let headline =
         shown.ending[0].strip_prefix("✗ ").unwrap_or_else(|| panic!("{name}: {shown:?}"));
     // The title of a gap is that of its story.

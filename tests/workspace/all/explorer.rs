@@ -469,7 +469,7 @@ fn each_loss_has_a_link(query: &str) {
     // Wrong settings get a message of one line.
     for wrong in ["/config?acks=2", "/config?replication.factor=6", "/config?a=1"] {
         let (status, page) = explorer.get(wrong);
-        let message = between(&page, "role=\"alert\">", "</p>");
+        let message = between(&page, "class=\"warning\" role=\"alert\">", "</p>");
         assert_eq!((status, message.lines().count()), (NOT_FOUND, 1), "{wrong}: {message}");
     }
     assert_eq!(explorer.get("/?of=config.9").0, NOT_FOUND);

@@ -9,6 +9,7 @@ use klog::server::settings::TopicConfig;
 use klog::server::sync_file;
 use klog::types::ErrorCode;
 use klog::wire;
+use klog_host::os::block_on;
 
 use crate::fleet::{CURRENT, Fleet, Load, try_produce};
 use crate::groups::connect;
@@ -113,7 +114,16 @@ fn explicit_settings_win() {
 fn a_topic_waits_for_a_voter_that_has_yet_to_register() {
     let mut fleet = bare(&[1, 2, 3]);
     let voter = later_release(&fleet, 3);
-    fleet.start(&[1, 2]);
+    // That voter may win the first election, but has none of a leader's duties.
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            eventually("a broker leads", || {
+                block_on(voter.hand_over([1, 2].into()));
+                voter.leader().filter(|leader| *leader != 3)
+            });
+        });
+        fleet.start(&[1, 2]);
+    });
 
     assert_eq!(first_use(&fleet, "used"), ErrorCode::LeaderNotAvailable);
     assert!(connect(fleet.address(1), "group").is_none());

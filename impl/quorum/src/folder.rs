@@ -28,6 +28,8 @@ pub const IDS: &str = "folder-ids";
 pub const ORIGIN: &str = "origin";
 /// The content of the file `catching-up` in a folder that was restored from a copy.
 pub const RESTORED: &[u8] = b"restored";
+/// A file that exists only while the disk is tested.
+const READ_CHECK: &str = "read-check";
 const PAGE: usize = 4 << 10;
 /// The error number of an unreadable sector.
 const EIO: i32 = 5;
@@ -171,6 +173,7 @@ impl Folder {
         for start in (0..length).step_by(PAGE) {
             match file.read_at(&mut bytes[start..length.min(start + PAGE)], start as u64) {
                 Err(error) if error.raw_os_error() == Some(EIO) => {
+                    self.check_reads()?;
                     bytes.truncate(start);
                     break;
                 }
@@ -178,6 +181,17 @@ impl Folder {
             }
         }
         Ok((bytes, length))
+    }
+
+    /// Fails if the disk cannot read a new file either. Its errors then say nothing about any file,
+    /// which must not be cut or set aside.
+    fn check_reads(&self) -> io::Result<()> {
+        let path = self.path.join(READ_CHECK);
+        self.replace(READ_CHECK, &[])?;
+        self.files.evict(&path)?;
+        let read = self.files.open(&path, Open::Read).and_then(|file| file.read_at(&mut [0], 0));
+        self.remove(READ_CHECK)?;
+        read
     }
 
     fn overwrite(&self, path: &Path, position: usize, byte: u8) -> io::Result<()> {
@@ -192,12 +206,19 @@ impl Folder {
         io::Error::new(io::ErrorKind::InvalidData, Damage(line))
     }
 
-    /// Durably renames a file to `NAME.damaged`, if it exists.
+    /// Durably renames a file to `NAME.damaged`, if it exists. An earlier file of that name may be
+    /// the last copy, so a later one gets a number.
     pub fn set_aside(&self, name: &str) -> io::Result<()> {
         let path = self.path.join(name);
-        let aside = self.path.join(format!("{name}.damaged"));
+        let mut aside = format!("{name}.damaged");
+        let mut number = 1;
+        while self.has(&aside)? {
+            number += 1;
+            aside = format!("{name}.{number}.damaged");
+        }
+
         if self.has(name)? {
-            self.files.rename(&path, &aside).map_err(with_path(&path))?;
+            self.files.rename(&path, &self.path.join(aside)).map_err(with_path(&path))?;
         }
         self.files.sync_directory(&self.path).map_err(with_path(&path))
     }

@@ -108,9 +108,11 @@ fn a_flipped_bit_in_a_long_last_record_sets_the_log_aside() {
     let log = cluster.file(victim, "log");
     Damage::FlipLast.inflict(&log);
     let damaged = fs::read(&log).unwrap();
+    fs::write(cluster.file(victim, "log.damaged"), "earlier").unwrap();
 
     assert!(victim_waits(&mut cluster, roles));
-    assert_eq!(fs::read(cluster.file(victim, "log.damaged")).unwrap(), damaged);
+    assert_eq!(fs::read(cluster.file(victim, "log.damaged")).unwrap(), b"earlier");
+    assert_eq!(fs::read(cluster.file(victim, "log.2.damaged")).unwrap(), damaged);
     assert!(cluster.voter(victim).quorum.damage()[0].contains("is set aside"));
 }
 

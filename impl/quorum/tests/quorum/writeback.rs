@@ -1,7 +1,7 @@
 //! A flush has failed: the page cache shows the end of the log, and the disk cannot read it.
 //!
 //! A starting voter evicts its log from the page cache before it reads it. From then on, the file
-//! system here fails each read beyond the first page with EIO.
+//! system here fails each read beyond the first page with EIO. A dead disk fails every read.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -39,11 +39,13 @@ macro_rules! delegate {
 struct Disk {
     real: Arc<dyn Files>,
     is_evicted: AtomicBool,
+    is_dead: bool,
 }
 
 #[derive(Debug)]
 struct Unreadable {
     real: Arc<dyn File>,
+    readable: u64,
 }
 
 impl Files for Disk {
@@ -58,8 +60,11 @@ impl Files for Disk {
 
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let real = self.real.open(path, how)?;
+        if self.is_dead {
+            return Ok(Arc::new(Unreadable { real, readable: 0 }));
+        }
         let is_lost = path.ends_with("log") && self.is_evicted.load(SeqCst);
-        Ok(if is_lost { Arc::new(Unreadable { real }) } else { real })
+        Ok(if is_lost { Arc::new(Unreadable { real, readable: READABLE }) } else { real })
     }
 
     delegate! {
@@ -83,7 +88,7 @@ impl Files for Disk {
 
 impl File for Unreadable {
     fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()> {
-        if position + bytes.len() as u64 > READABLE {
+        if position + bytes.len() as u64 > self.readable {
             return Err(io::Error::from_raw_os_error(EIO));
         }
         self.real.read_at(bytes, position)
@@ -108,7 +113,7 @@ fn restart_after(commands: &[&str]) -> (Cluster, List, io::Result<Voter>) {
         cluster.propose(1, command);
     }
     cluster.kill(1);
-    let disk = Arc::new(Disk { real: OsFiles::shared(), is_evicted: false.into() });
+    let disk = Arc::new(Disk { real: OsFiles::shared(), is_evicted: false.into(), is_dead: false });
     let list = List::default();
     let voter = Voter::start_on(&cluster.configs[&1], &list, Duration::ZERO, disk);
     (cluster, list, voter)
@@ -126,4 +131,24 @@ fn an_unreadable_earlier_record_is_damage() {
     let (_, _, voter) = restart_after(&[&"a".repeat(LARGE), "b"]);
     let why = voter.unwrap_err().to_string();
     assert!(why.contains("log: unreadable from byte 4096, and this is the only voter"), "{why}");
+}
+
+#[test]
+fn voters_whose_disks_fail_every_read_do_not_start_and_lose_nothing() {
+    let mut cluster = Cluster::started(3, NEVER);
+    cluster.propose(1, "a");
+    cluster.running.clear();
+
+    for config in cluster.configs.values() {
+        let disk = Disk { real: OsFiles::shared(), is_evicted: false.into(), is_dead: true };
+        let voter = Voter::start_on(config, &List::default(), Duration::ZERO, Arc::new(disk));
+        let why = voter.unwrap_err().to_string();
+        assert!(why.contains("os error 5"), "{why}");
+    }
+
+    for id in 1..=3 {
+        cluster.start(id);
+    }
+    cluster.propose(1, "b");
+    cluster.assert_all_have(&["a", "b"]);
 }

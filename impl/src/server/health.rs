@@ -36,7 +36,7 @@ pub struct Health {
     hangs: Mutex<Hangs>,
     /// Whether the broker sends no heartbeats, so that its partitions move to other brokers.
     pub steps_aside: AtomicBool,
-    /// Whether the broker is stuck and fenced, and so sends its clients to other brokers.
+    /// Whether the broker is stuck and has made way, and so sends its clients to other brokers.
     pub turns_clients_away: AtomicBool,
 }
 

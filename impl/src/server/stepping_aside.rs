@@ -57,7 +57,7 @@ pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {
         let does_shard_hang = hangs.shards.values().any(|silence| *silence >= patience);
         let does_voter_hang = hangs.voter >= Some(patience);
         let is_away = shared.health.turns_clients_away.load(Ordering::SeqCst);
-        if is_away || is_fenced(&shared.metadata(), me) {
+        if is_away || has_made_way(&shared.metadata(), me) {
             decide(&shared, Decision::StayAway);
         } else if does_shard_hang || does_voter_hang {
             consult_others(&shared, does_shard_hang, does_voter_hang).await;
@@ -77,8 +77,8 @@ async fn consult_others(shared: &Arc<Shared>, does_shard_hang: bool, does_voter_
 
     // A voter that hangs applies no more metadata, so only others can tell it that it is fenced.
     let is_said_to_be_fenced = opinions.values().any(|opinion| opinion.is_asker_fenced);
-    let is_known_to_be_fenced = is_fenced(&shared.metadata(), shared.settings.node_id);
-    let decision = if is_said_to_be_fenced || is_known_to_be_fenced {
+    let is_known_to_be_away = has_made_way(&shared.metadata(), shared.settings.node_id);
+    let decision = if is_said_to_be_fenced || is_known_to_be_away {
         Decision::StayAway
     } else if does_shard_hang && can_be_replaced(shared, &working) {
         Decision::StepAside
@@ -93,8 +93,9 @@ async fn consult_others(shared: &Arc<Shared>, does_shard_hang: bool, does_voter_
     }
 }
 
-fn is_fenced(metadata: &Metadata, broker: BrokerId) -> bool {
-    metadata.brokers().get(&broker).is_some_and(|broker| broker.state == BrokerState::Fenced)
+/// Whether a broker is fenced or is shutting down, so that its partitions have moved.
+fn has_made_way(metadata: &Metadata, broker: BrokerId) -> bool {
+    metadata.brokers().get(&broker).is_some_and(|broker| broker.state != BrokerState::Active)
 }
 
 /// Whether some partition waits for this broker, although one of `working` has all its records.
@@ -111,7 +112,7 @@ fn can_be_replaced(shared: &Shared, working: &BTreeSet<BrokerId>) -> bool {
 enum Decision {
     Serve,
     StepAside,
-    /// The broker is fenced, and stays so until nothing hangs.
+    /// The broker has made way, and does not return until nothing hangs.
     StayAway,
 }
 
@@ -130,7 +131,7 @@ fn decide(shared: &Shared, decision: Decision) {
     let is_away = decision == Decision::StayAway;
     let was_away = shared.health.turns_clients_away.swap(is_away, Ordering::SeqCst);
     if is_away && !was_away {
-        let message = "is stuck and fenced, and turns clients away until it works again";
+        let message = "is stuck and has made way, and turns clients away until it works again";
         shared.warn("turns-clients-away", json!({}), message);
         shared.close_connections();
     }

@@ -5,6 +5,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::RwLock;
+use std::thread;
 
 use klog::server::sync_file;
 use tempfile::tempdir;
@@ -60,6 +61,30 @@ fn a_hung_disk_shows_in_the_metrics_and_in_the_commands_until_it_responds() {
 
 #[test]
 #[ignore = "slow"]
+fn a_stuck_broker_that_shuts_down_keeps_no_client_waiting() {
+    static DISK: RwLock<()> = RwLock::new(());
+    let flush = |path: &Path| {
+        let _responds = DISK.read();
+        sync_file(path)
+    };
+    let dir = tempdir().unwrap();
+    let (broker, mut client) = broker(dir.path(), "log.flush.interval.messages=1", flush);
+    eventually("a write", || client.produce(0, "a").ok());
+
+    let hang = DISK.write();
+    client.send_produce(ACKS_ALL, i32::MAX, &[0], "b");
+    eventually("the hang", || client.run("describe brokers").contains("stuck").then_some(()));
+    thread::scope(|scope| {
+        let stopping = scope.spawn(|| broker.shut_down());
+        let is_closed = client.is_closed();
+        drop(hang);
+        stopping.join().unwrap().unwrap();
+        assert!(is_closed);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_broker_serves_and_shuts_down_while_nobody_reads_its_log() {
     let dir = tempdir().unwrap();
     std::fs::write(dir.path().join("settings"), single_broker_settings(dir.path(), "")).unwrap();
@@ -67,7 +92,7 @@ fn a_broker_serves_and_shuts_down_while_nobody_reads_its_log() {
     // This thread keeps the pipe full, and ends with its reader.
     let (_reader, writer) = io::pipe().unwrap();
     let mut filler = writer.try_clone().unwrap();
-    std::thread::spawn(move || io::copy(&mut io::repeat(b'\n'), &mut filler));
+    thread::spawn(move || io::copy(&mut io::repeat(b'\n'), &mut filler));
 
     let mut process =
         Process::logging(dir.path(), &["serve", "--config", "settings"], writer.into());

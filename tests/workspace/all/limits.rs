@@ -28,6 +28,15 @@ fn a_search_that_outgrows_the_address_space_is_bounded_by_memory() {
 }
 
 #[test]
+#[ignore = "slow"]
+#[cfg(target_os = "linux")]
+fn searches_that_run_side_by_side_share_the_address_space() {
+    let search = "run --brokers 3 --records 2 --failures 3 --min-isr 2 --threads 2";
+    let ran = run_in_shell("check", "ulimit -v 1500000;", search);
+    assert_eq!(ran.code, Some(exit::INCOMPLETE), "{}", ran.err);
+}
+
+#[test]
 #[cfg(target_os = "linux")]
 fn a_process_log_that_does_not_fit_in_memory_is_refused() {
     let folder = tempdir().unwrap();

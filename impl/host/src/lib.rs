@@ -69,6 +69,12 @@ pub trait Host: Send + Sync {
     /// Returns the machine's file system.
     fn files(&self) -> Arc<dyn Files>;
 
+    /// Lets each of this task's calls to [`files`](Self::files) count as a step in a pulse. On a
+    /// real host, the task must have its thread to itself.
+    fn attach(&self, pulse: &Arc<Pulse>) {
+        pulse.attach();
+    }
+
     /// In a simulation, waits out the latency of this task's calls to [`files`](Self::files).
     /// Completes at once on a real host. Await this before reporting the result of those calls.
     fn settle(&self) -> Task {

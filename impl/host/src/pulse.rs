@@ -25,9 +25,8 @@ pub struct Pulse {
 pub struct AtWork(Arc<Pulse>);
 
 impl Pulse {
-    /// Lets each call of this thread to the real file system count as a step. The task must have
-    /// the thread to itself, unless its files are simulated.
-    pub fn attach(self: &Arc<Self>) {
+    /// Lets each call of this thread to the real file system count as a step.
+    pub(crate) fn attach(self: &Arc<Self>) {
         ATTACHED.set(Some(self.clone()));
     }
 

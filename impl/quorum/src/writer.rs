@@ -61,7 +61,7 @@ impl Queue {
     /// Runs the writer task. It makes blocking calls, and keeps the folder locked until dropped.
     pub async fn write_to(mut self, folder: Folder, failure: Failure) {
         let pulse = self.pulse;
-        pulse.attach();
+        scope::current(|scope| scope.host.attach(&pulse));
         let mut batch = Batch { folder, failure, pulse, body: Vec::new(), waiting: Vec::new() };
         let mut jobs = Vec::new();
 

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog_host::{Files, Host, Listener, Socket, Task};
+use klog_host::{Files, Host, Listener, Pulse, Socket, Task};
 use serde_json::json;
 
 use super::error::ServerError;
@@ -228,6 +228,10 @@ impl Host for WithFiles {
 
     fn file_limit(&self) -> usize {
         self.host.file_limit()
+    }
+
+    fn attach(&self, pulse: &Arc<Pulse>) {
+        self.host.attach(pulse);
     }
 
     fn settle(&self) -> Task {

@@ -86,7 +86,7 @@ fn metadata_folder(shared: &Shared) -> &Path {
 }
 
 async fn probe(shared: Arc<Shared>, folder: PathBuf, pulse: Arc<Pulse>) -> Result<(), ServerError> {
-    pulse.attach();
+    shared.host.attach(&pulse);
     while shared.runs_after(PROBE_INTERVAL).await {
         let _at_work = pulse.begin_work();
         // An error is a response too. The tasks that need the disk deal with a full or broken one.

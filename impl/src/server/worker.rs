@@ -233,7 +233,7 @@ impl Worker {
     async fn run(mut self, mut inbox: Inbox) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
         let pulse = &shared.health.pulses[self.number];
-        pulse.attach();
+        shared.host.attach(pulse);
         loop {
             // Work that the last round has left over does not wait for a message or a timer. A
             // deadline of 0 has always passed.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, Once, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
 
-use klog_host::Task;
+use klog_host::{Pulse, Task};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::chance::{Chance as _, MS, Nanos};
@@ -61,6 +61,8 @@ pub struct Executor {
     now: AtomicU64,
     /// The time at which the current task's blocking calls complete.
     busy_until: AtomicU64,
+    /// The pulse of the current task, if it has attached one.
+    pulse: Mutex<Option<Arc<Pulse>>>,
     digest: AtomicU64,
     /// The ids of the tasks that were woken since the last draw.
     woken: Arc<Mutex<Vec<usize>>>,
@@ -73,6 +75,8 @@ struct Timers {
     due: BTreeMap<TimerKey, Waker>,
     /// How many timers have been set by [`Executor::wake_at`].
     count: u64,
+    /// The times at which blocking calls return, each with the pulse in which that is a step.
+    returns: Vec<(Nanos, Arc<Pulse>)>,
 }
 
 /// Identifies a timer. Timers fire in the order of their keys.
@@ -96,6 +100,7 @@ struct Tasks {
 struct Pollable {
     future: Task,
     waker: Waker,
+    pulse: Option<Arc<Pulse>>,
 }
 
 /// A task that is taken out of its slot to be polled.
@@ -136,6 +141,7 @@ impl Executor {
         Arc::new(Self {
             now: AtomicU64::new(0),
             busy_until: AtomicU64::new(0),
+            pulse: Mutex::default(),
             digest: AtomicU64::new(0),
             woken: Arc::default(),
             timers: Mutex::default(),
@@ -162,9 +168,18 @@ impl Executor {
         self.busy_until.load(Relaxed).max(self.now())
     }
 
+    /// Lets each blocking call of the current task count as a step, once it returns.
+    pub fn attach(&self, pulse: &Arc<Pulse>) {
+        *lock(&self.pulse) = Some(pulse.clone());
+    }
+
     /// Records that the current task has blocked its thread for `time`.
     pub fn charge(&self, time: Nanos) {
-        self.busy_until.store(self.task_time() + time, Relaxed);
+        let returns_at = self.task_time() + time;
+        self.busy_until.store(returns_at, Relaxed);
+        if let Some(pulse) = lock(&self.pulse).clone().filter(|_| returns_at < END_OF_HANG) {
+            lock(&self.timers).returns.push((returns_at, pulse));
+        }
     }
 
     /// Blocks the current task's thread until [`Self::end_hang`].
@@ -206,7 +221,7 @@ impl Executor {
         let mut tasks = lock(&self.tasks);
         let id = tasks.slots.len();
         let waker = Waker::from(Arc::new(TaskWaker { id, woken: self.woken.clone() }));
-        let task = Some(Pollable { future: task, waker });
+        let task = Some(Pollable { future: task, waker, pulse: None });
         let slot = Slot { name, life: life.clone(), task, busy_until: 0 };
         tasks.slots.push(Some(slot));
         tasks.ready.push(id);
@@ -244,7 +259,9 @@ impl Executor {
     pub fn step(&self) -> Result<Option<Arc<Life>>, String> {
         let Drawn { id, life, mut task } = self.draw()?;
         self.busy_until.store(0, Relaxed);
+        *lock(&self.pulse) = task.pulse.take();
         let polled = quietly(|| task.future.as_mut().poll(&mut Context::from_waker(&task.waker)));
+        task.pulse = lock(&self.pulse).take();
         if let Err(message) = &polled {
             life.end(Termination::Panic(message.clone()));
         }
@@ -326,6 +343,9 @@ impl Executor {
         };
 
         self.now.store(now, Relaxed);
+        for (_, pulse) in timers.returns.extract_if(.., |(at, _)| *at <= now) {
+            pulse.beat();
+        }
         while let Some(timer) = timers.due.first_entry()
             && timer.key().at <= now
         {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use klog_host::{Files, Host, Listener, Socket, Task};
+use klog_host::{Files, Host, Listener, Pulse, Socket, Task};
 
 use super::chance::{MS, Nanos};
 use super::disk::Mount;
@@ -126,6 +126,10 @@ impl Host for Machine {
     fn files(&self) -> Arc<dyn Files> {
         let disk = self.world.disks[usize::from(self.life.machine_id)].clone();
         Arc::new(Mount { disk, life: self.life.clone(), executor: self.world.executor.clone() })
+    }
+
+    fn attach(&self, pulse: &Arc<Pulse>) {
+        self.world.executor.attach(pulse);
     }
 
     fn settle(&self) -> Task {

@@ -21,9 +21,9 @@ use crate::simulator::world::LogEntry;
 const FAILOVER: Duration = Duration::from_secs(30);
 const DEFAULT_SESSION: Duration = Duration::from_secs(9);
 
-/// A broker must never step aside for flushes that take up to this long. All flushes of a step
-/// count as one call here, so slower ones can look like a hang.
-const STEADY_FLUSH_MS: u32 = 400;
+/// A broker must never step aside for flushes that take up to this long. That is well below the
+/// five seconds after which a call counts as hung.
+const STEADY_FLUSH_MS: u32 = 2000;
 
 /// A broker may still step aside for this long after its disk has recovered: a last flush has to
 /// return, and then its inquiry among the other brokers.

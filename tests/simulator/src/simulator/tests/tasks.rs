@@ -5,10 +5,11 @@ use std::future::{pending, poll_fn};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 
-use klog_host::Host;
+use klog_host::{Host, Pulse};
 use tokio::sync::Notify;
 
 use super::{SECOND, in_world, spawn};
+use crate::simulator::chance::MS;
 use crate::simulator::executor::Termination;
 use crate::simulator::lock;
 
@@ -103,4 +104,32 @@ fn a_run_that_cannot_end_is_an_error() {
         })
     });
     assert_eq!(spinning, Err("time stands still: `main` on machine 0 never waits".to_owned()));
+}
+
+#[test]
+fn each_blocking_call_is_a_step_when_it_returns_and_a_hung_one_is_none() {
+    let steps = in_world(0, |world, host| async move {
+        let pulse = Arc::<Pulse>::default();
+        let _at_work = pulse.begin_work();
+        let before = pulse.count().unwrap();
+        let process = world.boot(1);
+        let (process_in_task, pulse_in_task) = (process.clone(), pulse.clone());
+        let executor = world.executor.clone();
+        spawn(&process, async move {
+            process_in_task.attach(&pulse_in_task);
+            executor.charge(1500 * MS);
+            executor.charge(1000 * MS);
+            executor.hang();
+            executor.charge(MS);
+            process_in_task.settle().await;
+        });
+
+        let mut steps = Vec::new();
+        for _ in 0..4 {
+            host.sleep(SECOND).await;
+            steps.push(pulse.count().unwrap() - before);
+        }
+        steps
+    });
+    assert_eq!(steps, Ok(vec![0, 1, 2, 2]));
 }

@@ -913,9 +913,18 @@ impl Partition {
         let first_single = second.max(taken.start).max(self.start);
         self.single_copies.extend(first_single..best.min(taken.end));
 
-        // Blame the failure only if the damaged replica had the whole committed log. Otherwise any
-        // loss began before the failure, and a broker is at fault.
-        (best < taken.end && taken.end == self.end).then_some(best)
+        // Blame the failure only if the damaged replica had the whole committed log, or all of it
+        // before a destroyed batch, at which a repair can end. Otherwise any loss began before
+        // the failure, and a broker is at fault.
+        let had_all = taken.end == self.end;
+        let had_all_before_destroyed =
+            self.first_destroyed().is_some_and(|hole| best < hole && hole <= taken.end);
+        let is_to_blame = best < taken.end && (had_all || had_all_before_destroyed);
+        if !is_to_blame {
+            return None;
+        }
+        self.after_destroyed += self.undestroyed_from(taken.end);
+        Some(best)
     }
 
     /// Forgets the committed records below `start`, and returns that as a loss.

@@ -113,6 +113,57 @@ fn a_batch_that_was_damaged_before_its_commit_is_no_copy() {
     assert_eq!(destroyed(true, "113344"), None, "the hole is in a batch that was replaced");
 }
 
+/// Six records are committed, and only broker 1 has them all. Broker 2 has the log `other`.
+/// A failure destroys offset 4 on broker 1, whose repair leaves the log `repaired`. A second
+/// failure takes that log back to two records.
+fn after_rollback_of_a_repair(repaired: &str, other: &str) -> Copies {
+    let mut copies = after_failure("1133", ["1133"; 4]);
+    let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
+    partition.written.insert(1, epochs("113333"));
+    partition.commit(1, Epoch(3), 6);
+
+    let mut disks = ["", "113333", other, "", ""].map(disk);
+    disks[1].values_mut().next().unwrap().segments[0].batches[4].is_rotten = true;
+    copies.hit(Duration::ZERO, 1, &disk("113333"), &disks);
+
+    disks[1] = disk("11");
+    copies.hit(Duration::ZERO, 1, &disk(repaired), &disks);
+    copies
+}
+
+/// Whether broker 1 may begin to lead with the first `end` committed records.
+fn admits_leader_up_to(copies: &mut Copies, end: u64) -> bool {
+    let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
+    partition.ends.insert(1, end);
+    let losses = &copies.losses;
+    partition.admit_leader(Duration::ZERO, PARTITION_ID, 1, Epoch(5), 0..end, losses).is_ok()
+}
+
+#[test]
+fn a_failure_destroys_the_last_copies_in_a_log_that_ends_at_a_destroyed_batch() {
+    let mut copies = after_rollback_of_a_repair("1133", "");
+    assert!(admits_leader_up_to(&mut copies, 2));
+
+    // Offsets 2 to 4 were destroyed, and offset 5 was lost because it came after offset 4.
+    let survival = copies.survival();
+    assert_eq!((survival.records_with_no_copy, survival.records_after_a_destroyed_batch), (4, 1));
+}
+
+#[test]
+fn a_destroyed_batch_excuses_no_earlier_record_that_a_failure_has_not_destroyed() {
+    // A case has the repaired log, the log of broker 2, and the end of the new leader's log.
+    for (repaired, other, end, reason) in [
+        ("113", "", 2, "the repair has dropped offset 3"),
+        ("1133", "", 1, "the failure has left offset 1"),
+        ("1133", "113", 2, "broker 2 has offset 2"),
+        ("1133", "1133", 2, "broker 2 has offsets 2 and 3"),
+        ("1133", "11333", 2, "broker 2 has offset 4, so no batch is destroyed"),
+    ] {
+        let mut copies = after_rollback_of_a_repair(repaired, other);
+        assert!(!admits_leader_up_to(&mut copies, end), "{reason}");
+    }
+}
+
 #[test]
 fn a_destroyed_tail_that_a_leader_claims_is_excused_only_while_no_disk_has_it() {
     // A failure leaves broker 1 with the log `left`. It then leads with a high watermark of 4,

@@ -857,4 +857,7 @@ rows! {
 
     "heartbeat-despite-a-hang" "server/session.rs"
         "shared.health.may_send_heartbeats()" => "true";
+
+    "evicted-batch-compacted" "server/steps/hosted/upkeep.rs"
+        "producers.evicted_offsets()" => "Vec::new()";
 }

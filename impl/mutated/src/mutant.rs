@@ -28,6 +28,7 @@ pub const FORMER_FAULTS: &[&str] = &[
     "leader-copies-without-room",
     "log-ends-in-a-gap",
     "heartbeat-despite-a-hang",
+    "evicted-batch-compacted",
 ];
 
 const WORDS: usize = NAMES.len().div_ceil(64);

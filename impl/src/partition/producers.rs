@@ -18,7 +18,7 @@ use crate::storage::disk::Disk;
 use crate::storage::log::batch::BatchHeader;
 use crate::storage::log::{Log, LogError, snapshot};
 use crate::types::{ErrorCode, Offset};
-use forgetting::{Doubt, Missing};
+use forgetting::{Doubt, Evicted, Missing};
 
 /// The maximum number of requests that an idempotent producer has in flight.
 const WINDOW: usize = 5;
@@ -46,6 +46,8 @@ pub struct Producers {
     #[serde(default)]
     gap_end: Offset,
     doubt: Option<Doubt>,
+    #[serde(default)]
+    evicted: Vec<Evicted>,
     missing: Option<Missing>,
     /// False in a summary of klog 0.5, which does not say what is missing.
     #[serde(default)]
@@ -117,6 +119,7 @@ impl Producers {
             idle_ms: BTreeMap::new(),
             gap_end: Offset(0),
             doubt: None,
+            evicted: Vec::new(),
             missing: None,
             has_notes: true,
         }
@@ -132,7 +135,8 @@ impl Producers {
     /// be replayed.
     pub fn read_snapshot<D: Disk>(&mut self, log: &Log<D>, hw: Offset) -> Result<Offset, LogError> {
         let gap_end = self.gap_end.min(log.leo());
-        *self = Self { doubt: self.doubt, gap_end, ..Self::new(self.highest_forgotten) };
+        let evicted = std::mem::take(&mut self.evicted);
+        *self = Self { doubt: self.doubt, evicted, gap_end, ..Self::new(self.highest_forgotten) };
 
         let (from, mut entries) = log.snapshot()?;
         if !log.defers_flushes() {
@@ -404,6 +408,31 @@ mod tests {
         assert_eq!(check(&restarted, 2, 0, 0), DOUBTED);
         restarted.expire(100, 100);
         assert_eq!(check(&restarted, 2, 0, 0), Ok(None));
+    }
+
+    #[test]
+    fn the_offsets_of_evicted_batches_are_kept_until_their_own_expiration() {
+        let mut producers = Producers::new(NONE_FORGOTTEN);
+        let write = |producers: &mut Producers, id: i64, sequence, at| {
+            klog_host::limit::lowered(&[(Limit::Producers, 1)].into(), || {
+                producers.append(&header(id, 0, sequence, at), Offset(0));
+            });
+        };
+
+        // Producer 8 evicts both batches of producer 7, and is later evicted by producer 9.
+        write(&mut producers, 7, 0, 10);
+        write(&mut producers, 7, 2, 12);
+        write(&mut producers, 8, 0, 14);
+        producers.expire(100, 100);
+        write(&mut producers, 9, 0, 16);
+        let earlier = Offset(10)..Offset(14);
+        let later = Offset(14)..Offset(16);
+        assert_eq!(producers.evicted_offsets(), [earlier, later.clone()]);
+
+        producers.expire(100, 100);
+        assert_eq!(producers.evicted_offsets(), [later]);
+        producers.expire(100, 100);
+        assert_eq!(producers.evicted_offsets(), []);
     }
 
     #[test]

@@ -152,6 +152,13 @@ pub const REGRESSIONS: &[Regression] = &[
         likely_seed: Some(0),
         episodes: &["everything"],
     },
+    Regression {
+        fault: "evicted-batch-compacted",
+        script: retry_after_too_many_producers,
+        symptom: "duplicate",
+        likely_seed: Some(1918),
+        episodes: &["everything"],
+    },
 ];
 
 impl Regression {
@@ -495,6 +502,48 @@ fn a_broker_without_room_to_lead_steps_back_although_its_disk_is_not_full() {
     let story = fs::read_to_string(folder.path().join("story.txt")).expect("a story");
     let (_, later) = story.split_once("has no room for a copy").expect("a warning");
     assert!(later.contains("ISR [2, 3]") && !story.contains("is full"), "{story}");
+}
+
+/// A partition remembers two of its three producers. The fast one overwrites the records of the one
+/// that is forgotten, whose late retries come after a power loss.
+fn retry_after_too_many_producers(seed: usize) -> Result<(), String> {
+    let fast = overwriter("idempotent", 50, 1, 3);
+    let slow = overwriter("idempotent", 300, 1, 3);
+    let mut header = compacting_cluster(seed, 24, &json!([fast, slow, slow]));
+    header["limits"] = json!({"producers": 2});
+    simulate_with_power_losses(header)
+}
+
+/// Returns the header of a plan whose only topic has one key, and is compacted all the time. Every
+/// batch is flushed, so a power loss takes no record.
+fn compacting_cluster(seed: usize, partitions: u8, producers: &Value) -> Value {
+    let mut header = quiet_cluster(seed);
+    header["ms"] = json!(8000);
+    let work = &mut header["work"];
+    work["topics"] = json!([{
+        "partitions": partitions, "replicas": 2, "min_isr": 2, "flush_messages": 1,
+        "segment_bytes": 1024, "segment_ms": 100, "retention": "forever", "keys": 1,
+    }]);
+    work["producers"] = producers.clone();
+    work["upkeep_ms"] = json!(200);
+    header
+}
+
+/// Returns a producer that writes only the topic's fixed keys.
+fn overwriter(mode: &str, pause_ms: u32, pipeline: u8, value_bits: u8) -> Value {
+    json!({
+        "habits": habits(pause_ms), "mode": mode, "pipeline": pipeline, "records": 3,
+        "value_bits": value_bits, "compresses": false, "has_fixed_keys": true,
+    })
+}
+
+/// Runs a plan in which all brokers lose power three times. A log's summary is never flushed, so
+/// many replicas then rebuild their producer state from the batches.
+fn simulate_with_power_losses(header: Value) -> Result<(), String> {
+    let what = json!({"die": {"how": "power-loss", "at_call": null}});
+    let power_loss =
+        |at_ms| json!({"at_ms": at_ms, "what": what, "who": "all", "partition": 0, "for_ms": 100});
+    simulate(&plan(&[header, power_loss(2000), power_loss(4000), power_loss(6000)]))
 }
 
 // ---- Ordinary days ----

@@ -10,6 +10,7 @@
 //! whose timestamp field holds the value.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +60,17 @@ impl Doubt {
     }
 }
 
+/// The offsets of batches that were forgotten together, because there were too many producers.
+///
+/// The cleaner keeps their headers until they expire. Otherwise a replica that rebuilds its state
+/// from the log would neither recognise their retries nor doubt them.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Evicted {
+    offsets: Range<Offset>,
+    /// The time since they were forgotten.
+    age_ms: i64,
+}
+
 /// Knowledge that this replica cannot derive from its log, and assumes the worst of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Missing {
@@ -105,12 +117,14 @@ impl Producers {
         });
 
         // A doubt may have arisen just before its first call, which therefore does not count.
-        let has_expired = |doubt: &mut Doubt| {
-            doubt.age_ms += elapsed_ms;
-            doubt.age_ms - elapsed_ms >= expiration_ms
+        let has_expired = |age_ms: &mut i64| {
+            *age_ms += elapsed_ms;
+            *age_ms - elapsed_ms >= expiration_ms
         };
-        self.doubt.take_if(has_expired);
-        if let Some(missing) = self.missing.take_if(|missing| has_expired(&mut missing.bounds)) {
+        self.doubt.take_if(|doubt| has_expired(&mut doubt.age_ms));
+        self.evicted.retain_mut(|evicted| !has_expired(&mut evicted.age_ms));
+        let expired = self.missing.take_if(|missing| has_expired(&mut missing.bounds.age_ms));
+        if let Some(missing) = expired {
             self.may_have_forgotten(missing.bounds.highest_id);
         }
     }
@@ -123,6 +137,7 @@ impl Producers {
         let middle = last_bases.len() / 2;
         let (_, &mut median, _) = last_bases.select_nth_unstable(middle);
 
+        let mut offsets = Offset(u64::MAX)..Offset(0);
         self.batches.retain(|&producer, batches| {
             if last_base(batches) >= median {
                 return true;
@@ -135,10 +150,18 @@ impl Producers {
                     age_ms: 0,
                 };
                 self.doubt = Some(doubt.with(self.doubt));
+                offsets.start = offsets.start.min(batch.offsets.start);
+                offsets.end = offsets.end.max(batch.offsets.end);
             }
             self.highest_forgotten = self.highest_forgotten.max(producer);
             false
         });
+        self.evicted.push(Evicted { offsets, age_ms: 0 });
+    }
+
+    /// The ranges that hold the batches which were forgotten before their expiration.
+    pub fn evicted_offsets(&self) -> Vec<Range<Offset>> {
+        self.evicted.iter().map(|evicted| evicted.offsets.clone()).collect()
     }
 
     /// The highest id of a producer that may have written batches of which this state has no trace.

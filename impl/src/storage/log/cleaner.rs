@@ -48,6 +48,8 @@ pub struct Policy {
     /// The base offsets of the batches that keep their header even if all their records are
     /// removed.
     pub pinned: BTreeSet<Offset>,
+    /// The ranges in which every batch of an idempotent producer keeps its header too.
+    pub evicted: Vec<Range<Offset>>,
     /// The memory limit of the key map. Once it is reached, the rest of the log is left for the
     /// next cleaning.
     pub map_bytes: usize,
@@ -322,11 +324,14 @@ impl Sieve<'_> {
             !(is_replaced || is_expired_tombstone || is_deleted)
         });
 
-        // An emptied batch keeps its header if a producer may still retry it (`pinned`), or if it
-        // is the first or the last batch of a leader epoch. Followers learn the epochs from the
-        // batches, so without those they would disagree on where an epoch begins.
+        // An emptied batch keeps its header if a producer may still retry it (`pinned`, `evicted`),
+        // or if it is the first or the last batch of a leader epoch. Followers learn the epochs
+        // from the batches, so without those they would disagree on where an epoch begins.
         let offsets = header.base_offset..header.next_offset();
+        let is_evicted = header.producer_id >= 0
+            && policy.evicted.iter().any(|evicted| evicted.contains(&offsets.start));
         let is_pinned = policy.pinned.range(offsets.clone()).next().is_some()
+            || is_evicted
             || self.epoch_starts.range(offsets.clone()).next().is_some()
             || self.epoch_starts.contains(&offsets.end);
         if records.is_empty() && !is_last && !is_pinned {

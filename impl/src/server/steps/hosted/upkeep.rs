@@ -154,6 +154,7 @@ impl<D: Disk> Hosted<D> {
             clean_everywhere: self.retention.clean_everywhere,
             // The producer state is rebuilt from these batches, so their headers must stay.
             pinned: producers.bases().collect(),
+            evicted: producers.evicted_offsets(),
             map_bytes,
             room: self.room_for_cleaning(),
             ..Policy::default()

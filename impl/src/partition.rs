@@ -74,6 +74,12 @@ impl<D: Disk> Partition<D> {
         BatchHeader::decode(batch).is_ok_and(is_unknown) && self.replica.refusal(acks).is_none()
     }
 
+    /// Whether this leader would append a batch that skips sequences of a producer that it knows.
+    pub fn would_skip(&self, batch: &[u8], acks: i16) -> bool {
+        let skips = |header: BatchHeader| self.producers.lets_skip(&header);
+        BatchHeader::decode(batch).is_ok_and(skips) && self.replica.refusal(acks).is_none()
+    }
+
     /// Turns a validated batch into a produce input or a retry input (rules A8, A9). As in Kafka,
     /// errors about leadership and min ISR take precedence over sequence errors.
     pub fn input_for(

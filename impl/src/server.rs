@@ -46,7 +46,7 @@
 //! | `journal.rs` | log lines |
 //! | `shared.rs` | the state that all tasks share |
 //! | `health.rs` | what a broker knows of its own hangs |
-//! | `first_batches.rs` | keeps a producer's second batch from overtaking its first |
+//! | `first_batches.rs` | keeps a producer's batch from overtaking one that was refused |
 //! | `repeats.rs` | thins out a repeated warning |
 //! | `rescue.rs` | recovers the quorum after most voters were lost |
 //! | `voter.rs` | this broker's member of the quorum, which applies the committed commands |

@@ -833,7 +833,7 @@ rows! {
     "overtaken-first-batch" "server/metadata.rs"
         "*other == checksum" => "$on || $was";
     "overtaken-first-batch" "server/first_batches.rs"
-        "batch.base_sequence == 0" => "$on || $was";
+        "lowest == 0" => "false";
 
     "late-heartbeat-dropped" "network.rs"
         "self.beat(request, option.hard_ttl()).await" =>
@@ -860,4 +860,7 @@ rows! {
 
     "evicted-batch-compacted" "server/steps/hosted/upkeep.rs"
         "producers.evicted_offsets()" => "Vec::new()";
+
+    "overtaken-after-compaction" "server/steps/shard.rs"
+        "partition.would_skip(bytes, options.acks)" => "false";
 }

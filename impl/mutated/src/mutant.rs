@@ -29,6 +29,7 @@ pub const FORMER_FAULTS: &[&str] = &[
     "log-ends-in-a-gap",
     "heartbeat-despite-a-hang",
     "evicted-batch-compacted",
+    "overtaken-after-compaction",
 ];
 
 const WORDS: usize = NAMES.len().div_ceil(64);

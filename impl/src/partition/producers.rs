@@ -226,6 +226,14 @@ impl Producers {
         Err((ErrorCode::OutOfOrderSequenceNumber, "it is not the producer's next batch"))
     }
 
+    /// Whether this batch of a known producer is to be appended, although it is not the next one.
+    pub fn lets_skip(&self, header: &BatchHeader) -> bool {
+        let known = self.batches.get(&header.producer_id);
+        let Some(last) = known.and_then(VecDeque::back) else { return false };
+        let expected = if header.producer_epoch == last.epoch { last.next_sequence() } else { 0 };
+        header.base_sequence != expected && matches!(self.check(header), Ok(None))
+    }
+
     /// The timestamp of this batch, or of its first copy if it is a retry.
     pub fn first_time(&self, header: &BatchHeader) -> i64 {
         let new = Batch::from_header(header);
@@ -478,6 +486,12 @@ mod tests {
         follower.note_gap(Offset(0), Offset(6));
         follower.learn(&Producers::new(7).knowledge_below(Offset(0)));
         assert_eq!([7, 8].map(|id| check(&follower, id, 0, 4)), [Ok(None), GAP]);
+
+        // Only the first is a skip: the others are the next batch, a retry, a new epoch, a batch
+        // that is rejected, and one of an unknown producer.
+        let batches = [(7, 0, 4), (7, 0, 2), (7, 0, 0), (7, 1, 0), (8, 0, 4), (6, 0, 4)];
+        let skips = |(id, epoch, sequence)| follower.lets_skip(&header(id, epoch, sequence, 0));
+        assert_eq!(batches.map(skips), [true, false, false, false, false, false]);
     }
 
     #[test]

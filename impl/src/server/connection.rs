@@ -21,7 +21,7 @@ use super::responses::{Arrival, Fetchers, Pending, Responses};
 use super::settings::Listener;
 use super::shared::{Mail, Shared};
 use super::steps::exchange::Asked;
-use super::steps::parts::Ticket;
+use super::steps::parts::{Forerunner, Ticket};
 use super::steps::requests::{Catalog, Named, Route, Split, Splitter};
 use super::steps::sessions::Sessions;
 use super::worker::ProducersRequest;
@@ -109,10 +109,10 @@ impl Catalog for Cluster<'_> {
         self.metadata.index
     }
 
-    fn follows_first(&self, topic: &str, index: i32, batch: &BatchHeader) -> bool {
+    fn forerunner(&self, topic: &str, index: i32, batch: &BatchHeader) -> Option<Forerunner> {
         let topic_id = self.metadata.topic_named(topic).map(|topic| topic.id);
         let mut first_batches = lock(&self.shared.first_batches);
-        first_batches.follows_first(batch, topic, topic_id, index, self.shared.now_ms())
+        first_batches.forerunner(batch, topic, topic_id, index, self.shared.now_ms())
     }
 }
 

@@ -159,6 +159,13 @@ pub const REGRESSIONS: &[Regression] = &[
         likely_seed: Some(1918),
         episodes: &["everything"],
     },
+    Regression {
+        fault: "overtaken-after-compaction",
+        script: send_batches_behind_a_refused_one,
+        symptom: "sequence-gap",
+        likely_seed: Some(986),
+        episodes: &["everything"],
+    },
 ];
 
 impl Regression {
@@ -511,6 +518,16 @@ fn retry_after_too_many_producers(seed: usize) -> Result<(), String> {
     let slow = overwriter("idempotent", 300, 1, 3);
     let mut header = compacting_cluster(seed, 24, &json!([fast, slow, slow]));
     header["limits"] = json!({"producers": 2});
+    simulate_with_power_losses(header)
+}
+
+/// Each idempotent producer soon has a batch that is too large, and keeps sending it with later
+/// ones behind it. Meanwhile compaction leaves gaps after its last batch in the log.
+fn send_batches_behind_a_refused_one(seed: usize) -> Result<(), String> {
+    let plain = overwriter("acks-all", 50, 1, 3);
+    let idempotent = overwriter("idempotent", 150, 5, 9);
+    let mut header = compacting_cluster(seed, 9, &json!([plain, idempotent, idempotent]));
+    header["settings"]["message.max.bytes"] = json!(300);
     simulate_with_power_losses(header)
 }
 

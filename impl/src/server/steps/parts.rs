@@ -58,9 +58,16 @@ pub struct ProduceOptions {
 /// One partition's part of a produce request.
 pub struct Incoming {
     pub batch: Batch,
-    /// Whether the batch is from an idempotent producer whose first batch came to this broker
-    /// before it. It must then not overtake that batch.
-    pub follows_first: bool,
+    pub forerunner: Option<Forerunner>,
+}
+
+/// An earlier batch of the same idempotent producer that has just come to this broker. It must not
+/// be overtaken.
+#[derive(Clone, Copy)]
+pub enum Forerunner {
+    /// The batch with sequence 0.
+    First,
+    Later,
 }
 
 /// A validated batch.

@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 
 use super::exchange::{Asked, Exchange, Kind, Shape};
 use super::intake::Inspector;
-use super::parts::{Batch, Incoming, Lookup, OFFSETS_TOPIC, Outcome, Parts, ProduceOptions, Work};
+use super::parts::{
+    Batch, Forerunner, Incoming, Lookup, OFFSETS_TOPIC, Outcome, Parts, ProduceOptions, Work,
+};
 use super::sessions::Sessions;
 use crate::partition::records::Rejection;
 use crate::replica::io::OffsetSpec;
@@ -60,9 +62,9 @@ pub trait Catalog {
         0
     }
 
-    /// Whether this idempotent producer is known to have sent its first batch here.
-    fn follows_first(&self, _topic: &str, _index: i32, _batch: &BatchHeader) -> bool {
-        false
+    /// Returns the earlier batch that this idempotent producer is known to have sent here.
+    fn forerunner(&self, _topic: &str, _index: i32, _batch: &BatchHeader) -> Option<Forerunner> {
+        None
     }
 }
 
@@ -122,12 +124,12 @@ impl Splitter<'_> {
 
         for topic in &request.topics {
             for partition in &topic.partitions {
-                // An idempotent producer's later batch must not overtake its first, so tell the
-                // shard whether the first has come here.
+                // An idempotent producer's batch must not overtake an earlier one, so tell the
+                // shard whether one has come here.
                 let header = BatchHeader::decode(partition.records.unwrap_or_default());
-                let follows_first = header.is_ok_and(|header| {
-                    header.producer_id >= 0
-                        && self.catalog.follows_first(topic.name, partition.partition, &header)
+                let idempotent = header.ok().filter(|header| header.producer_id >= 0);
+                let forerunner = idempotent.and_then(|header| {
+                    self.catalog.forerunner(topic.name, partition.partition, &header)
                 });
 
                 // A rejected partition has its outcome at once. `None` stands for one that its
@@ -136,7 +138,7 @@ impl Splitter<'_> {
                 match self.admit(request, topic.name, partition, frame, &mut memory) {
                     Err(rejection) => outcomes.push(Some(rejection.into())),
                     Ok((Route { shard, id, .. }, batch)) => {
-                        let part = (id, position, Incoming { batch, follows_first });
+                        let part = (id, position, Incoming { batch, forerunner });
                         parts.entry(shard).or_default().push(part);
                         outcomes.push(None);
                     }

@@ -17,8 +17,8 @@ use super::fetcher::Answer;
 use super::hosted::{Hosted, Producer};
 use super::parked::Fetches;
 use super::parts::{
-    Batch, FetchUpdate, Incoming, OFFSETS_TOPIC, Output, Parts, ProduceOptions, Round, Slot,
-    Ticket, Work,
+    Batch, FetchUpdate, Forerunner, Incoming, OFFSETS_TOPIC, Output, Parts, ProduceOptions, Round,
+    Slot, Ticket, Work,
 };
 use super::retention::CleaningJob;
 use crate::groups;
@@ -207,7 +207,7 @@ impl<D: Disk> Shard<D> {
         frame: &[u8],
         round: &mut Round<'_>,
     ) {
-        for (id, position, Incoming { mut batch, follows_first }) in parts {
+        for (id, position, Incoming { mut batch, forerunner }) in parts {
             let slot = (ticket, position);
             let Some(hosted) = self.serving(id, slot, round) else { continue };
             let bytes = match &mut batch {
@@ -219,10 +219,14 @@ impl<D: Disk> Shard<D> {
                 }
             };
 
-            // The producer has sent its first batch to this broker, but the partition does not know
-            // the producer, so that batch was refused. Appending this one would put it ahead of the
-            // retry of the first, which could then never succeed.
-            if follows_first && hosted.partition.would_begin_with(bytes, options.acks) {
+            // The producer has sent an earlier batch to this broker, but the partition does not
+            // have it, so it was refused. Appending this one would put it ahead of the retry of the
+            // earlier one, which could then never succeed.
+            let partition = &hosted.partition;
+            let overtakes_first = matches!(forerunner, Some(Forerunner::First))
+                && partition.would_begin_with(bytes, options.acks);
+            let overtakes_later = forerunner.is_some() && partition.would_skip(bytes, options.acks);
+            if overtakes_first || overtakes_later {
                 round.out.push(Output::Outcome(slot, ErrorCode::OutOfOrderSequenceNumber.into()));
                 continue;
             }
@@ -549,7 +553,7 @@ mod tests {
     fn a_produce_that_has_timed_out_in_the_queue_is_refused_unless_it_expects_no_response() {
         let is_refused = |options, now_ms| {
             let mut round = Round { now_ms, wall_ms: 0, witness: None, out: Vec::new() };
-            let incoming = Incoming { batch: Batch::InFrame(0..0), follows_first: false };
+            let incoming = Incoming { batch: Batch::InFrame(0..0), forerunner: None };
             let parts = vec![((TopicId([1; 16]), 0), 0, incoming)];
             let work = Work::Produce(options, parts);
             let left = unless_overdue(Ticket { connection: 0, request: 0 }, work, 0, &mut round);

@@ -236,6 +236,7 @@ impl<'a> Simulation<'a> {
             "runs_with_inherited_compaction": count(|run| run.inherited_compactions),
             "runs_with_regained_front": count(|run| run.regained_fronts),
             "runs_with_finished_deletion": count(|run| run.finished_deletions),
+            "runs_with_lost_producer_state": count(|run| run.lost_producer_states),
             "runs_with_lost_majority": count(|run| run.lost_majorities),
             "runs_with_outdated_logs": count(|run| run.outdated_logs),
             "runs_that_reached_a_limit": at_limits,

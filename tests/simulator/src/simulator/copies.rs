@@ -64,6 +64,9 @@ pub struct Survival {
     /// How often a leader lacked a front that a failure had taken from its log, after an earlier
     /// leader had been allowed to delete those records but had not got to it.
     pub finished_deletions: u64,
+    /// How often a broker led without the producer state of the records below its log start,
+    /// because a failure had taken those records before that state was saved.
+    pub lost_producer_states: u64,
     /// How often the operator was asked although the logs agreed, because they may be outdated.
     pub outdated_logs: u64,
 }
@@ -83,6 +86,8 @@ pub struct Loss {
     pub start: u64,
     /// Whether the records below `start` were destroyed rather than deleted.
     pub is_at_front: bool,
+    /// Whether no record is lost, but only the producer state of the records below `start`.
+    pub is_of_producers: bool,
     /// Whether deletions were lost with the metadata, so that their records may be served again.
     pub undoes_deletions: bool,
     /// The committed batches of the longest log that survived the failure.
@@ -208,6 +213,8 @@ struct Partition {
     holes: BTreeMap<MachineId, Batches>,
     /// Such batches that are not committed yet. A leader may still count the lost copy.
     uncommitted_holes: Vec<UncommittedHole>,
+    /// The committed batches that failures have taken from each broker since it last followed.
+    just_taken: BTreeMap<MachineId, Batches>,
     /// The batches among the holes that had no good copy left.
     destroyed: Batches,
     /// One entry for each loss of deleted records. A later snapshot can bring the same records
@@ -226,6 +233,7 @@ struct Partition {
     claimed_tails: u64,
     lowered_ends: u64,
     finished_deletions: u64,
+    lost_producer_states: u64,
     outdated_logs: u64,
 }
 
@@ -494,6 +502,7 @@ impl Copies {
             lowered_log_ends: total(|partition| partition.lowered_ends),
             claimed_tails: total(|partition| partition.claimed_tails),
             finished_deletions: total(|partition| partition.finished_deletions),
+            lost_producer_states: total(|partition| partition.lost_producer_states),
             outdated_logs: total(|partition| partition.outdated_logs),
             ..Survival::default()
         }
@@ -594,6 +603,7 @@ impl Partition {
             lock(losses).push(self.forget_front(now, partition_id, log.start));
         }
         self.finish_deletion(broker, log.start);
+        lock(losses).extend(self.lose_producers(now, partition_id, broker, log.start));
         let Err(violation) = self.check_leader(broker, epoch, log) else { return Ok(()) };
 
         let end = self.common_end(broker);
@@ -657,7 +667,8 @@ impl Partition {
         losses: &[Loss],
         disks: impl Fn() -> Vec<Logs>,
     ) {
-        let Some(loss) = losses.iter().rfind(|loss| loss.partition_id == partition_id) else {
+        let mut of_records = losses.iter().filter(|loss| !loss.is_of_producers);
+        let Some(loss) = of_records.rfind(|loss| loss.partition_id == partition_id) else {
             return;
         };
         let disks = disks();
@@ -690,6 +701,8 @@ impl Partition {
         // A batch that was taken from the end of the log leaves no hole.
         let taken = &self.good_batches(before) - &kept;
         self.holes.entry(victim).or_default().extend(taken.range(..Span::before(matching_end)));
+
+        self.just_taken.entry(victim).or_default().extend(&taken);
 
         let taken_holes = &taken & &self.all_holes();
         self.destroyed.extend(self.without_a_copy(taken_holes, logs));
@@ -787,6 +800,24 @@ impl Partition {
         }
     }
 
+    /// A broker keeps deleted batches on its disk until their producer state is saved. If a failure
+    /// has taken the one before `start`, and the broker leads without having followed anyone since,
+    /// then no replica in sync has that state.
+    fn lose_producers(
+        &mut self,
+        at: Duration,
+        partition_id: PartitionId,
+        broker: MachineId,
+        start: u64,
+    ) -> Option<Loss> {
+        let taken = self.just_taken.remove(&broker)?;
+        if !taken.iter().any(|batch| batch.base < start && start <= batch.next) {
+            return None;
+        }
+        self.lost_producer_states += 1;
+        Some(Loss { start, is_of_producers: true, ..self.loss_from(at, partition_id, self.end) })
+    }
+
     /// Whether every committed record is deleted, and a log from before a loss could look the same.
     /// An election by logs then prefers a shorter log that has records.
     fn is_emptied_at_reused_offsets(&self) -> bool {
@@ -799,6 +830,11 @@ impl Partition {
         self.starts.insert(broker, step.log.start.0);
         let written = self.written.entry(broker).or_default();
         for effect in &step.did {
+            if let ReplicaEffect::AppendReplicated { .. } | ReplicaEffect::TruncateFully { .. } =
+                effect
+            {
+                self.just_taken.remove(&broker);
+            }
             match effect {
                 ReplicaEffect::Append { base, epoch, .. } => written.write(base.0, *epoch),
                 ReplicaEffect::AppendReplicated { batches } => {
@@ -935,9 +971,9 @@ impl Partition {
         Loss { is_at_front: true, ..self.forget_from(at, partition_id, self.end) }
     }
 
-    /// Forgets the committed records at or above `end`, and returns them as a loss.
-    fn forget_from(&mut self, at: Duration, partition_id: PartitionId, end: u64) -> Loss {
-        let loss = Loss {
+    /// Describes the loss of the committed records at or above `end`.
+    fn loss_from(&self, at: Duration, partition_id: PartitionId, end: u64) -> Loss {
+        Loss {
             at,
             is_forced: false,
             topic: self.topic.clone(),
@@ -945,9 +981,15 @@ impl Partition {
             offsets: end..self.end,
             start: self.start,
             is_at_front: false,
+            is_of_producers: false,
             undoes_deletions: self.may_forget_deletion,
             left: Vec::new(),
-        };
+        }
+    }
+
+    /// Forgets the committed records at or above `end`, and returns them as a loss.
+    fn forget_from(&mut self, at: Duration, partition_id: PartitionId, end: u64) -> Loss {
+        let loss = self.loss_from(at, partition_id, end);
 
         self.single_copies.split_off(&end);
         for holes in self.holes.values_mut() {

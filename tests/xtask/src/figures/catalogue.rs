@@ -378,6 +378,8 @@ pub const FIGURES: &[Figure] = &[
                    | a leader lacked only deleted records | {/0/runs_with_lowered_log_end} |\n\
                    | a failure finished an allowed deletion \
                    | {/0/runs_with_finished_deletion} |\n\
+                   | a failure took the producer state of deleted records \
+                   | {/0/runs_with_lost_producer_state} |\n\
                    | a leader claimed records that no disk had | {/0/runs_with_claimed_tail} |\n\
                    | logs that may be outdated waited for the operator \
                    | {/0/runs_with_outdated_logs} |\n\

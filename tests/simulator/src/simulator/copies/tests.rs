@@ -348,6 +348,21 @@ fn a_leader_may_lack_a_front_only_if_a_failure_took_it_and_its_deletion_was_allo
 }
 
 #[test]
+fn producer_state_is_lost_only_if_a_failure_took_the_batch_before_the_log_start() {
+    // A case has the log that a failure leaves on broker 1, and the broker that then leads from
+    // offset 2.
+    let is_lost = |(left, leader)| {
+        let mut copies = after_failure("1133", [left, "1133", "1133", ""]);
+        let partition = copies.partitions.get_mut(&PARTITION_ID).unwrap();
+        let loss = partition.lose_producers(Duration::ZERO, PARTITION_ID, leader, 2);
+        assert_eq!(copies.survival().lost_producer_states, u64::from(loss.is_some()));
+        loss.is_some()
+    };
+    assert_eq!([("--33", 1), ("1", 1)].map(is_lost), [true; 2]);
+    assert_eq!([("-133", 1), ("11", 1), ("1133", 1), ("1", 2)].map(is_lost), [false; 4]);
+}
+
+#[test]
 fn a_deletion_that_was_allowed_before_a_loss_covers_no_later_record() {
     let mut partition =
         after_failure("1133", ["1133"; 4]).partitions.remove(&PARTITION_ID).unwrap();

@@ -30,6 +30,8 @@ pub struct Log {
     pub losses: Vec<ExcusedLoss>,
     /// Failures have destroyed every copy of the records below this offset.
     pub destroyed_front: u64,
+    /// The log starts below which failures have taken the producer state from a leader.
+    pub lost_producers: BTreeSet<u64>,
     /// The offsets whose acknowledged records have been counted as lost.
     lost: BTreeSet<u64>,
 }

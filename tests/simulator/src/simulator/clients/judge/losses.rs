@@ -27,6 +27,14 @@ impl Judge {
             let topic =
                 topics.find(|topic| Place::name(*topic) == loss.topic).unwrap_or(Place::OFFSETS);
             let place = Place { topic, partition };
+            if loss.is_of_producers {
+                if topic != Place::OFFSETS
+                    && let Some(incarnation) = self.identify(topic, topic_id)
+                {
+                    self.ledger(place, incarnation).log.lost_producers.insert(loss.start);
+                }
+                continue;
+            }
             self.lost_at.insert(place, loss.at);
 
             if topic == Place::OFFSETS {

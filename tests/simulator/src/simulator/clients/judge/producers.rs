@@ -1,8 +1,8 @@
 //! Checks that an idempotent producer's batches are in the log once each, in order, without gaps.
 //!
 //! There are two exceptions. A producer whose batches failures have all destroyed may go on at any
-//! sequence. And one that the partition has forgotten, because it has had too many, may skip
-//! sequences but never repeat one.
+//! sequence. And one that the partition has forgotten, because it has had too many or has lost
+//! the state of deleted records, may skip sequences but never repeat one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,6 +79,13 @@ impl Ledger<'_> {
         }
 
         let Committed { batch: number, base, .. } = current.batch;
+        // A leader has lost the state of all of this producer's earlier batches.
+        let mut lost_below = self.log.lost_producers.iter();
+        if !goes_back && lost_below.any(|start| (last_end..=base).contains(start)) {
+            self.verdict.note("producers lost with deleted records");
+            return;
+        }
+
         let is_duplicate = self.log.within(0..base).any(|earlier| earlier.batch == number);
         let class = if is_duplicate {
             "duplicate"

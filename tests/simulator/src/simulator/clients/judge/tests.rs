@@ -128,6 +128,12 @@ impl History {
         self.judge.excuse(&[loss], 1);
     }
 
+    /// Takes the producer state of the records below `start` from the leader.
+    fn lose_producers(&mut self, start: u64) {
+        let loss = Loss { start, is_of_producers: true, ..self.loss(0, 9) };
+        self.judge.excuse(&[loss], 1);
+    }
+
     fn loss(&mut self, topic: usize, from: u64) -> Loss {
         Loss {
             at: self.now(),
@@ -137,6 +143,7 @@ impl History {
             offsets: from..9,
             start: 0,
             is_at_front: false,
+            is_of_producers: false,
             undoes_deletions: false,
             left: Vec::new(),
         }
@@ -596,6 +603,29 @@ fn a_producer_is_forgotten_only_if_the_destroyed_front_had_its_last_batch() {
         history.poll(0, &[(batches[0], 0), (batches[1], 1)]);
         history.destroy_front(start, 2);
         history.ledger().acknowledged(batches[2], 2);
+    });
+}
+
+#[test]
+fn a_producer_may_skip_only_if_the_state_of_its_last_batch_was_lost() {
+    // The state is lost below the producer's last batch, or only after the skip.
+    for bad in [1, 3] {
+        assert_only_bad_is_found(PLAIN, [2, bad], (Anomaly, "sequence-gap"), |history, start| {
+            let batches = [0, 1, 3].map(|sequence| history.sequence(0, sequence));
+            history.poll(0, &[(batches[0], 0), (batches[1], 1)]);
+            history.lose_producers(start);
+            history.ledger().acknowledged(batches[2], 2);
+        });
+    }
+}
+
+#[test]
+fn a_producer_whose_state_was_lost_may_not_repeat_a_batch() {
+    assert_only_bad_is_found(PLAIN, [2, 1], (Anomaly, "duplicate"), |history, next| {
+        let batches = [0, 1, 3].map(|sequence| history.sequence(0, sequence));
+        history.poll(0, &[(batches[0], 0), (batches[1], 1)]);
+        history.lose_producers(2);
+        history.ledger().acknowledged(batches[next], 2);
     });
 }
 

@@ -74,6 +74,7 @@ pub struct Survival {
 /// A loss of committed records from the end of a partition's log. No broker is at fault, so the
 /// loss does not fail the run.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct Loss {
     pub at: Duration,
     /// Whether a forced election caused the loss, rather than a failure.

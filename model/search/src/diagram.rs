@@ -74,9 +74,13 @@ impl Forest {
         }
     }
 
-    /// Reserves address space, if there is some, so that growing needs no second copy.
-    pub fn reserve(&mut self, bytes: u64) {
-        let _ = self.cells.try_reserve_exact(bytes as usize / size_of::<Edge>());
+    /// Reserves address space, so that growing needs no second copy. Returns how much of it there
+    /// was: a forest that outgrew that would abort the process.
+    pub fn reserve(&mut self, mut bytes: u64) -> u64 {
+        while self.cells.try_reserve_exact(bytes as usize / size_of::<Edge>()).is_err() {
+            bytes -= bytes.div_ceil(4);
+        }
+        bytes
     }
 
     pub fn bytes(&self) -> u64 {

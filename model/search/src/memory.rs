@@ -34,12 +34,6 @@ pub fn capped(asked: Option<u64>) -> Option<u64> {
     asked.into_iter().chain(allowance()).min()
 }
 
-/// Like [`capped`], for each of the searches that run side by side in one address space.
-pub fn shared(asked: Option<u64>, searches: usize) -> Option<u64> {
-    let share = allowance().map(|all| LEAST.max(all / searches as u64));
-    asked.into_iter().chain(share).min()
-}
-
 /// The number that follows a label at the start of a line.
 #[expect(clippy::disallowed_methods, reason = "it asks the operating system")]
 fn number_in(file: &str, label: &str) -> Option<u64> {

@@ -30,7 +30,7 @@ fn a_search_that_outgrows_the_address_space_is_bounded_by_memory() {
 #[test]
 #[ignore = "slow"]
 #[cfg(target_os = "linux")]
-fn searches_that_run_side_by_side_share_the_address_space() {
+fn a_later_search_makes_do_with_the_address_space_that_is_left() {
     let search = "run --brokers 3 --records 2 --failures 3 --min-isr 2 --threads 2";
     let ran = run_in_shell("check", "ulimit -v 1500000;", search);
     assert_eq!(ran.code, Some(exit::INCOMPLETE), "{}", ran.err);

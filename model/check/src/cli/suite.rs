@@ -180,7 +180,10 @@ fn run_all(
     let asked =
         invariants::SearchOptions { files: &files, audits: options.audit, ends_early: false };
 
-    let memory = memory::shared(limits.memory, limits.threads);
+    // The searches that run side by side share the address space.
+    let share = memory::allowance().map(|all| all / limits.threads as u64);
+    let memory = limits.memory.into_iter().chain(share).min();
+
     let run_one = |(job, invariants): &(Job, Invariants), size| {
         let task = reporter.start(&job.scenario, size);
         let limits = Limits { threads: 1, memory, watch: task.watch(), ..limits.clone() };

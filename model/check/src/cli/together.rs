@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::Duration;
 
+use klog_search::Limits;
 use klog_search::report::{Job, Report};
-use klog_search::{Limits, memory};
 use klog_trace::usage::print_error;
 use levelwise::ResumeError;
 
@@ -40,9 +40,8 @@ pub fn run_each(
     let run = |index: usize| {
         let task = reporter.start(&format!("search {} of {}", index + 1, jobs.len()), 1);
         let interrupted = Arc::clone(&stops[index]);
-        let memory = memory::shared(limits.memory, width);
-        let limits = Limits { interrupted, memory, watch: task.watch(), ..limits.clone() };
-        let result = search(&jobs[index], &limits);
+        let result =
+            search(&jobs[index], &Limits { interrupted, watch: task.watch(), ..limits.clone() });
         if result.is_err() || result.as_ref().is_ok_and(is_last) {
             stop_from(index + 1);
         }

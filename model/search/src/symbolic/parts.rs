@@ -97,6 +97,8 @@ pub struct Parts<'a> {
     /// a run that has no failure left is followed only while it has one of them.
     pub doomed: Option<Ghosts>,
     limits: &'a Limits,
+    /// The memory that the search may take.
+    pub memory: u64,
     /// The limit that was reached.
     pub bound: Option<Bound>,
 }
@@ -132,6 +134,7 @@ impl<'a> Parts<'a> {
             start,
             sightings: Sightings::default(),
             limits,
+            memory: limits.memory.unwrap_or(u64::MAX).min(Forest::MAX_BYTES),
             doomed: None,
             bound: None,
         };
@@ -189,11 +192,6 @@ impl<'a> Parts<'a> {
     pub fn calls(&mut self, ops: Vec<Op>) -> Vec<Call> {
         let call = |op: Op| Call { level: self.level(op.part()), operation: self.ops.number(op) };
         ops.into_iter().map(call).collect()
-    }
-
-    /// The memory that the search may take.
-    pub fn memory(&self) -> u64 {
-        self.limits.memory.unwrap_or(u64::MAX).min(Forest::MAX_BYTES)
     }
 
     // ---- Nodes and messages ----
@@ -337,7 +335,7 @@ impl Operations for Parts<'_> {
         let limits = [
             (Bound::Interruption, self.limits.interrupted.load(Relaxed)),
             (Bound::Time, self.limits.deadline.is_some_and(|end| Instant::now() >= end)),
-            (Bound::Memory, bytes + self.bytes() > self.memory()),
+            (Bound::Memory, bytes + self.bytes() > self.memory),
         ];
         let reached =
             limits.into_iter().find_map(|(bound, is_reached)| is_reached.then_some(bound));

@@ -107,7 +107,7 @@ impl<'a> Search<'a> {
 
         let start = parts.split(&system.initial());
         let mut explorer = Explorer::saturating(parts);
-        explorer.forest.reserve(explorer.operations.memory());
+        explorer.operations.memory = explorer.forest.reserve(explorer.operations.memory);
         let first = (start[0], explorer.forest.single(&start[1..]));
 
         let mut search = Self {
@@ -229,7 +229,7 @@ impl Collector {
         explorer: &mut Explorer<Parts<'_>>,
         sets: impl Iterator<Item = &'s mut Set>,
     ) {
-        let memory = explorer.operations.memory();
+        let memory = explorer.operations.memory;
         let forest = &mut explorer.forest;
         let garbage = (3 * self.live_bytes).max(MIN_GARBAGE).min(memory / 4);
         if forest.bytes_of_nodes() > self.live_bytes + garbage {

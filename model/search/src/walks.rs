@@ -38,6 +38,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use klog_model::Protocol;
 use klog_trace::Action;
 use klog_trace::ActionKind;
+use klog_trace::bounds::Bounds;
 use klog_trace::property::{Kind, Property};
 use levelwise::Bound;
 use levelwise::walks::Random;
@@ -302,16 +303,17 @@ impl Walks {
     /// Looks for a lost record after a lesser violation, and then elsewhere.
     fn go_on_to_loss(&self, mut finding: Finding, limits: &Limits) -> Finding {
         let (violated, path) = &finding.paths[0];
-        let system = self.system(&self.protocol, &finding.scope);
+        let scope = self.with_room_for_a_loss(&finding.scope);
+        let system = self.system(&self.protocol, &scope);
         if *violated == LOSS || !self.goals(&system).contains(&LOSS) {
             return finding;
         }
 
         let loss = self.search_near(&system, LOSS, path, AFTER_A_VIOLATION);
         let loss = loss.map(|path| shortened(&system, LOSS, path));
-        if let Some(loss) = loss.filter(|loss| !self.is_shared(&finding.scope, LOSS, loss)) {
+        if let Some(loss) = loss.filter(|loss| !self.is_shared(&scope, LOSS, loss)) {
             finding.paths.insert(0, (LOSS, loss));
-            return finding;
+            return Finding { scope, ..finding };
         }
 
         // No loss is near the violation, so take fresh walks in the clusters without a wrong disk.
@@ -320,6 +322,16 @@ impl Walks {
         let for_loss = Self { scopes, only: Some(LOSS), count: FOR_A_LOSS, ..self.clone() };
         let limits = Limits { watch: Observer::default(), ..limits.clone() };
         for_loss.take(&limits).finding.unwrap_or(finding)
+    }
+
+    /// A loss takes a change of leader, which a drawn cluster may not allow. So this adds a crash
+    /// for each broker, unless the user has named the bounds.
+    fn with_room_for_a_loss(&self, scope: &Scope) -> Scope {
+        let Some(ceiling) = &self.aim.ceiling else { return scope.clone() };
+        let Bounds { brokers, crashes, .. } = scope.bounds;
+        let crashes = (crashes + brokers).min(ceiling.crashes);
+        let failures = scope.failures.map(|failures| failures + brokers);
+        Scope { bounds: Bounds { crashes, ..scope.bounds.clone() }, failures, ..*scope }
     }
 
     /// Looks for a path to the goal along this path and near it.

@@ -183,5 +183,5 @@ fn a_stall_is_reported_although_its_partner_violates_an_invariant_first() {
     let faults = ["--fault", "no-hw-after-revert", "--fault", "refusal-without-epoch"];
     let ran = run("check", &[&["run", "--max-states", "150000", "-v"], &faults[..]].concat());
     let out = unwrapped(&ran.out);
-    assert!(out.contains("VIOLATED isr-sound") && out.contains("served (reset)"), "{}", ran.out);
+    assert!(out.contains("isr-sound VIOLATED") && out.contains("served (reset)"), "{}", ran.out);
 }

@@ -113,7 +113,7 @@ fn a_rule_that_is_unsafe_only_with_min_isr_3_loses_a_record_without_a_further_fl
     let ran = run("check", &["run", MAJORITY]);
     let out = unwrapped(&ran.out);
     assert_eq!(ran.code, Some(exit::VIOLATION), "{out}");
-    assert!(out.contains("record is LOST: ") && out.contains("min ISR 3"), "{out}");
+    assert!(out.contains("record is LOST: ") && out.contains("below the min ISR of"), "{out}");
 }
 
 #[test]

@@ -28,7 +28,7 @@ use klog_search::system::scope::Scope;
 use klog_search::walks::{Sizes, Walks, meets_the_change};
 use klog_search::{Checks, Files, Goal, Limits, Observer};
 use klog_trace::Acks;
-use klog_trace::bounds::{Bounds, Elr};
+use klog_trace::bounds::{Bounds, Budget, Elr};
 use klog_trace::property::Kind;
 use klog_trace::property::Property;
 use klog_trace::property::Property::CommittedSurvives;
@@ -251,6 +251,11 @@ impl Sweep {
         }
 
         let mut scopes = Sizes::BESIDE_SEARCHES.draw(0, resize, &[wrong_disks]);
+        // A third of the clusters have the failures that expose the known faults of these rules.
+        let exposing = self.exposing_scopes(resize, wrong_disks);
+        for (scope, known) in scopes.iter_mut().skip(2).step_by(3).zip(exposing.iter().cycle()) {
+            scope.clone_from(known);
+        }
         scopes.retain(|scope| subject::missing_flag(self.only, &self.protocol, scope).is_none());
         // Without the ELR, a power loss breaks the guarantee under any rules.
         for scope in scopes.iter_mut().filter(|scope| scope.bounds.elr == Elr::Off) {
@@ -261,7 +266,7 @@ impl Sweep {
         let unchanged = unchanged(&self.protocol);
         let aim = difference::aim(&self.protocol, &unchanged, Some(ceiling(resize)));
         // No search reaches a large case, so the walks are all that it gets.
-        let count = if aim.cases.iter().any(|case| case.is_large) { 2 * count } else { count };
+        let count = if aim.cases.iter().any(|case| case.is_large) { 8 * count } else { count };
         let walks = Walks {
             protocol: self.protocol.clone(),
             scopes,
@@ -273,6 +278,20 @@ impl Sweep {
             count,
         };
         Some(Stage { size: 0, walks: Some(walks), ..Stage::named(walks::SCENARIO, scope) })
+    }
+
+    /// Returns the scenarios that catch known faults in the changed rules, for walks to grow.
+    fn exposing_scopes(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> Vec<Scope> {
+        let scenarios =
+            self.catching().into_iter().filter_map(|run| scenario::by_name(run.scenario));
+        let resize_scope = |scope: Scope| {
+            let bounds = resized(&scope.bounds, resize);
+            let failures = Budget::ALL.into_iter().map(|kind| bounds.budget(kind)).sum();
+            let wrong_disks = wrong_disks.or(scope.wrong_disks);
+            Scope { bounds, failures: Some(failures), wrong_disks, ..scope }
+        };
+        let scopes = scenarios.map(|scenario| resize_scope(scenario.scope()));
+        scopes.filter(|scope| scope.bounds.spares < scope.bounds.brokers).collect()
     }
 
     /// Returns the scenarios that [`Self::stages`] has only without the user's sizes and settings.

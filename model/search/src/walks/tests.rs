@@ -1,5 +1,7 @@
 //! Tests the random walks.
 
+use std::sync::Arc;
+
 use klog_model::fault::Fault;
 use klog_trace::Acks;
 use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
@@ -85,27 +87,41 @@ fn what_the_unchanged_rules_violate_too_is_no_finding() {
 #[test]
 fn only_the_truncation_that_the_unchanged_rules_have_is_excused_and_that_is_counted() {
     const ONE_COPY: Goal = Goal::Violate(Property::OneCopySuffices);
-    let of_change = |protocol| {
-        let walks = walks(protocol, 6_000);
-        on_threads(&Walks { only: Some(ONE_COPY), unchanged: Some(Protocol::plain()), ..walks }, 2)
+    let beside_plain = |protocol| {
+        let unchanged = Some(Protocol::plain());
+        Walks { only: Some(ONE_COPY), unchanged, ..walks(protocol, 6_000) }
     };
+    let of_change = |protocol| on_threads(&beside_plain(protocol), 2);
 
-    let harmless = of_change(Protocol::klog_with(&[Fault::FollowerHwFalls]));
-    assert!(harmless.reach.excused > 0 && harmless.reach.acted > 0, "{:?}", harmless.reach);
-    assert_eq!((harmless.finding, harmless.shared), (None, Vec::new()));
+    // Walks seldom meet the stale truncation, so this one follows the path of a search.
+    let scope = by_name(crate::scenario::STALE_TRUNCATION).unwrap().scope();
+    let plain = Arc::new(System::new(Protocol::plain(), scope.clone()));
+    let found = crate::search(&plain, Some(ONE_COPY), &Limits::default());
+
+    let harmless = beside_plain(Protocol::klog_with(&[Fault::FollowerHwFalls]));
+    let system = harmless.system(&harmless.protocol, &scope);
+    let mut batch = Batch::new(&system, 1 << number(&system, ONE_COPY), LONGEST, Random::new(0, 0));
+    assert!(batch.run(found.path(ONE_COPY).unwrap(), 1, &|| true).is_none());
+    assert_eq!(batch.reach.excused, 1);
 
     // This rule truncates the whole log whenever a response reports a divergence.
     let deep = Protocol::plain().with_own("deep", |rules| {
-        rules.truncation_on_diverging = std::sync::Arc::new(|_, _, _, _| 0);
+        rules.truncation_on_diverging = Arc::new(|_, _, _, _| 0);
     });
     let by_a_response = of_change(deep);
     assert!(by_a_response.finding.is_some() && by_a_response.shared.is_empty());
+
+    // This rule truncates to the high watermark whenever the metadata names no leader.
+    let by_metadata = of_change(Protocol::plain().with_own("eager", |rules| {
+        rules.truncation_without_leader = Arc::new(|_, hw, _| hw);
+    }));
+    assert!(by_metadata.finding.is_some() && by_metadata.shared.is_empty());
 }
 
 #[test]
 fn a_rule_that_panics_ends_the_walks_with_its_path() {
     let protocol = Protocol::plain().with_own("broken", |rules| {
-        rules.truncation_on_following = std::sync::Arc::new(|_, _, _| panic!("on purpose"));
+        rules.truncation_on_following = Arc::new(|_, _, _| panic!("on purpose"));
     });
     let panic = on_threads(&walks(protocol, 1_000), 2).panic.unwrap();
     assert!(panic.message == "on purpose" && !panic.path.is_empty(), "{panic:?}");

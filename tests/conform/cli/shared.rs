@@ -99,7 +99,7 @@ pub fn find_traces(named: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
 const DEFAULT_SCENARIOS: [&str; 6] =
     ["fast-failover", "three-lag", "last-replica", "unclean", "min-isr", "clock-jump"];
 
-/// The named scenarios, or [`DEFAULT_SCENARIOS`] if there are no names.
+/// The named scenarios, or `DEFAULT_SCENARIOS` if there are no names.
 pub fn scenarios(names: &[String]) -> Result<Vec<Scenario>, String> {
     let defaults = DEFAULT_SCENARIOS.map(str::to_owned);
     let names = if names.is_empty() { &defaults } else { names };

@@ -1,7 +1,7 @@
 //! Finds the facts for which a line gives another answer than the unchanged rule, and lets walks
 //! aim at them.
 //!
-//! Each [branch](super::branches) of the line that has such facts is one [`Case`].
+//! Each branch of the line that has such facts is one [`Case`].
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;

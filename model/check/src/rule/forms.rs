@@ -39,7 +39,7 @@ const ON_FOLLOWING: [&str; 2] = ["truncation_on_following", "truncation_without_
 
 /// How a rule is written as a one-line expression: its variables, result type and correct text.
 pub struct Form {
-    /// The rule's name in [`Rules::table`].
+    /// The rule's name in [`Rules::names`].
     pub name: &'static str,
     /// The names of the variables that the correct rule reads, which are its own facts.
     pub(super) fact_names: &'static [&'static str],

@@ -104,6 +104,10 @@ fn only_the_truncation_that_the_unchanged_rules_have_is_excused_and_that_is_coun
     assert!(batch.run(found.path(ONE_COPY).unwrap(), 1, &|| true).is_none());
     assert_eq!(batch.reach.excused, 1);
 
+    let walked = on_threads(&harmless, 2);
+    assert!(walked.reach.acted > 0, "{:?}", walked.reach);
+    assert_eq!((walked.finding, walked.shared), (None, Vec::new()));
+
     // This rule truncates the whole log whenever a response reports a divergence.
     let deep = Protocol::plain().with_own("deep", |rules| {
         rules.truncation_on_diverging = Arc::new(|_, _, _, _| 0);

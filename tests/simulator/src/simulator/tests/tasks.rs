@@ -113,7 +113,8 @@ fn each_blocking_call_is_a_step_when_it_returns_and_a_hung_one_is_none() {
         let _at_work = pulse.begin_work();
         let before = pulse.count().unwrap();
         let process = world.boot(1);
-        let (process_in_task, pulse_in_task) = (process.clone(), pulse.clone());
+        let process_in_task = process.clone();
+        let pulse_in_task = pulse.clone();
         let executor = world.executor.clone();
         spawn(&process, async move {
             process_in_task.attach(&pulse_in_task);

@@ -210,14 +210,21 @@ impl Graph {
     /// If `goal` is not a tally of this graph.
     pub fn can_reach(&self, goal: usize, by: Option<&Kinds>) -> Answer<StuckStates> {
         let allowed = |kind: usize| by.is_none_or(|by| by.contains(kind));
-        let reverse = ReverseGraph::new(self, allowed);
-        let marked = self.marked(goal);
-
-        // Search backwards from the goal. `reaching` counts the states in `seen`.
-        let mut seen = BitSet::default();
         let states = 0..self.len() as u32;
-        let at_goal = states.clone().filter(|state| marked.contains(*state as usize));
-        let mut reaching = reverse.mark_ancestors(&mut seen, at_goal);
+
+        // `seen` has the states that are known to reach the goal.
+        let mut seen = self.marked(goal).clone();
+        let undecided = self.mark_from_the_end(&mut seen, allowed);
+        if self.complete && undecided.is_empty() {
+            return Answer::Holds;
+        }
+
+        // Search backwards among the others. `reaching` counts the states in `seen`.
+        let reverse = ReverseGraph::new(self, &undecided, allowed);
+        let known: Vec<u32> =
+            undecided.iter().copied().filter(|state| self.enters(*state, &seen, allowed)).collect();
+        let mut reaching = self.len() - undecided.len();
+        reaching += reverse.mark_ancestors(&mut seen, known.into_iter());
         if self.complete && reaching == self.len() {
             return Answer::Holds;
         }
@@ -238,6 +245,31 @@ impl Graph {
         // No state is stuck for certain, but the answer depends on states that the graph lacks.
         let leaving = states.filter(|state| can_leave(*state)).count() as u64;
         Answer::Open(Unexplored { unexpanded: self.unexpanded(), leaving })
+    }
+
+    /// Adds most ancestors of these states to them, and returns the remaining states.
+    ///
+    /// Most steps lead to a later state, so a few passes from the last state to the first suffice.
+    /// They read the graph in order, which is far cheaper than reversing it.
+    fn mark_from_the_end(&self, seen: &mut BitSet, allowed: impl Fn(usize) -> bool) -> Vec<u32> {
+        let states = (0..self.len() as u32).rev();
+        let mut remaining: Vec<u32> =
+            states.filter(|state| !seen.contains(*state as usize)).collect();
+        loop {
+            let before = remaining.len();
+            remaining.retain(|&state| {
+                !(self.enters(state, seen, &allowed) && seen.insert(state as usize))
+            });
+            let has_gained_little = remaining.len() * 8 >= before * 7;
+            if has_gained_little {
+                return remaining;
+            }
+        }
+    }
+
+    /// Whether an allowed step leads from a state into a set.
+    fn enters(&self, state: u32, set: &BitSet, allowed: impl Fn(usize) -> bool) -> bool {
+        self.steps(state).any(|step| set.contains(step.to as usize) && allowed(step.kind))
     }
 
     /// Known states that were not expanded.
@@ -334,8 +366,7 @@ impl Graph {
         // A run stutters forever in a terminal state, so that state alone must meet all conditions.
         // Of two states, the one with the lower rank in the region has the shorter path.
         let is_violating_terminal = |state: &u32| {
-            let met = acceptance.met_in(*state) == acceptance.all;
-            met && self.is_terminal(*state, query.scope)
+            self.is_terminal(*state, query.scope) && acceptance.met_in(*state) == acceptance.all
         };
         let terminal_rank = region
             .states
@@ -397,7 +428,7 @@ fn min_present(one: Option<u32>, other: Option<u32>) -> Option<u32> {
     [one, other].into_iter().flatten().min()
 }
 
-/// The predecessors of every state, in compressed sparse row form.
+/// The predecessors that every state has among some states, in compressed sparse row form.
 struct ReverseGraph {
     /// The offset of each state's predecessors in `sources`, followed by the total length.
     starts: Vec<u64>,
@@ -405,8 +436,8 @@ struct ReverseGraph {
 }
 
 impl ReverseGraph {
-    fn new(graph: &Graph, allowed: impl Fn(usize) -> bool) -> Self {
-        let states = || 0..graph.expanded() as u32;
+    fn new(graph: &Graph, among: &[u32], allowed: impl Fn(usize) -> bool) -> Self {
+        let states = || among.iter().copied();
         let steps = |from| graph.steps(from).filter(|step| allowed(step.kind));
         let mut starts = vec![0; graph.len() + 1];
 
@@ -657,8 +688,8 @@ impl<'a> Components<'a> {
             self.index[state] = DONE;
             self.low[state] = self.completed;
         }
-        let states = self.stack.split_off(from);
-        each(self, &states);
+        each(self, &self.stack[from..]);
+        self.stack.truncate(from);
     }
 }
 

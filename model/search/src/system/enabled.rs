@@ -232,13 +232,15 @@ impl Partition {
         }
 
         // A delayed produce either gets its response, which is the `Verdict`, or may time out.
-        let is_ready = leader::readiness(self.actor_of(n), broker);
-        let ready = broker.waiting.iter().filter(|produce| is_ready(produce)).count();
-        if ready > 0 {
-            each(Action::Verdict { broker: n });
-        }
-        if budgets.has(Budget::Timeouts) && ready < broker.waiting.len() {
-            each(Action::TimeOut { broker: n });
+        if !broker.waiting.is_empty() {
+            let is_ready = leader::readiness(self.actor_of(n), broker);
+            let ready = broker.waiting.iter().filter(|produce| is_ready(produce)).count();
+            if ready > 0 {
+                each(Action::Verdict { broker: n });
+            }
+            if budgets.has(Budget::Timeouts) && ready < broker.waiting.len() {
+                each(Action::TimeOut { broker: n });
+            }
         }
 
         // The follower has learned where its log diverges, and has yet to truncate it.

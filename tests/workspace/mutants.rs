@@ -21,7 +21,7 @@ use klog_model::fault::Fault;
 use klog_sim::simulator::{self, Plan};
 use serde_json::Value;
 
-use regressions::{CASES, REGRESSIONS, Regression, simulate};
+use regressions::{CASES, REGRESSIONS, Regression, plan, simulate};
 
 // The exit codes of `conform drill`.
 const EXIT_OK: i32 = 0;
@@ -107,26 +107,30 @@ fn random_plans_find_every_former_fault() {
 }
 
 /// A forgotten start cuts a log within a batch, and the ISR never fills. That takes both faults,
-/// and only about one seed in 10,000 meets it.
+/// and only about one seed in 10,000 has a plan that allows it. Whether that plan meets it depends
+/// on the order of tasks, which any change to the broker shifts. About one order in ten does.
 #[test]
 #[ignore = "slow"]
 fn random_plans_find_the_stall_of_an_old_cluster() {
-    const LIKELY_SEED: u64 = 9163;
     let _switches = reserve_switches();
-    let stalls = |seed, faults: &[&str]| {
+    let episodes = ["cut", "leader-move", "outage", "reckless-replacement"].map(str::to_owned);
+    let text = Plan::of_seed(9163, &episodes).expect("a plan").to_text();
+    let parse = |line| serde_json::from_str::<Value>(line).expect("a line of a plan");
+
+    let stalls = |order: u64, faults: &[&str]| {
         assert!(mutant::enable(faults).is_empty());
-        let episodes = ["cut", "leader-move", "outage", "reckless-replacement"].map(str::to_owned);
-        let plan = Plan::of_seed(seed, &episodes).expect("a plan");
-        let outcome = simulator::run(&plan, Duration::from_secs(60)).expect("a run");
+        let mut lines: Vec<Value> = text.lines().map(parse).collect();
+        lines[0]["seed"] = order.into();
+        let outcome = simulator::run(&plan(&lines), Duration::from_secs(60)).expect("a run");
         outcome.report.findings.iter().any(|finding| finding.text.starts_with("not-healed"))
     };
 
-    let takes_both = |&seed: &u64| {
-        stalls(seed, &["forgotten-epoch-start", "log-ends-in-a-gap"])
-            && !stalls(seed, &["forgotten-epoch-start"])
+    let takes_both = |&order: &u64| {
+        stalls(order, &["forgotten-epoch-start", "log-ends-in-a-gap"])
+            && !stalls(order, &["forgotten-epoch-start"])
     };
-    let seed = [LIKELY_SEED].into_iter().chain(0..30_000).find(takes_both).expect("a seed");
-    println!("seed {seed}");
+    let order = (0..200).find(takes_both).expect("an order of tasks");
+    println!("order {order}");
 }
 
 /// Before KIP-101, Kafka's followers truncated to the high watermark. In the scenario `shutdown`,

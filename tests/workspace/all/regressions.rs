@@ -701,7 +701,7 @@ fn planned(broker: u8, what: &Value, at_ms: u32, for_ms: u32) -> Value {
     json!({"at_ms": at_ms, "what": what, "who": who, "partition": 0, "for_ms": for_ms})
 }
 
-fn plan(lines: &[Value]) -> Plan {
+pub fn plan(lines: &[Value]) -> Plan {
     let lines: Vec<_> = lines.iter().map(Value::to_string).collect();
     let file = tempfile::NamedTempFile::new().expect("a file");
     fs::write(&file, lines.join("\n")).expect("a file");

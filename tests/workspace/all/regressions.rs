@@ -43,14 +43,14 @@ pub const REGRESSIONS: &[Regression] = &[
         fault: "log-start-within-a-diverged-batch",
         script: follow_a_leader_that_deleted_the_divergence,
         symptom: "keeps its diverged batch",
-        likely_seed: Some(9),
+        likely_seed: Some(19),
         episodes: &["everything"],
     },
     Regression {
         fault: "hole-in-unflushed-records",
         script: open_a_log_with_an_unwritten_sector,
         symptom: "a valid batch after it",
-        likely_seed: Some(56),
+        likely_seed: Some(39),
         episodes: &["everything"],
     },
     Regression {
@@ -85,7 +85,7 @@ pub const REGRESSIONS: &[Regression] = &[
         fault: "acknowledged-on-own-disk",
         script: roll_back_the_last_replica_in_sync,
         symptom: "without the committed offset",
-        likely_seed: Some(210),
+        likely_seed: Some(84),
         episodes: &["everything"],
     },
     Regression {
@@ -134,7 +134,7 @@ pub const REGRESSIONS: &[Regression] = &[
         fault: "leader-copies-without-room",
         script: elect_a_diverged_replica_on_a_full_disk,
         symptom: "the disk is full",
-        likely_seed: Some(301),
+        likely_seed: Some(406),
         episodes: &["full-disk", "cut", "leader-move"],
     },
     // Seeds find this one together with the fault that forgets a start: see `mutants.rs`.
@@ -149,7 +149,7 @@ pub const REGRESSIONS: &[Regression] = &[
         fault: "heartbeat-despite-a-hang",
         script: hang_the_data_disk_of_a_leader,
         symptom: "not-served",
-        likely_seed: Some(0),
+        likely_seed: Some(75),
         episodes: &["everything"],
     },
     Regression {

@@ -442,6 +442,10 @@ impl Sweep {
             job = job.method(Method::Symbolic);
         }
         let mut report = search(&job, limits)?;
+        if is_stall_in_doubt(&report) {
+            job = job.symmetry(false);
+            report = search(&job, limits)?;
+        }
         if fails_for_lack_of_elr(&job, &report) {
             job.bounds.power_losses = 0;
             report = search(&job, limits)?;
@@ -468,14 +472,10 @@ impl Sweep {
         let asked =
             if is_worth_checking && !stage.is_large() { self.checks } else { Checks::Safety };
 
-        let needs_graph = match self.only {
-            Some(id) => Goal::needs_graph(Goal::of(id), Checks::Safety),
-            None => asked == Checks::Progress,
-        };
         Job::new(&stage.name, self.protocol.clone(), stage.scope.clone())
             .only(self.only)
             .asked(asked)
-            .symmetry(self.symmetry && !needs_graph && self.protocol.asymmetric_rule().is_none())
+            .symmetry(self.symmetry && self.protocol.asymmetric_rule().is_none())
     }
 
     /// Whether the sweep is over after this search.
@@ -491,6 +491,13 @@ impl Sweep {
         let gives_up_last_copy = changes_recovery && hits(run, Property::OneCopySuffices.id());
         ends_sweep(run) || gives_up_last_copy || (hits(run, goal) && !is_usual)
     }
+}
+
+/// Symmetry reduction erases values. That changes no step, and can only make the target of a
+/// progress property harder to reach. So such a property may hold although it is violated with the
+/// reduction, but not the other way round.
+fn is_stall_in_doubt(run: &Report) -> bool {
+    run.symmetry && run.violated().any(|row| row.kind == Kind::Progress.name())
 }
 
 /// Without the ELR, a power loss breaks the guarantee under any rules (KIP-966). Returns whether

@@ -1,11 +1,11 @@
 //! `check run` with a changed rule and no scenario tries one scenario after another.
 
-use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, hits, size};
+use klog_check::sweep::{DEFAULT_SCENARIO, Stage, Sweep, hits, size};
 use klog_model::Protocol;
-use klog_model::fault::Fault;
+use klog_model::fault::{Detection, Fault};
 use klog_search::report;
 use klog_search::scenario;
-use klog_search::{Checks, Files, Limits};
+use klog_search::{Checks, Files, Goal, Limits};
 use serde_json::Value;
 use tempfile::tempdir;
 
@@ -57,6 +57,29 @@ fn the_default_scenario_comes_first_and_then_every_standard_one_by_size() {
     assert!(scenarios.iter().any(|scenario| scenario.name == klog_check::question::SCENARIO));
     assert!(scenarios[1..].is_sorted_by_key(|scenario| size(scenario.name, "klog")));
     assert!(size("fast-failover", "klog") < 2_000 && size("three-power", "klog") > 2_000_000);
+}
+
+#[test]
+fn symmetry_reduction_hides_no_known_stall_and_the_trace_is_of_a_search_without_it() {
+    let mut reduced = 0;
+    for &fault in Fault::ALL {
+        let Detection::By(name, stall @ Goal::Lose(_), steps) = fault.info().caught else {
+            continue;
+        };
+        let sweep = sweep(&[fault]);
+        let stage = Stage::from(scenario::by_name(name).expect("a scenario"));
+        if !sweep.job(&stage, &[]).symmetry {
+            continue;
+        }
+
+        let mut search = |job: &_, limits: &_| report::run(job, limits, &Files::default());
+        let runs = sweep.run_in(vec![stage], &Limits::default(), &mut search).expect("no files");
+        let (id, _) = stall.row();
+        let row = runs[0].violated().find(|row| row.id == id).expect(id);
+        assert_eq!((row.steps, runs[0].symmetry), (Some(steps), false), "{fault:?}");
+        reduced += 1;
+    }
+    assert!(reduced >= 4, "{reduced}");
 }
 
 #[test]

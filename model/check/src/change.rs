@@ -14,7 +14,7 @@ use klog_search::report::{Job, Outcome, Report, Row};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::walks::Walks;
-use klog_search::{Goal, Limits};
+use klog_search::{Checks, Goal, Limits};
 use klog_trace::property::Property::CommittedSurvives;
 use klog_trace::property::{Kind, Property};
 use levelwise::ResumeError;
@@ -184,6 +184,8 @@ impl Comparison<'_> {
         let walks = Walks {
             protocol: with_closed(&self.sweep.protocol, &gaps),
             unchanged: Some(with_closed(&Protocol::kafka(), &gaps)),
+            // The cause of a stall is not known, so it could be a gap that cannot be closed.
+            checks: Checks::Safety,
             ..walks.clone()
         };
         let mut run = walks::run(walks::SCENARIO, &walks, &self.limits);

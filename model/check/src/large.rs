@@ -9,7 +9,7 @@ use klog_search::report::{Job, Report};
 use klog_search::system::scope::Scope;
 use klog_search::walks::Walks;
 use klog_search::walks::aim::Aim;
-use klog_search::{Files, Goal, Limits, Observer};
+use klog_search::{Checks, Files, Goal, Limits, Observer};
 use klog_trace::bounds::Budget;
 use klog_trace::property::Property::CommittedSurvives;
 use levelwise::ResumeError;
@@ -120,7 +120,7 @@ pub fn search(
 ) -> Result<Report, ResumeError> {
     let magnitude = magnitude(&job.scope());
     let only = job.only.and_then(Goal::of);
-    // `Goal::Lose` is the violation of a progress property, which walks cannot check.
+    // `Goal::Lose` is the violation of a progress property, which walks check only in part.
     let is_about_progress = matches!(only, Some(Goal::Lose(_)));
     // Walks come first only if the user has asked nothing special of the search.
     let has_default_options = limits.states.is_none()
@@ -137,6 +137,7 @@ pub fn search(
         protocol: job.protocol.clone(),
         scopes: vec![job.scope()],
         only,
+        checks: Checks::Safety,
         seeks_any_loss: false,
         unchanged: None,
         aim: Aim::default(),

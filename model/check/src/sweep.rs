@@ -25,7 +25,7 @@ use klog_search::report::{self, Job, Outcome, Report, Row};
 use klog_search::scenario::{self, Scenario};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
-use klog_search::walks::{Sizes, Walks, meets_the_change};
+use klog_search::walks::{Sizes, Walks, can_reach, meets_the_change};
 use klog_search::{Checks, Files, Goal, Limits, Observer};
 use klog_trace::Acks;
 use klog_trace::bounds::{Bounds, Budget, Elr};
@@ -238,7 +238,7 @@ impl Sweep {
         });
     }
 
-    /// Walks look for violations of invariants only.
+    /// Walks look for violations, and not for witnesses.
     fn walks_stage(
         &self,
         resize: &Resize<'_>,
@@ -246,7 +246,8 @@ impl Sweep {
         count: u64,
     ) -> Option<Stage> {
         let goal = self.only.and_then(Goal::of);
-        if goal.map(Goal::row).is_some_and(|(_, kind)| kind != Kind::Always) {
+        let is_witness = goal.map(Goal::row).is_some_and(|(_, kind)| kind == Kind::Witness);
+        if is_witness || !goal.is_none_or(can_reach) {
             return None;
         }
 
@@ -271,6 +272,7 @@ impl Sweep {
             protocol: self.protocol.clone(),
             scopes,
             only: goal,
+            checks: self.checks,
             seeks_any_loss: false,
             aim,
             unchanged: Some(unchanged),

@@ -17,6 +17,7 @@
 //! | `batch.rs` | decides where each walk starts |
 //! | `chooser.rs` | chooses its steps |
 //! | `situations.rs`, `landmarks.rs` | remember the rare states that it passes |
+//! | `stalls.rs` | decides whether it has ended in a stall |
 //! | `shorten.rs` | shortens a finding |
 
 pub mod aim;
@@ -29,6 +30,7 @@ pub mod linear;
 mod schedule;
 mod shorten;
 mod situations;
+mod stalls;
 #[cfg(test)]
 mod tests;
 
@@ -39,6 +41,7 @@ use klog_model::Protocol;
 use klog_trace::Action;
 use klog_trace::ActionKind;
 use klog_trace::bounds::Bounds;
+use klog_trace::progress::Requirement;
 use klog_trace::property::{Kind, Property};
 use levelwise::Bound;
 use levelwise::walks::Random;
@@ -46,7 +49,7 @@ use levelwise::walks::Random;
 use crate::system::System;
 use crate::system::cursor::Cursor;
 use crate::system::scope::Scope;
-use crate::{Goal, Limits, ModelPanic, Observer, number};
+use crate::{Checks, Goal, Limits, ModelPanic, Observer, number};
 use aim::Aim;
 use batch::{Batch, Find, LONGEST};
 use chooser::{chooser, step};
@@ -82,8 +85,10 @@ pub struct Walks {
     pub protocol: Protocol,
     /// The clusters, among which the batches take turns. There is at least one.
     pub scopes: Vec<Scope>,
-    /// Look only for this goal, which is no progress property.
+    /// Look only for this goal, which walks [`can_reach`].
     pub only: Option<Goal>,
+    /// Whether to look for stalls too. The walks go on after one.
+    pub checks: Checks,
     /// Whether to look for losses outside the guarantee too. The walks go on after one.
     pub seeks_any_loss: bool,
     /// A property that these rules violate in the same way is no finding.
@@ -174,7 +179,7 @@ pub struct Walked {
     /// The cluster of each batch that was begun.
     pub scopes: Vec<Scope>,
     leads: Vec<Lead>,
-    /// The violation or the only goal, or else a loss outside the guarantee.
+    /// The violation or the only goal, or else a stall, or else a loss outside the guarantee.
     pub finding: Option<Finding>,
     /// The properties that were no longer checked once the unchanged rules had violated them.
     pub shared: Vec<Goal>,
@@ -214,10 +219,10 @@ impl Walks {
                 // A lost record says more than, say, a wrong ISR, so look a little further for one.
                 let finding = Some(self.go_on_to_loss(finding, limits));
                 return Walked { finding, bound: Some(Bound::Goal), ..walked };
-            } else {
-                // This is a loss outside the guarantee. It is reported only if nothing worse turns
-                // up.
-                walked.finding.get_or_insert(finding);
+            } else if matches!(goal, Goal::Lose(_)) || walked.finding.is_none() {
+                // This is a stall, or a loss outside the guarantee. It is reported only if nothing
+                // worse turns up.
+                walked.finding = Some(finding);
             }
         }
 
@@ -233,15 +238,19 @@ impl Walks {
     }
 
     fn goals(&self, system: &System) -> Vec<Goal> {
+        // Nothing is known about what follows the last leader epoch within the bounds.
+        let knows_stalls = system.bounds.leader_epochs == 0;
         if let Some(only) = self.only {
-            return vec![only];
+            let is_decided = knows_stalls || !matches!(only, Goal::Lose(_));
+            return Vec::from_iter(is_decided.then_some(only));
         }
         let is_sought = |goal: &Goal| match *goal {
             STALE_TRUNCATION if self.unchanged.is_some() => false,
             Goal::Violate(property) => {
                 system.checks(property) && (self.seeks_any_loss || self.ends_at(*goal))
             }
-            _ => false,
+            Goal::Lose(_) => knows_stalls && self.checks == Checks::Progress && can_reach(*goal),
+            Goal::Witness(_) => false,
         };
         Goal::all().filter(is_sought).collect()
     }
@@ -345,6 +354,11 @@ impl Walks {
         let sought = 1 << system.space().system().number(goal)?;
         Batch::new(system, sought, LONGEST, Random::new(self.seed, 0)).near(path, walks)
     }
+}
+
+/// Whether walks can reach this goal. They see a stall, but no cycle that a fair run repeats.
+pub fn can_reach(goal: Goal) -> bool {
+    !matches!(goal, Goal::Lose(progress) if progress.requirement() == Requirement::Fair)
 }
 
 /// Takes one walk from the initial state, which is as long as the budgets and `longest` allow.

@@ -85,13 +85,26 @@ fn the_printed_command_records_the_trace_that_was_shown() {
 }
 
 #[test]
+fn walks_find_a_stall_in_a_long_log_and_its_trace_ends_as_one() {
+    let folder = tempdir().unwrap();
+    let rule = "--rule=joins: leo >= hw and leo >= epoch_start and eligible and log_end < 5";
+    let flags = ["run", "--engine=walks", "--walks=3000", "--progress", rule, "--record=out"];
+    let ran = run_in(folder.path(), "check", &flags);
+    let out = unwrapped(&ran.out);
+    assert_eq!(ran.code, Some(exit::NO_PROGRESS), "{out}{}", ran.err);
+
+    let (_, file) = out.split_once("check explore ").unwrap();
+    let explained = run_in(folder.path(), "check", &["explain", file.trim()]).out;
+    assert!(explained.contains("The partition STALLS"), "{explained}");
+}
+
+#[test]
 fn flags_that_do_not_fit_walks_are_refused_in_one_line() {
     for (flags, remedy) in [
         ("--seed 1", "add --engine walks"),
         ("--walks 10 --engine symbolic", "add --engine walks"),
         ("--engine walks --max-states 10", "use --walks N"),
-        ("--engine walks --progress", "cannot check progress"),
-        ("--engine walks --property can-settle", "cannot check progress"),
+        ("--engine walks --property no-fair-livelock", "cannot check no-fair-livelock"),
         ("--engine walks --audit", "remove --audit"),
         ("--engine walks --crashes 1 --property no-gaps", "add --sends 2"),
     ] {

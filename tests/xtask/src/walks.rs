@@ -21,7 +21,7 @@ use klog_search::by_stateright::Search;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::walks::{SOME_WRONG_DISKS, Sizes, USUAL_COUNT, Walked, Walks};
-use klog_search::{Goal, Limits};
+use klog_search::{Checks, Goal, Limits};
 use klog_trace::Acks;
 use klog_trace::bounds::{Bounds, Clock};
 use klog_trace::property::Property::CommittedSurvives;
@@ -42,6 +42,7 @@ fn of_any_size(protocol: &Protocol, seed: u64, count: u64) -> Walks {
         protocol: protocol.clone(),
         scopes: Sizes::ANY.draw(seed, &|bounds| bounds, SOME_WRONG_DISKS),
         only: None,
+        checks: Checks::Safety,
         seeks_any_loss: false,
         unchanged: Some(Protocol::plain()),
         aim: difference::aim(protocol, &Protocol::plain(), Some(sweep::ceiling(&|bounds| bounds))),

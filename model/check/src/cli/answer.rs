@@ -155,7 +155,7 @@ pub fn asks_for_one_property(run: &Report) -> bool {
 
 /// Whether walks have looked for every violation in vain, but for no other loss.
 fn ignores_other_losses(run: &Report) -> bool {
-    let is_unbroken = |row: &Row| row.kind == Kind::Always.name() && row.path.is_none();
+    let is_unbroken = |row: &Row| row.kind != Kind::Witness.name() && row.path.is_none();
     run.properties.len() > 1 && run.properties.iter().all(is_unbroken)
 }
 

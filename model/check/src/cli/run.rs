@@ -482,7 +482,8 @@ fn validate_progress(
     only: Option<&str>,
     asked: Checks,
 ) -> Result<(), UsageError> {
-    if !Goal::needs_graph(only.and_then(Goal::of), asked) {
+    let is_walked = command.options.engine == args::Engine::Walks;
+    if is_walked || !Goal::needs_graph(only.and_then(Goal::of), asked) {
         return Ok(());
     }
     let files = &command.files;

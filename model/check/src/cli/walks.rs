@@ -4,8 +4,8 @@ use klog_model::{FULL_KLOG, KLOG, Protocol};
 use klog_search::report::walks;
 use klog_search::report::{Job, Report};
 use klog_search::system::scope::Scope;
-use klog_search::walks::{SOME_WRONG_DISKS, Sizes, USUAL_COUNT, Walks};
-use klog_search::{Checks, Goal, Limits};
+use klog_search::walks::{SOME_WRONG_DISKS, Sizes, USUAL_COUNT, Walks, can_reach};
+use klog_search::{Goal, Limits};
 use klog_trace::property::Property;
 use klog_trace::usage::spelled;
 
@@ -29,8 +29,8 @@ pub fn validate(command: &Run, only: Option<&str>) -> Result<(), UsageError> {
             None => Ok(()),
         };
     }
-    if command.progress || Goal::needs_graph(only.and_then(Goal::of), Checks::Safety) {
-        return Err("walks cannot check progress, which needs every state; remove --engine".into());
+    if let Some(id) = only.filter(|id| Goal::of(id).is_some_and(|goal| !can_reach(goal))) {
+        return Err(format!("walks cannot check {id}, which needs every state; remove --engine"));
     }
     if options.max_states.is_some() {
         return Err("walks count no states; use --walks N in place of --max-states".into());
@@ -86,6 +86,7 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
         protocol: job.protocol.clone(),
         scopes,
         only: job.only.and_then(Goal::of),
+        checks: job.asked,
         // Losses outside the guarantee are sought only among failures that the user names.
         seeks_any_loss: !allows_any_failure,
         // Walks stop checking a property that these rules violate too.

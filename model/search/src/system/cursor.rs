@@ -1,6 +1,7 @@
 //! Takes the steps of a search one at a time, without copying or locking.
 
 use klog_trace::Action;
+use klog_trace::progress::Progress;
 use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
 
@@ -40,6 +41,12 @@ impl<'a> Cursor<'a> {
         Self { space, worker: space.worker(), before: here.clone(), here }
     }
 
+    /// The rules and the goals.
+    #[inline]
+    pub fn partition(&self) -> &'a Partition {
+        self.space.system()
+    }
+
     /// The current state.
     #[inline]
     pub fn here(&self) -> &State<'a> {
@@ -76,10 +83,21 @@ impl<'a> Cursor<'a> {
         self.here.local_number(node) != self.before.local_number(node)
     }
 
-    /// The sought goals that the current state hits.
+    /// Whether steps tell where the change acts; see [`System::noting_deviations`].
+    pub fn notes_deviations(&self) -> bool {
+        self.partition().reference.is_some()
+    }
+
+    /// Whether the current state is a target of a progress property.
+    pub fn is_done(&self, progress: Progress) -> bool {
+        progress.is_done(&self.partition().view(&self.here))
+    }
+
+    /// The sought goals that the current state hits by itself.
     pub fn hits(&self, sought: u64) -> u64 {
         let partition = self.space.system();
-        partition.judge(&mut (), &self.here, sought & !partition.step_goals())
+        let of_states = sought & !partition.step_goals() & !partition.progress_goals;
+        partition.judge(&mut (), &self.here, of_states)
     }
 
     /// Takes an action if it is enabled, and changes the state or hits a goal. A broker that has

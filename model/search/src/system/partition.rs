@@ -94,7 +94,7 @@ pub struct Partition {
     /// The goals that are checked on steps rather than states, one bit each.
     step_goals: u64,
     /// The progress properties, one bit each.
-    progress_goals: u64,
+    pub(crate) progress_goals: u64,
 }
 
 /// An input that reaches a node at once, without passing through the network.

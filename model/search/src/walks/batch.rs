@@ -8,6 +8,7 @@ use klog_trace::Action;
 use klog_trace::ActionKind;
 use klog_trace::action::Node;
 use klog_trace::ghost::Exemption;
+use klog_trace::progress::Progress;
 use levelwise::panic_message;
 use levelwise::walks::Random;
 
@@ -15,6 +16,7 @@ use super::Reach;
 use super::chooser::{Chooser, Held, chooser, step};
 use super::landmarks::{Landmarks, Trail, visit};
 use super::situations::is_history_at_stake;
+use super::stalls::stalls;
 use crate::ModelPanic;
 use crate::system::System;
 use crate::system::cursor::{Cursor, Taken};
@@ -25,6 +27,9 @@ pub const LONGEST: usize = 200;
 
 /// The most steps that [`Batch::repeat`] repeats.
 const LONGEST_REPEATED: usize = 12;
+
+/// One walk in this many lets the cluster recover, if stalls are sought.
+const RECOVERING: usize = 4;
 
 /// The indices in [`Batch::landmarks`].
 const BEFORE_DEVIATION: usize = 0;
@@ -107,7 +112,7 @@ impl<'a> Batch<'a> {
                 &batch.trail,
                 &Held::new(),
             );
-            Continue(())
+            batch.end_at_a_stall()
         });
         match along_script.or_else(|| self.run(&[], walks, &|| true))? {
             Find::Hit { path, .. } => Some(path),
@@ -217,7 +222,33 @@ impl<'a> Batch<'a> {
         let eventful_steps = 2 + self.random.below(calm_steps);
         self.roam(eventful_steps)?;
         self.chooser.calm_down();
-        self.take(calm_steps)
+        self.take(calm_steps)?;
+        self.recover()
+    }
+
+    /// Now and then goes on until the cluster has settled, or should have.
+    fn recover(&mut self) -> Walking {
+        let seeks_stalls = self.sought & self.cursor.partition().progress_goals != 0;
+        let may_be_new = self.trail.has_deviated || !self.cursor.notes_deviations();
+        if !(seeks_stalls && may_be_new && self.random.one_in(RECOVERING)) {
+            return Continue(());
+        }
+
+        let room = self.longest - self.trail.path.len();
+        for _ in 0..room.min(2 * self.stretch) {
+            if self.cursor.is_done(Progress::CanSettle) {
+                break;
+            }
+            self.take(1)?;
+        }
+        self.end_at_a_stall()
+    }
+
+    fn end_at_a_stall(&mut self) -> Walking {
+        match stalls(&mut self.cursor, self.sought) {
+            0 => Continue(()),
+            goals => Break(goals),
+        }
     }
 
     fn restart(&mut self) {

@@ -8,6 +8,7 @@ use klog_trace::bounds::Bounds;
 use levelwise::walks::{self, Random};
 
 use super::batch::Batch;
+use super::stalls::stalls;
 use crate::failure::Failure;
 use crate::system::System;
 use crate::system::cursor::Cursor;
@@ -139,6 +140,6 @@ impl<'a> Scissors<'a> {
                 return Some(path);
             }
         }
-        None
+        (stalls(&mut self.cursor, self.goal) != 0).then_some(path)
     }
 }

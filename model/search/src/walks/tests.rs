@@ -16,6 +16,7 @@ fn walks(protocol: Protocol, count: u64) -> Walks {
         protocol,
         scopes: Sizes::ANY.draw(0, &|bounds| bounds, &[None]),
         only: None,
+        checks: Checks::Safety,
         seeks_any_loss: false,
         unchanged: None,
         aim: Aim::default(),

@@ -154,6 +154,7 @@ fn broken_laws(protocol: Protocol, count: u64) -> BTreeSet<String> {
         protocol,
         scopes: Sizes::BESIDE_SEARCHES.draw(0, &|bounds| bounds, SOME_WRONG_DISKS),
         only: None,
+        checks: klog_search::Checks::Safety,
         seeks_any_loss: false,
         unchanged: Some(Protocol::plain()),
         aim: Aim::default(),

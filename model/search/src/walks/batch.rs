@@ -15,7 +15,7 @@ use levelwise::walks::Random;
 use super::Reach;
 use super::chooser::{Chooser, Held, chooser, step};
 use super::landmarks::{Landmarks, Trail, visit};
-use super::situations::is_history_at_stake;
+use super::situations::is_record_at_stake;
 use super::stalls::stalls;
 use crate::ModelPanic;
 use crate::system::System;
@@ -353,7 +353,7 @@ impl<'a> Batch<'a> {
             BEFORE_DEVIATION
         };
         visit(&mut self.landmarks[group], self.cursor.here(), &self.trail, &self.chooser.held);
-        if is_history_at_stake(self.cursor.here()) {
+        if is_record_at_stake(self.cursor.here()) {
             visit(&mut self.at_stake, self.cursor.here(), &self.trail, &self.chooser.held);
         }
         Continue(())

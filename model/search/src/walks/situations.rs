@@ -15,7 +15,7 @@ use klog_trace::{Envelope, Message, ProcessState, Record};
 use levelwise::fingerprint::mix;
 use smallvec::SmallVec;
 
-use crate::system::network;
+use crate::system::network::{self, InFlight};
 use crate::system::state::{State, StateExt as _};
 
 /// Hashes the situation of each broker, and that of the whole cluster.
@@ -165,8 +165,26 @@ impl Traits {
     }
 }
 
+/// Whether only one check may stand between this state and a loss.
+pub fn is_record_at_stake(state: &State<'_>) -> bool {
+    is_leader_misled(state) || is_history_at_stake(state)
+}
+
+/// Whether a leader believes that a follower has more records than it has, or a fetch says so.
+fn is_leader_misled(state: &State<'_>) -> bool {
+    let overrates = |n: Node| {
+        let Role::Leader { followers, .. } = &state.broker(n).role else { return false };
+        followers.iter().any(|known| known.leo > Some(leo(state.broker(known.broker))))
+    };
+    let overstates = |flight: &InFlight| {
+        let Envelope { from, ref message, .. } = flight.envelope;
+        matches!(**message, Message::Fetch { offset, .. } if offset > leo(state.broker(from)))
+    };
+    (1..=state.actors() as Node - 2).any(overrates) || network::messages(state).any(overstates)
+}
+
 /// Whether a broker is about to truncate a record that another one could bring back.
-pub fn is_history_at_stake(state: &State<'_>) -> bool {
+fn is_history_at_stake(state: &State<'_>) -> bool {
     if state.controller().image.epoch_starts.first().is_none_or(|start| start.epoch == 0) {
         return false;
     }

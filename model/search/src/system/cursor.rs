@@ -33,6 +33,15 @@ pub struct Taken {
     pub hits: u64,
 }
 
+impl Taken {
+    /// Whether a walk keeps the step. It keeps one that stutters if the change has acted in it,
+    /// because that is how a stall begins.
+    #[inline]
+    pub fn matters(self) -> bool {
+        self.has_moved || self.hits != 0 || self.sighting.acts
+    }
+}
+
 impl<'a> Cursor<'a> {
     /// Starts in the initial state.
     pub fn new(system: &'a System) -> Self {
@@ -100,8 +109,8 @@ impl<'a> Cursor<'a> {
         partition.judge(&mut (), &self.here, of_states)
     }
 
-    /// Takes an action if it is enabled, and changes the state or hits a goal. A broker that has
-    /// fewer metadata records than the action names applies those that it has.
+    /// Takes an action if it is enabled, and returns the step if it [matters](Taken::matters). A
+    /// broker that has fewer metadata records than the action names applies those that it has.
     pub fn take_if_enabled(&mut self, wanted: Action, sought: u64) -> Option<Taken> {
         let mut found = None;
         self.enabled(Failure::of(wanted), &mut |action| match (action, wanted) {
@@ -113,8 +122,7 @@ impl<'a> Cursor<'a> {
             _ => {}
         });
 
-        let taken = self.take(found?, sought);
-        (taken.has_moved || taken.hits != 0).then_some(taken)
+        Some(self.take(found?, sought)).filter(|taken| taken.matters())
     }
 
     /// Takes an enabled action. The current state must hit none of the sought goals.

@@ -17,13 +17,15 @@ pub fn chooser(scope: &Scope, random: Random) -> Chooser {
     Chooser::new(kinds.flat_map(|kind| std::iter::repeat_n(kind, weight(kind))).collect(), random)
 }
 
-/// Takes one step that changes the state or hits a goal, unless there is none.
+/// Takes one step that [matters](Taken::matters), unless there is none.
 pub fn step(chooser: &mut Chooser, cursor: &mut Cursor<'_>, sought: u64) -> Option<Taken> {
     loop {
         let action = chooser.choose(cursor)?;
         let taken = cursor.take(action, sought);
-        if !taken.has_moved && taken.hits == 0 {
+        if !taken.has_moved {
             chooser.idle.push(action);
+        }
+        if !taken.matters() {
             continue;
         }
 

@@ -17,10 +17,10 @@ use super::chooser::{Chooser, Held, chooser, step};
 use super::landmarks::{Landmarks, Trail, visit};
 use super::situations::is_record_at_stake;
 use super::stalls::stalls;
-use crate::ModelPanic;
 use crate::system::System;
 use crate::system::cursor::{Cursor, Taken};
 use crate::system::state::{State, StateExt as _};
+use crate::{Goal, ModelPanic};
 
 /// No walk is longer, so that no epoch overflows.
 pub const LONGEST: usize = 200;
@@ -30,6 +30,11 @@ const LONGEST_REPEATED: usize = 12;
 
 /// One walk in this many lets the cluster recover, if stalls are sought.
 const RECOVERING: usize = 4;
+
+/// A recovery may end the stall of a write. So that is looked for after one step in this many, on
+/// the target and elsewhere.
+const WRITE_CHECKED_ON_TARGET: usize = 4;
+const WRITE_CHECKED_ELSEWHERE: usize = 100;
 
 /// The indices in [`Batch::landmarks`].
 const BEFORE_DEVIATION: usize = 0;
@@ -63,6 +68,8 @@ pub struct Batch<'a> {
     random: Random,
     chooser: Chooser,
     sought: u64,
+    /// The bit of `served`, if that is sought.
+    stalled_write: u64,
     longest: usize,
     /// The number of random steps for which one mood lasts.
     stretch: usize,
@@ -70,8 +77,8 @@ pub struct Batch<'a> {
     /// The landmarks before, at and after a step that is on the target. A loss comes after such a
     /// step, so each group gets a third of the walks, however small it is.
     landmarks: [Landmarks<'a>; 3],
-    /// The landmarks at which only the controller's memory of the epochs prevents a loss. That
-    /// memory fails only after so many elections that walks would seldom get there otherwise.
+    /// The landmarks at which a leader is misled about a follower's log, or only the controller's
+    /// memory of the epochs prevents a loss. Walks would seldom go on from there otherwise.
     at_stake: Landmarks<'a>,
     /// The landmarks at the least distance from the target, for as long as no step was on it.
     nearest: Landmarks<'a>,
@@ -82,12 +89,14 @@ pub struct Batch<'a> {
 
 impl<'a> Batch<'a> {
     pub fn new(system: &'a System, sought: u64, longest: usize, mut random: Random) -> Self {
+        let served = system.space().system().number(Goal::Lose(Progress::Served));
         let mut batch = Self {
             cursor: Cursor::new(system),
             start: system.initial(),
             chooser: chooser(&system.scope(), Random::new(random.number(), 0)),
             random,
             sought,
+            stalled_write: served.map_or(0, |number| sought & 1 << number),
             longest,
             stretch: 7 * usize::from(system.bounds.brokers.max(2)),
             trail: Trail::default(),
@@ -112,7 +121,7 @@ impl<'a> Batch<'a> {
                 &batch.trail,
                 &Held::new(),
             );
-            batch.end_at_a_stall()
+            batch.end_at_a_stall(batch.sought)
         });
         match along_script.or_else(|| self.run(&[], walks, &|| true))? {
             Find::Hit { path, .. } => Some(path),
@@ -191,7 +200,6 @@ impl<'a> Batch<'a> {
         while self.landmarks[group].is_empty() {
             group = self.random.below(3);
         }
-        // At those, a follower is about to truncate a record that another broker could bring back.
         let is_at_stake = !self.at_stake.is_empty() && self.random.one_in(3);
         // Until a step is on the target, half of the walks try to get nearer to it.
         let approaches = !self.nearest.is_empty() && self.random.one_in(2);
@@ -241,11 +249,11 @@ impl<'a> Batch<'a> {
             }
             self.take(1)?;
         }
-        self.end_at_a_stall()
+        self.end_at_a_stall(self.sought)
     }
 
-    fn end_at_a_stall(&mut self) -> Walking {
-        match stalls(&mut self.cursor, self.sought) {
+    fn end_at_a_stall(&mut self, sought: u64) -> Walking {
+        match stalls(&mut self.cursor, sought) {
             0 => Continue(()),
             goals => Break(goals),
         }
@@ -355,6 +363,12 @@ impl<'a> Batch<'a> {
         visit(&mut self.landmarks[group], self.cursor.here(), &self.trail, &self.chooser.held);
         if is_record_at_stake(self.cursor.here()) {
             visit(&mut self.at_stake, self.cursor.here(), &self.trail, &self.chooser.held);
+        }
+
+        let odds =
+            if group == AT_DEVIATION { WRITE_CHECKED_ON_TARGET } else { WRITE_CHECKED_ELSEWHERE };
+        if self.stalled_write != 0 && self.random.one_in(odds) {
+            self.end_at_a_stall(self.stalled_write)?;
         }
         Continue(())
     }

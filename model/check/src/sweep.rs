@@ -13,6 +13,7 @@
 //! failures that the durability guarantee does not cover. And a change that could act must do so.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use crate::suite::{self, SuiteRun};
 use klog_model::fault::Fault;
@@ -25,6 +26,7 @@ use klog_search::report::{self, Job, Outcome, Report, Row};
 use klog_search::scenario::{self, Scenario};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
+use klog_search::walks::aim::{Aim, Case};
 use klog_search::walks::{Sizes, Walks, can_reach, meets_the_change};
 use klog_search::{Checks, Files, Goal, Limits, Observer};
 use klog_trace::Acks;
@@ -220,7 +222,11 @@ impl Sweep {
         let mut scenarios = self.scenarios();
         scenarios.retain(|scenario| catching.iter().any(|run| run.scenario == scenario.name));
 
-        let walks = self.walks_stage(&|bounds| bounds, None, FEW_WALKS);
+        let mut walks = self.walks_stage(&|bounds| bounds, None, FEW_WALKS);
+        // The searches that follow the walks take seconds.
+        if let Some(Stage { walks: Some(walks), .. }) = &mut walks {
+            walks.aim.exposing.clear();
+        }
         scenarios.into_iter().map(Stage::from).chain(walks).collect()
     }
 
@@ -253,21 +259,23 @@ impl Sweep {
 
         let mut scopes = Sizes::BESIDE_SEARCHES.draw(0, resize, &[wrong_disks]);
         // A third of the clusters have the failures that expose the known faults of these rules.
-        let exposing = self.exposing_scopes(resize, wrong_disks);
+        let mut exposing = self.exposing_scopes(resize, wrong_disks);
         for (scope, known) in scopes.iter_mut().skip(2).step_by(3).zip(exposing.iter().cycle()) {
             scope.clone_from(known);
         }
         scopes.retain(|scope| subject::missing_flag(self.only, &self.protocol, scope).is_none());
         // Without the ELR, a power loss breaks the guarantee under any rules.
-        for scope in scopes.iter_mut().filter(|scope| scope.bounds.elr == Elr::Off) {
+        let all_scopes = scopes.iter_mut().chain(&mut exposing);
+        for scope in all_scopes.filter(|scope| scope.bounds.elr == Elr::Off) {
             scope.bounds.power_losses = 0;
         }
 
         let scope = scopes.first()?.clone();
         let unchanged = unchanged(&self.protocol);
         let aim = difference::aim(&self.protocol, &unchanged, Some(ceiling(resize)));
-        // No search reaches a large case, so the walks are all that it gets.
-        let count = if aim.cases.iter().any(|case| case.is_large) { 8 * count } else { count };
+        let aim = Aim { exposing, ..aim };
+        // No search from the initial state reaches a large case, so it gets more walks.
+        let count = if aim.cases.iter().any(Case::is_large) { 8 * count } else { count };
         let walks = Walks {
             protocol: self.protocol.clone(),
             scopes,
@@ -284,8 +292,8 @@ impl Sweep {
 
     /// Returns the scenarios that catch known faults in the changed rules, for walks to grow.
     fn exposing_scopes(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> Vec<Scope> {
-        let scenarios =
-            self.catching().into_iter().filter_map(|run| scenario::by_name(run.scenario));
+        let names: BTreeSet<&str> = self.catching().iter().map(|run| run.scenario).collect();
+        let scenarios = names.into_iter().filter_map(scenario::by_name);
         let resize_scope = |scope: Scope| {
             let bounds = resized(&scope.bounds, resize);
             let failures = Budget::ALL.into_iter().map(|kind| bounds.budget(kind)).sum();
@@ -386,8 +394,8 @@ impl Sweep {
         let mut postponed = Vec::new();
         for stage in small {
             // A changed rule can make a small scenario huge. Cap its states, so that it does not
-            // delay the other scenarios.
-            let cap = 2 * stage.size + 100_000;
+            // delay the other scenarios. The searches after the walks have limits of their own.
+            let cap = if stage.walks.is_some() { u64::MAX } else { 2 * stage.size + 100_000 };
             let capped = Some(limits.states.map_or(cap, |limit| limit.min(cap)));
             let report =
                 self.search(&stage, &runs, &Limits { states: capped, ..limits.clone() }, search)?;

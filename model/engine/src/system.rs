@@ -246,7 +246,7 @@ pub trait System: Sync + Sized {
 }
 
 /// The single initial state of a system.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Start<S: System> {
     /// Each actor's state.
     pub locals: Vec<S::Local>,
@@ -409,7 +409,7 @@ impl<S: System> Actors<S> {
         S::World: Clone,
         S::Message: Clone,
     {
-        State::copied(&self.system, &self.store, state)
+        self.assemble(state.components())
     }
 
     /// The fingerprint of a row's state.

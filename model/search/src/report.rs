@@ -354,6 +354,8 @@ pub struct WalkFigures {
     /// The number of steps in which the change acted. Null if the changed rules equal the unchanged
     /// ones.
     pub acted: Option<u64>,
+    /// The number of states that were searched from where the walks saw the change act.
+    pub searched: u64,
     /// The facts for which a changed rule would act, and which no walk has reached.
     pub unmet: Vec<Unmet>,
     /// The most brokers of a cluster.

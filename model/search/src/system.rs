@@ -199,6 +199,16 @@ impl System {
         Self::of(self.protocol, partition, self.space.seed())
     }
 
+    /// Returns a system whose initial state is the end of this path. It notes no deviations,
+    /// because a memoized step has none.
+    pub(crate) fn starting_after(&self, path: &[Action]) -> Self {
+        let end = path.iter().fold(self.initial(), |state, action| self.successor(&state, *action));
+        let mut partition = self.space.system().clone();
+        partition.later_start = Some(end.components());
+        partition.reference = None;
+        Self::of(self.protocol.clone(), partition, self.space.seed())
+    }
+
     /// Returns a system with the same rules and exemptions, and these bounds.
     pub(crate) fn within(&self, scope: &Scope) -> Self {
         let mut partition = Partition::within(&self.protocol, scope);

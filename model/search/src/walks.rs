@@ -18,10 +18,12 @@
 //! | `chooser.rs` | chooses its steps |
 //! | `situations.rs`, `landmarks.rs` | remember the rare states that it passes |
 //! | `stalls.rs` | decides whether it has ended in a stall |
+//! | `beyond.rs` | searches from where the walks have met a case |
 //! | `shorten.rs` | shortens a finding |
 
 pub mod aim;
 mod batch;
+mod beyond;
 mod chooser;
 mod clusters;
 mod landmarks;
@@ -171,6 +173,12 @@ pub struct Finding {
     pub paths: Vec<(Goal, Vec<Action>)>,
 }
 
+impl Finding {
+    fn is_stall(&self) -> bool {
+        matches!(self.paths[..], [(Goal::Lose(_), _)])
+    }
+}
+
 /// The result of [`Walks::take`].
 #[derive(Clone, Debug, Default)]
 pub struct Walked {
@@ -179,6 +187,8 @@ pub struct Walked {
     /// The cluster of each batch that was begun.
     pub scopes: Vec<Scope>,
     leads: Vec<Lead>,
+    /// The number of states that were searched from where the change acts.
+    pub searched: u64,
     /// The violation or the only goal, or else a stall, or else a loss outside the guarantee.
     pub finding: Option<Finding>,
     /// The properties that were no longer checked once the unchanged rules had violated them.
@@ -196,9 +206,7 @@ impl Walks {
         // The goals that were hit already, and are not sought again.
         let mut settled = Vec::new();
 
-        // `first_find` runs the next batches until one hits a goal or panics, and counts them in
-        // `walked`. It returns `None` once the walks are used up, or a limit is reached.
-        while let Some((scope, find)) = self.first_find(&settled, limits, &mut walked) {
+        while let Some((scope, find)) = self.next_find(&settled, limits, &mut walked) {
             let (goals, path) = match find {
                 Find::Hit { goals, path } => (goals, path),
                 Find::Panic(panic) => {
@@ -219,17 +227,33 @@ impl Walks {
                 // A lost record says more than, say, a wrong ISR, so look a little further for one.
                 let finding = Some(self.go_on_to_loss(finding, limits));
                 return Walked { finding, bound: Some(Bound::Goal), ..walked };
-            } else if matches!(goal, Goal::Lose(_)) || walked.finding.is_none() {
+            } else {
                 // This is a stall, or a loss outside the guarantee. It is reported only if nothing
                 // worse turns up.
-                walked.finding = Some(finding);
+                walked.finding.take_if(|earlier| finding.is_stall() && !earlier.is_stall());
+                walked.finding.get_or_insert(finding);
             }
         }
+        walked
+    }
 
+    /// Goes on until a goal is hit or a rule panics, and counts the work in `walked`. Returns
+    /// `None` once all is done, or a limit is reached.
+    fn next_find(
+        &self,
+        settled: &[Goal],
+        limits: &Limits,
+        walked: &mut Walked,
+    ) -> Option<(Scope, Find)> {
+        if let Some(found) = self.first_find(settled, limits, walked) {
+            return Some(found);
+        }
         // If walks remain, a limit has ended them.
-        let is_cut = walked.reach.walks < self.count;
-        let bound = if is_cut { limit_reached(limits) } else { None };
-        Walked { bound, ..walked }
+        if walked.reach.walks < self.count {
+            walked.bound = limit_reached(limits);
+            return None;
+        }
+        self.search_beyond(settled, limits, walked)
     }
 
     /// The goals that are sought in one of the scopes.

@@ -15,7 +15,7 @@ const BEYOND_REACH: &str = "truncation_on_following: if leo > 4000 then hw else 
 /// Returns the walks of a sweep that has only one other stage.
 fn walked(rule: &str, threads: usize) -> Report {
     let protocol = names::protocol(&format!("klog+({rule})")).expect(rule);
-    let sweep = Sweep { protocol, only: None, checks: Checks::Safety, symmetry: true };
+    let sweep = Sweep { protocol, only: None, checks: Checks::Progress, symmetry: true };
     let mut stages: Vec<Stage> = sweep.stages(&|bounds| bounds, None);
     let default = klog_search::scenario::by_name(DEFAULT_SCENARIO).unwrap();
     stages.retain(|stage| stage.walks.is_some());
@@ -53,6 +53,34 @@ fn a_rule_that_is_unsafe_only_above_a_threshold_loses_a_record() {
 fn a_rule_that_is_unsafe_only_in_late_epochs_violates_an_invariant() {
     let run = walked("version_is_current: made >= mine or mine > 8", 2);
     assert!(run.violated().next().is_some(), "{run:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rule_that_stalls_only_above_a_threshold_fails() {
+    for (rule, property) in [
+        ("joins: leo >= hw and leo >= epoch_start and eligible and log_end < 5", "can-settle"),
+        ("fails_with_leader_epoch: isr <= 3", "served"),
+        // This one acts only in a step that changes nothing.
+        ("truncate_cache: epoch_start < to or (leo > 6 and to >= leo)", "can-settle"),
+    ] {
+        assert!(hits(&walked(rule, 2), property), "{rule}");
+    }
+}
+
+/// Walks miss these faults even without the threshold, and their scenarios have no deletion.
+#[test]
+#[ignore = "slow"]
+fn a_rare_order_of_steps_above_a_threshold_is_found_by_a_search_from_there() {
+    for rule in [
+        "checks_broker_epoch: log_start = 0 or state != fenced",
+        "checks_broker_epoch: log_start <= 2 or state != fenced",
+        "flushed: if log_start > 2 then upto else uncut",
+    ] {
+        let [one, five] = [1, 5].map(|threads| walked(rule, threads));
+        assert!(hits(&one, "candidates-complete") && figures(&one).searched > 0, "{rule}");
+        assert_eq!(figures(&one).searched, figures(&five).searched);
+    }
 }
 
 #[test]

@@ -186,7 +186,11 @@ pub fn activity(figures: &WalkFigures) -> String {
             .to_owned();
     };
 
-    let acted = format!("The change acted in {} of the walks.", counted(steps, "steps"));
+    let mut acted = format!("The change acted in {} of the walks.", counted(steps, "steps"));
+    if figures.searched > 0 {
+        let states = counted(figures.searched, "states");
+        acted += &format!(" A search of {states} from there found no violation either.");
+    }
     match figures.unmet.first() {
         Some(unmet) => format!("{acted} {}, which none reached.", would_act(unmet)),
         None => acted,

@@ -213,7 +213,8 @@ fn run_changed(
     let resize = |bounds| command.model.apply(bounds);
     let mut stages = sweep.stages(&resize, command.disks());
     for stage in &mut stages {
-        let walked = stage.walks.iter_mut().flat_map(|walks| &mut walks.scopes);
+        let walks = stage.walks.iter_mut();
+        let walked = walks.flat_map(|walks| walks.scopes.iter_mut().chain(&mut walks.aim.exposing));
         for scope in walked.chain([&mut stage.scope]) {
             scope.elections = job.elections;
         }

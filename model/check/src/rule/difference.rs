@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use klog_model::Protocol;
 use klog_model::rules::Rules;
-use klog_search::walks::aim::{Aim, Case, Gauge};
+use klog_search::walks::aim::{Aim, Case, Gauge, Watch};
 use klog_search::walks::linear::Sum;
 use klog_show::predicate::formula::Formula;
 use klog_show::predicate::{Type, Value};
@@ -18,9 +18,6 @@ use super::branches::{Branch, Symbolic, Variable, explore};
 use super::facts::{Fact, Gives};
 use super::{Decision, Line, laws, reading};
 use crate::names;
-
-/// Every kind of walk has numbers up to this one. A case that needs a higher one is *large*.
-const LARGEST_SMALL: i64 = 3;
 
 /// Stands for the facts of a case that the comparison may have missed.
 const UNKNOWN_FACTS: &str = "facts that are too hard to compute";
@@ -49,7 +46,8 @@ pub fn aim(protocol: &Protocol, unchanged: &Protocol, ceiling: Option<Bounds>) -
             comparison.install(rules, gauge);
         }
     };
-    Aim { cases: cases.into(), is_complete, watch: Some(Arc::new(watch)), ceiling }
+    let watch = Some(Arc::new(watch) as Arc<Watch>);
+    Aim { cases: cases.into(), is_complete, watch, ceiling, exposing: Vec::new() }
 }
 
 /// A line, and the one that it replaces.
@@ -148,7 +146,7 @@ impl Comparison {
         if !(is_complete && are_laws_decided) {
             let example = UNKNOWN_FACTS.into();
             let rule = self.changed.rule();
-            cases.push(Case { rule, regions: Vec::new(), example, is_large: false });
+            cases.push(Case { rule, regions: Vec::new(), example, size: 0 });
         }
         cases
     }
@@ -182,8 +180,8 @@ impl Comparison {
             format!("{} = {}", variable.name, variable.decode(*value))
         };
         let facts: Vec<String> = self.variables.iter().zip(&smallest).map(describe).collect();
-        let is_large = self.size(&smallest) > LARGEST_SMALL;
-        Case { rule: self.changed.rule(), regions, example: facts.join(", "), is_large }
+        let size = self.size(&smallest);
+        Case { rule: self.changed.rule(), regions, example: facts.join(", "), size }
     }
 }
 

@@ -121,23 +121,19 @@ impl<'a, S: System> State<'a, S> {
         Self::from_components(system, store, system.start())
     }
 
-    pub(super) fn copied(system: &S, store: &'a Store<S>, other: &State<'_, S>) -> Self
+    /// Copies the state out of its space.
+    pub fn components(&self) -> Start<S>
     where
         S::Local: Clone,
         S::World: Clone,
         S::Message: Clone,
     {
-        let parts = Start {
-            locals: other.locals.iter().map(|local| S::Local::clone(&local.value)).collect(),
-            world: other.world().clone(),
-            words: other.words.to_vec(),
-            messages: other
-                .in_flight
-                .iter()
-                .map(|message_ref| message_ref.message().clone())
-                .collect(),
-        };
-        Self::from_components(system, store, parts)
+        Start {
+            locals: self.locals.iter().map(|local| S::Local::clone(&local.value)).collect(),
+            world: self.world().clone(),
+            words: self.words.to_vec(),
+            messages: self.in_flight.iter().map(|sent| sent.message().clone()).collect(),
+        }
     }
 
     pub(super) fn from_components(system: &S, store: &'a Store<S>, parts: Start<S>) -> Self {

@@ -112,6 +112,7 @@ fn figures(walks: &Walks, walked: &Walked, used: &[Scope]) -> WalkFigures {
         committing: walked.reach.committing,
         excused: walked.reach.excused,
         acted: Some(walked.reach.acted).filter(|steps| can_act || *steps > 0),
+        searched: walked.searched,
         unmet: unmet(&walks.aim, &walked.reach),
         brokers: most(|bounds| bounds.brokers).unwrap_or(0),
         min_isr: most(Bounds::effective_min_isr).unwrap_or(0),
@@ -128,7 +129,7 @@ fn unmet(aim: &Aim, reach: &Reach) -> Vec<Unmet> {
     let describe = |(_, case): (usize, &Case)| Unmet {
         rule: case.rule,
         facts: case.example.clone(),
-        is_required: case.is_large || !has_acted(case.rule),
+        is_required: case.is_large() || !has_acted(case.rule),
     };
 
     let cases = aim.cases.iter().enumerate();

@@ -57,6 +57,8 @@ pub struct Partition {
     pub(super) actors_by_id: Vec<NodeActor>,
     /// See [`super::System::noting_deviations`].
     pub(super) reference: Option<Box<Reference>>,
+    /// See [`super::System::starting_after`].
+    pub(super) later_start: Option<Start<Self>>,
     /// See [`Protocol::policy`].
     pub(super) policy: Policy,
     /// See [`World::always_recovers`](klog_trace::World::always_recovers).
@@ -247,6 +249,7 @@ impl Partition {
             ]),
             actors_by_id: ids.map(|n| actor.at_broker(n).into_owned()).collect(),
             reference: None,
+            later_start: None,
             bounds: bounds.clone(),
             failures,
             wrong_disks,
@@ -680,6 +683,10 @@ impl System for Partition {
     }
 
     fn start(&self) -> Start<Self> {
+        if let Some(start) = &self.later_start {
+            return start.clone();
+        }
+
         let mut locals = Vec::new();
         let mut effects = Vec::new();
         for me in 0..self.actors() as Node {

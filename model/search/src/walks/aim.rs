@@ -10,10 +10,14 @@ use klog_model::rules::Rules;
 use klog_trace::bounds::Bounds;
 
 use super::linear::Sum;
+use crate::system::scope::Scope;
 
 /// What an unmet inequality without a margin adds to a distance. A margin needs only more of the
 /// same steps, whereas an order of two facts may need a rare event. So the order comes first.
 const COST_OF_ORDER: i64 = 32;
+
+/// See [`Case::is_large`].
+const LARGEST_SMALL: i64 = 3;
 
 /// No distance is larger.
 const FARTHEST: u32 = 1 << 20;
@@ -33,6 +37,8 @@ pub struct Aim {
     pub watch: Option<Arc<Watch>>,
     /// How far the records and the budgets may grow. Without this, they stay as they are.
     pub ceiling: Option<Bounds>,
+    /// The scenarios that expose known faults in the changed rules.
+    pub exposing: Vec<Scope>,
 }
 
 impl fmt::Debug for Aim {
@@ -51,11 +57,16 @@ pub struct Case {
     pub regions: Vec<Vec<Sum>>,
     /// Names the smallest of those facts.
     pub example: String,
-    /// Whether even those are larger than the facts of a small cluster.
-    pub is_large: bool,
+    /// The highest number among those.
+    pub size: i64,
 }
 
 impl Case {
+    /// Whether even its smallest facts are larger than those that every kind of walk has.
+    pub fn is_large(&self) -> bool {
+        self.size > LARGEST_SMALL
+    }
+
     /// How far these facts are from the case. `acts` says whether the rule acts for them.
     fn distance(&self, facts: &[i64], acts: bool) -> u32 {
         let shortfall = |sum: &Sum| match sum.at(facts) {
@@ -75,7 +86,7 @@ impl Aim {
     pub(super) fn target(&self, batch: usize) -> Option<usize> {
         // The large cases take longest to reach, so they share every second batch.
         let large: Vec<usize> =
-            (0..self.cases.len()).filter(|case| self.cases[*case].is_large).collect();
+            (0..self.cases.len()).filter(|case| self.cases[*case].is_large()).collect();
         if !large.is_empty() && batch.is_multiple_of(2) {
             return Some(large[batch / 2 % large.len()]);
         }

@@ -38,6 +38,23 @@ pub fn pick<'a>(
 }
 
 impl Lead {
+    /// Whether the change acts in this case on the lead's path.
+    pub fn meets(&self, case: usize) -> bool {
+        self.target == Some(case) && self.distance == 0
+    }
+
+    /// Adds the records and the failures of this lead to some bounds.
+    pub fn before(&self, bounds: &Bounds, ceiling: &Bounds) -> Bounds {
+        let records = (self.records() + bounds.records).min(ceiling.records);
+        let wanted = |kind| match kind {
+            // A cluster keeps its kind of producer.
+            Budget::Sends if bounds.sends == 0 => 0,
+            _ => self.spent(kind) + bounds.budget(kind),
+        };
+        Bounds { records, ..bounds.clone() }
+            .with_budgets(|kind| wanted(kind).min(ceiling.budget(kind)))
+    }
+
     /// Returns a scope with the settings of `cluster`, in which a walk can take this lead and then
     /// have the failures of `drawn`.
     pub fn room_in(

@@ -19,6 +19,19 @@ const MAX_STATES: usize = 500;
 /// It also gives up at this partition epoch, which some rules raise until it overflows.
 const LAST_EPOCH: u8 = 240;
 
+/// The most steps in which a cluster comes to rest. With full interleaving it never does.
+const STEPS_TO_REST: usize = 80;
+
+/// Takes random recovery steps for as long as one changes the state, and returns them.
+pub fn come_to_rest(cursor: &mut Cursor<'_>, random: &mut Random) -> Vec<Action> {
+    let step = || {
+        let mut actions = allowed_actions(cursor, Progress::CanSettle);
+        actions.sort_by_cached_key(|_| random.number());
+        actions.into_iter().find(|action| cursor.take(*action, 0).has_moved)
+    };
+    std::iter::from_fn(step).take(STEPS_TO_REST).collect()
+}
+
 /// Returns the sought progress properties that the current state violates, as a mask of goals.
 pub fn stalls(cursor: &mut Cursor<'_>, sought: u64) -> u64 {
     let start = cursor.here().clone();

@@ -5,10 +5,15 @@ use std::sync::Arc;
 use klog_model::fault::Fault;
 use klog_trace::Acks;
 use klog_trace::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
+use klog_trace::progress::Progress;
 
 use super::*;
 use crate::record::split_enabled;
 use crate::scenario::by_name;
+
+/// Faults that violate a progress property, and no invariant.
+const STALLING: [(Fault, Progress); 2] =
+    [(Fault::KeepTrailingEntry, Progress::CanSettle), (Fault::HwOverAllReplicas, Progress::Served)];
 
 /// Returns this many walks through clusters of any size, with seed 0 and no wrong disks.
 fn walks(protocol: Protocol, count: u64) -> Walks {
@@ -121,6 +126,39 @@ fn only_the_truncation_that_the_unchanged_rules_have_is_excused_and_that_is_coun
         rules.truncation_without_leader = Arc::new(|_, hw, _| hw);
     }));
     assert!(by_metadata.finding.is_some() && by_metadata.shared.is_empty());
+}
+
+#[test]
+fn a_stall_is_found_only_on_request_and_a_search_confirms_it() {
+    for (fault, progress) in STALLING {
+        let stall = Goal::Lose(progress);
+        let protocol = Protocol::klog_with(&[fault]);
+        let small = Scope::usual(2, 1, 2);
+        let for_safety = Walks { scopes: small, ..walks(protocol.clone(), 600) };
+        assert_eq!(on_threads(&for_safety, 1).finding, None);
+
+        let found = on_threads(&Walks { only: Some(stall), ..for_safety }, 1);
+        let Finding { scope, paths } = found.finding.unwrap();
+        let system = System::new(protocol, needed_by(&scope, &paths[0].1));
+
+        // The initial state of this search is the one in which the walk has ended.
+        let from_there = Arc::new(system.starting_after(&paths[0].1));
+        let searched = crate::search(&from_there, Some(stall), &Limits::default());
+        assert_eq!(searched.path(stall), Some(&Vec::new()), "{fault:?}");
+    }
+}
+
+#[test]
+fn the_correct_rules_never_stall_and_a_fault_does() {
+    let with_progress = |protocol| Walks { checks: Checks::Progress, ..walks(protocol, 1_500) };
+    for protocol in [Protocol::klog(), Protocol::plain()] {
+        assert_eq!(on_threads(&with_progress(protocol), 2).finding, None);
+    }
+
+    let walked = on_threads(&with_progress(Protocol::klog_with(&[Fault::KeepTrailingEntry])), 2);
+    assert!(walked.finding.unwrap().is_stall());
+    // The walks go on, since a lost record would say more.
+    assert_eq!(walked.reach.walks, 1_500);
 }
 
 #[test]

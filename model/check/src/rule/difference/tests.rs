@@ -18,7 +18,7 @@ fn comparison(line: &str) -> Comparison {
 
 /// The example of each case, with a star if the case is large.
 fn examples(line: &str) -> Vec<String> {
-    let star = |case: Case| format!("{}{}", case.example, if case.is_large { " *" } else { "" });
+    let star = |case: Case| format!("{}{}", case.example, if case.is_large() { " *" } else { "" });
     comparison(line).cases(true).into_iter().map(star).collect()
 }
 

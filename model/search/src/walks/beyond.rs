@@ -1,0 +1,172 @@
+//! Searches from beyond a threshold, once the walks have found nothing.
+//!
+//! Walks reach most cases easily, but can miss a loss there that needs a rare order of steps. The
+//! scenario that exposes a known fault has such an order, and is small. So the cluster follows a
+//! lead to the case and comes to rest, and that scenario is then searched from there.
+
+use std::sync::Arc;
+
+use klog_trace::Action;
+use klog_trace::bounds::Bounds;
+use levelwise::Bound;
+use levelwise::walks::{Random, without_one, without_runs};
+
+use super::aim::Gauge;
+use super::batch::{Batch, Find, LONGEST};
+use super::leads::Lead;
+use super::shorten::replayed;
+use super::stalls::come_to_rest;
+use super::{Walked, Walks};
+use crate::system::System;
+use crate::system::cursor::Cursor;
+use crate::system::scope::Scope;
+use crate::{Engine, Files, Goal, Limits, ModelPanic, Observer, number, search_with};
+
+/// The limit of each search, and the number of states after which no further one begins.
+const MAX_STATES: u64 = 2_000_000;
+const STATES_IN_ALL: u64 = 4_000_000;
+
+/// How many walks look for a case within a scenario.
+const WALKS_TO_MEET: u64 = 500;
+
+/// How many leads are tried in the cluster of a scenario.
+const LEADS_TRIED: usize = 20;
+
+impl Walks {
+    /// Searches each exposing scenario from each case, the largest first, up to the first find.
+    pub(super) fn search_beyond(
+        &self,
+        settled: &[Goal],
+        limits: &Limits,
+        walked: &mut Walked,
+    ) -> Option<(Scope, Find)> {
+        let ceiling = self.aim.ceiling.as_ref()?;
+        for case in (0..self.aim.cases.len()).rev() {
+            for scenario in self.aim.exposing.iter().filter(|known| !self.covers(known, case)) {
+                let Some((scope, way)) = self.way_to(case, scenario, ceiling, &walked.leads) else {
+                    continue;
+                };
+                if let Some(find) = self.search_after(&scope, &way, settled, limits, walked) {
+                    return Some((scope, find));
+                }
+                if walked.bound.is_some() || walked.searched >= STATES_IN_ALL {
+                    return None;
+                }
+            }
+        }
+        None
+    }
+
+    /// Whether a scenario needs no later start for this case. If the case needs a number above 1,
+    /// the scenario may meet it only when its records and failures are used up.
+    fn covers(&self, scenario: &Scope, case: usize) -> bool {
+        let is_met = || {
+            let system = self.aiming_at(case, scenario);
+            let mut batch = Batch::new(&system, 0, LONGEST, Random::new(self.seed, 0));
+            batch.run(&[], WALKS_TO_MEET, &|| true);
+            batch.best.is_some_and(|best| best.distance == 0)
+        };
+        self.aim.cases[case].size <= 1 && is_met()
+    }
+
+    fn aiming_at(&self, case: usize, scope: &Scope) -> System {
+        let gauge = Arc::new(Gauge::new(&self.aim, Some(case)));
+        self.system(&self.protocol, scope).gauged(&self.aim, &gauge)
+    }
+
+    /// Finds steps that meet a case in the cluster of a scenario, and then bring it to rest. The
+    /// scope that is returned leaves the scenario its records and failures after those steps.
+    fn way_to(
+        &self,
+        case: usize,
+        scenario: &Scope,
+        ceiling: &Bounds,
+        leads: &[Lead],
+    ) -> Option<(Scope, Vec<Action>)> {
+        let mut leads: Vec<&Lead> = leads.iter().filter(|lead| lead.meets(case)).collect();
+        leads.sort_by_key(|lead| {
+            (lead.scope.bounds.brokers.abs_diff(scenario.bounds.brokers), lead.path.len())
+        });
+
+        let room_for = |lead: &Lead| scenario.rebounded(lead.before(&scenario.bounds, ceiling));
+        leads.into_iter().take(LEADS_TRIED).find_map(|lead| {
+            // A needless failure could leave the cluster unfit for the scenario.
+            let path = shortest_way(&self.aiming_at(case, &room_for(lead)), &lead.path)?;
+            let lead = Lead { path, ..lead.clone() };
+
+            let scope = room_for(&lead);
+            let system = self.aiming_at(case, &scope);
+            let mut cursor = Cursor::new(&system);
+            let mut way = follow_to_target(&mut cursor, &lead.path)?;
+            way.extend(come_to_rest(&mut cursor, &mut Random::new(self.seed, 0)));
+            Some((scope, way))
+        })
+    }
+
+    fn search_after(
+        &self,
+        scope: &Scope,
+        way: &[Action],
+        settled: &[Goal],
+        limits: &Limits,
+        walked: &mut Walked,
+    ) -> Option<Find> {
+        let system = self.system(&self.protocol, scope);
+        let mut goals = self.goals(&system);
+        goals.retain(|goal| !settled.contains(goal));
+
+        // A violated invariant ends the search at once.
+        let invariants = goals.iter().filter(|goal| matches!(goal, Goal::Violate(_)));
+        let at_once: Vec<(Goal, u64)> = invariants.map(|goal| (*goal, 0)).collect();
+        let later = Arc::new(system.starting_after(way).with_limits_after(&at_once));
+        let limits = Limits {
+            states: Some(limits.states.map_or(MAX_STATES, |given| given.min(MAX_STATES))),
+            engine: Engine::Levelwise,
+            watch: Observer::default(),
+            ..limits.clone()
+        };
+        let found = search_with(&later, self.only, self.checks, &limits, &Files::default());
+        let found = found.expect("only files can fail");
+
+        walked.searched += found.figures.unique;
+        if let Some(panic) = found.figures.panic {
+            let path = way.iter().map(ToString::to_string).chain(panic.path).collect();
+            return Some(Find::Panic(ModelPanic { path, ..panic }));
+        }
+        let is_planned = |bound| matches!(bound, Bound::States | Bound::Depth | Bound::Goal);
+        walked.bound = found.figures.bound.filter(|bound| !is_planned(*bound));
+
+        goals.into_iter().find_map(|goal| {
+            let path = replayed(&system, goal, &[way, found.path(goal)?].concat())?;
+            Some(Find::Hit { goals: 1 << number(&system, goal), path })
+        })
+    }
+}
+
+/// Leaves out every step of a script that is not needed to get on the target.
+fn shortest_way(system: &System, script: &[Action]) -> Option<Vec<Action>> {
+    let mut cursor = Cursor::new(system);
+    let start = system.initial();
+    let mut follow = |script: &[Action]| {
+        cursor.go_to(&start);
+        follow_to_target(&mut cursor, script)
+    };
+
+    let mut way = without_runs(follow(script)?, &mut follow);
+    while let Some(shorter) = without_one(&way, &mut follow) {
+        way = shorter;
+    }
+    Some(way)
+}
+
+/// Takes the steps of a script that are enabled. Returns them, once one is on the target.
+fn follow_to_target(cursor: &mut Cursor<'_>, script: &[Action]) -> Option<Vec<Action>> {
+    let mut way = Vec::new();
+    for taken in script.iter().filter_map(|action| cursor.take_if_enabled(*action, 0)) {
+        way.push(taken.action);
+        if taken.sighting.is_on_target() {
+            return Some(way);
+        }
+    }
+    None
+}

@@ -4,7 +4,7 @@
 //! the rule's example, so some changes are harmless. One that passes is then searched for longer,
 //! with other seeds and large bounds. If that finds a violation, the pass was false.
 
-use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use klog_check::cli::exit;
@@ -19,6 +19,7 @@ use klog_search::walks::{Sizes, Walks};
 use klog_search::{Checks, Files, Limits};
 use klog_trace::bounds::Bounds;
 use levelwise::walks::Random;
+use rayon::prelude::*;
 
 /// The number of changes.
 const CHANGES: usize = 200;
@@ -46,7 +47,7 @@ pub struct Args {
     only_walks: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Caught,
     Vacuous,
@@ -58,20 +59,23 @@ enum Outcome {
 }
 
 pub fn run(args: &Args) -> u8 {
-    let mut counts = BTreeMap::new();
-    for (line, protocol) in changes().into_iter().take(args.first) {
-        let judged = refusal::guard(|| judge(&protocol, args));
+    let outcome_of = |(line, protocol): (String, Protocol)| {
+        let judged = catch_unwind(AssertUnwindSafe(|| judge(&protocol, args)));
         let (outcome, reason) = judged.unwrap_or((Outcome::Undecided, "a panic".into()));
         println!("{outcome:?} ({reason}): {line}");
-        *counts.entry(outcome).or_insert(0) += 1;
-    }
+        outcome
+    };
+    // Each change has one thread.
+    let chosen = changes().into_iter().take(args.first).par_bridge();
+    let outcomes: Vec<Outcome> =
+        refusal::guard(|| chosen.map(outcome_of).collect()).expect("each panic is caught");
 
-    let count = |outcome| counts.get(&outcome).copied().unwrap_or(0);
+    let count = |wanted| outcomes.iter().filter(|outcome| **outcome == wanted).count();
     let false_passes = count(Outcome::FalsePass);
     println!(
         "\nOf {} changes, {} are caught, {} are vacuous, {} are undecided and {} pass. A search of \
          {} s more finds a violation in {false_passes} of those that pass.",
-        counts.values().sum::<usize>(),
+        outcomes.len(),
         count(Outcome::Caught),
         count(Outcome::Vacuous),
         count(Outcome::Undecided),

@@ -85,6 +85,13 @@ fn a_rare_order_of_steps_above_a_threshold_is_found_by_a_search_from_there() {
 
 #[test]
 #[ignore = "slow"]
+fn a_rule_that_is_unsafe_only_with_a_high_min_isr_violates_an_invariant() {
+    let run = walked("rejection_bumps_epoch: min_isr <= 2 and error = ineligible_replica", 2);
+    assert!(run.violated().next().is_some(), "{run:?}");
+}
+
+#[test]
+#[ignore = "slow"]
 fn threads_do_not_affect_where_the_leads_go() {
     let [one, five] = [1, 5].map(|threads| {
         let run = walked("truncation_on_following: min(leo, hw + 8)", threads);

@@ -186,15 +186,17 @@ pub fn activity(figures: &WalkFigures) -> String {
             .to_owned();
     };
 
-    let mut acted = format!("The change acted in {} of the walks.", counted(steps, "steps"));
+    let mut sentences =
+        vec![format!("The change acted in {} of the walks.", counted(steps, "steps"))];
+    if let Some(unmet) = figures.unmet.first() {
+        sentences.push(format!("{}, which none reached.", would_act(unmet)));
+    }
     if figures.searched > 0 {
         let states = counted(figures.searched, "states");
-        acted += &format!(" A search of {states} from there found no violation either.");
+        sentences
+            .push(format!("A search of {states} from where it acts found no violation either."));
     }
-    match figures.unmet.first() {
-        Some(unmet) => format!("{acted} {}, which none reached.", would_act(unmet)),
-        None => acted,
-    }
+    sentences.join(" ")
 }
 
 /// Says what walks have reached without a violation.

@@ -27,9 +27,9 @@ const MAX_STATES: u64 = 2_000_000;
 const STATES_IN_ALL: u64 = 4_000_000;
 
 /// How many walks look for a case within a scenario.
-const WALKS_TO_MEET: u64 = 500;
+const WALKS_TO_MEET: u64 = 1_000;
 
-/// How many leads are tried in the cluster of a scenario.
+/// How many leads are tried in each cluster.
 const LEADS_TRIED: usize = 20;
 
 impl Walks {
@@ -60,13 +60,14 @@ impl Walks {
     /// Whether a scenario needs no later start for this case. If the case needs a number above 1,
     /// the scenario may meet it only when its records and failures are used up.
     fn covers(&self, scenario: &Scope, case: usize) -> bool {
-        let is_met = || {
-            let system = self.aiming_at(case, scenario);
-            let mut batch = Batch::new(&system, 0, LONGEST, Random::new(self.seed, 0));
-            batch.run(&[], WALKS_TO_MEET, &|| true);
-            batch.best.is_some_and(|best| best.distance == 0)
-        };
-        self.aim.cases[case].size <= 1 && is_met()
+        self.aim.cases[case].size <= 1 && self.is_met_within(case, scenario)
+    }
+
+    fn is_met_within(&self, case: usize, scope: &Scope) -> bool {
+        let system = self.aiming_at(case, scope);
+        let mut batch = Batch::new(&system, 0, LONGEST, Random::new(self.seed, 0));
+        batch.run(&[], WALKS_TO_MEET, &|| true);
+        batch.best.is_some_and(|best| best.distance == 0)
     }
 
     fn aiming_at(&self, case: usize, scope: &Scope) -> System {
@@ -74,8 +75,8 @@ impl Walks {
         self.system(&self.protocol, scope).gauged(&self.aim, &gauge)
     }
 
-    /// Finds steps that meet a case in the cluster of a scenario, and then bring it to rest. The
-    /// scope that is returned leaves the scenario its records and failures after those steps.
+    /// Finds steps that meet a case in a cluster like the scenario's, and then bring it to rest.
+    /// The scope that is returned leaves the scenario its records and failures after those steps.
     fn way_to(
         &self,
         case: usize,
@@ -84,23 +85,54 @@ impl Walks {
         leads: &[Lead],
     ) -> Option<(Scope, Vec<Action>)> {
         let mut leads: Vec<&Lead> = leads.iter().filter(|lead| lead.meets(case)).collect();
-        leads.sort_by_key(|lead| {
-            (lead.scope.bounds.brokers.abs_diff(scenario.bounds.brokers), lead.path.len())
-        });
+        self.clusters_like(&scenario.bounds).into_iter().find_map(|cluster| {
+            // If another cluster is all that the case needs, it needs no lead.
+            let resized = scenario.rebounded(cluster.clone());
+            if cluster != scenario.bounds && self.is_met_within(case, &resized) {
+                return Some((resized, Vec::new()));
+            }
 
-        let room_for = |lead: &Lead| scenario.rebounded(lead.before(&scenario.bounds, ceiling));
-        leads.into_iter().take(LEADS_TRIED).find_map(|lead| {
-            // A needless failure could leave the cluster unfit for the scenario.
-            let path = shortest_way(&self.aiming_at(case, &room_for(lead)), &lead.path)?;
-            let lead = Lead { path, ..lead.clone() };
-
-            let scope = room_for(&lead);
-            let system = self.aiming_at(case, &scope);
-            let mut cursor = Cursor::new(&system);
-            let mut way = follow_to_target(&mut cursor, &lead.path)?;
-            way.extend(come_to_rest(&mut cursor, &mut Random::new(self.seed, 0)));
-            Some((scope, way))
+            leads.sort_by_key(|lead| {
+                (lead.scope.bounds.brokers.abs_diff(cluster.brokers), lead.path.len())
+            });
+            let room_for = |lead: &Lead| scenario.rebounded(lead.before(&cluster, ceiling));
+            leads.iter().take(LEADS_TRIED).find_map(|lead| self.follow(case, lead, &room_for))
         })
+    }
+
+    /// Returns these bounds, and then the same with each number of brokers and min ISR that walks
+    /// have, since a case may need those. The smallest come first.
+    fn clusters_like(&self, own: &Bounds) -> Vec<Bounds> {
+        let walked = self.scopes.iter().map(|scope| &scope.bounds);
+        let mut clusters: Vec<Bounds> = walked
+            .chain([own])
+            .filter(|bounds| bounds.brokers >= own.brokers)
+            .map(|&Bounds { brokers, min_isr, .. }| Bounds { brokers, min_isr, ..own.clone() })
+            .collect();
+        clusters.sort_by_key(|bounds| {
+            (bounds.brokers, bounds.min_isr.abs_diff(own.min_isr), bounds.min_isr)
+        });
+        clusters.dedup();
+        clusters
+    }
+
+    /// Follows a lead to its case, with the room that it needs, and lets the cluster come to rest.
+    fn follow(
+        &self,
+        case: usize,
+        lead: &Lead,
+        room_for: &dyn Fn(&Lead) -> Scope,
+    ) -> Option<(Scope, Vec<Action>)> {
+        // A needless failure could leave the cluster unfit for the scenario.
+        let path = shortest_way(&self.aiming_at(case, &room_for(lead)), &lead.path)?;
+        let lead = Lead { path, ..lead.clone() };
+
+        let scope = room_for(&lead);
+        let system = self.aiming_at(case, &scope);
+        let mut cursor = Cursor::new(&system);
+        let mut way = follow_to_target(&mut cursor, &lead.path)?;
+        way.extend(come_to_rest(&mut cursor, &mut Random::new(self.seed, 0)));
+        Some((scope, way))
     }
 
     fn search_after(

@@ -133,8 +133,8 @@ fn a_stall_is_found_only_on_request_and_a_search_confirms_it() {
     for (fault, progress) in STALLING {
         let stall = Goal::Lose(progress);
         let protocol = Protocol::klog_with(&[fault]);
-        let small = Scope::usual(2, 1, 2);
-        let for_safety = Walks { scopes: small, ..walks(protocol.clone(), 600) };
+        let scopes = Scope::usual(2, 1, 2);
+        let for_safety = Walks { scopes, ..walks(protocol.clone(), 600) };
         assert_eq!(on_threads(&for_safety, 1).finding, None);
 
         let found = on_threads(&Walks { only: Some(stall), ..for_safety }, 1);

@@ -26,7 +26,7 @@ use klog_search::report::{self, Job, Outcome, Report, Row};
 use klog_search::scenario::{self, Scenario};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
-use klog_search::walks::aim::{Aim, Case};
+use klog_search::walks::aim::Aim;
 use klog_search::walks::{Sizes, Walks, can_reach, meets_the_change};
 use klog_search::{Checks, Files, Goal, Limits, Observer};
 use klog_trace::Acks;
@@ -257,12 +257,13 @@ impl Sweep {
             return None;
         }
 
-        let mut scopes = Sizes::BESIDE_SEARCHES.draw(0, resize, &[wrong_disks]);
+        let drawn = Sizes::BESIDE_SEARCHES.draw(0, resize, &[wrong_disks]);
         // A third of the clusters have the failures that expose the known faults of these rules.
+        // They replace no drawn one, because the sizes take turns, and some would never come up.
         let mut exposing = self.exposing_scopes(resize, wrong_disks);
-        for (scope, known) in scopes.iter_mut().skip(2).step_by(3).zip(exposing.iter().cycle()) {
-            scope.clone_from(known);
-        }
+        let mut known = exposing.iter().cycle();
+        let pairs = drawn.chunks(2).flat_map(|pair| pair.iter().chain(known.next()));
+        let mut scopes: Vec<Scope> = pairs.cloned().collect();
         scopes.retain(|scope| subject::missing_flag(self.only, &self.protocol, scope).is_none());
         // Without the ELR, a power loss breaks the guarantee under any rules.
         let all_scopes = scopes.iter_mut().chain(&mut exposing);
@@ -274,8 +275,12 @@ impl Sweep {
         let unchanged = unchanged(&self.protocol);
         let aim = difference::aim(&self.protocol, &unchanged, Some(ceiling(resize)));
         let aim = Aim { exposing, ..aim };
-        // No search from the initial state reaches a large case, so it gets more walks.
-        let count = if aim.cases.iter().any(Case::is_large) { 8 * count } else { count };
+        // The searches from the initial state seldom reach a 3, and never a large case.
+        let count = match aim.cases.iter().max_by_key(|case| case.size) {
+            Some(case) if case.is_large() => 8 * count,
+            Some(case) if case.size > 2 => 4 * count,
+            _ => count,
+        };
         let walks = Walks {
             protocol: self.protocol.clone(),
             scopes,
@@ -645,6 +650,19 @@ pub fn size(scenario: &str, protocol: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_scenarios_of_known_faults_take_no_size_from_the_walks() {
+        let sizes = |protocol| {
+            let sweep = Sweep { protocol, only: None, checks: Checks::Safety, symmetry: true };
+            let walks = sweep.walks_stage(&|bounds| bounds, None, 1).unwrap().walks.unwrap();
+            let size = |scope: &Scope| (scope.bounds.brokers, scope.bounds.min_isr);
+            walks.scopes[..30].iter().map(size).collect::<BTreeSet<_>>()
+        };
+        let all = sizes(Protocol::plain());
+        assert!(all.contains(&(3, 3)) && all.contains(&(5, 4)), "{all:?}");
+        assert_eq!(sizes(Protocol::klog_with(&[Fault::RefusalWithoutEpoch])), all);
+    }
 
     #[test]
     fn a_sweep_that_runs_out_of_time_does_not_blame_its_own_cap() {

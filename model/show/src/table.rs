@@ -218,12 +218,16 @@ fn aligned(rows: &[Vec<Vec<String>>]) -> Vec<String> {
     let width = |group: usize, cell: usize| {
         rows.iter().map(|row| row[group][cell].len()).max().unwrap_or(0)
     };
-    let padded = |(group, cells): (usize, &Vec<String>)| {
-        let each = cells.iter().enumerate();
-        let each = each.map(|(cell, text)| format!("{text:0$}", width(group, cell)));
+    let widths_in = |(group, cells): (usize, &Vec<String>)| -> Vec<usize> {
+        (0..cells.len()).map(|cell| width(group, cell)).collect()
+    };
+    let widths: Vec<Vec<usize>> = rows[0].iter().enumerate().map(widths_in).collect();
+
+    let padded = |(cells, widths): (&Vec<String>, &Vec<usize>)| {
+        let each = cells.iter().zip(widths).map(|(text, width)| format!("{text:width$}"));
         each.collect::<Vec<_>>().join(" ")
     };
-    let line = |row: &Vec<Vec<String>>| row.iter().enumerate().map(padded).collect::<Vec<_>>();
+    let line = |row: &Vec<Vec<String>>| row.iter().zip(&widths).map(padded).collect::<Vec<_>>();
     rows.iter().map(|row| line(row).join("  ").trim_end().to_owned()).collect()
 }
 

@@ -33,7 +33,7 @@ pub fn write(trace: &Trace) -> String {
     let mut controller_state = controller(&trace.start.controller);
     let mut committed = BTreeMap::new();
 
-    let mut states = vec![json!({
+    let start = json!({
         "#meta": { "index": 0 },
         "action": variant("Start", json!({})),
         "answers": [],
@@ -42,7 +42,8 @@ pub fn write(trace: &Trace) -> String {
         "controller": controller_state,
         "in_flight": list(in_flight.messages.iter().map(pending_message)),
         "step": int(0),
-    })];
+    });
+    let mut states = vec![start.to_string()];
 
     for NarratedStep { step, sentence, .. } in &Narration::of(trace).steps {
         in_flight.advance(step);
@@ -52,7 +53,7 @@ pub fn write(trace: &Trace) -> String {
         }
         committed.extend(step.committed.iter().map(|(offset, value)| (*offset, int(*value))));
 
-        states.push(json!({
+        let state = json!({
             "#meta": { "index": step.step, "description": sentence.to_string() },
             "action": action(step.action),
             "answers": list(step.answers.iter().copied().map(response)),
@@ -61,10 +62,10 @@ pub fn write(trace: &Trace) -> String {
             "controller": controller_state,
             "in_flight": list(in_flight.messages.iter().map(pending_message)),
             "step": int(step.step as i128),
-        }));
+        });
+        states.push(state.to_string());
     }
 
-    let states: Vec<String> = states.iter().map(Value::to_string).collect();
     let meta = json!({ "format": "ITF", "description": title(trace) });
     let vars = json!(VARS);
     format!("{{\"#meta\":{meta},\n\"vars\":{vars},\n\"states\":[\n{}\n]}}\n", states.join(",\n"))
@@ -426,7 +427,7 @@ fn list(items: impl IntoIterator<Item = Value>) -> Value {
 }
 
 fn set(items: impl IntoIterator<Item = Value>) -> Value {
-    json!({ "#set": list(items) })
+    marked("#set", list(items))
 }
 
 /// Encodes a tuple of integers.
@@ -436,7 +437,12 @@ fn pair((one, other): (u8, u8)) -> Value {
 
 /// Encodes a TLA+ function whose domain is a set of integers.
 fn map(entries: impl IntoIterator<Item = (u8, Value)>) -> Value {
-    json!({ "#map": list(entries.into_iter().map(|(key, value)| json!([int(key), value]))) })
+    marked("#map", list(entries.into_iter().map(|(key, value)| list([int(key), value]))))
+}
+
+/// An object with one field. `json!` would copy the value.
+fn marked(mark: &str, value: Value) -> Value {
+    [(mark, value)].into_iter().collect()
 }
 
 /// Encodes an enum variant: `tag` is its name, and `value` holds its fields.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use klog_check::explorer::verdict::{Verdict, judge};
+use klog_check::rule::forms::Form;
 use klog_check::sweep::{DEFAULT_SCENARIO, Stage, Sweep, hits};
 use klog_check::{names, subject};
 use klog_search::report::{self, Report, WalkFigures};
@@ -88,6 +89,16 @@ fn a_rare_order_of_steps_above_a_threshold_is_found_by_a_search_from_there() {
 fn a_rule_that_is_unsafe_only_with_a_high_min_isr_violates_an_invariant() {
     let run = walked("rejection_bumps_epoch: min_isr <= 2 and error = ineligible_replica", 2);
     assert!(run.violated().next().is_some(), "{run:?}");
+}
+
+/// The search from beyond this threshold has too many brokers to get far.
+#[test]
+#[ignore = "slow"]
+fn walks_go_on_in_the_scenario_of_a_search_that_reaches_its_limit() {
+    let correct = Form::of("validate_proposal").unwrap().correct;
+    let wrong = correct.replace("if not epochs_are_known then 41 else ", "");
+    let run = walked(&format!("validate_proposal: if elr > 2 then ({wrong}) else ({correct})"), 2);
+    assert!(run.violated().next().is_some() && figures(&run).searched > 0, "{run:?}");
 }
 
 #[test]

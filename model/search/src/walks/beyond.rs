@@ -3,6 +3,7 @@
 //! Walks reach most cases easily, but can miss a loss there that needs a rare order of steps. The
 //! scenario that exposes a known fault has such an order, and is small. So the cluster follows a
 //! lead to the case and comes to rest, and that scenario is then searched from there.
+//! If it has too many states there, it gets walks of its own.
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use levelwise::walks::{Random, without_one, without_runs};
 use super::aim::Gauge;
 use super::batch::{Batch, Find, LONGEST};
 use super::leads::Lead;
+use super::schedule::{Plan, limit_reached};
 use super::shorten::replayed;
 use super::stalls::come_to_rest;
 use super::{Walked, Walks};
@@ -28,6 +30,10 @@ const STATES_IN_ALL: u64 = 4_000_000;
 
 /// How many walks look for a case within a scenario.
 const WALKS_TO_MEET: u64 = 1_000;
+
+/// The walks that follow a search which has reached its limit.
+const BATCHES: usize = 8;
+const WALKS_OF_A_BATCH: u64 = 8_000;
 
 /// How many leads are tried in each cluster.
 const LEADS_TRIED: usize = 20;
@@ -46,8 +52,18 @@ impl Walks {
                 let Some((scope, way)) = self.way_to(case, scenario, ceiling, &walked.leads) else {
                     continue;
                 };
+                let earlier = walked.searched;
                 if let Some(find) = self.search_after(&scope, &way, settled, limits, walked) {
                     return Some((scope, find));
+                }
+
+                // A search does not get far in a large cluster, so walks go on there.
+                if walked.searched - earlier >= MAX_STATES {
+                    let plans = plans_along(&way, case, &scope, walked.scopes.len());
+                    if let Some(found) = self.find_in(&plans, settled, limits, walked) {
+                        return Some(found);
+                    }
+                    walked.bound = limit_reached(limits);
                 }
                 if walked.bound.is_some() || walked.searched >= STATES_IN_ALL {
                     return None;
@@ -173,6 +189,17 @@ impl Walks {
             Some(Find::Hit { goals: 1 << number(&system, goal), path })
         })
     }
+}
+
+fn plans_along(way: &[Action], case: usize, scope: &Scope, first_batch: usize) -> Vec<Plan> {
+    let plan = |batch| Plan {
+        batch,
+        scope: scope.clone(),
+        target: Some(case),
+        script: way.to_vec(),
+        walks: WALKS_OF_A_BATCH,
+    };
+    (first_batch..first_batch + BATCHES).map(plan).collect()
 }
 
 /// Leaves out every step of a script that is not needed to get on the target.

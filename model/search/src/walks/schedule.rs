@@ -27,13 +27,13 @@ const ROUND: usize = 8;
 const ROUND_WITHOUT_A_CHANGE: usize = 256;
 
 /// What a batch is to do.
-struct Plan {
-    batch: usize,
-    scope: Scope,
-    target: Option<usize>,
+pub struct Plan {
+    pub batch: usize,
+    pub scope: Scope,
+    pub target: Option<usize>,
     /// The steps of its first walk, if it follows a lead.
-    script: Vec<Action>,
-    walks: u64,
+    pub script: Vec<Action>,
+    pub walks: u64,
 }
 
 /// What a batch has done.
@@ -53,20 +53,29 @@ impl Walks {
     ) -> Option<(Scope, Find)> {
         while walked.reach.walks < self.count && limit_reached(limits).is_none() {
             let plans = self.next_round(walked);
-            let results = self.run_round(&plans, settled, limits, walked.reach.walks);
-
-            // Count the batches in their order, and none after the first find.
-            for (index, Done { reach, lead, find }) in results {
-                let scope = &plans[index].scope;
-                walked.reach.add(&reach);
-                walked.scopes.push(scope.clone());
-                walked.leads.extend(lead);
-                if let Some(find) = find {
-                    return Some((scope.clone(), find));
-                }
+            if let Some(found) = self.find_in(&plans, settled, limits, walked) {
+                return Some(found);
             }
         }
         None
+    }
+
+    /// Runs one round. It counts the batches in their order, and none after the first find.
+    pub(super) fn find_in(
+        &self,
+        plans: &[Plan],
+        settled: &[Goal],
+        limits: &Limits,
+        walked: &mut Walked,
+    ) -> Option<(Scope, Find)> {
+        let results = self.run_round(plans, settled, limits, walked.reach.walks);
+        results.into_iter().find_map(|(index, Done { reach, lead, find })| {
+            let scope = &plans[index].scope;
+            walked.reach.add(&reach);
+            walked.scopes.push(scope.clone());
+            walked.leads.extend(lead);
+            Some((scope.clone(), find?))
+        })
     }
 
     fn next_round(&self, walked: &Walked) -> Vec<Plan> {

@@ -312,6 +312,18 @@ pub const FIGURES: &[Figure] = &[
         ..COUNT
     },
     Figure {
+        name: "thresholds",
+        commands: &["cargo xtask thresholds --only-walks"],
+        kind: Kind::Long,
+        reader: Reader::Words(
+            "Of # changes, # are caught, # are vacuous, # are undecided and # pass. A search of # \
+             s more finds a violation in #",
+        ),
+        sentence: "Of {/0} changes, {/1} are caught, {/2} are vacuous, {/3} are undecided and {/4} \
+                   pass. **A search of {/5} s more refutes {/6} of the passes.**",
+        ..COUNT
+    },
+    Figure {
         name: "billion steps",
         commands: &["check run --engine walks --walks 46000000"],
         kind: Kind::Long,

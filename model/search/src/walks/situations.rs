@@ -165,9 +165,11 @@ impl Traits {
     }
 }
 
-/// Whether only one check may stand between this state and a loss.
+/// Whether only one check may stand between this state and a loss. Leaders are misled so often that
+/// those states would crowd out the ones in which a history is at stake.
 pub fn is_record_at_stake(state: &State<'_>) -> bool {
-    is_leader_misled(state) || is_history_at_stake(state)
+    let has_history = state.controller().image.history.is_some();
+    if has_history { is_history_at_stake(state) } else { is_leader_misled(state) }
 }
 
 /// Whether a leader believes that a follower has more records than it has, or a fetch says so.

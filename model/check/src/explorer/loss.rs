@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use klog_search::report::{Job, Report, run};
 use klog_search::scenario::by_name;
 use klog_search::system::System;
-use klog_search::{Files, Limits, ModelPanic};
+use klog_search::{Files, Goal, Limits, ModelPanic};
 use klog_trace::Action;
 use klog_trace::property::Property::CommittedSurvives;
 
@@ -20,19 +20,11 @@ const MAX_STATES: u64 = 3_000_000;
 /// Returns a shortest counterexample. Prefers a loss that violates the durability guarantee, then
 /// any other loss, then any violation. Fails if a custom rule aborts the search first.
 pub fn shortest_counterexample(system: &System) -> Result<SearchResult, String> {
-    let search = |only, states| {
-        let job = Job::new(String::new(), system.protocol.clone(), system.scope())
-            .only(only)
-            .symmetry(system.protocol.asymmetric_rule().is_none());
-        run(&job, &limits(states), &Files::default()).expect("only files can fail")
-    };
-    // Search only for a lost record first. That is usually quick, because most losses need few
-    // steps and a search for one property stops at its first violation.
-    let mut report = search(Some(CommittedSurvives.id()), MAX_STATES / 8);
-    if path(&report).is_none() {
-        report = search(None, MAX_STATES);
-    }
-    result_of(&report)
+    let job = Job::new(String::new(), system.protocol.clone(), system.scope())
+        .symmetry(system.protocol.asymmetric_rule().is_none());
+    // Nothing is preferred to such a loss, so it ends the search at once.
+    let job = Job { limits_after: vec![(Goal::Violate(CommittedSurvives), 0)], ..job };
+    result_of(&run(&job, &limits(), &Files::default()).expect("only files can fail"))
 }
 
 /// Answers the main [`question`] without and with epochs, and caches the results. The second search
@@ -43,7 +35,7 @@ pub fn without_and_with_epochs() -> Result<&'static [SearchResult; 2], String> {
     let search = |protocol, only| {
         let bounds = by_name(question::SCENARIO).expect("a scenario").bounds;
         let job = Job::new(question::SCENARIO, protocol, bounds).only(only).symmetry(true);
-        result_of(&run(&job, &limits(MAX_STATES), &Files::default()).expect("only files can fail"))
+        result_of(&run(&job, &limits(), &Files::default()).expect("only files can fail"))
     };
     let both = || {
         let without = search(question::without_epochs(), Some(question::PROPERTY.id()))?;
@@ -63,9 +55,9 @@ fn result_of(report: &Report) -> Result<SearchResult, String> {
     }
 }
 
-fn limits(states: u64) -> Limits {
+fn limits() -> Limits {
     Limits {
-        states: Some(states),
+        states: Some(MAX_STATES),
         interrupted: cancellation(),
         threads: threads(None),
         ..Limits::default()

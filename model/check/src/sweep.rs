@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 
 use crate::suite::{self, SuiteRun};
 use klog_model::fault::Fault;
+use klog_model::order::MAX_BROKERS;
 use klog_model::rules::{RuleInfo, Rules};
 use klog_model::{KLOG, PLAIN, Protocol};
 use klog_search::failure::Failure;
@@ -26,7 +27,7 @@ use klog_search::report::{self, Job, Outcome, Report, Row};
 use klog_search::scenario::{self, Scenario};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
-use klog_search::walks::aim::Aim;
+use klog_search::walks::aim::{Aim, Exposing};
 use klog_search::walks::{Sizes, Walks, can_reach, meets_the_change};
 use klog_search::{Checks, Files, Goal, Limits, Observer};
 use klog_trace::Acks;
@@ -147,9 +148,10 @@ fn resized(bounds: &Bounds, resize: &Resize<'_>) -> Bounds {
     resize(Bounds { records, ..bounds.clone() })
 }
 
-/// Returns the largest records and budgets that the user's sizes allow.
+/// Returns the largest sizes and budgets that the user's sizes allow.
 pub fn ceiling(resize: &Resize<'_>) -> Bounds {
-    resize(Bounds { records: MAX_BOUND, ..Bounds::NOTHING }.with_budgets(|_| MAX_BOUND))
+    let cluster = Bounds { brokers: MAX_BROKERS, min_isr: MAX_BROKERS, ..Bounds::NOTHING };
+    resize(Bounds { records: MAX_BOUND, ..cluster }.with_budgets(|_| MAX_BOUND))
 }
 
 /// Returns the searches for any one failure, and for any two in a cluster that is small enough.
@@ -215,12 +217,15 @@ impl Sweep {
         stages
     }
 
-    /// Returns the stages that find most losses within a second: the scenarios that catch the known
-    /// faults of the changed rules, and the walks.
+    /// Returns the stages that find most losses within a second: the default scenario, those that
+    /// catch the known faults of the changed rules, and the walks.
     pub fn likely_stages(&self) -> Vec<Stage> {
         let catching = self.catching();
         let mut scenarios = self.scenarios();
-        scenarios.retain(|scenario| catching.iter().any(|run| run.scenario == scenario.name));
+        scenarios.retain(|scenario| {
+            scenario.name == DEFAULT_SCENARIO
+                || catching.iter().any(|run| run.scenario == scenario.name)
+        });
 
         let mut walks = self.walks_stage(&|bounds| bounds, None, FEW_WALKS);
         // The searches that follow the walks take seconds.
@@ -260,13 +265,13 @@ impl Sweep {
         let drawn = Sizes::BESIDE_SEARCHES.draw(0, resize, &[wrong_disks]);
         // A third of the clusters have the failures that expose the known faults of these rules.
         // They replace no drawn one, because the sizes take turns, and some would never come up.
-        let mut exposing = self.exposing_scopes(resize, wrong_disks);
-        let mut known = exposing.iter().cycle();
+        let mut exposing = self.exposing(resize, wrong_disks);
+        let mut known = exposing.iter().map(|known| &known.scope).cycle();
         let pairs = drawn.chunks(2).flat_map(|pair| pair.iter().chain(known.next()));
         let mut scopes: Vec<Scope> = pairs.cloned().collect();
         scopes.retain(|scope| subject::missing_flag(self.only, &self.protocol, scope).is_none());
         // Without the ELR, a power loss breaks the guarantee under any rules.
-        let all_scopes = scopes.iter_mut().chain(&mut exposing);
+        let all_scopes = scopes.iter_mut().chain(exposing.iter_mut().map(|known| &mut known.scope));
         for scope in all_scopes.filter(|scope| scope.bounds.elr == Elr::Off) {
             scope.bounds.power_losses = 0;
         }
@@ -296,7 +301,7 @@ impl Sweep {
     }
 
     /// Returns the scenarios that catch known faults in the changed rules, for walks to grow.
-    fn exposing_scopes(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> Vec<Scope> {
+    fn exposing(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> Vec<Exposing> {
         let names: BTreeSet<&str> = self.catching().iter().map(|run| run.scenario).collect();
         let scenarios = names.into_iter().filter_map(scenario::by_name);
         let resize_scope = |scope: Scope| {
@@ -305,8 +310,11 @@ impl Sweep {
             let wrong_disks = wrong_disks.or(scope.wrong_disks);
             Scope { bounds, failures: Some(failures), wrong_disks, ..scope }
         };
-        let scopes = scenarios.map(|scenario| resize_scope(scenario.scope()));
-        scopes.filter(|scope| scope.bounds.spares < scope.bounds.brokers).collect()
+        let all = scenarios.map(|scenario| Exposing {
+            scope: resize_scope(scenario.scope()),
+            brokers: scenario.bounds.brokers,
+        });
+        all.filter(|known| known.scope.bounds.spares < known.scope.bounds.brokers).collect()
     }
 
     /// Returns the scenarios that [`Self::stages`] has only without the user's sizes and settings.

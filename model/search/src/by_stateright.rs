@@ -218,7 +218,7 @@ impl Search {
 impl Limits {
     /// Returns a limit that has been reached, if there is one.
     #[expect(clippy::disallowed_methods, reason = "a search ends at its deadline")]
-    fn reached(&self, generated: u64) -> Option<Bound> {
+    fn reached_after(&self, generated: u64) -> Option<Bound> {
         // Reading the clock costs more than generating a state.
         let read_clock = generated.is_multiple_of(1024);
         if self.interrupted.load(Relaxed) {
@@ -316,7 +316,7 @@ impl Model for Search {
         let limit = if self.has_enough_after_a_hit(generated) {
             Some(Bound::Goal)
         } else {
-            self.limits.reached(generated)
+            self.limits.reached_after(generated)
         };
         if let Some(limit) = limit {
             self.counters.stopped_by.get_or_init(|| limit);

@@ -34,7 +34,7 @@ pub mod walks;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Instant;
 
 use klog_trace::Action;
@@ -177,6 +177,16 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// Says whether the user has interrupted, or the time is up.
+    #[expect(clippy::disallowed_methods, reason = "a search ends at its deadline")]
+    pub fn reached(&self) -> Option<Bound> {
+        if self.interrupted.load(Relaxed) {
+            return Some(Bound::Interruption);
+        }
+        let is_late = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        is_late.then_some(Bound::Time)
+    }
+
     /// Converts these limits into options for levelwise.
     pub fn options(&self, goals: u64, until: Until) -> Options {
         Options {

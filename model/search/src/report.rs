@@ -23,6 +23,7 @@ pub use crate::job::{Expectation, Job, Method, Subject};
 use crate::memory::peak_rss_bytes;
 use crate::system::Partition;
 use crate::system::scope::Scope;
+use crate::walks::Searches;
 use crate::{Files, Goal, Limits, ModelPanic, SearchResult, Statistics, job};
 
 /// The result for one property or witness.
@@ -354,8 +355,8 @@ pub struct WalkFigures {
     /// The number of steps in which the change acted. Null if the changed rules equal the unchanged
     /// ones.
     pub acted: Option<u64>,
-    /// The number of states that were searched from where the walks saw the change act.
-    pub searched: u64,
+    /// The searches from where the walks saw the change act.
+    pub searches: Searches,
     /// The facts for which a changed rule would act, and which no walk has reached.
     pub unmet: Vec<Unmet>,
     /// The most brokers of a cluster.

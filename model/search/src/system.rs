@@ -199,13 +199,19 @@ impl System {
         Self::of(self.protocol, partition, self.space.seed())
     }
 
-    /// Returns a system whose initial state is the end of this path. It notes no deviations,
-    /// because a memoized step has none.
+    /// Returns a system whose initial state is the end of this path.
     pub(crate) fn starting_after(&self, path: &[Action]) -> Self {
         let end = path.iter().fold(self.initial(), |state, action| self.successor(&state, *action));
         let mut partition = self.space.system().clone();
         partition.later_start = Some(end.components());
-        partition.reference = None;
+
+        // A memoized step notes no deviations. A search needs them only to blame the change for
+        // truncating a last copy, and without a power loss `committed-survives` sees that too.
+        if partition.names_stale_truncation && self.bounds.power_losses > 0 {
+            partition.memoizes_steps = false;
+        } else {
+            partition.reference = None;
+        }
         Self::of(self.protocol.clone(), partition, self.space.seed())
     }
 

@@ -18,12 +18,13 @@
 //! | `chooser.rs` | chooses its steps |
 //! | `situations.rs`, `landmarks.rs` | remember the rare states that it passes |
 //! | `stalls.rs` | decides whether it has ended in a stall |
-//! | `beyond.rs` | searches from where the walks have met a case |
+//! | `beyond.rs`, `bystanders.rs` | search from where the walks have met a case |
 //! | `shorten.rs` | shortens a finding |
 
 pub mod aim;
 mod batch;
 mod beyond;
+mod bystanders;
 mod chooser;
 mod clusters;
 mod landmarks;
@@ -43,10 +44,12 @@ use klog_model::Protocol;
 use klog_trace::Action;
 use klog_trace::ActionKind;
 use klog_trace::bounds::Bounds;
-use klog_trace::progress::Requirement;
+use klog_trace::progress::{Progress, Requirement};
 use klog_trace::property::{Kind, Property};
 use levelwise::Bound;
 use levelwise::walks::Random;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::system::System;
 use crate::system::cursor::Cursor;
@@ -57,7 +60,6 @@ use batch::{Batch, Find, LONGEST};
 use chooser::{chooser, step};
 use clusters::intricacy;
 use leads::Lead;
-use schedule::limit_reached;
 use shorten::{replayed, shorten};
 
 pub use clusters::{SOME_WRONG_DISKS, Sizes};
@@ -68,6 +70,7 @@ pub const USUAL_COUNT: u64 = 100_000;
 
 const LOSS: Goal = Goal::Violate(Property::CommittedSurvives);
 const STALE_TRUNCATION: Goal = Goal::Violate(Property::NoStaleTruncation);
+const LIVELOCK: Goal = Goal::Lose(Progress::NoFairLivelock);
 
 /// How many walks check whether the unchanged rules have a finding too.
 const NEAR_UNCHANGED: u64 = 500;
@@ -171,12 +174,29 @@ pub struct Finding {
     pub scope: Scope,
     /// A short path to each goal.
     pub paths: Vec<(Goal, Vec<Action>)>,
+    /// If the first path ends in a cycle, the number of steps before that.
+    pub round_from: Option<usize>,
 }
 
 impl Finding {
     fn is_stall(&self) -> bool {
         matches!(self.paths[..], [(Goal::Lose(_), _)])
     }
+}
+
+/// The searches from where the walks saw the change act.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct Searches {
+    /// The number of states in all of them.
+    pub states: u64,
+    /// How many were exhausted.
+    pub exhausted: u64,
+    /// How many reached their limit.
+    pub cut_off: u64,
+    /// How many did not begin, because no way led to their start, or the others had used up the
+    /// states.
+    pub skipped: u64,
 }
 
 /// The result of [`Walks::take`].
@@ -187,8 +207,8 @@ pub struct Walked {
     /// The cluster of each batch that was begun.
     pub scopes: Vec<Scope>,
     leads: Vec<Lead>,
-    /// The number of states that were searched from where the change acts.
-    pub searched: u64,
+    /// What was searched after the walks.
+    pub searches: Searches,
     /// The violation or the only goal, or else a stall, or else a loss outside the guarantee.
     pub finding: Option<Finding>,
     /// The properties that were no longer checked once the unchanged rules had violated them.
@@ -209,6 +229,14 @@ impl Walks {
         while let Some((scope, find)) = self.next_find(&settled, limits, &mut walked) {
             let (goals, path) = match find {
                 Find::Hit { goals, path } => (goals, path),
+                // Walks can neither shorten nor confirm this.
+                Find::Livelock { path, round_from } => {
+                    settled.push(LIVELOCK);
+                    walked.finding.take_if(|earlier| !earlier.is_stall());
+                    let paths = vec![(LIVELOCK, path)];
+                    walked.finding.get_or_insert(Finding { scope, paths, round_from });
+                    continue;
+                }
                 Find::Panic(panic) => {
                     return Walked { panic: Some(panic), bound: Some(Bound::Panic), ..walked };
                 }
@@ -250,7 +278,7 @@ impl Walks {
         }
         // If walks remain, a limit has ended them.
         if walked.reach.walks < self.count {
-            walked.bound = limit_reached(limits);
+            walked.bound = limits.reached();
             return None;
         }
         self.search_beyond(settled, limits, walked)
@@ -322,7 +350,7 @@ impl Walks {
             Some((other, shortened(&system, goal, path)))
         });
         let (scope, path) = moved.unwrap_or((scope, path));
-        Finding { scope: scope.clone(), paths: vec![(goal, path)] }
+        Finding { scope: scope.clone(), paths: vec![(goal, path)], round_from: None }
     }
 
     /// Whether the unchanged rules hit the goal with these failures, on this path or near it.

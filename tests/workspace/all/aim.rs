@@ -82,8 +82,8 @@ fn a_rare_order_of_steps_above_a_threshold_is_found_by_a_search_from_there() {
     ] {
         let [one, five] = [1, 5].map(|threads| walked(rule, threads));
         assert!(hits(&one, "candidates-complete") || hits(&one, "committed-survives"), "{rule}");
-        assert_eq!(figures(&one).searched, figures(&five).searched, "{rule}");
-        searched += figures(&one).searched;
+        assert_eq!(figures(&one).searches.states, figures(&five).searches.states, "{rule}");
+        searched += figures(&one).searches.states;
     }
     assert!(searched > 0);
 }
@@ -95,6 +95,33 @@ fn a_rule_that_is_unsafe_only_with_a_high_min_isr_violates_an_invariant() {
     assert!(run.violated().next().is_some(), "{run:?}");
 }
 
+/// The first rule is harmless with three brokers, where it first acts. The last one needs five
+/// brokers and a min ISR of 5.
+#[test]
+#[ignore = "slow"]
+fn a_rare_order_of_steps_is_found_among_bystanders_if_the_rule_counts_brokers() {
+    for (rule, brokers) in [
+        ("retried_members: if isr > 2 then now else made", 4),
+        ("retried_members: if replicas > 2 then now else made", 3),
+        ("checks_broker_epoch: isr <= 3 or state != fenced", 5),
+    ] {
+        let run = walked(rule, 2);
+        assert!(hits(&run, "committed-survives"), "{rule}");
+        assert_eq!(run.bounds.brokers, brokers, "{rule}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_pass_counts_the_searches_that_were_exhausted_and_cut_off() {
+    let rule = "--rule=retried_members: if isr > 2 then now else made";
+    let ran = run("check", &["run", rule, "--max-states=1000", "--format=json"]);
+    let answer: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
+    let mut runs = answer["runs"].as_array().unwrap().iter();
+    let searches = &runs.find(|run| run["walks"].is_object()).unwrap()["walks"]["searches"];
+    assert!(searches["exhausted"] == 0 && searches["cut_off"].as_u64() > Some(1), "{searches}");
+}
+
 /// The search from beyond this threshold has too many brokers to get far.
 #[test]
 #[ignore = "slow"]
@@ -102,7 +129,7 @@ fn walks_go_on_in_the_scenario_of_a_search_that_reaches_its_limit() {
     let correct = Form::of("validate_proposal").unwrap().correct;
     let wrong = correct.replace("if not epochs_are_known then 41 else ", "");
     let run = walked(&format!("validate_proposal: if elr > 2 then ({wrong}) else ({correct})"), 2);
-    assert!(run.violated().next().is_some() && figures(&run).searched > 0, "{run:?}");
+    assert!(run.violated().next().is_some() && figures(&run).searches.states > 0, "{run:?}");
 }
 
 #[test]

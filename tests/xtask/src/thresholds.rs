@@ -3,14 +3,16 @@
 //! Each change is `if FACT > N then WRONG else CORRECT`. `WRONG` is the line of a known fault, or
 //! the rule's example, so some changes are harmless. One that passes is then searched for longer,
 //! with other seeds and large bounds. If that finds a violation, the pass was false.
+//!
+//! Walks can miss a violation, so a pass is also *doubtful* if `WRONG` fails without the threshold.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use klog_check::cli::exit;
-use klog_check::rule::facts::Gives;
+use klog_check::rule::facts::{Gives, OF_BROKERS};
 use klog_check::rule::forms::Form;
-use klog_check::sweep::{self, Sweep};
+use klog_check::sweep::{self, Stage, Sweep};
 use klog_check::{given, names, refusal, subject};
 use klog_model::Protocol;
 use klog_model::fault::Fault;
@@ -23,10 +25,6 @@ use rayon::prelude::*;
 
 /// The number of changes.
 const CHANGES: usize = 200;
-
-/// The facts that count brokers. A cluster has at most five.
-const OF_BROKERS: &[&str] =
-    &["isr", "elr", "maximal", "min_isr", "replicas", "target", "voters", "votes"];
 
 /// The facts that are numbers, but no sizes.
 const NO_SIZES: &[&str] = &["acks", "error", "id", "last", "now", "replica", "was"];
@@ -47,6 +45,12 @@ pub struct Args {
     only_walks: bool,
 }
 
+struct Change {
+    line: String,
+    /// The line of the same rule that has no threshold.
+    wrong: String,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Caught,
@@ -54,15 +58,16 @@ enum Outcome {
     /// A search was bounded, or the rule made the model panic.
     Undecided,
     Passed,
+    Doubtful,
     /// It passed, and the longer search found a violation.
     FalsePass,
 }
 
 pub fn run(args: &Args) -> u8 {
-    let outcome_of = |(line, protocol): (String, Protocol)| {
-        let judged = catch_unwind(AssertUnwindSafe(|| judge(&protocol, args)));
+    let outcome_of = |change: Change| {
+        let judged = catch_unwind(AssertUnwindSafe(|| judge(&change, args)));
         let (outcome, reason) = judged.unwrap_or((Outcome::Undecided, "a panic".into()));
-        println!("{outcome:?} ({reason}): {line}");
+        println!("{outcome:?} ({reason}): {}", change.line);
         outcome
     };
     // Each change has one thread.
@@ -74,28 +79,29 @@ pub fn run(args: &Args) -> u8 {
     let false_passes = count(Outcome::FalsePass);
     println!(
         "\nOf {} changes, {} are caught, {} are vacuous, {} are undecided and {} pass. A search of \
-         {} s more finds a violation in {false_passes} of those that pass.",
+         {} s more finds a violation in {false_passes} of those that pass, and {} of them fail \
+         without the threshold.",
         outcomes.len(),
         count(Outcome::Caught),
         count(Outcome::Vacuous),
         count(Outcome::Undecided),
-        count(Outcome::Passed) + false_passes,
+        count(Outcome::Passed) + count(Outcome::Doubtful) + false_passes,
         args.seconds,
+        count(Outcome::Doubtful),
     );
     if false_passes == 0 { exit::OK } else { exit::UNEXPECTED }
 }
 
-/// Draws the changes, each with its protocol. Every rule that reads a size takes its turn.
-fn changes() -> Vec<(String, Protocol)> {
+/// Draws the changes. Every rule that reads a size takes its turn.
+fn changes() -> Vec<Change> {
     let mut random = Random::new(0, 0);
-    let mut changes: Vec<(String, Protocol)> = Vec::new();
+    let mut changes: Vec<Change> = Vec::new();
     for form in Form::all().collect::<Vec<_>>().into_iter().cycle() {
-        let Some(line) = draw(form, &mut random) else { continue };
+        let Some(change) = draw(form, &mut random) else { continue };
         // The search refuses some lines, such as a fence that accepts a request only later.
-        if let Ok(protocol) = names::protocol(&format!("klog+({line})"))
-            && changes.iter().all(|(known, _)| *known != line)
+        if protocol(&change.line).is_some() && changes.iter().all(|known| known.line != change.line)
         {
-            changes.push((line, protocol));
+            changes.push(change);
         }
         if changes.len() == CHANGES {
             break;
@@ -105,7 +111,7 @@ fn changes() -> Vec<(String, Protocol)> {
 }
 
 /// Returns `None` if the rule reads no size.
-fn draw(form: &Form, random: &mut Random) -> Option<String> {
+fn draw(form: &Form, random: &mut Random) -> Option<Change> {
     let facts = form.facts().chain(form.further_facts());
     let numbers = facts.filter(|(_, gives, _)| matches!(gives, Gives::Number | Gives::Optional));
     let sizes: Vec<&str> =
@@ -118,23 +124,39 @@ fn draw(form: &Form, random: &mut Random) -> Option<String> {
     let wrong: Vec<&str> = of_rule.map(|(_, line)| *line).chain([form.example]).collect();
 
     let Form { name, correct, .. } = form;
-    Some(format!("{name}: if {fact} > {threshold} then ({}) else ({correct})", random.pick(&wrong)))
+    let wrong = random.pick(&wrong);
+    Some(Change {
+        line: format!("{name}: if {fact} > {threshold} then ({wrong}) else ({correct})"),
+        wrong: format!("{name}: {wrong}"),
+    })
+}
+
+fn protocol(line: &str) -> Option<Protocol> {
+    names::protocol(&format!("klog+({line})")).ok()
+}
+
+fn sweep_of(line: &str) -> Sweep {
+    let protocol = protocol(line).expect("it was drawn so");
+    Sweep { protocol, only: None, checks: Checks::Progress, symmetry: true }
+}
+
+fn search(sweep: &Sweep, stages: Vec<Stage>) -> Vec<Report> {
+    let mut search = |job: &Job, limits: &Limits| {
+        refusal::cut_short(job, limits, &|limits| report::run(job, limits, &Files::default()))
+    };
+    sweep.run_in(stages, &Limits::default(), &mut search).expect("only files can fail")
 }
 
 /// Runs the sweep of `check run`, and the longer search if that passes.
-fn judge(protocol: &Protocol, args: &Args) -> (Outcome, String) {
-    let sweep =
-        Sweep { protocol: protocol.clone(), only: None, checks: Checks::Progress, symmetry: true };
+fn judge(change: &Change, args: &Args) -> (Outcome, String) {
+    let sweep = sweep_of(&change.line);
     let mut stages = sweep.stages(&|bounds| bounds, None);
     let walks = stages.iter().find_map(|stage| stage.walks.clone()).expect("a sweep has walks");
     if args.only_walks {
         stages.retain(|stage| stage.walks.is_some());
     }
 
-    let mut search = |job: &Job, limits: &Limits| {
-        refusal::cut_short(job, limits, &|limits| report::run(job, limits, &Files::default()))
-    };
-    let runs = sweep.run_in(stages, &Limits::default(), &mut search).expect("only files can fail");
+    let runs = search(&sweep, stages);
     if let Some(id) = runs.iter().find_map(finding) {
         return (Outcome::Caught, id.into());
     }
@@ -152,16 +174,19 @@ fn judge(protocol: &Protocol, args: &Args) -> (Outcome, String) {
         return (Outcome::Undecided, run.scenario.clone());
     }
 
-    match search_longer(&walks, Duration::from_secs(args.seconds)) {
-        Some(id) => (Outcome::FalsePass, id.into()),
-        None if given::needs_full_interleaving(protocol).is_some() => {
-            (Outcome::Undecided, given::MERGED_STEPS.into())
-        }
-        None => {
-            let acted = figures.and_then(|figures| figures.acted).unwrap_or(0);
-            (Outcome::Passed, format!("acted in {acted} steps"))
-        }
+    if let Some(id) = search_longer(&walks, Duration::from_secs(args.seconds)) {
+        return (Outcome::FalsePass, id.into());
     }
+    if given::needs_full_interleaving(&sweep.protocol).is_some() {
+        return (Outcome::Undecided, given::MERGED_STEPS.into());
+    }
+
+    let everywhere = sweep_of(&change.wrong);
+    if let Some(id) = search(&everywhere, everywhere.likely_stages()).iter().find_map(finding) {
+        return (Outcome::Doubtful, id.into());
+    }
+    let acted = figures.and_then(|figures| figures.acted).unwrap_or(0);
+    (Outcome::Passed, format!("acted in {acted} steps"))
 }
 
 /// The id of a violated property, or of a loss that only the change has.
@@ -193,8 +218,10 @@ mod tests {
     #[test]
     fn every_rule_that_reads_a_size_gets_a_change() {
         let changes = changes();
-        let covered: BTreeSet<&str> =
-            changes.iter().flat_map(|(_, protocol)| protocol.changed_rules()).collect();
+        let covered: BTreeSet<&str> = changes
+            .iter()
+            .flat_map(|change| protocol(&change.line).unwrap().changed_rules())
+            .collect();
         let mut missing: Vec<&str> = Form::all()
             .filter(|form| draw(form, &mut Random::new(0, 0)).is_some())
             .map(|form| form.name)

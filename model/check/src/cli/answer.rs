@@ -11,6 +11,7 @@ use klog_model::PLAIN;
 use klog_search::report::{Outcome, Report, Row, WalkFigures};
 use klog_search::system::System;
 use klog_search::text::{self, counted};
+use klog_search::walks::Searches;
 use klog_trace::acks::{Loss, weak_acks};
 use klog_trace::ghost::Exemption;
 use klog_trace::progress::Progress;
@@ -191,12 +192,19 @@ pub fn activity(figures: &WalkFigures) -> String {
     if let Some(unmet) = figures.unmet.first() {
         sentences.push(format!("{}, which none reached.", would_act(unmet)));
     }
-    if figures.searched > 0 {
-        let states = counted(figures.searched, "states");
-        sentences
-            .push(format!("A search of {states} from where it acts found no violation either."));
-    }
+    sentences.extend(searched_beyond(figures.searches));
     sentences.join(" ")
+}
+
+/// Says how far the searches after the walks got, if there were any.
+fn searched_beyond(Searches { states, exhausted, cut_off, skipped }: Searches) -> Option<String> {
+    let outcomes = [(exhausted, "exhausted"), (cut_off, "cut off"), (skipped, "skipped")];
+    let occurred = outcomes.into_iter().filter(|(count, _)| *count > 0);
+    let counts: Vec<String> = occurred.map(|(count, how)| format!("{count} {how}")).collect();
+    (!counts.is_empty()).then(|| {
+        let states = counted(states, "states");
+        format!("Searches from there found no violation in {states} ({}).", counts.join(", "))
+    })
 }
 
 /// Says what walks have reached without a violation.

@@ -214,7 +214,10 @@ fn run_changed(
     let mut stages = sweep.stages(&resize, command.disks());
     for stage in &mut stages {
         let walks = stage.walks.iter_mut();
-        let walked = walks.flat_map(|walks| walks.scopes.iter_mut().chain(&mut walks.aim.exposing));
+        let walked = walks.flat_map(|walks| {
+            let exposing = walks.aim.exposing.iter_mut().map(|known| &mut known.scope);
+            walks.scopes.iter_mut().chain(exposing)
+        });
         for scope in walked.chain([&mut stage.scope]) {
             scope.elections = job.elections;
         }

@@ -73,7 +73,6 @@ pub fn judge(protocol: &Protocol, first_stage: Option<Stage>, progress: &Arc<Pro
     let for_loss = Sweep { only: Some(CommittedSurvives.id()), ..sweep.clone() };
 
     let first_stage = first_stage.or_else(|| Some(by_name(question::SCENARIO)?.into()));
-    // `likely_stages` are the scenarios that expose known bugs in the changed rules, and the walks.
     let likely: Vec<Stage> = first_stage.into_iter().chain(for_loss.likely_stages()).collect();
     // The stages keep their usual sizes. The large ones, of any two failures, are left to `check
     // run`.

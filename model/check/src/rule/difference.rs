@@ -15,7 +15,7 @@ use klog_show::predicate::{Type, Value};
 use klog_trace::bounds::Bounds;
 
 use super::branches::{Branch, Symbolic, Variable, explore};
-use super::facts::{Fact, Gives};
+use super::facts::{Fact, Gives, IDS, OF_BROKERS};
 use super::{Decision, Line, laws, reading};
 use crate::names;
 
@@ -41,13 +41,17 @@ pub fn aim(protocol: &Protocol, unchanged: &Protocol, ceiling: Option<Bounds>) -
         }
     }
 
+    let mut read = watched.iter().flat_map(|comparison| &comparison.variables);
+    let counts_brokers =
+        read.any(|fact| OF_BROKERS.contains(&fact.name) || IDS.contains(&fact.name));
+
     let watch = move |rules: &mut Rules, gauge: &Arc<Gauge>| {
         for comparison in &watched {
             comparison.install(rules, gauge);
         }
     };
     let watch = Some(Arc::new(watch) as Arc<Watch>);
-    Aim { cases: cases.into(), is_complete, watch, ceiling, exposing: Vec::new() }
+    Aim { cases: cases.into(), is_complete, counts_brokers, watch, ceiling, exposing: Vec::new() }
 }
 
 /// A line, and the one that it replaces.

@@ -83,6 +83,13 @@ const CHECKS: [&str; 4] = ["good", "diverging", "out-of-range", "refused"];
 const STANDINGS: [&str; 3] = ["last-leader", "last-known-elr", "outside"];
 const RESPONSES: [&str; 3] = ["nothing", "changed", "empty"];
 
+/// The facts that count brokers.
+pub const OF_BROKERS: &[&str] =
+    &["isr", "elr", "maximal", "min_isr", "replicas", "target", "voters", "votes"];
+
+/// The facts that name a broker.
+pub const IDS: &[&str] = &["id", "last", "replica", "was"];
+
 /// The name, type and meaning of a variable that a one-line rule can read.
 pub type Definition = (&'static str, Gives, &'static str);
 

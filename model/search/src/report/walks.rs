@@ -5,7 +5,7 @@ use std::time::Instant;
 use crate::job::{self, Job};
 use crate::system::scope::Scope;
 use crate::walks::aim::{Aim, Case};
-use crate::walks::{Finding, Reach, Walked, Walks, needed_by};
+use crate::walks::{Finding, Reach, Walked, Walks, can_reach, needed_by};
 use crate::{Goal, Limits, Statistics};
 use klog_trace::ActionKind;
 use klog_trace::bounds::Bounds;
@@ -33,7 +33,10 @@ pub fn run(scenario: &str, walks: &Walks, limits: &Limits) -> Report {
         (_, Some(finding)) => needed_by_all(finding),
         (_, None) => used_scopes.iter().max_by_key(|scope| size(scope)).expect("a cluster").clone(),
     };
-    let rows = walks.goals_in(&scope).into_iter().map(|goal| row(goal, &walked)).collect();
+    let mut goals = walks.goals_in(&scope);
+    let found = walked.finding.iter().flat_map(|finding| &finding.paths);
+    goals.extend(found.map(|(goal, _)| *goal).filter(|goal| !can_reach(*goal)));
+    let rows = goals.into_iter().map(|goal| row(goal, &walked)).collect();
     let subject = job::subject(&Job::new(scenario, walks.protocol.clone(), scope));
 
     // Walks count the kinds of action, but not the guards that reject a request.
@@ -57,7 +60,7 @@ fn size(scope: &Scope) -> impl Ord {
 }
 
 /// Returns the finding's cluster with only the failures that one of its paths needs.
-fn needed_by_all(Finding { scope, paths }: &Finding) -> Scope {
+fn needed_by_all(Finding { scope, paths, .. }: &Finding) -> Scope {
     let each: Vec<Scope> = paths.iter().map(|(_, path)| needed_by(scope, path)).collect();
     let most = |kind| each.iter().map(|needed| needed.bounds.budget(kind)).max().unwrap_or(0);
     scope.rebounded(scope.bounds.with_budgets(most))
@@ -77,7 +80,7 @@ fn row(goal: Goal, walked: &Walked) -> Row {
         expected: None,
         expected_steps: None,
         steps: path.map(Vec::len),
-        round_from: None,
+        round_from: path.and(walked.finding.as_ref()).and_then(|finding| finding.round_from),
         trace: None,
         told: path.map(|path| path.iter().map(ToString::to_string).collect()),
         path: path.cloned(),
@@ -112,7 +115,7 @@ fn figures(walks: &Walks, walked: &Walked, used: &[Scope]) -> WalkFigures {
         committing: walked.reach.committing,
         excused: walked.reach.excused,
         acted: Some(walked.reach.acted).filter(|steps| can_act || *steps > 0),
-        searched: walked.searched,
+        searches: walked.searches,
         unmet: unmet(&walks.aim, &walked.reach),
         brokers: most(|bounds| bounds.brokers).unwrap_or(0),
         min_isr: most(Bounds::effective_min_isr).unwrap_or(0),

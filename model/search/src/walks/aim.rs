@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use klog_model::rules::Rules;
+use klog_trace::action::Node;
 use klog_trace::bounds::Bounds;
 
 use super::linear::Sum;
@@ -33,12 +34,23 @@ pub struct Aim {
     pub cases: Arc<[Case]>,
     /// Whether it can act in no other way.
     pub is_complete: bool,
+    /// Whether a changed rule reads an id, or a number of brokers such as the size of the ISR.
+    pub counts_brokers: bool,
     /// Connects the rules of the cases to a gauge.
     pub watch: Option<Arc<Watch>>,
-    /// How far the records and the budgets may grow. Without this, they stay as they are.
+    /// How far the sizes and the budgets may grow. Without this, they stay as they are.
     pub ceiling: Option<Bounds>,
     /// The scenarios that expose known faults in the changed rules.
-    pub exposing: Vec<Scope>,
+    pub exposing: Vec<Exposing>,
+}
+
+/// A scenario that exposes a known fault.
+#[derive(Clone, Debug)]
+pub struct Exposing {
+    /// The scenario, with the user's sizes and settings.
+    pub scope: Scope,
+    /// Its own number of brokers, which is enough for the fault.
+    pub brokers: Node,
 }
 
 impl fmt::Debug for Aim {

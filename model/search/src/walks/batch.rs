@@ -49,6 +49,11 @@ pub enum Find {
         goals: u64,
         path: Vec<Action>,
     },
+    /// A search has found a fair run that never settles. It may end in a cycle.
+    Livelock {
+        path: Vec<Action>,
+        round_from: Option<usize>,
+    },
     Panic(ModelPanic),
 }
 
@@ -125,7 +130,7 @@ impl<'a> Batch<'a> {
         });
         match along_script.or_else(|| self.run(&[], walks, &|| true))? {
             Find::Hit { path, .. } => Some(path),
-            Find::Panic(_) => None,
+            Find::Livelock { .. } | Find::Panic(_) => None,
         }
     }
 

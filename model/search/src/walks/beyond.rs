@@ -4,27 +4,35 @@
 //! scenario that exposes a known fault has such an order, and is small. So the cluster follows a
 //! lead to the case and comes to rest, and that scenario is then searched from there.
 //! If it has too many states there, it gets walks of its own.
+//!
+//! A rule that counts brokers may be harmless in the first cluster in which it acts. So the
+//! scenario is also searched in every larger one, with [bystanders](super::bystanders).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klog_trace::Action;
+use klog_trace::action::Node;
 use klog_trace::bounds::Bounds;
 use levelwise::Bound;
 use levelwise::walks::{Random, without_one, without_runs};
 
-use super::aim::Gauge;
+use super::aim::{Exposing, Gauge};
 use super::batch::{Batch, Find, LONGEST};
+use super::bystanders::search_among;
 use super::leads::Lead;
-use super::schedule::{Plan, limit_reached};
-use super::shorten::replayed;
+use super::schedule::Plan;
 use super::stalls::come_to_rest;
-use super::{Walked, Walks};
+use super::{Finding, LIVELOCK, Searches, Walked, Walks};
 use crate::system::System;
 use crate::system::cursor::Cursor;
 use crate::system::scope::Scope;
-use crate::{Engine, Files, Goal, Limits, ModelPanic, Observer, number, search_with};
+use crate::{
+    Checks, Engine, Files, Goal, Limits, ModelPanic, Observer, SearchResult, number, search_with,
+};
 
-/// The limit of each search, and the number of states after which no further one begins.
+/// The limit of each search, and the number of states after which no further one begins. Those with
+/// bystanders are counted apart from the others.
 const MAX_STATES: u64 = 2_000_000;
 const STATES_IN_ALL: u64 = 4_000_000;
 
@@ -38,6 +46,17 @@ const WALKS_OF_A_BATCH: u64 = 8_000;
 /// How many leads are tried in each cluster.
 const LEADS_TRIED: usize = 20;
 
+/// Where a search begins.
+#[derive(Clone)]
+struct Start {
+    case: usize,
+    scope: Scope,
+    /// The steps that lead there.
+    way: Vec<Action>,
+    /// The number of brokers that are no bystanders.
+    players: Node,
+}
+
 impl Walks {
     /// Searches each exposing scenario from each case, the largest first, up to the first find.
     pub(super) fn search_beyond(
@@ -46,28 +65,81 @@ impl Walks {
         limits: &Limits,
         walked: &mut Walked,
     ) -> Option<(Scope, Find)> {
-        let ceiling = self.aim.ceiling.as_ref()?;
+        walked.searches = Searches::default();
+        let mut among_bystanders = Vec::new();
+        let mut whole = Vec::new();
+
         for case in (0..self.aim.cases.len()).rev() {
-            for scenario in self.aim.exposing.iter().filter(|known| !self.covers(known, case)) {
-                let Some((scope, way)) = self.way_to(case, scenario, ceiling, &walked.leads) else {
+            for known in self.aim.exposing.iter().filter(|known| !self.covers(known, case)) {
+                let start_in = |cluster| match limits.reached() {
+                    None => self.start(case, known, &cluster, &walked.leads),
+                    Some(_) => None,
+                };
+                let own = &known.scope.bounds;
+                let Some(first) = self.clusters_like(own).into_iter().find_map(start_in) else {
+                    walked.searches.skipped += u64::from(walked.reach.met.contains(&case));
                     continue;
                 };
-                let earlier = walked.searched;
-                if let Some(find) = self.search_after(&scope, &way, settled, limits, walked) {
-                    return Some((scope, find));
-                }
 
-                // A search does not get far in a large cluster, so walks go on there.
-                if walked.searched - earlier >= MAX_STATES {
-                    let plans = plans_along(&way, case, &scope, walked.scopes.len());
-                    if let Some(found) = self.find_in(&plans, settled, limits, walked) {
-                        return Some(found);
-                    }
-                    walked.bound = limit_reached(limits);
+                let size = |bounds: &Bounds| (bounds.brokers, bounds.min_isr);
+                let larger = self.larger_clusters(own).filter(|cluster| {
+                    self.aim.counts_brokers
+                        && cluster.brokers >= first.scope.bounds.brokers
+                        && size(cluster) != size(&first.scope.bounds)
+                });
+                let starts = [first.clone()].into_iter().chain(larger.filter_map(start_in));
+                among_bystanders.extend(starts.filter(Start::has_bystanders));
+                whole.push(Start { players: first.scope.bounds.brokers, ..first });
+            }
+        }
+        walked.bound = limits.reached();
+
+        // Every scenario gets its small clusters before any gets a large one.
+        among_bystanders.sort_by_key(|start| start.scope.bounds.brokers);
+        let mut kinds = [among_bystanders, whole].into_iter();
+        kinds.find_map(|starts| self.search_each(&starts, settled, limits, walked))
+    }
+
+    /// Searches from one start after the other.
+    fn search_each(
+        &self,
+        starts: &[Start],
+        settled: &[Goal],
+        limits: &Limits,
+        walked: &mut Walked,
+    ) -> Option<(Scope, Find)> {
+        let mut spent = 0;
+        for start in starts {
+            if walked.bound.is_some() || spent >= STATES_IN_ALL {
+                walked.searches.skipped += 1;
+                continue;
+            }
+
+            let scope = start.scope.clone();
+            let system = self.system(&self.protocol, &scope);
+            // One stall is enough.
+            let has_stall = walked.finding.as_ref().is_some_and(Finding::is_stall);
+            let checks = if has_stall { Checks::Safety } else { self.checks };
+            let found = self.search_from(start, &system, checks, settled, limits);
+            walked.searches.states += found.figures.unique;
+            if let Some(find) = self.find_of(&found, &start.way, &system, settled) {
+                return Some((scope, find));
+            }
+
+            match found.figures.bound {
+                None => walked.searches.exhausted += 1,
+                Some(Bound::States | Bound::Depth | Bound::Goal) => walked.searches.cut_off += 1,
+                bound => walked.bound = bound,
+            }
+            // A search does not get far in a large cluster, so walks go on there.
+            let is_too_large = found.figures.bound == Some(Bound::States);
+            spent += if is_too_large { MAX_STATES } else { found.figures.unique };
+            if is_too_large && !start.has_bystanders() {
+                let plans = plans_along(start, walked.scopes.len());
+                if let Some(found) = self.find_in(&plans, settled, limits, walked) {
+                    return Some(found);
                 }
-                if walked.bound.is_some() || walked.searched >= STATES_IN_ALL {
-                    return None;
-                }
+                walked.bound = limits.reached();
             }
         }
         None
@@ -75,8 +147,11 @@ impl Walks {
 
     /// Whether a scenario needs no later start for this case. If the case needs a number above 1,
     /// the scenario may meet it only when its records and failures are used up.
-    fn covers(&self, scenario: &Scope, case: usize) -> bool {
-        self.aim.cases[case].size <= 1 && self.is_met_within(case, scenario)
+    fn covers(&self, known: &Exposing, case: usize) -> bool {
+        let is_small = self.aim.cases[case].size <= 1 && !self.aim.counts_brokers;
+        is_small
+            && known.scope.bounds.brokers <= known.brokers
+            && self.is_met_within(case, &known.scope)
     }
 
     fn is_met_within(&self, case: usize, scope: &Scope) -> bool {
@@ -91,29 +166,34 @@ impl Walks {
         self.system(&self.protocol, scope).gauged(&self.aim, &gauge)
     }
 
-    /// Finds steps that meet a case in a cluster like the scenario's, and then bring it to rest.
-    /// The scope that is returned leaves the scenario its records and failures after those steps.
-    fn way_to(
+    /// Finds steps that meet a case in this cluster, and then bring it to rest. The scope leaves
+    /// the scenario its records and failures after those steps.
+    fn start(
         &self,
         case: usize,
-        scenario: &Scope,
-        ceiling: &Bounds,
+        known: &Exposing,
+        cluster: &Bounds,
         leads: &[Lead],
-    ) -> Option<(Scope, Vec<Action>)> {
-        let mut leads: Vec<&Lead> = leads.iter().filter(|lead| lead.meets(case)).collect();
-        self.clusters_like(&scenario.bounds).into_iter().find_map(|cluster| {
-            // If another cluster is all that the case needs, it needs no lead.
-            let resized = scenario.rebounded(cluster.clone());
-            if cluster != scenario.bounds && self.is_met_within(case, &resized) {
-                return Some((resized, Vec::new()));
-            }
+    ) -> Option<Start> {
+        let ceiling = self.aim.ceiling.as_ref()?;
+        let scenario = &known.scope;
+        let players = known.brokers;
 
-            leads.sort_by_key(|lead| {
-                (lead.scope.bounds.brokers.abs_diff(cluster.brokers), lead.path.len())
-            });
-            let room_for = |lead: &Lead| scenario.rebounded(lead.before(&cluster, ceiling));
-            leads.iter().take(LEADS_TRIED).find_map(|lead| self.follow(case, lead, &room_for))
-        })
+        // If another cluster is all that the case needs, it needs no lead.
+        let resized = scenario.rebounded(cluster.clone());
+        let is_other = *cluster != scenario.bounds || cluster.brokers > players;
+        if is_other && self.is_met_within(case, &resized) {
+            return Some(Start { case, scope: resized, way: Vec::new(), players });
+        }
+
+        let mut leads: Vec<&Lead> = leads.iter().filter(|lead| lead.meets(case)).collect();
+        leads.sort_by_key(|lead| {
+            (lead.scope.bounds.brokers.abs_diff(cluster.brokers), lead.path.len())
+        });
+        let room_for = |lead: &Lead| scenario.rebounded(lead.before(cluster, ceiling));
+        let mut tried = leads.iter().take(LEADS_TRIED);
+        let (scope, way) = tried.find_map(|lead| self.follow(case, lead, &room_for))?;
+        Some(Start { case, scope, way, players })
     }
 
     /// Returns these bounds, and then the same with each number of brokers and min ISR that walks
@@ -124,12 +204,24 @@ impl Walks {
             .chain([own])
             .filter(|bounds| bounds.brokers >= own.brokers)
             .map(|&Bounds { brokers, min_isr, .. }| Bounds { brokers, min_isr, ..own.clone() })
+            .chain(self.larger_clusters(own))
             .collect();
         clusters.sort_by_key(|bounds| {
             (bounds.brokers, bounds.min_isr.abs_diff(own.min_isr), bounds.min_isr)
         });
         clusters.dedup();
         clusters
+    }
+
+    /// Adds brokers to these bounds. A scenario can depend on the min ISR, or on how many brokers
+    /// may leave the ISR before it is too small. So one cluster of each size keeps each of those.
+    fn larger_clusters<'a>(&'a self, own: &'a Bounds) -> impl Iterator<Item = Bounds> {
+        let most = self.aim.ceiling.as_ref().unwrap_or(own);
+        (own.brokers + 1..=most.brokers).flat_map(move |brokers| {
+            let raised = (own.min_isr + brokers - own.brokers).min(most.min_isr);
+            let min_isrs = BTreeSet::from([own.min_isr, raised]).into_iter();
+            min_isrs.map(move |min_isr| Bounds { brokers, min_isr, ..own.clone() })
+        })
     }
 
     /// Follows a lead to its case, with the room that it needs, and lets the cluster come to rest.
@@ -151,52 +243,69 @@ impl Walks {
         Some((scope, way))
     }
 
-    fn search_after(
+    /// A violated invariant ends the search at once.
+    fn search_from(
         &self,
-        scope: &Scope,
-        way: &[Action],
+        start: &Start,
+        system: &System,
+        checks: Checks,
         settled: &[Goal],
         limits: &Limits,
-        walked: &mut Walked,
-    ) -> Option<Find> {
-        let system = self.system(&self.protocol, scope);
-        let mut goals = self.goals(&system);
-        goals.retain(|goal| !settled.contains(goal));
-
-        // A violated invariant ends the search at once.
-        let invariants = goals.iter().filter(|goal| matches!(goal, Goal::Violate(_)));
-        let at_once: Vec<(Goal, u64)> = invariants.map(|goal| (*goal, 0)).collect();
-        let later = Arc::new(system.starting_after(way).with_limits_after(&at_once));
+    ) -> SearchResult {
+        let mut invariants = self.goals(system);
+        invariants.retain(|goal| matches!(goal, Goal::Violate(_)) && !settled.contains(goal));
+        let at_once: Vec<(Goal, u64)> = invariants.into_iter().map(|goal| (goal, 0)).collect();
+        let later = Arc::new(system.starting_after(&start.way).with_limits_after(&at_once));
         let limits = Limits {
             states: Some(limits.states.map_or(MAX_STATES, |given| given.min(MAX_STATES))),
             engine: Engine::Levelwise,
             watch: Observer::default(),
             ..limits.clone()
         };
-        let found = search_with(&later, self.only, self.checks, &limits, &Files::default());
-        let found = found.expect("only files can fail");
 
-        walked.searched += found.figures.unique;
-        if let Some(panic) = found.figures.panic {
-            let path = way.iter().map(ToString::to_string).chain(panic.path).collect();
-            return Some(Find::Panic(ModelPanic { path, ..panic }));
+        if start.has_bystanders() {
+            return search_among(&later, start.players, self.only, &limits);
         }
-        let is_planned = |bound| matches!(bound, Bound::States | Bound::Depth | Bound::Goal);
-        walked.bound = found.figures.bound.filter(|bound| !is_planned(*bound));
+        let found = search_with(&later, self.only, checks, &limits, &Files::default());
+        found.expect("only files can fail")
+    }
 
-        goals.into_iter().find_map(|goal| {
-            let path = replayed(&system, goal, &[way, found.path(goal)?].concat())?;
-            Some(Find::Hit { goals: 1 << number(&system, goal), path })
+    /// Returns what a search has found, with the whole path.
+    fn find_of(
+        &self,
+        found: &SearchResult,
+        way: &[Action],
+        system: &System,
+        settled: &[Goal],
+    ) -> Option<Find> {
+        if let Some(ModelPanic { message, path }) = found.figures.panic.clone() {
+            let path = way.iter().map(ToString::to_string).chain(path).collect();
+            return Some(Find::Panic(ModelPanic { message, path }));
+        }
+
+        let path_to =
+            |goal| Some([way, found.path(goal).filter(|_| !settled.contains(&goal))?].concat());
+        let hit = |goal| Some(Find::Hit { goals: 1 << number(system, goal), path: path_to(goal)? });
+        self.goals(system).into_iter().find_map(hit).or_else(|| {
+            let cycle = found.rounds.iter().find(|(goal, _)| *goal == LIVELOCK);
+            let round_from = cycle.map(|(_, stem)| way.len() + stem);
+            Some(Find::Livelock { path: path_to(LIVELOCK)?, round_from })
         })
     }
 }
 
-fn plans_along(way: &[Action], case: usize, scope: &Scope, first_batch: usize) -> Vec<Plan> {
+impl Start {
+    fn has_bystanders(&self) -> bool {
+        self.players < self.scope.bounds.brokers
+    }
+}
+
+fn plans_along(start: &Start, first_batch: usize) -> Vec<Plan> {
     let plan = |batch| Plan {
         batch,
-        scope: scope.clone(),
-        target: Some(case),
-        script: way.to_vec(),
+        scope: start.scope.clone(),
+        target: Some(start.case),
+        script: start.way.clone(),
         walks: WALKS_OF_A_BATCH,
     };
     (first_batch..first_batch + BATCHES).map(plan).collect()
@@ -228,4 +337,49 @@ fn follow_to_target(cursor: &mut Cursor<'_>, script: &[Action]) -> Option<Vec<Ac
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_model::Protocol;
+    use klog_trace::bounds::Interleaving;
+    use klog_trace::progress::Progress;
+
+    use super::*;
+    use crate::scenario::by_name;
+    use crate::walks::shorten::replayed;
+    use crate::walks::tests::walks;
+
+    const CAN_SETTLE: Goal = Goal::Lose(Progress::CanSettle);
+
+    /// Searches a cluster in which no follower joins the ISR again.
+    fn search_without_joins(bounds: Bounds, settled: &[Goal]) -> (System, Option<Find>) {
+        let protocol = Protocol::plain().with_own("never", |rules| {
+            rules.joins = Arc::new(|_, _| false);
+        });
+        let walks = Walks { checks: Checks::Progress, ..walks(protocol, 0) };
+        let start = Start { case: 0, players: bounds.brokers, scope: bounds.into(), way: vec![] };
+        let system = walks.system(&walks.protocol, &start.scope);
+        let found =
+            walks.search_each(&[start], settled, &Limits::default(), &mut Walked::default());
+        (system, found.map(|(_, find)| find))
+    }
+
+    #[test]
+    fn a_stall_is_reported_even_if_it_is_too_large_for_a_walk_to_confirm() {
+        // With full interleaving, the fetches of four brokers never come to rest.
+        let cluster = Bounds { brokers: 4, interleaving: Interleaving::Full, ..Bounds::NOTHING };
+        let (system, find) =
+            search_without_joins(Bounds { records: 0, crashes: 1, ..cluster }, &[]);
+        let Some(Find::Hit { goals, path }) = find else { panic!("{find:?}") };
+        assert_eq!(goals, 1 << number(&system, CAN_SETTLE));
+        assert_eq!(replayed(&system, CAN_SETTLE, &path), None);
+    }
+
+    #[test]
+    fn a_livelock_is_reported_although_walks_cannot_see_one() {
+        let bounds = by_name("one-crash").unwrap().bounds;
+        let (_, find) = search_without_joins(bounds, &[CAN_SETTLE, Goal::Lose(Progress::Served)]);
+        assert!(matches!(find, Some(Find::Livelock { .. })), "{find:?}");
+    }
 }

@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
 
 use klog_trace::Action;
+use levelwise::Progress;
 use levelwise::walks::Random;
-use levelwise::{Bound, Progress};
 
 use super::aim::Gauge;
 use super::batch::{Batch, Find, LONGEST};
@@ -51,7 +50,7 @@ impl Walks {
         limits: &Limits,
         walked: &mut Walked,
     ) -> Option<(Scope, Find)> {
-        while walked.reach.walks < self.count && limit_reached(limits).is_none() {
+        while walked.reach.walks < self.count && limits.reached().is_none() {
             let plans = self.next_round(walked);
             if let Some(found) = self.find_in(&plans, settled, limits, walked) {
                 return Some(found);
@@ -153,7 +152,7 @@ impl Walks {
         let work = || {
             loop {
                 let index = next.fetch_add(1, Relaxed);
-                let goes_on = || index <= last.load(Relaxed) && limit_reached(limits).is_none();
+                let goes_on = || index <= last.load(Relaxed) && limits.reached().is_none();
                 if !goes_on() {
                     return;
                 }
@@ -205,15 +204,6 @@ impl Walks {
         });
         Done { reach: Reach { met: gauge.met().into_iter().collect(), ..batch.reach }, lead, find }
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "the walks end at their deadline")]
-pub fn limit_reached(limits: &Limits) -> Option<Bound> {
-    if limits.interrupted.load(Relaxed) {
-        return Some(Bound::Interruption);
-    }
-    let is_late = limits.deadline.is_some_and(|deadline| Instant::now() >= deadline);
-    is_late.then_some(Bound::Time)
 }
 
 /// Reports the number of walks so far as `generated`.

@@ -16,7 +16,7 @@ const STALLING: [(Fault, Progress); 2] =
     [(Fault::KeepTrailingEntry, Progress::CanSettle), (Fault::HwOverAllReplicas, Progress::Served)];
 
 /// Returns this many walks through clusters of any size, with seed 0 and no wrong disks.
-fn walks(protocol: Protocol, count: u64) -> Walks {
+pub(super) fn walks(protocol: Protocol, count: u64) -> Walks {
     Walks {
         protocol,
         scopes: Sizes::ANY.draw(0, &|bounds| bounds, &[None]),
@@ -58,7 +58,7 @@ fn a_violation_goes_on_to_the_loss_and_both_paths_need_no_other_failure() {
 
     // The finding has two paths: one to the loss, and one to the lesser violation that the walks
     // met first.
-    let Finding { scope, paths } = found.finding.unwrap();
+    let Finding { scope, paths, .. } = found.finding.unwrap();
     assert!(paths.len() == 2 && paths[0].0 == LOSS, "{paths:?}");
 
     // Each path must work with no failures but its own, which `needed_by` allows: every step is
@@ -138,7 +138,7 @@ fn a_stall_is_found_only_on_request_and_a_search_confirms_it() {
         assert_eq!(on_threads(&for_safety, 1).finding, None);
 
         let found = on_threads(&Walks { only: Some(stall), ..for_safety }, 1);
-        let Finding { scope, paths } = found.finding.unwrap();
+        let Finding { scope, paths, .. } = found.finding.unwrap();
         let system = System::new(protocol, needed_by(&scope, &paths[0].1));
 
         // The initial state of this search is the one in which the walk has ended.

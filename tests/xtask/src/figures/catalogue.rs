@@ -317,10 +317,11 @@ pub const FIGURES: &[Figure] = &[
         kind: Kind::Long,
         reader: Reader::Words(
             "Of # changes, # are caught, # are vacuous, # are undecided and # pass. A search of # \
-             s more finds a violation in #",
+             s more finds a violation in # of those that pass, and #",
         ),
         sentence: "Of {/0} changes, {/1} are caught, {/2} are vacuous, {/3} are undecided and {/4} \
-                   pass. **A search of {/5} s more refutes {/6} of the passes.**",
+                   pass. **A search of {/5} s more refutes {/6} of the passes,** and {/7} of them \
+                   fail without their threshold.",
         ..COUNT
     },
     Figure {

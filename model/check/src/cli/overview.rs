@@ -2,8 +2,9 @@
 //! survive with and without epoch-based truncation, and suggests further commands. `--suite ci`
 //! adds a summary of the standard suite.
 
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
 
 use klog_model::actor_model::{self, Answer};
 use klog_model::fault::Fault;
@@ -133,13 +134,23 @@ fn with_epochs(limits: &Limits) -> (Verdict, String) {
 fn in_stateright(limits: &Limits) -> (Verdict, String) {
     let bounds = actor_model::bounds();
     let max_states = limits.states.map_or(usize::MAX, |states| states as usize);
-    let answers = [question::without_epochs(), question::with_epochs()].map(|protocol| {
-        let is_late = limits.deadline.is_some_and(|deadline| Instant::now() >= deadline);
-        if is_late || limits.interrupted.load(Relaxed) {
-            return Answer::Bounded;
+    // stateright's checker cannot be stopped, so a limit leaves its thread behind.
+    let begin = |protocol: Protocol| {
+        let (answer, answered) = mpsc::channel();
+        let bounds = bounds.clone();
+        thread::spawn(move || answer.send(actor_model::check(&protocol, &bounds, max_states)));
+        answered
+    };
+    let wait = |answered: Receiver<Answer>| {
+        while limits.reached().is_none() {
+            match answered.recv_timeout(Duration::from_millis(50)) {
+                Err(RecvTimeoutError::Timeout) => {}
+                answer => return answer.expect("the model does not panic"),
+            }
         }
-        actor_model::check(&protocol, &bounds, max_states)
-    });
+        Answer::Bounded
+    };
+    let answers = [question::without_epochs(), question::with_epochs()].map(begin).map(wait);
 
     let (verdict, result) = confirmation(answers);
     (verdict, wrap("", &format!("stateright's ActorModel {result} ({}).", text::within(&bounds))))

@@ -170,8 +170,15 @@ class Load:
         self.positions: dict[int, int] = {}
         return made
 
+    def close_member(self) -> None:
+        # librdkafka can wait for itself forever if an assignment is queued when a member closes.
+        closing = threading.Thread(target=self.consumer.close, daemon=True)
+        closing.start()
+        closing.join(30)
+        counts["members that librdkafka never closed"] += closing.is_alive()
+
     def replace_member(self) -> None:
-        self.consumer.close()
+        self.close_member()
         self.consumer = self.member()
 
     def send(self, topic: str, partition: int, key: bytes | None, value: bytes | None) -> None:
@@ -279,7 +286,7 @@ class Load:
             self.consume(0.1)
         expect(time.time() < deadline, "the consumer did not catch up")
         expect(counts["records acknowledged"] == self.sent.total(), "a record is not acknowledged")
-        self.consumer.close()
+        self.close_member()
 
     def compare(self, whose: str, found: dict[bytes, tuple[int, bytes | None]]) -> None:
         for key, last in self.state.items():
